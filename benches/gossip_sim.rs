@@ -7,7 +7,7 @@
 #[allow(dead_code)]
 mod pool;
 
-use pool::{Pool, Said, lan, name_of};
+use pool::{LogEvent, Pool, lan, name_of};
 use std::collections::HashSet;
 use std::time::Duration;
 use tribune::gossip::swim::{
@@ -19,7 +19,7 @@ const MILLI: Duration = Duration::from_millis(1);
 const LOSSES: [f64; 3] = [0.0, 0.05, 0.20];
 
 /// Results of one simulation run.
-struct Figures {
+struct RunStats {
     /// Time from the failure to the first suspicion, and until the first and last member declare it
     /// dead.
     suspected: Option<Duration>,
@@ -27,7 +27,7 @@ struct Figures {
     all: Option<Duration>,
     /// False suspicions and false deaths per minute, before the failure.
     suspicions: f64,
-    buried: f64,
+    false_deaths: f64,
     /// Packet bytes per member per second, before the failure.
     packets: f64,
     /// Average uncompressed push/pull bytes per member per second.
@@ -57,7 +57,7 @@ fn main() {
     println!("|---|---|---|---|---|---|---|---|---|---|");
     for &n in &sizes {
         for loss in LOSSES {
-            let runs: Vec<Figures> = (0..repetitions(n, loss)).map(|seed| death(n, loss, seed)).collect();
+            let runs: Vec<RunStats> = (0..repetitions(n, loss)).map(|seed| simulate_failure(n, loss, seed)).collect();
             println!("{}", death_row(n, loss, &runs));
         }
     }
@@ -82,61 +82,62 @@ fn repetitions(n: usize, loss: f64) -> u64 {
 }
 
 /// Kills one member of a pool in steady state.
-fn death(n: usize, loss: f64, seed: u64) -> Figures {
+fn simulate_failure(n: usize, loss: f64, seed: u64) -> RunStats {
     let (warm_up, quiet) = (5 * SECOND, if n > 200 { 20 } else { 60 } * SECOND);
-    let mut pool = Pool::acquainted(n, seed + 1, lan);
+    let mut pool = Pool::converged(n, seed + 1, lan);
     pool.loss = loss;
     pool.run(warm_up);
     let sent_before: u64 = pool.members.iter().map(|member| member.packets).sum();
-    pool.said.clear();
+    pool.log_events.clear();
     pool.run(warm_up + quiet);
     let sent: u64 = pool.members.iter().map(|member| member.packets).sum();
     let minutes = quiet.as_secs_f64() / 60.0;
-    let suspicions = pool.said.iter().filter(|(_, _, said, _)| *said == Said::Suspects).count();
-    let buried: HashSet<u32> =
-        pool.members.iter().flat_map(|member| member.witness.gone.iter().map(|(_, whom)| *whom)).collect();
+    let suspicions = pool.log_events.iter().filter(|(_, _, event, _)| *event == LogEvent::Suspects).count();
+    let false_deaths: HashSet<u32> =
+        pool.members.iter().flat_map(|member| member.witness.gone.iter().map(|(_, subject)| *subject)).collect();
 
     let victim = n as u32 / 2;
     let killed = pool.now;
     for member in &mut pool.members {
         member.witness.gone.clear();
     }
-    pool.said.clear();
+    pool.log_events.clear();
     pool.members[victim as usize].up = false;
     let name = name_of(victim);
     let limit = killed + 7 * suspicion_timeout(4, n, SECOND) + 60 * SECOND;
     let saw = |pool: &Pool| -> Vec<Option<Time>> {
-        let time =
-            |member: &pool::Member| member.witness.gone.iter().find(|(_, whom)| *whom == victim).map(|(time, _)| *time);
+        let time = |member: &pool::Member| {
+            member.witness.gone.iter().find(|(_, subject)| *subject == victim).map(|(time, _)| *time)
+        };
         pool.members.iter().filter(|member| member.up).map(time).collect()
     };
     pool.until(limit, 100 * MILLI, |pool| saw(pool).iter().all(Option::is_some));
     let times = saw(&pool);
     let since = |time: Time| time - killed;
-    Figures {
+    RunStats {
         suspected: pool
-            .said
+            .log_events
             .iter()
-            .find(|(_, _, said, whom)| *said == Said::Suspects && *whom == name)
+            .find(|(_, _, event, subject)| *event == LogEvent::Suspects && *subject == name)
             .map(|(time, ..)| since(*time)),
         first: times.iter().flatten().min().copied().map(since),
         all: times.iter().copied().collect::<Option<Vec<_>>>().and_then(|times| times.into_iter().max()).map(since),
         suspicions: suspicions as f64 / minutes,
-        buried: buried.len() as f64 / minutes,
+        false_deaths: false_deaths.len() as f64 / minutes,
         packets: (sent - sent_before) as f64 / n as f64 / quiet.as_secs_f64(),
         exchanges: exchange_bytes(&mut pool),
     }
 }
 
-fn death_row(n: usize, loss: f64, runs: &[Figures]) -> String {
-    let mean = |figure: fn(&Figures) -> Option<Duration>| {
-        let found: Vec<f64> = runs.iter().filter_map(figure).map(|time| time.as_secs_f64()).collect();
+fn death_row(n: usize, loss: f64, runs: &[RunStats]) -> String {
+    let mean = |metric: fn(&RunStats) -> Option<Duration>| {
+        let found: Vec<f64> = runs.iter().filter_map(metric).map(|time| time.as_secs_f64()).collect();
         match found.len() {
             0 => "-".to_owned(),
             len => format!("{:.1} s", found.iter().sum::<f64>() / len as f64),
         }
     };
-    let average = |figure: fn(&Figures) -> f64| runs.iter().map(figure).sum::<f64>() / runs.len() as f64;
+    let average = |metric: fn(&RunStats) -> f64| runs.iter().map(metric).sum::<f64>() / runs.len() as f64;
     row(&[
         &n.to_string(),
         &percent(loss),
@@ -145,7 +146,7 @@ fn death_row(n: usize, loss: f64, runs: &[Figures]) -> String {
         &mean(|run| run.all),
         &format!("{:.1} s", predicted_death(n)),
         &format!("{:.1}", average(|run| run.suspicions)),
-        &format!("{:.1}", average(|run| run.buried)),
+        &format!("{:.1}", average(|run| run.false_deaths)),
         &format!("{:.0}", average(|run| run.packets)),
         &format!("{:.0}", average(|run| run.exchanges)),
     ])
@@ -175,7 +176,7 @@ fn predicted_spread(n: usize) -> f64 {
 }
 
 fn join_row(n: usize, loss: f64) -> String {
-    let mut pool = Pool::acquainted(n, 77, lan);
+    let mut pool = Pool::converged(n, 77, lan);
     pool.loss = loss;
     pool.run(2 * SECOND);
     let (start, new) = (pool.now, pool.add());
@@ -190,10 +191,10 @@ fn join_row(n: usize, loss: f64) -> String {
     let all = if n > 2000 {
         "not simulated".to_owned()
     } else {
-        let mut pool = Pool::strangers(n, 78, lan);
+        let mut pool = Pool::unjoined(n, 78, lan);
         pool.loss = loss;
-        for who in 1..n as u32 {
-            pool.join(who, 0);
+        for joiner in 1..n as u32 {
+            pool.join(joiner, 0);
         }
         let known = pool
             .until(300 * SECOND, 50 * MILLI, |pool| pool.members.iter().all(|member| member.swim.member_count() == n));

@@ -3,7 +3,7 @@
 
 use crate::load;
 use crate::process::Server;
-use crate::scenarios::{Figure, Figures, VALUE, get_requests, put_request};
+use crate::scenarios::{Measurement, Measurements, VALUE, get_requests, put_request};
 use std::time::{Duration, Instant};
 
 /// A cluster whose agents all run the same binary. They are killed on drop.
@@ -56,46 +56,46 @@ impl Cluster {
     }
 
     /// Measures the idle memory and CPU use of the client agent and the servers.
-    pub async fn idle(&self, time: Duration) -> Vec<Figure> {
+    pub async fn idle(&self, time: Duration) -> Vec<Measurement> {
         let cpu = |servers: &[Server]| servers.iter().map(Server::cpu_seconds).sum::<f64>();
         let (servers, client) = (cpu(&self.servers), self.client.cpu_seconds());
         tokio::time::sleep(time).await;
         let share = |before: f64, after: f64| (after - before) / time.as_secs_f64() * 100.0;
         let rss = self.servers.iter().map(Server::rss_mib).fold(0.0, f64::max);
         vec![
-            Figure::small("client agent, RSS idle", self.client.rss_mib(), "MiB"),
-            Figure::small("client agent, CPU idle", share(client, self.client.cpu_seconds()), "%"),
-            Figure::small("3 servers, largest RSS idle", rss, "MiB"),
-            Figure::small("3 servers, CPU idle, all together", share(servers, cpu(&self.servers)), "%"),
+            Measurement::cost("client agent, RSS idle", self.client.rss_mib(), "MiB"),
+            Measurement::cost("client agent, CPU idle", share(client, self.client.cpu_seconds()), "%"),
+            Measurement::cost("3 servers, largest RSS idle", rss, "MiB"),
+            Measurement::cost("3 servers, CPU idle, all together", share(servers, cpu(&self.servers)), "%"),
         ]
     }
 
     /// Measures writes and reads through the leader, a follower and the client agent.
-    pub async fn load(&self, time: Duration) -> Figures {
+    pub async fn load(&self, time: Duration) -> Measurements {
         let leader = self.leader()?;
         let follower = (leader + 1) % self.servers.len();
-        let mut figures = Vec::new();
-        let places =
+        let mut results = Vec::new();
+        let targets =
             [("leader", &self.servers[leader]), ("follower", &self.servers[follower]), ("client", &self.client)];
-        for (place, server) in places {
+        for (role, server) in targets {
             let outcome = load::http(&server.http, 64, time, put_request);
-            figures.push(Figure::rate(&format!("3 servers, KV put through {place}"), &outcome.await));
+            results.push(Measurement::rate(&format!("3 servers, KV put through {role}"), &outcome.await));
             for (mode, query) in [("default", ""), ("stale", "?stale"), ("consistent", "?consistent")] {
                 let outcome = load::http(&server.http, 64, time, get_requests(query));
-                figures.push(Figure::rate(&format!("3 servers, KV get {mode} through {place}"), &outcome.await));
+                results.push(Measurement::rate(&format!("3 servers, KV get {mode} through {role}"), &outcome.await));
             }
         }
-        Ok(figures)
+        Ok(results)
     }
 
     /// Kills the leader, measures the time until a follower acknowledges a write, and restarts it.
-    pub fn lose_leader(&mut self) -> Figures {
+    pub fn lose_leader(&mut self) -> Measurements {
         let leader = self.leader()?;
         let survivor = (leader + 1) % self.servers.len();
         self.servers[leader].kill();
         let waited = self.servers[survivor].wait_write()?;
         self.servers[leader].restart()?;
         self.servers[leader].wait_write()?;
-        Ok(vec![Figure::small("3 servers, leader killed to next write", waited.as_secs_f64() * 1e3, "ms")])
+        Ok(vec![Measurement::cost("3 servers, leader killed to next write", waited.as_secs_f64() * 1e3, "ms")])
     }
 }

@@ -1,11 +1,11 @@
 //! Runs the KV workloads against etcd, which also persists each write to a quorum before
 //! responding. Each client has one gRPC connection with one request in flight.
 
-use crate::grpc::{self, Answers, Failure, framed};
+use crate::grpc::{self, Failure, ResponseStream, framed};
 use crate::load::{self, Histogram, Outcome};
 use crate::process::{cpu_seconds, rss_mib, run};
-use crate::scenarios::{Figure, Figures, SERVER_CPU, VALUE, measured_by, new_value};
-use crate::watchers::{Crowd, Over, Subject, Watched, Watcher};
+use crate::scenarios::{Measurement, Measurements, SERVER_CPU, VALUE, measured_by, new_value};
+use crate::watchers::{Subject, Transport, WatchResult, Watcher, WatcherGroup};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http_body_util::{Full, StreamBody};
@@ -35,7 +35,7 @@ mod messages {
 
     /// `RangeRequest`.
     #[derive(Clone, PartialEq, prost::Message)]
-    pub struct Find {
+    pub struct RangeRequest {
         #[prost(bytes = "vec", tag = "1")]
         pub key: Vec<u8>,
         /// Allows a stale read from this server's local state.
@@ -45,31 +45,31 @@ mod messages {
 
     /// `RangeResponse`.
     #[derive(Clone, PartialEq, prost::Message)]
-    pub struct Found {
+    pub struct RangeResponse {
         #[prost(int64, tag = "4")]
         pub count: i64,
     }
 
     /// `PutResponse`, with all fields ignored.
     #[derive(Clone, PartialEq, prost::Message)]
-    pub struct Done {}
+    pub struct PutResponse {}
 
     /// `WatchRequest` that creates a watch.
     #[derive(Clone, PartialEq, prost::Message)]
     pub struct Watch {
         #[prost(message, optional, tag = "1")]
-        pub create: Option<Find>,
+        pub create: Option<RangeRequest>,
     }
 
     /// `WatchResponse`.
     #[derive(Clone, PartialEq, prost::Message)]
-    pub struct Seen {
+    pub struct WatchResponse {
         #[prost(bool, tag = "3")]
         pub created: bool,
     }
 }
 
-use messages::{Done, Find, Found, Put, Seen, Watch};
+use messages::{Put, PutResponse, RangeRequest, RangeResponse, Watch, WatchResponse};
 
 const PUT: &str = "etcdserverpb.KV/Put";
 const RANGE: &str = "etcdserverpb.KV/Range";
@@ -93,7 +93,7 @@ impl Drop for Etcd {
     }
 }
 
-fn text(error: impl std::fmt::Display) -> String {
+fn etcd_error(error: impl std::fmt::Display) -> String {
     format!("etcd: {error}")
 }
 
@@ -103,7 +103,7 @@ impl Etcd {
         let host = format!("127.220.{}.99", std::process::id() % 250);
         let dir = std::env::temp_dir().join(format!("compare-{host}"));
         let _ = std::fs::remove_dir_all(&dir);
-        std::fs::create_dir_all(&dir).map_err(text)?;
+        std::fs::create_dir_all(&dir).map_err(etcd_error)?;
         let (clients, peers) = (format!("http://{host}:2379"), format!("http://{host}:2380"));
         let command = [
             "--name=one".to_owned(),
@@ -120,7 +120,7 @@ impl Etcd {
         let started = Instant::now();
         while let Err(error) = put(&etcd.address, 0..KEYS).await {
             if started.elapsed() > Duration::from_secs(30) {
-                return Err(text(error));
+                return Err(etcd_error(error));
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -128,17 +128,17 @@ impl Etcd {
     }
 
     /// Returns the idle RSS.
-    pub fn idle(&self) -> Figure {
-        Figure::small("RSS idle", rss_mib(self.child.id()), "MiB")
+    pub fn idle(&self) -> Measurement {
+        Measurement::cost("RSS idle", rss_mib(self.child.id()), "MiB")
     }
 
-    async fn measured(&self, row: &str, load: impl Future<Output = Outcome>) -> [Figure; 2] {
+    async fn measured(&self, row: &str, load: impl Future<Output = Outcome>) -> [Measurement; 2] {
         measured_by(|| cpu_seconds(self.child.id()), SERVER_CPU, row, load).await
     }
 
     /// Runs a scenario. Returns no results if etcd has no equivalent.
-    pub async fn figures(&self, scenario: &str, time: Duration) -> Figures {
-        let mut figures = Vec::new();
+    pub async fn run_scenario(&self, scenario: &str, time: Duration) -> Measurements {
+        let mut results = Vec::new();
         match scenario {
             "put" => {
                 for connections in [1, 64, 256] {
@@ -146,40 +146,40 @@ impl Etcd {
                         let key = format!("write/{connection}/{}", turn % KEYS).into_bytes();
                         framed(&Put { key, value: new_value() })
                     };
-                    let load = keep_busy::<Done>(self.address.clone(), PUT, connections, time, make);
-                    figures.extend(self.measured(&format!("KV put, {connections} connections"), load).await);
+                    let load = keep_busy::<PutResponse>(self.address.clone(), PUT, connections, time, make);
+                    results.extend(self.measured(&format!("KV put, {connections} connections"), load).await);
                 }
             }
             "get" => {
                 for (mode, serializable) in [("stale", true), ("consistent", false)] {
                     let make = move |connection, turn| {
                         let key = format!("read/{}", (connection as u64 * 31 + turn) % KEYS).into_bytes();
-                        framed(&Find { key, serializable })
+                        framed(&RangeRequest { key, serializable })
                     };
-                    let load = keep_busy::<Found>(self.address.clone(), RANGE, 64, time, make);
-                    figures.extend(self.measured(&format!("KV get {mode}, 64 connections"), load).await);
+                    let load = keep_busy::<RangeResponse>(self.address.clone(), RANGE, 64, time, make);
+                    results.extend(self.measured(&format!("KV get {mode}, 64 connections"), load).await);
                 }
             }
             _ => {}
         }
-        Ok(figures)
+        Ok(results)
     }
 
     /// Measures how fast a change to one key reaches `count` watchers.
-    pub async fn watchers(&self, count: usize) -> Figures {
+    pub async fn watchers(&self, count: usize) -> Measurements {
         let before = rss_mib(self.child.id());
         let mut tasks: Vec<Watcher> = Vec::with_capacity(count);
         for number in 0..count {
-            let mut answers = watch(number, &self.address).await.map_err(text)?;
+            let mut responses = watch(number, &self.address).await.map_err(etcd_error)?;
             tasks.push(tokio::spawn(async move {
-                answers.next().await?.ok_or_else(|| answers.reason())?;
-                Ok((Instant::now(), Box::new(answers) as _))
+                responses.next().await?.ok_or_else(|| responses.reason())?;
+                Ok((Instant::now(), Box::new(responses) as _))
             }));
         }
-        let change = async { put(&self.address, 0..1).await.map_err(text) };
-        Ok(Watched::measure(self.child.id(), tasks, change)
+        let change = async { put(&self.address, 0..1).await.map_err(etcd_error) };
+        Ok(WatchResult::measure(self.child.id(), tasks, change)
             .await?
-            .rows(Crowd { count, of: Subject::Key, over: Over::Http }, before))
+            .rows(WatcherGroup { count, subject: Subject::Key, transport: Transport::Http }, before))
     }
 }
 
@@ -188,34 +188,34 @@ async fn put(address: &str, keys: Range<u64>) -> Result<(), Failure> {
     let mut sender = grpc::connect(TcpStream::connect(address).await?).await?;
     for key in keys {
         let put = Put { key: format!("read/{key}").into_bytes(), value: VALUE.to_vec() };
-        ask::<Done>(&mut sender, PUT, framed(&put)).await?;
+        call_unary::<PutResponse>(&mut sender, PUT, framed(&put)).await?;
     }
     Ok(())
 }
 
 /// Makes a unary gRPC call.
-async fn ask<A: Message + Default>(
+async fn call_unary<A: Message + Default>(
     sender: &mut SendRequest<Full<Bytes>>,
     method: &str,
     message: Bytes,
 ) -> Result<A, Failure> {
-    let mut answers: Answers<A> = grpc::call(sender, method, Full::new(message)).await?;
-    let answer = answers.next().await?.ok_or_else(|| answers.reason())?;
+    let mut responses: ResponseStream<A> = grpc::call(sender, method, Full::new(message)).await?;
+    let response = responses.next().await?.ok_or_else(|| responses.reason())?;
     // The gRPC status follows the message.
-    answers.next().await?;
-    Ok(answer)
+    responses.next().await?;
+    Ok(response)
 }
 
 /// Watches the first key as client `number`.
-async fn watch(number: usize, address: &str) -> Result<Answers<Seen>, Failure> {
+async fn watch(number: usize, address: &str) -> Result<ResponseStream<WatchResponse>, Failure> {
     let mut sender = grpc::connect(load::connect_as(number, address).await?).await?;
-    let watch = framed(&Watch { create: Some(Find { key: b"read/0".to_vec(), serializable: false }) });
+    let watch = framed(&Watch { create: Some(RangeRequest { key: b"read/0".to_vec(), serializable: false }) });
     // Keep the request stream open, because closing it cancels the watch.
     let body = StreamBody::new(stream::iter([Ok::<_, Infallible>(Frame::data(watch))]).chain(stream::pending()));
-    let mut answers: Answers<Seen> = grpc::call(&mut sender, WATCH, body).await?;
-    match answers.next().await? {
-        Some(Seen { created: true }) => Ok(answers),
-        _ => Err(answers.reason().into()),
+    let mut responses: ResponseStream<WatchResponse> = grpc::call(&mut sender, WATCH, body).await?;
+    match responses.next().await? {
+        Some(WatchResponse { created: true }) => Ok(responses),
+        _ => Err(responses.reason().into()),
     }
 }
 
@@ -240,7 +240,7 @@ async fn keep_busy<A: Message + Default>(
                 if sent >= deadline {
                     break;
                 }
-                match ask::<A>(&mut sender, method, make(number, turn)).await {
+                match call_unary::<A>(&mut sender, method, make(number, turn)).await {
                     Ok(_) => latency.record(sent.elapsed()),
                     Err(_) => failures += 1,
                 }

@@ -44,13 +44,17 @@ where
 ///
 /// # Errors
 /// Returns an error if the connection is closed.
-pub async fn call<B, A>(sender: &mut SendRequest<B>, method: &str, body: B) -> Result<Answers<A>, Failure>
+pub async fn call<B, A>(sender: &mut SendRequest<B>, method: &str, body: B) -> Result<ResponseStream<A>, Failure>
 where
     B: Body<Data: Send, Error: Into<Failure>> + Send + Unpin + 'static,
 {
     let request = Request::post(format!("http://bench/{method}"));
     let request = request.header("content-type", "application/grpc").header("te", "trailers");
-    Ok(Answers { answer: sender.send_request(request.body(body)?).await?, read: BytesMut::new(), kind: PhantomData })
+    Ok(ResponseStream {
+        response: sender.send_request(request.body(body)?).await?,
+        buffer: BytesMut::new(),
+        kind: PhantomData,
+    })
 }
 
 /// Encodes a message as an uncompressed, length-prefixed gRPC frame.
@@ -63,27 +67,27 @@ pub fn framed(message: &impl Message) -> Bytes {
 }
 
 /// The message stream of a gRPC response.
-pub struct Answers<A> {
-    answer: Response<Incoming>,
-    read: BytesMut,
+pub struct ResponseStream<A> {
+    response: Response<Incoming>,
+    buffer: BytesMut,
     kind: PhantomData<A>,
 }
 
-impl<A: Message + Default> Answers<A> {
+impl<A: Message + Default> ResponseStream<A> {
     /// Returns the next message, or `None` at the end of the stream.
     ///
     /// # Errors
     /// Returns an error if the connection is closed or the message cannot be decoded.
     pub async fn next(&mut self) -> Result<Option<A>, Failure> {
         loop {
-            if let Some(length) = self.read.get(1..5) {
+            if let Some(length) = self.buffer.get(1..5) {
                 let end = 5 + u32::from_be_bytes(length.try_into()?) as usize;
-                if self.read.len() >= end {
-                    return Ok(Some(A::decode(&self.read.split_to(end)[5..])?));
+                if self.buffer.len() >= end {
+                    return Ok(Some(A::decode(&self.buffer.split_to(end)[5..])?));
                 }
             }
-            match self.answer.frame().await.transpose()? {
-                Some(frame) => frame.into_data().into_iter().for_each(|data| self.read.extend_from_slice(&data)),
+            match self.response.frame().await.transpose()? {
+                Some(frame) => frame.into_data().into_iter().for_each(|data| self.buffer.extend_from_slice(&data)),
                 None => return Ok(None),
             }
         }
@@ -91,6 +95,6 @@ impl<A: Message + Default> Answers<A> {
 
     /// Returns the `grpc-message` header, which explains why the stream ended.
     pub fn reason(&self) -> String {
-        format!("{:?}", self.answer.headers().get("grpc-message"))
+        format!("{:?}", self.response.headers().get("grpc-message"))
     }
 }

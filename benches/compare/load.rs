@@ -35,8 +35,8 @@ impl Histogram {
     }
 
     fn merge(&mut self, other: &Histogram) {
-        for (mine, theirs) in self.buckets.iter_mut().zip(&other.buckets) {
-            *mine += theirs;
+        for (bucket, other_bucket) in self.buckets.iter_mut().zip(&other.buckets) {
+            *bucket += other_bucket;
         }
         self.count += other.count;
     }
@@ -48,11 +48,11 @@ impl Histogram {
 
     /// Returns the latency in milliseconds at quantile `share` (0 to 1).
     pub fn quantile_ms(&self, share: f64) -> f64 {
-        let wanted = (self.count as f64 * share).ceil() as u64;
+        let rank = (self.count as f64 * share).ceil() as u64;
         let mut seen = 0;
         for (bucket, count) in self.buckets.iter().enumerate() {
             seen += count;
-            if seen >= wanted.max(1) {
+            if seen >= rank.max(1) {
                 let (power, part) = (bucket / 16, bucket % 16);
                 return ((16 + part as u64) << (power.max(4) - 4)) as f64 / 1e6;
             }
@@ -102,13 +102,13 @@ impl Connection {
     async fn open_with(address: &str, tls: Option<&Arc<ClientConfig>>) -> std::io::Result<Connection> {
         let connection = Connection::open(address).await?;
         match tls {
-            Some(config) => connection.secured(config).await,
+            Some(config) => connection.start_tls(config).await,
             None => Ok(connection),
         }
     }
 
     /// Upgrades the connection to TLS.
-    pub async fn secured(self, config: &Arc<ClientConfig>) -> std::io::Result<Connection> {
+    pub async fn start_tls(self, config: &Arc<ClientConfig>) -> std::io::Result<Connection> {
         let name = ServerName::try_from("bench").map_err(std::io::Error::other)?;
         Ok(Connection {
             stream: Box::new(TlsConnector::from(config.clone()).connect(name, self.stream).await?),
@@ -188,8 +188,8 @@ impl Connection {
 /// Connects as client `number`. Clients are spread over source addresses because servers limit
 /// connections per IP and each IP has a limited number of ephemeral ports.
 pub async fn connect_as(number: usize, address: &str) -> std::io::Result<TcpStream> {
-    const OF_ADDRESS: usize = 5000;
-    let source = Ipv4Addr::new(127, 99, 0, (number / OF_ADDRESS) as u8 + 1);
+    const CLIENTS_PER_ADDRESS: usize = 5000;
+    let source = Ipv4Addr::new(127, 99, 0, (number / CLIENTS_PER_ADDRESS) as u8 + 1);
     let socket = TcpSocket::new_v4()?;
     socket.set_nodelay(true)?;
     socket.bind((source, 0).into())?;
@@ -238,11 +238,11 @@ pub async fn http_over(
                     let bytes = make(number, turn);
                     turn += 1;
                     let sent = Instant::now();
-                    let answer = match &mut connection {
+                    let response = match &mut connection {
                         Some(open) => open.exchange(&bytes).await,
                         None => Err(std::io::ErrorKind::NotConnected.into()),
                     };
-                    match answer {
+                    match response {
                         Ok((200, _)) => latency.record(sent.elapsed()),
                         Ok(_) => failures += 1,
                         Err(_) => {
@@ -262,7 +262,7 @@ pub async fn http_over(
 ///
 /// # Errors
 /// Returns an error if a request fails or gets a status other than 200.
-pub async fn each(
+pub async fn send_all(
     address: &str,
     connections: usize,
     count: usize,
@@ -306,7 +306,7 @@ pub async fn sum(clients: Vec<JoinHandle<(Histogram, u64)>>, duration: Duration)
 }
 
 /// Sends DNS queries on `sockets` UDP sockets, each with one query in flight.
-pub async fn dns(address: &str, sockets: usize, duration: Duration, question: Vec<u8>) -> Outcome {
+pub async fn dns(address: &str, sockets: usize, duration: Duration, query: Vec<u8>) -> Outcome {
     let deadline = Instant::now() + duration;
     let local: SocketAddr = format!("{}:0", address.split(':').next().unwrap_or("127.0.0.1"))
         .parse()
@@ -314,7 +314,7 @@ pub async fn dns(address: &str, sockets: usize, duration: Duration, question: Ve
     let lost = Arc::new(AtomicU64::new(0));
     let tasks: Vec<_> = (0..sockets)
         .map(|number| {
-            let (address, mut question, lost) = (address.to_owned(), question.clone(), lost.clone());
+            let (address, mut query, lost) = (address.to_owned(), query.clone(), lost.clone());
             tokio::spawn(async move {
                 let mut latency = Histogram::default();
                 let Ok(socket) = UdpSocket::bind(local).await else { return latency };
@@ -324,13 +324,13 @@ pub async fn dns(address: &str, sockets: usize, duration: Duration, question: Ve
                 let (mut buffer, mut id) = ([0; 4096], number as u16);
                 while Instant::now() < deadline {
                     id = id.wrapping_add(1);
-                    question[..2].copy_from_slice(&id.to_be_bytes());
+                    query[..2].copy_from_slice(&id.to_be_bytes());
                     let sent = Instant::now();
-                    let answered = socket.send(&question).await.is_ok()
+                    let responded = socket.send(&query).await.is_ok()
                         && tokio::time::timeout(Duration::from_secs(1), socket.recv(&mut buffer))
                             .await
                             .is_ok_and(|read| read.is_ok_and(|length| length > 12 && buffer[..2] == id.to_be_bytes()));
-                    if answered && buffer[3] & 15 == 0 && buffer[7] > 0 {
+                    if responded && buffer[3] & 15 == 0 && buffer[7] > 0 {
                         latency.record(sent.elapsed());
                     } else {
                         lost.fetch_add(1, Ordering::Relaxed);
@@ -352,21 +352,21 @@ pub async fn dns(address: &str, sockets: usize, duration: Duration, question: Ve
 }
 
 /// Sends one DNS query and returns the response.
-pub fn dns_answer(address: &str, question: &[u8]) -> Result<Vec<u8>, String> {
-    let ask = || {
+pub fn dns_exchange(address: &str, query: &[u8]) -> Result<Vec<u8>, String> {
+    let send = || {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
         socket.set_read_timeout(Some(Duration::from_secs(5)))?;
-        socket.send_to(question, address)?;
-        let mut answer = vec![0; 4096];
-        let length = socket.recv(&mut answer)?;
-        answer.truncate(length);
-        Ok(answer)
+        socket.send_to(query, address)?;
+        let mut response = vec![0; 4096];
+        let length = socket.recv(&mut response)?;
+        response.truncate(length);
+        Ok(response)
     };
-    ask().map_err(|error: std::io::Error| format!("no response from {address}: {error}"))
+    send().map_err(|error: std::io::Error| format!("no response from {address}: {error}"))
 }
 
 /// Encodes a DNS query with an EDNS payload size of 1232.
-pub fn dns_question(name: &str, kind: u16) -> Vec<u8> {
+pub fn dns_query(name: &str, kind: u16) -> Vec<u8> {
     let mut bytes = vec![0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 1];
     for label in name.split('.').filter(|label| !label.is_empty()) {
         bytes.push(label.len() as u8);

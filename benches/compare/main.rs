@@ -25,10 +25,10 @@
 //! A server whose name ends in `+acl` runs with ACLs enabled and a broadly privileged token. Pass
 //! the same binary twice, as in `on+acl=X off=X`, to measure the cost of ACLs.
 
+mod baseline;
 mod cluster;
 mod envoys;
 mod etcd;
-mod floor;
 mod grpc;
 mod load;
 mod mesh;
@@ -39,13 +39,13 @@ mod watchers;
 use cluster::Cluster;
 use etcd::Etcd;
 use process::Server;
-use scenarios::{Better, Figure, Figures};
+use scenarios::{Better, Measurement, Measurements};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use watchers::{Crowd, Over, SERVICE, Subject};
+use watchers::{SERVICE, Subject, Transport, WatcherGroup};
 
 /// How long idle agents are observed. Some background tasks run only every 30 seconds.
-const QUIET: Duration = Duration::from_secs(60);
+const IDLE_DURATION: Duration = Duration::from_secs(60);
 
 struct Options {
     binaries: Vec<(String, String)>,
@@ -62,8 +62,8 @@ struct Options {
 }
 
 impl Options {
-    fn wants(&self, scenario: &str) -> bool {
-        self.only.is_empty() || self.asks(scenario)
+    fn is_enabled(&self, scenario: &str) -> bool {
+        self.only.is_empty() || self.is_requested(scenario)
     }
 
     /// Starts one server per binary.
@@ -76,16 +76,16 @@ impl Options {
         self.names().iter().position(|column| column == name).unwrap_or_default()
     }
 
-    fn asks(&self, scenario: &str) -> bool {
+    fn is_requested(&self, scenario: &str) -> bool {
         self.only.iter().any(|only| only == scenario)
     }
 
     /// Returns the column names: the binaries, followed by Envoy, etcd and the baseline.
     fn names(&self) -> Vec<String> {
-        let envoy = self.envoy.as_ref().filter(|_| self.asks("mesh")).map(|_| mesh::ENVOY);
+        let envoy = self.envoy.as_ref().filter(|_| self.is_requested("mesh")).map(|_| mesh::ENVOY);
         let etcd = self.etcd.as_ref().map(|_| etcd::NAME);
-        let floor = self.asks("floors").then_some(floor::NAME);
-        let others = [envoy, etcd, floor].into_iter().flatten().map(str::to_owned);
+        let baseline_name = self.is_requested("floors").then_some(baseline::NAME);
+        let others = [envoy, etcd, baseline_name].into_iter().flatten().map(str::to_owned);
         self.binaries.iter().map(|(name, _)| name.clone()).chain(others).collect()
     }
 }
@@ -139,7 +139,7 @@ fn main() {
     if let [first, protocol, address] = &args[..]
         && first == "--floor"
     {
-        if let Err(error) = floor::serve(protocol, address) {
+        if let Err(error) = baseline::serve(protocol, address) {
             eprintln!("compare: baseline {protocol} {address}: {error}");
             std::process::exit(1);
         }
@@ -171,12 +171,12 @@ struct Table {
 }
 
 impl Table {
-    fn add(&mut self, server: usize, figures: Vec<Figure>) {
-        for figure in figures {
-            if !self.rows.iter().any(|(row, ..)| *row == figure.row) {
-                self.rows.push((figure.row.clone(), figure.unit, figure.better));
+    fn add(&mut self, server: usize, results: Vec<Measurement>) {
+        for measurement in results {
+            if !self.rows.iter().any(|(row, ..)| *row == measurement.row) {
+                self.rows.push((measurement.row.clone(), measurement.unit, measurement.better));
             }
-            self.values.entry((figure.row, server)).or_default().push((figure.value, figure.remark));
+            self.values.entry((measurement.row, server)).or_default().push((measurement.value, measurement.remark));
         }
     }
 
@@ -212,10 +212,12 @@ impl Table {
             }
             for other in medians.iter().skip(1) {
                 cells.push(match (&medians[0], other) {
-                    (Some((mine, _)), Some((theirs, _))) if *better == Better::Higher || mine > theirs => {
-                        format!("{:.2} x", mine / theirs)
+                    (Some((first_value, _)), Some((other_value, _)))
+                        if *better == Better::Higher || first_value > other_value =>
+                    {
+                        format!("{:.2} x", first_value / other_value)
                     }
-                    (Some((mine, _)), Some((theirs, _))) => format!("1/{:.2}", theirs / mine),
+                    (Some((first_value, _)), Some((other_value, _))) => format!("1/{:.2}", other_value / first_value),
                     _ => "-".to_owned(),
                 });
             }
@@ -227,36 +229,36 @@ impl Table {
 
 async fn compare(options: Options) -> Result<(), String> {
     let mut table = Table::default();
-    if ["put", "get", "health", "changes", "dns", "keys"].iter().any(|scenario| options.wants(scenario)) {
+    if ["put", "get", "health", "changes", "dns", "keys"].iter().any(|scenario| options.is_enabled(scenario)) {
         compare_servers(&options, &mut table).await?;
     }
-    if options.asks("floors") {
-        compare_floors(&options, &mut table).await?;
+    if options.is_requested("floors") {
+        compare_baselines(&options, &mut table).await?;
     }
-    if options.wants("watchers") {
+    if options.is_enabled("watchers") {
         compare_watchers(&options, &mut table).await?;
     }
-    if options.wants("quiet") {
+    if options.is_enabled("quiet") {
         compare_quiet(&options, &mut table).await?;
     }
-    if options.wants("cluster") {
+    if options.is_enabled("cluster") {
         compare_clusters(&options, &mut table).await?;
     }
-    if options.asks("catalog") {
+    if options.is_requested("catalog") {
         for (number, (name, binary)) in options.binaries.iter().enumerate() {
             eprintln!("catalog {name}");
             let mut server = Server::start(name, binary, number)?;
             table.add(number, scenarios::catalog(&mut server, options.nodes).await?);
         }
     }
-    if options.asks("envoys") {
+    if options.is_requested("envoys") {
         for (number, (name, binary)) in options.binaries.iter().enumerate() {
             eprintln!("Envoys {name}");
             let agent = envoys::start(name, binary, number)?;
             table.add(number, envoys::load(&agent, options.envoys).await?);
         }
     }
-    if options.asks("mesh") {
+    if options.is_requested("mesh") {
         compare_proxies(&options, &mut table).await?;
     }
     table.print(&options.names());
@@ -264,18 +266,21 @@ async fn compare(options: Options) -> Result<(), String> {
 }
 
 /// Measures each request type against the servers and its baseline, back to back.
-async fn compare_floors(options: &Options, table: &mut Table) -> Result<(), String> {
+async fn compare_baselines(options: &Options, table: &mut Table) -> Result<(), String> {
     let servers = options.servers()?;
     servers.iter().try_for_each(scenarios::prepare)?;
     let time = Duration::from_secs_f64(options.seconds);
-    for (row, kind) in floor::ROWS {
+    for (row, kind) in baseline::ROWS {
         eprintln!("baseline {row}");
-        let floor = kind.floor(&servers[0])?;
+        let baseline_server = kind.baseline(&servers[0])?;
         for _ in 0..options.rounds {
             for (number, server) in servers.iter().enumerate() {
-                table.add(number, kind.figures(row, kind.address(server), server.process(), time).await);
+                table.add(number, kind.measure(row, kind.address(server), server.process(), time).await);
             }
-            table.add(options.column(floor::NAME), kind.figures(row, &floor.address, floor.process(), time).await);
+            table.add(
+                options.column(baseline::NAME),
+                kind.measure(row, &baseline_server.address, baseline_server.process(), time).await,
+            );
         }
     }
     Ok(())
@@ -286,7 +291,7 @@ async fn compare_proxies(options: &Options, table: &mut Table) -> Result<(), Str
     let (mut agents, mut contenders) = (Vec::new(), Vec::new());
     for (number, (name, binary)) in options.binaries.iter().enumerate() {
         let agent = mesh::Mesh::start(name, binary, number).await?;
-        contenders.push(agent.own().await?);
+        contenders.push(agent.builtin_proxies().await?);
         agents.push(agent);
     }
     if let (Some(envoy), Some(agent)) = (&options.envoy, agents.first()) {
@@ -304,7 +309,7 @@ async fn compare_proxies(options: &Options, table: &mut Table) -> Result<(), Str
         }
     }
     for (number, contender) in contenders.iter().enumerate() {
-        table.add(number, vec![contender.crowd().await?]);
+        table.add(number, vec![contender.rss_with_open_connections().await?]);
     }
     Ok(())
 }
@@ -317,9 +322,9 @@ async fn compare_clusters(options: &Options, table: &mut Table) -> Result<(), St
     }
     tokio::time::sleep(Duration::from_secs(10)).await;
     eprintln!("idle clusters");
-    let idle = clusters.iter().map(|cluster| cluster.idle(QUIET));
-    for (number, figures) in futures::future::join_all(idle).await.into_iter().enumerate() {
-        table.add(number, figures);
+    let idle = clusters.iter().map(|cluster| cluster.idle(IDLE_DURATION));
+    for (number, results) in futures::future::join_all(idle).await.into_iter().enumerate() {
+        table.add(number, results);
     }
     let time = Duration::from_secs_f64(options.seconds);
     for round in 0..options.rounds {
@@ -334,18 +339,18 @@ async fn compare_clusters(options: &Options, table: &mut Table) -> Result<(), St
 
 /// Compares blocking queries, starting a fresh server for each measurement.
 async fn compare_watchers(options: &Options, table: &mut Table) -> Result<(), String> {
-    let crowds = [
-        Crowd { count: options.watchers, of: Subject::Key, over: Over::Http },
-        Crowd { count: options.watchers, of: SERVICE, over: Over::Http },
-        Crowd { count: options.watchers, of: SERVICE, over: Over::Https },
-        Crowd { count: options.streams, of: SERVICE, over: Over::Streams },
-        Crowd { count: options.streams, of: Subject::OwnKeys, over: Over::Streams },
+    let groups = [
+        WatcherGroup { count: options.watchers, subject: Subject::Key, transport: Transport::Http },
+        WatcherGroup { count: options.watchers, subject: SERVICE, transport: Transport::Http },
+        WatcherGroup { count: options.watchers, subject: SERVICE, transport: Transport::Https },
+        WatcherGroup { count: options.streams, subject: SERVICE, transport: Transport::Streams },
+        WatcherGroup { count: options.streams, subject: Subject::OwnKeys, transport: Transport::Streams },
     ];
     for round in 0..options.rounds {
         for (number, (name, binary)) in options.binaries.iter().enumerate() {
             eprintln!("round {} watchers {name}", round + 1);
-            for crowd in crowds.into_iter().filter(|crowd| crowd.count > 0) {
-                table.add(number, crowd.figures(&Server::start(name, binary, number)?).await?);
+            for group in groups.into_iter().filter(|group| group.count > 0) {
+                table.add(number, group.measure(&Server::start(name, binary, number)?).await?);
             }
         }
         if let Some(binary) = &options.etcd {
@@ -362,22 +367,22 @@ async fn compare_quiet(options: &Options, table: &mut Table) -> Result<(), Strin
     let servers = options.servers()?;
     tokio::time::sleep(Duration::from_secs(5)).await;
     let before: Vec<f64> = servers.iter().map(Server::cpu_seconds).collect();
-    tokio::time::sleep(QUIET).await;
+    tokio::time::sleep(IDLE_DURATION).await;
     for (number, (server, before)) in servers.iter().zip(before).enumerate() {
-        let share = (server.cpu_seconds() - before) / QUIET.as_secs_f64() * 100.0;
-        table.add(number, vec![Figure::small("quiet server, CPU", share, "%")]);
+        let share = (server.cpu_seconds() - before) / IDLE_DURATION.as_secs_f64() * 100.0;
+        table.add(number, vec![Measurement::cost("quiet server, CPU", share, "%")]);
     }
-    let crowd = Crowd { count: options.watchers, of: SERVICE, over: Over::Http };
-    let left = servers.iter().map(|server| crowd.left_behind(server));
-    for (number, figures) in futures::future::try_join_all(left).await?.into_iter().enumerate() {
-        table.add(number, figures);
+    let group = WatcherGroup { count: options.watchers, subject: SERVICE, transport: Transport::Http };
+    let left = servers.iter().map(|server| group.measure_retained_memory(server));
+    for (number, results) in futures::future::try_join_all(left).await?.into_iter().enumerate() {
+        table.add(number, results);
     }
     Ok(())
 }
 
 /// Compares single servers.
 async fn compare_servers(options: &Options, table: &mut Table) -> Result<(), String> {
-    let wanted = |name: &str| options.wants(name);
+    let enabled = |name: &str| options.is_enabled(name);
     let time = Duration::from_secs_f64(options.seconds);
     let servers = options.servers()?;
     let etcd = match &options.etcd {
@@ -386,11 +391,11 @@ async fn compare_servers(options: &Options, table: &mut Table) -> Result<(), Str
     };
     for (number, server) in servers.iter().enumerate() {
         let start = server.first_write.as_secs_f64() * 1e3;
-        table.add(number, vec![Figure::small("start to first write", start, "ms")]);
+        table.add(number, vec![Measurement::cost("start to first write", start, "ms")]);
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
     for (number, server) in servers.iter().enumerate() {
-        table.add(number, vec![Figure::small("RSS idle", server.rss_mib(), "MiB")]);
+        table.add(number, vec![Measurement::cost("RSS idle", server.rss_mib(), "MiB")]);
         scenarios::prepare(server)?;
     }
     if let Some((number, etcd)) = &etcd {
@@ -399,28 +404,28 @@ async fn compare_servers(options: &Options, table: &mut Table) -> Result<(), Str
     for round in 0..options.rounds {
         for scenario in ["put", "get", "health", "changes", "dns"] {
             for (number, server) in servers.iter().enumerate() {
-                if !wanted(scenario) {
+                if !enabled(scenario) {
                     continue;
                 }
                 eprintln!("round {} {scenario} {}", round + 1, server.name);
-                let figures: Figures = match scenario {
+                let results: Measurements = match scenario {
                     "put" => scenarios::put(server, time).await,
                     "get" => scenarios::get(server, time).await,
                     "health" => scenarios::health(server, time).await,
                     "changes" => scenarios::changes(server, time).await,
                     _ => scenarios::dns(server, time).await,
                 };
-                table.add(number, figures?);
+                table.add(number, results?);
             }
-            if let Some((number, etcd)) = etcd.as_ref().filter(|_| wanted(scenario)) {
-                table.add(*number, etcd.figures(scenario, time).await?);
+            if let Some((number, etcd)) = etcd.as_ref().filter(|_| enabled(scenario)) {
+                table.add(*number, etcd.run_scenario(scenario, time).await?);
             }
         }
     }
     for (number, server) in servers.iter().enumerate() {
-        table.add(number, vec![Figure::small("RSS after load", server.rss_mib(), "MiB")]);
+        table.add(number, vec![Measurement::cost("RSS after load", server.rss_mib(), "MiB")]);
     }
-    if options.keys > 0 && wanted("keys") {
+    if options.keys > 0 && enabled("keys") {
         for (number, server) in servers.iter().enumerate() {
             eprintln!("keys {}", server.name);
             table.add(number, scenarios::million(server, options.keys).await?);

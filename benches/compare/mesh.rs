@@ -4,7 +4,7 @@
 
 use crate::load::{self, Connection, Histogram, Outcome};
 use crate::process::{Server, cpu_seconds, rss_mib, run, stop};
-use crate::scenarios::{Figure, measured_by};
+use crate::scenarios::{Measurement, measured_by};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::Child;
@@ -19,10 +19,10 @@ pub const ENVOY: &str = "envoy";
 const CLIENTS: usize = 64;
 
 /// Number of connections held open for the memory measurement.
-const OPEN: usize = 1000;
+const OPEN_CONNECTIONS: usize = 1000;
 
 /// Size of a large response body.
-const LONG: usize = 1 << 20;
+const LARGE_BODY_BYTES: usize = 1 << 20;
 
 /// The upstream services: one proxied at L4 (TCP) and one at L7 (HTTP).
 const SERVICES: [&str; 2] = ["db", "api"];
@@ -44,23 +44,23 @@ pub struct Contender {
     proxies: Vec<Proxy>,
     /// Local upstream listener address for each service.
     services: Vec<String>,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Drop for Contender {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.folder);
+        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 
 /// Runs the upstream service. The path gives the body size: `/5` returns five bytes.
 async fn serve(listener: TcpListener) {
     while let Ok((stream, _)) = listener.accept().await {
-        tokio::spawn(answer(stream));
+        tokio::spawn(serve_connection(stream));
     }
 }
 
-async fn answer(mut stream: TcpStream) -> std::io::Result<()> {
+async fn serve_connection(mut stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let (reader, mut writer) = stream.split();
     let mut reader = BufReader::new(reader);
@@ -70,9 +70,9 @@ async fn answer(mut stream: TcpStream) -> std::io::Result<()> {
             length = path.split(' ').next().and_then(|text| text.parse().ok()).unwrap_or(0);
         }
         if line == "\r\n" {
-            let mut answer = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n").into_bytes();
-            answer.resize(answer.len() + length, b'x');
-            writer.write_all(&answer).await?;
+            let mut response = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n").into_bytes();
+            response.resize(response.len() + length, b'x');
+            writer.write_all(&response).await?;
         }
         line.clear();
     }
@@ -104,34 +104,34 @@ impl Mesh {
     }
 
     fn contender(&self, name: &str) -> Result<Contender, String> {
-        let folder = std::env::temp_dir().join(format!("compare-mesh-{name}-{}", self.agent.address));
-        std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-        Ok(Contender { name: name.to_owned(), proxies: Vec::new(), services: Vec::new(), folder })
+        let dir = std::env::temp_dir().join(format!("compare-mesh-{name}-{}", self.agent.address));
+        std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
+        Ok(Contender { name: name.to_owned(), proxies: Vec::new(), services: Vec::new(), dir })
     }
 
     /// Returns the listener address for service `number`, counting ports from `first`.
-    fn place(&self, first: u16, number: usize) -> String {
+    fn listen_address(&self, first: u16, number: usize) -> String {
         format!("{}:{}", self.agent.address, first + number as u16)
     }
 
     /// Starts the built-in proxies of the agent's binary. Consul's proxies HTTP at L4 only.
-    pub async fn own(&self) -> Result<Contender, String> {
+    pub async fn builtin_proxies(&self) -> Result<Contender, String> {
         let mut contender = self.contender(&self.agent.name)?;
         let start = |contender: &mut Contender, args: &[String]| {
-            let words = ["connect", "proxy", "-log-level=warn"].map(str::to_owned);
+            let subcommand = ["connect", "proxy", "-log-level=warn"].map(str::to_owned);
             let server = format!("-http-addr={}", self.agent.http);
-            let command = [&words[..], &[server], args].concat();
-            contender.proxies.push(Proxy(run(self.agent.binary(), &command, &contender.folder)?));
+            let command = [&subcommand[..], &[server], args].concat();
+            contender.proxies.push(Proxy(run(self.agent.binary(), &command, &contender.dir)?));
             Ok::<(), String>(())
         };
         let mut upstreams = vec!["-service=web".to_owned()];
         for (number, service) in SERVICES.iter().enumerate() {
             let application = format!("-service-addr={}:{}", self.agent.address, self.ports[number]);
-            let listen = format!("-listen={}", self.place(21000, number));
+            let listen = format!("-listen={}", self.listen_address(21000, number));
             let args = [format!("-service={service}"), application, listen, "-register".to_owned()];
             start(&mut contender, &args)?;
-            upstreams.push(format!("-upstream={service}:{}", self.place(9100, number)));
-            contender.services.push(self.place(9100, number));
+            upstreams.push(format!("-upstream={service}:{}", self.listen_address(9100, number)));
+            contender.services.push(self.listen_address(9100, number));
         }
         start(&mut contender, &upstreams)?;
         contender.wait().await?;
@@ -159,17 +159,17 @@ impl Mesh {
         };
         let mut start = |number: usize, listeners: Vec<Value>, clusters: Vec<Value>| {
             let config = json!({ "static_resources": { "listeners": listeners, "clusters": clusters } });
-            let path = contender.folder.join(format!("{number}.json"));
+            let path = contender.dir.join(format!("{number}.json"));
             std::fs::write(&path, config.to_string()).map_err(|error| error.to_string())?;
             let command = ["--disable-hot-restart", "--log-level", "warn", "-c"].map(str::to_owned);
             let command = [&command[..], &[path.display().to_string()]].concat();
-            contender.proxies.push(Proxy(run(binary, &command, &contender.folder)?));
+            contender.proxies.push(Proxy(run(binary, &command, &contender.dir)?));
             Ok::<(), String>(())
         };
         let (mut listeners, mut clusters) = (Vec::new(), Vec::new());
         for (number, service) in SERVICES.iter().enumerate() {
             let is_http = number == 1;
-            let (inner, outer) = (self.place(21010, number), self.place(9110, number));
+            let (inner, outer) = (self.listen_address(21010, number), self.listen_address(9110, number));
             let application = format!("{}:{}", self.agent.address, self.ports[number]);
             let server = transport(
                 "DownstreamTlsContext",
@@ -185,7 +185,7 @@ impl Mesh {
             clusters.push(cluster(service, &inner, Some(client)));
         }
         start(SERVICES.len(), listeners, clusters)?;
-        contender.services = (0..SERVICES.len()).map(|number| self.place(9110, number)).collect();
+        contender.services = (0..SERVICES.len()).map(|number| self.listen_address(9110, number)).collect();
         contender.wait().await?;
         Ok(contender)
     }
@@ -196,13 +196,13 @@ fn transport(kind: &str, mut context: Value) -> Value {
     json!({ "name": "tls", "typed_config": context })
 }
 
-fn socket(place: &str) -> Value {
-    let (address, port) = place.rsplit_once(':').unwrap_or((place, "0"));
+fn socket(endpoint_address: &str) -> Value {
+    let (address, port) = endpoint_address.rsplit_once(':').unwrap_or((endpoint_address, "0"));
     json!({ "socket_address": { "address": address, "port_value": port.parse::<u16>().unwrap_or(0) } })
 }
 
 /// Builds an Envoy listener that routes to the cluster of the same name.
-fn listener(place: &str, name: &str, is_http: bool, tls: Option<Value>) -> Value {
+fn listener(endpoint_address: &str, name: &str, is_http: bool, tls: Option<Value>) -> Value {
     let kind = |name: &str| format!("type.googleapis.com/envoy.extensions.filters.{name}");
     let router = json!({ "name": "router", "typed_config": { "@type": kind("http.router.v3.Router") } });
     let host = json!({ "name": name, "domains": ["*"], "routes": [{ "match": { "prefix": "/" }, "route": { "cluster": name, "timeout": "0s" } }] });
@@ -213,12 +213,12 @@ fn listener(place: &str, name: &str, is_http: bool, tls: Option<Value>) -> Value
     };
     let mut chain = json!({ "filters": [{ "name": "proxy", "typed_config": filter }] });
     tls.into_iter().for_each(|tls| chain["transport_socket"] = tls);
-    json!({ "name": name, "address": socket(place), "filter_chains": [chain] })
+    json!({ "name": name, "address": socket(endpoint_address), "filter_chains": [chain] })
 }
 
 /// Builds an Envoy cluster with one endpoint.
-fn cluster(name: &str, place: &str, tls: Option<Value>) -> Value {
-    let endpoint = json!({ "endpoint": { "address": socket(place) } });
+fn cluster(name: &str, endpoint_address: &str, tls: Option<Value>) -> Value {
+    let endpoint = json!({ "endpoint": { "address": socket(endpoint_address) } });
     let mut cluster = json!({ "name": name, "type": "STATIC", "connect_timeout": "5s",
         "load_assignment": { "cluster_name": name, "endpoints": [{ "lb_endpoints": [endpoint] }] },
         "circuit_breakers": { "thresholds": [{ "max_connections": 100000, "max_pending_requests": 100000, "max_requests": 100000 }] } });
@@ -231,9 +231,9 @@ impl Contender {
     async fn wait(&self) -> Result<(), String> {
         let started = Instant::now();
         for service in &self.services {
-            while !is_answered(service).await {
+            while !responds_ok(service).await {
                 if started.elapsed() > Duration::from_secs(60) {
-                    let log = std::fs::read_to_string(self.folder.join("log")).unwrap_or_default();
+                    let log = std::fs::read_to_string(self.dir.join("log")).unwrap_or_default();
                     return Err(format!("{}: no response from {service} within 60 s:\n{log}", self.name));
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -247,45 +247,45 @@ impl Contender {
     }
 
     /// Returns the RSS of the first service's proxy.
-    pub fn rss(&self, what: &str) -> Figure {
-        Figure::small(&format!("sidecar, RSS {what}"), rss_mib(self.proxies[0].0.id()), "MiB")
+    pub fn rss(&self, what: &str) -> Measurement {
+        Measurement::cost(&format!("sidecar, RSS {what}"), rss_mib(self.proxies[0].0.id()), "MiB")
     }
 
     /// Measures throughput and the combined per-request CPU time of the proxies.
-    pub async fn load(&self, time: Duration) -> Vec<Figure> {
-        let mut figures = Vec::new();
-        let new = fresh(self.services[0].clone(), time);
-        figures.extend(measured_by(|| self.cpu(), "proxy CPU", "tcp, new connections", new).await);
+    pub async fn load(&self, time: Duration) -> Vec<Measurement> {
+        let mut results = Vec::new();
+        let new = connection_churn(self.services[0].clone(), time);
+        results.extend(measured_by(|| self.cpu(), "proxy CPU", "tcp, new connections", new).await);
         for (kind, service) in ["tcp", "HTTP"].iter().zip(&self.services) {
-            for (what, length) in [("short requests", 64), ("1 MiB responses", LONG)] {
+            for (what, length) in [("short requests", 64), ("1 MiB responses", LARGE_BODY_BYTES)] {
                 let request = load::request("GET", &format!("/{length}"), b"");
                 let load = load::http(service, CLIENTS, time, move |_, _| request.clone());
-                figures.extend(measured_by(|| self.cpu(), "proxy CPU", &format!("{kind}, {what}"), load).await);
+                results.extend(measured_by(|| self.cpu(), "proxy CPU", &format!("{kind}, {what}"), load).await);
             }
         }
-        figures
+        results
     }
 
     /// Measures memory with many open connections.
-    pub async fn crowd(&self) -> Result<Figure, String> {
-        let mut open = Vec::with_capacity(OPEN);
-        for _ in 0..OPEN {
+    pub async fn rss_with_open_connections(&self) -> Result<Measurement, String> {
+        let mut open = Vec::with_capacity(OPEN_CONNECTIONS);
+        for _ in 0..OPEN_CONNECTIONS {
             let mut connection = Connection::open(&self.services[0]).await.map_err(|error| error.to_string())?;
             connection.exchange(&load::request("GET", "/64", b"")).await.map_err(|error| error.to_string())?;
             open.push(connection);
         }
-        Ok(self.rss(&format!("with {OPEN} connections")))
+        Ok(self.rss(&format!("with {OPEN_CONNECTIONS} connections")))
     }
 }
 
-async fn is_answered(service: &str) -> bool {
+async fn responds_ok(service: &str) -> bool {
     let Ok(mut connection) = Connection::open(service).await else { return false };
     let exchange = connection.exchange(&load::request("GET", "/64", b"")).await;
     exchange.is_ok_and(|(status, _)| status == 200)
 }
 
 /// Generates load with a new connection for each request.
-async fn fresh(service: String, time: Duration) -> Outcome {
+async fn connection_churn(service: String, time: Duration) -> Outcome {
     let deadline = Instant::now() + time;
     let client = |_| {
         let service = service.clone();
@@ -293,7 +293,7 @@ async fn fresh(service: String, time: Duration) -> Outcome {
             let (mut latency, mut failures) = (Histogram::default(), 0);
             while Instant::now() < deadline {
                 let started = Instant::now();
-                match is_answered(&service).await {
+                match responds_ok(&service).await {
                     true => latency.record(started.elapsed()),
                     false => failures += 1,
                 }

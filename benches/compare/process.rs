@@ -66,18 +66,18 @@ agent_prefix "" { policy = "read" } session_prefix "" { policy = "write" }"#;
 /// Writes a self-signed certificate and HTTPS configuration, and returns a client configuration
 /// that trusts it. Uses the deprecated top-level TLS keys, which both programs accept.
 fn certificate(dir: &Path) -> Result<Arc<ClientConfig>, Box<dyn std::error::Error>> {
-    let made = rcgen::generate_simple_self_signed(vec!["bench".to_owned()])?;
+    let generated = rcgen::generate_simple_self_signed(vec!["bench".to_owned()])?;
     let (cert, key) = (dir.join("cert.pem"), dir.join("key.pem"));
-    fs::write(&cert, made.cert.pem())?;
-    fs::write(&key, made.signing_key.serialize_pem())?;
-    let text = format!(
+    fs::write(&cert, generated.cert.pem())?;
+    fs::write(&key, generated.signing_key.serialize_pem())?;
+    let config = format!(
         "ports {{ https = 8501 }}\ncert_file = {:?}\nkey_file = {:?}\n",
         cert.display().to_string(),
         key.display().to_string()
     );
-    fs::write(dir.join("config/tls.hcl"), text)?;
+    fs::write(dir.join("config/tls.hcl"), config)?;
     let mut roots = RootCertStore::empty();
-    roots.add(made.cert.der().clone())?;
+    roots.add(generated.cert.der().clone())?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
@@ -129,8 +129,8 @@ impl Server {
         fs::write(dir.join("config/compare.hcl"), CONFIG).map_err(|error| error.to_string())?;
         let token = if name.ends_with(WITH_ACL) { MANAGEMENT } else { "" };
         if !token.is_empty() {
-            let text = ACL.replace("SECRET", token);
-            fs::write(dir.join("config/acl.hcl"), text).map_err(|error| error.to_string())?;
+            let config = ACL.replace("SECRET", token);
+            fs::write(dir.join("config/acl.hcl"), config).map_err(|error| error.to_string())?;
         }
         let tls = certificate(&dir).map_err(|error| error.to_string())?;
         let mut command: Vec<String> =
@@ -188,14 +188,14 @@ impl Server {
 
     /// Sends one HTTP request and returns the status and body, or `None` if the connection fails.
     pub fn call(&self, method: &str, target: &str, body: &[u8]) -> Option<(u16, Vec<u8>)> {
-        let answer = self.answer(method, target, body)?;
-        let split = answer.windows(4).position(|window| window == b"\r\n\r\n")?;
-        let status = std::str::from_utf8(answer.get(9..12)?).ok()?.parse().ok()?;
-        Some((status, answer[split + 4..].to_vec()))
+        let response = self.raw_response(method, target, body)?;
+        let split = response.windows(4).position(|window| window == b"\r\n\r\n")?;
+        let status = std::str::from_utf8(response.get(9..12)?).ok()?.parse().ok()?;
+        Some((status, response[split + 4..].to_vec()))
     }
 
     /// Sends one HTTP request and returns the raw response, including headers.
-    pub fn answer(&self, method: &str, target: &str, body: &[u8]) -> Option<Vec<u8>> {
+    pub fn raw_response(&self, method: &str, target: &str, body: &[u8]) -> Option<Vec<u8>> {
         let mut stream = TcpStream::connect(&self.http).ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(120))).ok()?;
         let head = format!(
@@ -205,9 +205,9 @@ impl Server {
         );
         stream.write_all(head.as_bytes()).ok()?;
         stream.write_all(body).ok()?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).ok()?;
-        Some(answer)
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).ok()?;
+        Some(response)
     }
 
     /// Sends a request and returns an error unless the status is 200.
@@ -248,7 +248,7 @@ pub fn rss_mib(process: u32) -> f64 {
 }
 
 /// Returns the number of voluntary context switches across a process's live threads.
-pub fn sleeps(process: u32) -> f64 {
+pub fn voluntary_switches(process: u32) -> f64 {
     let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
     threads.filter_map(|thread| status(&thread.path(), "voluntary_ctxt_switches:")).sum()
 }
@@ -267,16 +267,16 @@ pub fn cpu_seconds(process: u32) -> f64 {
 }
 
 /// Grace period after SIGTERM. A client agent needs it to leave the cluster.
-const STOP: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Stops a process with SIGTERM, then SIGKILL. A PGO-instrumented binary (`packaging/train`) writes
 /// its profile only on a clean exit.
 pub fn stop(child: &mut Child) {
-    let asked = Instant::now();
-    let runs = |child: &mut Child| matches!(child.try_wait(), Ok(None));
+    let signalled_at = Instant::now();
+    let is_running = |child: &mut Child| matches!(child.try_wait(), Ok(None));
     // Check first: the PID of an exited process may have been reused.
-    if runs(child) && kill(Pid::from_raw(child.id() as i32), Signal::SIGTERM).is_ok() {
-        while runs(child) && asked.elapsed() < STOP {
+    if is_running(child) && kill(Pid::from_raw(child.id() as i32), Signal::SIGTERM).is_ok() {
+        while is_running(child) && signalled_at.elapsed() < STOP_TIMEOUT {
             std::thread::sleep(Duration::from_millis(5));
         }
     }

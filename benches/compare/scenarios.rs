@@ -2,7 +2,7 @@
 
 use crate::load::{self, Outcome};
 use crate::process::Server;
-use crate::watchers::{Crowd, Over, Subject};
+use crate::watchers::{Subject, Transport, WatcherGroup};
 use std::time::{Duration, Instant};
 
 /// Whether higher or lower values are better.
@@ -15,7 +15,7 @@ pub enum Better {
 }
 
 /// One measured value for one server.
-pub struct Figure {
+pub struct Measurement {
     /// Row label.
     pub row: String,
     /// The measured value.
@@ -28,26 +28,26 @@ pub struct Figure {
     pub remark: String,
 }
 
-impl Figure {
+impl Measurement {
     /// Creates a throughput measurement.
-    pub fn rate(row: &str, outcome: &Outcome) -> Figure {
+    pub fn rate(row: &str, outcome: &Outcome) -> Measurement {
         let failed = if outcome.failures > 0 { format!(" failed {}", outcome.failures) } else { String::new() };
         let remark = format!(
             "p50 {:.2} p99 {:.2} ms{failed}",
             outcome.latency.quantile_ms(0.5),
             outcome.latency.quantile_ms(0.99)
         );
-        Figure { row: row.to_owned(), value: outcome.per_second, unit: "/s", better: Better::Higher, remark }
+        Measurement { row: row.to_owned(), value: outcome.per_second, unit: "/s", better: Better::Higher, remark }
     }
 
     /// Creates a measurement for which lower is better.
-    pub fn small(row: &str, value: f64, unit: &'static str) -> Figure {
-        Figure { row: row.to_owned(), value, unit, better: Better::Lower, remark: String::new() }
+    pub fn cost(row: &str, value: f64, unit: &'static str) -> Measurement {
+        Measurement { row: row.to_owned(), value, unit, better: Better::Lower, remark: String::new() }
     }
 }
 
 /// Result of a scenario.
-pub type Figures = Result<Vec<Figure>, String>;
+pub type Measurements = Result<Vec<Measurement>, String>;
 
 /// The value stored in the KV benchmarks.
 pub const VALUE: &[u8] = b"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
@@ -61,21 +61,21 @@ pub const DNS_NAME: &str = "three.service.consul";
 
 /// Runs a load and returns its throughput and the server's CPU time per request. The latter is
 /// independent of the load generator's CPU use.
-async fn measured(server: &Server, row: &str, load: impl Future<Output = Outcome>) -> [Figure; 2] {
+async fn measured(server: &Server, row: &str, load: impl Future<Output = Outcome>) -> [Measurement; 2] {
     measured_by(|| server.cpu_seconds(), SERVER_CPU, row, load).await
 }
 
 /// Runs [`measured`] with a custom CPU clock.
 pub async fn measured_by(
     cpu: impl Fn() -> f64,
-    whose: &str,
+    cpu_label: &str,
     row: &str,
     load: impl Future<Output = Outcome>,
-) -> [Figure; 2] {
+) -> [Measurement; 2] {
     let before = cpu();
     let outcome = load.await;
     let each = (cpu() - before) * 1e6 / outcome.latency.count().max(1) as f64;
-    [Figure::rate(row, &outcome), Figure::small(&format!("{row}: {whose} each"), each, "µs")]
+    [Measurement::rate(row, &outcome), Measurement::cost(&format!("{row}: {cpu_label} each"), each, "µs")]
 }
 
 /// Returns a catalog registration for a passing instance on its own node, with the given check
@@ -125,50 +125,50 @@ pub fn get_requests(query: &str) -> impl Fn(usize, u64) -> Vec<u8> {
 }
 
 /// Measures KV writes at three concurrency levels.
-pub async fn put(server: &Server, time: Duration) -> Figures {
-    let mut figures = Vec::new();
+pub async fn put(server: &Server, time: Duration) -> Measurements {
+    let mut results = Vec::new();
     for connections in [1, 64, 256] {
         let load = load::http(&server.http, connections, time, put_request);
-        figures.extend(measured(server, &format!("KV put, {connections} connections"), load).await);
+        results.extend(measured(server, &format!("KV put, {connections} connections"), load).await);
     }
-    Ok(figures)
+    Ok(results)
 }
 
 /// Measures KV reads in the three consistency modes.
-pub async fn get(server: &Server, time: Duration) -> Figures {
-    let mut figures = Vec::new();
+pub async fn get(server: &Server, time: Duration) -> Measurements {
+    let mut results = Vec::new();
     for (mode, query) in [("default", ""), ("stale", "?stale"), ("consistent", "?consistent")] {
         let load = load::http(&server.http, 64, time, get_requests(query));
-        figures.extend(measured(server, &format!("KV get {mode}, 64 connections"), load).await);
+        results.extend(measured(server, &format!("KV get {mode}, 64 connections"), load).await);
     }
     // Unique requests, so that no response can be cached.
     let load = load::http(&server.http, 64, time, |connection, turn| {
         get_requests(&format!("?once={}", rand::random::<u64>()))(connection, turn)
     });
-    figures.extend(measured(server, "KV get, never the same request", load).await);
+    results.extend(measured(server, "KV get, never the same request", load).await);
     let load = load::http_over(Some(server.tls.clone()), &server.https, 64, time, get_requests(""));
-    figures.extend(measured(server, "KV get default over HTTPS, 64 connections", load).await);
-    Ok(figures)
+    results.extend(measured(server, "KV get default over HTTPS, 64 connections", load).await);
+    Ok(results)
 }
 
 /// Measures health and catalog queries.
-pub async fn health(server: &Server, time: Duration) -> Figures {
+pub async fn health(server: &Server, time: Duration) -> Measurements {
     let rows = [
         ("health ?passing, 3 instances", HEALTH),
         ("health ?passing, 100 instances", "/v1/health/service/hundred?passing"),
         ("health with filter, 100 instances", "/v1/health/service/hundred?filter=Service.Port+%3D%3D+80"),
         ("catalog services", "/v1/catalog/services"),
     ];
-    let mut figures = Vec::new();
+    let mut results = Vec::new();
     for (row, target) in rows {
         let load = load::http(&server.http, 64, time, move |_, _| load::request("GET", target, b""));
-        figures.extend(measured(server, row, load).await);
+        results.extend(measured(server, row, load).await);
     }
-    Ok(figures)
+    Ok(results)
 }
 
 /// Alternates writes with reads of the changed data, which defeats result caching.
-pub async fn changes(server: &Server, time: Duration) -> Figures {
+pub async fn changes(server: &Server, time: Duration) -> Measurements {
     let key = || load::request("PUT", "/v1/kv/read/0", &new_value());
     let check = || {
         let body = instance("hundred", 0, &rand::random::<u64>().to_string());
@@ -179,31 +179,31 @@ pub async fn changes(server: &Server, time: Duration) -> Figures {
         ("a check changes, 100 instances are read", check, "/v1/health/service/hundred?passing"),
         ("a check changes, 100 are filtered", check, "/v1/health/service/hundred?filter=Service.Port+%3D%3D+80"),
     ];
-    let mut figures = Vec::new();
+    let mut results = Vec::new();
     for (row, write, target) in rows {
         let in_turns = move |_, turn| if turn % 2 == 0 { write() } else { load::request("GET", target, b"") };
-        figures.extend(measured(server, row, load::http(&server.http, 1, time, in_turns)).await);
+        results.extend(measured(server, row, load::http(&server.http, 1, time, in_turns)).await);
     }
-    Ok(figures)
+    Ok(results)
 }
 
 /// Measures DNS queries.
-pub async fn dns(server: &Server, time: Duration) -> Figures {
-    let mut figures = Vec::new();
+pub async fn dns(server: &Server, time: Duration) -> Measurements {
+    let mut results = Vec::new();
     for (row, kind) in [("DNS A over UDP", 1), ("DNS SRV over UDP", 33)] {
-        let question = load::dns_question(DNS_NAME, kind);
-        figures.extend(measured(server, row, load::dns(&server.dns, 64, time, question)).await);
+        let query = load::dns_query(DNS_NAME, kind);
+        results.extend(measured(server, row, load::dns(&server.dns, 64, time, query)).await);
     }
-    Ok(figures)
+    Ok(results)
 }
 
 /// Measures load time, memory, and snapshot save and restore with `keys` keys.
-pub async fn million(server: &Server, keys: usize) -> Figures {
+pub async fn million(server: &Server, keys: usize) -> Measurements {
     let before = server.rss_mib();
     let started = Instant::now();
     let value = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWYwMTIzNDU2Nzg5YWJjZGVmMDEyMzQ1Njc4OWFiY2RlZg==";
     let batch = 64;
-    load::each(&server.http, 16, keys.div_ceil(batch), move |number| {
+    load::send_all(&server.http, 16, keys.div_ceil(batch), move |number| {
         let first = number * batch;
         let ops: Vec<String> = (first..keys.min(first + batch))
             .map(|key| {
@@ -220,11 +220,11 @@ pub async fn million(server: &Server, keys: usize) -> Figures {
     let restored = restore(server, &archive)?;
     let row = |what: &str| format!("{keys} keys, {what}");
     Ok(vec![
-        Figure::small(&row("load by txn"), loaded, "s"),
-        Figure::small(&row("RSS grown by"), rss - before, "MiB"),
-        Figure::small(&row("snapshot save"), saved, "s"),
-        Figure::small(&row("snapshot restore"), restored, "s"),
-        Figure::small(&row("RSS after restore"), server.rss_mib(), "MiB"),
+        Measurement::cost(&row("load by txn"), loaded, "s"),
+        Measurement::cost(&row("RSS grown by"), rss - before, "MiB"),
+        Measurement::cost(&row("snapshot save"), saved, "s"),
+        Measurement::cost(&row("snapshot restore"), restored, "s"),
+        Measurement::cost(&row("RSS after restore"), server.rss_mib(), "MiB"),
     ])
 }
 
@@ -249,15 +249,15 @@ const INSTANCES_PER_NODE: f64 = 17.2;
 const INSTANCES_PER_SERVICE: usize = 100;
 
 /// Number of watchers of one service in the large catalog.
-const FOLLOWERS: usize = 1000;
+const CATALOG_WATCHERS: usize = 1000;
 
 /// Measures registration, watches, snapshots and restart with a large catalog.
-pub async fn catalog(server: &mut Server, nodes: usize) -> Figures {
+pub async fn catalog(server: &mut Server, nodes: usize) -> Measurements {
     let before = server.rss_mib();
     let instances = (nodes as f64 * INSTANCES_PER_NODE) as usize;
     let services = instances.div_ceil(INSTANCES_PER_SERVICE);
     let started = Instant::now();
-    load::each(&server.http, 64, instances, move |number| {
+    load::send_all(&server.http, 64, instances, move |number| {
         let node = number * nodes / instances;
         let (service, id) = (number % services, number / services);
         let address = format!("10.{}.{}.{}", node >> 16, node >> 8 & 255, node & 255);
@@ -271,8 +271,13 @@ pub async fn catalog(server: &mut Server, nodes: usize) -> Figures {
     .await?;
     let filled = started.elapsed().as_secs_f64();
     let rss = server.rss_mib();
-    let watched =
-        Crowd { count: FOLLOWERS, of: Subject::Service("app-0", "node-0"), over: Over::Http }.watch(server).await?;
+    let watched = WatcherGroup {
+        count: CATALOG_WATCHERS,
+        subject: Subject::Service("app-0", "node-0"),
+        transport: Transport::Http,
+    }
+    .watch(server)
+    .await?;
     let (saved, archive) = save(server)?;
     // Restart before restoring. Otherwise startup would read both the snapshot and its replacement.
     server.restart()?;
@@ -280,12 +285,12 @@ pub async fn catalog(server: &mut Server, nodes: usize) -> Figures {
     let restored = restore(server, &archive)?;
     let row = |what: &str| format!("{nodes} nodes, {instances} instances, {what}");
     Ok(vec![
-        Figure::small(&row("all registered"), filled, "s"),
-        Figure::small(&row("RSS grown by"), rss - before, "MiB"),
-        watched.time(&row(&format!("{FOLLOWERS} watchers notified"))),
-        Figure::small(&row("snapshot save"), saved, "s"),
-        Figure::small(&row("killed to next write"), restarted.as_secs_f64(), "s"),
-        Figure::small(&row("snapshot restore"), restored, "s"),
+        Measurement::cost(&row("all registered"), filled, "s"),
+        Measurement::cost(&row("RSS grown by"), rss - before, "MiB"),
+        watched.time(&row(&format!("{CATALOG_WATCHERS} watchers notified"))),
+        Measurement::cost(&row("snapshot save"), saved, "s"),
+        Measurement::cost(&row("killed to next write"), restarted.as_secs_f64(), "s"),
+        Measurement::cost(&row("snapshot restore"), restored, "s"),
     ])
 }
 

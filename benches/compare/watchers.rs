@@ -4,7 +4,7 @@
 use crate::grpc::{self, Failure};
 use crate::load::{self, Connection};
 use crate::process::{Server, cpu_seconds, rss_mib};
-use crate::scenarios::{Figure, Figures, VALUE, new_value, register};
+use crate::scenarios::{Measurement, Measurements, VALUE, new_value, register};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::Request;
@@ -17,14 +17,14 @@ use tokio::task::JoinHandle;
 const STREAMS: usize = 250;
 
 /// A watcher without a response this long after the change counts as failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Delay between the last disconnect and the final memory measurement.
-const AFTERWARDS: Duration = Duration::from_secs(60);
+const SETTLE_DELAY: Duration = Duration::from_secs(60);
 
 /// How watchers are connected.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Over {
+pub enum Transport {
     /// One connection per watcher.
     Http,
     /// One TLS connection per watcher.
@@ -58,11 +58,11 @@ impl Subject<'_> {
         }
     }
 
-    async fn make(self, server: &Server, count: usize) -> Result<(), String> {
+    async fn create(self, server: &Server, count: usize) -> Result<(), String> {
         let key = |number| load::request("PUT", &format!("/v1/kv/watched/{number}"), VALUE);
         match self {
-            Subject::Key => load::each(&server.http, 1, 1, key).await,
-            Subject::OwnKeys => load::each(&server.http, 64, count, key).await,
+            Subject::Key => load::send_all(&server.http, 1, 1, key).await,
+            Subject::OwnKeys => load::send_all(&server.http, 64, count, key).await,
             Subject::Service(name, _) => register(server, name, 3),
         }
     }
@@ -84,13 +84,13 @@ impl Subject<'_> {
 
 /// A group of identical watchers.
 #[derive(Clone, Copy)]
-pub struct Crowd<'a> {
+pub struct WatcherGroup<'a> {
     /// Number of watchers.
     pub count: usize,
     /// The data they watch.
-    pub of: Subject<'a>,
+    pub subject: Subject<'a>,
     /// How they are connected.
-    pub over: Over,
+    pub transport: Transport,
 }
 
 /// A watcher task. It returns the time of its response and its connection, so that closing the
@@ -98,7 +98,7 @@ pub struct Crowd<'a> {
 pub type Watcher = JoinHandle<Result<(Instant, Box<dyn Any + Send>), Failure>>;
 
 /// The cost of notifying many watchers of one change.
-pub struct Watched {
+pub struct WatchResult {
     /// Time from the change to the last response.
     time: Duration,
     /// Number of watchers with a missing or unexpected response.
@@ -109,13 +109,13 @@ pub struct Watched {
     rss: [f64; 2],
 }
 
-impl Watched {
+impl WatchResult {
     /// Waits for the server to go idle, applies the change, and waits for all watchers.
     pub async fn measure(
         process: u32,
         watchers: Vec<Watcher>,
         change: impl Future<Output = Result<(), String>>,
-    ) -> Result<Watched, String> {
+    ) -> Result<WatchResult, String> {
         for _ in 0..60 {
             let before = cpu_seconds(process);
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -127,32 +127,32 @@ impl Watched {
         change.await?;
         let (mut last, mut connections) = (changed, Vec::with_capacity(count));
         for watcher in watchers {
-            if let Ok(Ok(Ok((answered, connection)))) =
-                tokio::time::timeout_at((changed + PATIENCE).into(), watcher).await
-                && answered > changed
+            if let Ok(Ok(Ok((responded_at, connection)))) =
+                tokio::time::timeout_at((changed + RESPONSE_TIMEOUT).into(), watcher).await
+                && responded_at > changed
             {
-                last = last.max(answered);
+                last = last.max(responded_at);
                 connections.push(connection);
             }
         }
         let (cpu, rss) = (cpu_seconds(process) - cpu, [waiting, rss_mib(process)]);
-        Ok(Watched { time: last - changed, failed: count - connections.len(), cpu, rss })
+        Ok(WatchResult { time: last - changed, failed: count - connections.len(), cpu, rss })
     }
 
     /// Returns the table rows. `before` is the server's RSS in MiB without watchers.
-    pub fn rows(&self, crowd: Crowd, before: f64) -> Vec<Figure> {
-        let row = |what: &str| crowd.row(what);
+    pub fn rows(&self, group: WatcherGroup, before: f64) -> Vec<Measurement> {
+        let row = |what: &str| group.row(what);
         vec![
             self.time(&row("all notified")),
-            Figure::small(&row("server CPU of the change"), self.cpu * 1e3, "ms"),
-            Figure::small(&row("RSS each"), (self.rss[0] - before) * 1024.0 / crowd.count as f64, "KiB"),
-            Figure::small(&row("RSS when notified"), self.rss[1], "MiB"),
+            Measurement::cost(&row("server CPU of the change"), self.cpu * 1e3, "ms"),
+            Measurement::cost(&row("RSS each"), (self.rss[0] - before) * 1024.0 / group.count as f64, "KiB"),
+            Measurement::cost(&row("RSS when notified"), self.rss[1], "MiB"),
         ]
     }
 
     /// Returns the notification time as a table row.
-    pub fn time(&self, row: &str) -> Figure {
-        let mut time = Figure::small(row, self.time.as_secs_f64() * 1e3, "ms");
+    pub fn time(&self, row: &str) -> Measurement {
+        let mut time = Measurement::cost(row, self.time.as_secs_f64() * 1e3, "ms");
         if self.failed > 0 {
             time.remark = format!("failed {}", self.failed);
         }
@@ -160,45 +160,45 @@ impl Watched {
     }
 }
 
-impl Crowd<'_> {
+impl WatcherGroup<'_> {
     fn row(self, what: &str) -> String {
-        let of = match self.of {
+        let subject = match self.subject {
             Subject::Key => "a key",
             Subject::OwnKeys => "a key each",
             Subject::Service(..) => "a service",
         };
-        let over = match self.over {
-            Over::Http => "",
-            Over::Https => " over HTTPS",
-            Over::Streams => " over HTTP/2",
+        let transport = match self.transport {
+            Transport::Http => "",
+            Transport::Https => " over HTTPS",
+            Transport::Streams => " over HTTP/2",
         };
-        format!("{} watchers of {of}{over}, {what}", self.count)
+        format!("{} watchers of {subject}{transport}, {what}", self.count)
     }
 
     /// Runs the benchmark. Use a fresh server, because previously freed memory would hide the
     /// watchers' memory use.
-    pub async fn figures(self, server: &Server) -> Figures {
-        self.of.make(server, self.count).await?;
+    pub async fn measure(self, server: &Server) -> Measurements {
+        self.subject.create(server, self.count).await?;
         let before = server.rss_mib();
         let cpu = server.cpu_seconds();
         let mut rows = self.watch(server).await?.rows(self, before);
         let each = (server.cpu_seconds() - cpu) * 1e6 / self.count as f64;
-        rows.push(Figure::small(&self.row("server CPU each in all"), each, "µs"));
+        rows.push(Measurement::cost(&self.row("server CPU each in all"), each, "µs"));
         Ok(rows)
     }
 
     /// Measures server memory before the watchers connect and a minute after they disconnect.
-    pub async fn left_behind(self, server: &Server) -> Figures {
-        let before = Figure::small(&self.row("RSS before"), server.rss_mib(), "MiB");
-        self.figures(server).await?;
-        tokio::time::sleep(AFTERWARDS).await;
-        Ok(vec![before, Figure::small(&self.row("RSS a minute after"), server.rss_mib(), "MiB")])
+    pub async fn measure_retained_memory(self, server: &Server) -> Measurements {
+        let before = Measurement::cost(&self.row("RSS before"), server.rss_mib(), "MiB");
+        self.measure(server).await?;
+        tokio::time::sleep(SETTLE_DELAY).await;
+        Ok(vec![before, Measurement::cost(&self.row("RSS a minute after"), server.rss_mib(), "MiB")])
     }
 
     /// Starts the watchers on existing data, then changes it.
-    pub async fn watch(self, server: &Server) -> Result<Watched, String> {
+    pub async fn watch(self, server: &Server) -> Result<WatchResult, String> {
         let watchers = self.begin(server).await.map_err(|error| format!("{}: {error}", server.name))?;
-        Watched::measure(server.process(), watchers, async { self.of.change(server).map(drop) }).await
+        WatchResult::measure(server.process(), watchers, async { self.subject.change(server).map(drop) }).await
     }
 
     async fn begin(self, server: &Server) -> Result<Vec<Watcher>, Failure> {
@@ -206,18 +206,20 @@ impl Crowd<'_> {
         let mut first = Connection::open(&server.http).await?;
         first.exchange(&load::request("PUT", "/v1/kv/first", &new_value())).await?;
         let (_, index) = first.exchange(&load::request("GET", "/v1/kv/first", b"")).await?;
-        let target = |number| format!("{}index={index}&wait=10m", self.of.target(number));
+        let target = |number| format!("{}index={index}&wait=10m", self.subject.target(number));
         let mut watchers = Vec::with_capacity(self.count);
         while watchers.len() < self.count {
             let number = watchers.len();
-            let address = if self.over == Over::Http { &server.http } else { &server.https };
+            let address = if self.transport == Transport::Http { &server.http } else { &server.https };
             let connection = Connection::open_as(number, address).await?;
-            match self.over {
-                Over::Http => watchers.push(alone(connection, &target(number))),
-                Over::Https => watchers.push(alone(connection.secured(&server.tls).await?, &target(number))),
-                Over::Streams => {
+            match self.transport {
+                Transport::Http => watchers.push(spawn_watcher(connection, &target(number))),
+                Transport::Https => {
+                    watchers.push(spawn_watcher(connection.start_tls(&server.tls).await?, &target(number)))
+                }
+                Transport::Streams => {
                     let targets = (number..self.count).take(STREAMS).map(target);
-                    watchers.extend(together(server, connection, targets).await?);
+                    watchers.extend(spawn_multiplexed_watchers(server, connection, targets).await?);
                 }
             }
         }
@@ -226,33 +228,33 @@ impl Crowd<'_> {
 }
 
 /// Spawns a watcher with its own connection.
-fn alone(mut connection: Connection, target: &str) -> Watcher {
+fn spawn_watcher(mut connection: Connection, target: &str) -> Watcher {
     let request = load::request("GET", target, b"");
-    tokio::spawn(async move { answered(connection.exchange(&request).await?.0, connection) })
+    tokio::spawn(async move { record_response(connection.exchange(&request).await?.0, connection) })
 }
 
 /// Spawns watchers that share one HTTP/2 connection.
-async fn together(
+async fn spawn_multiplexed_watchers(
     server: &Server,
     connection: Connection,
     targets: impl Iterator<Item = String>,
 ) -> Result<Vec<Watcher>, Failure> {
     let mut tls = rustls::ClientConfig::clone(&server.tls);
     tls.alpn_protocols = vec![b"h2".to_vec()];
-    let connection = connection.secured(&tls.into()).await?;
+    let connection = connection.start_tls(&tls.into()).await?;
     let sender = grpc::handshake(connection.into_stream()).await?;
     let watcher = |target| {
         let (mut sender, request) = (sender.clone(), Request::get(format!("https://bench{target}")));
         tokio::spawn(async move {
             let (head, body) = sender.send_request(request.body(Empty::<Bytes>::new())?).await?.into_parts();
             body.collect().await?;
-            answered(head.status.as_u16(), sender)
+            record_response(head.status.as_u16(), sender)
         })
     };
     Ok(targets.map(watcher).collect())
 }
 
-fn answered(status: u16, connection: impl Any + Send) -> Result<(Instant, Box<dyn Any + Send>), Failure> {
+fn record_response(status: u16, connection: impl Any + Send) -> Result<(Instant, Box<dyn Any + Send>), Failure> {
     if matches!(status, 200 | 404) {
         Ok((Instant::now(), Box::new(connection)))
     } else {

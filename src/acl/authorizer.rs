@@ -101,7 +101,7 @@ impl Authorizer {
     /// Returns a permission-denied error (HTTP 403) otherwise, such as `Permission denied: token
     /// with AccessorID '...' lacks permission 'key:write' on "foo"`.
     pub fn check(&self, resource: Resource, access: Access, name: &str) -> Result<()> {
-        if self.allows(resource, access, name) { Ok(()) } else { Err(self.refusal(resource, access, name)) }
+        if self.allows(resource, access, name) { Ok(()) } else { Err(self.permission_denied(resource, access, name)) }
     }
 
     /// Checks that all names with this prefix may be written.
@@ -111,7 +111,7 @@ impl Authorizer {
     pub fn check_prefix_write(&self, resource: Resource, prefix: &str) -> Result<()> {
         match self.allows_prefix_write(resource, prefix) {
             true => Ok(()),
-            false => Err(self.refusal(resource, Access::Write, prefix)),
+            false => Err(self.permission_denied(resource, Access::Write, prefix)),
         }
     }
 
@@ -122,7 +122,7 @@ impl Authorizer {
     pub fn check_any(&self, resource: Resource, access: Access) -> Result<()> {
         match self.allows_any(resource, access) {
             true => Ok(()),
-            false => Err(self.refusal(resource, access, &format!("any {}", resource.name()))),
+            false => Err(self.permission_denied(resource, access, &format!("any {}", resource.name()))),
         }
     }
 
@@ -133,26 +133,26 @@ impl Authorizer {
     pub fn check_all(&self, resource: Resource, access: Access) -> Result<()> {
         match self.allows_all(resource, access) {
             true => Ok(()),
-            false => Err(self.refusal(resource, access, &format!("all {}s", resource.name()))),
+            false => Err(self.permission_denied(resource, access, &format!("all {}s", resource.name()))),
         }
     }
 
     /// Builds the permission-denied error for this access.
-    pub fn refusal(&self, resource: Resource, access: Access, name: &str) -> Error {
+    pub fn permission_denied(&self, resource: Resource, access: Access, name: &str) -> Error {
         let accessor = self.accessor();
-        let who = match accessor {
+        let subject = match accessor {
             "" => "provided token".to_owned(),
             ANONYMOUS => "anonymous token".to_owned(),
             accessor => format!("token with AccessorID '{accessor}'"),
         };
         let (what, level) = (resource.name(), access.name());
-        let mut why = format!("{who} lacks permission '{what}:{level}'");
+        let mut reason = format!("{subject} lacks permission '{what}:{level}'");
         if !name.is_empty() {
-            why.push_str(&format!(" on \"{name}\""));
+            reason.push_str(&format!(" on \"{name}\""));
         }
         if accessor == ANONYMOUS {
-            why.push_str(". The anonymous token is used implicitly when a request does not specify a token.");
+            reason.push_str(". The anonymous token is used implicitly when a request does not specify a token.");
         }
-        Error::denied(&why)
+        Error::denied(&reason)
     }
 }

@@ -1,7 +1,7 @@
 //! Compiles policy rules into permissions, caching both the parsed rules and the merged result.
 
+use super::lru::LruCache;
 use super::permissions::{Base, Permissions};
-use super::recent::Recent;
 use super::rules::Rules;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use tribune_types::Result;
 pub struct Compiler {
     base: Base,
     /// Parsed rules, keyed by source text.
-    parsed: Mutex<Recent<Arc<str>, Arc<Rules>>>,
+    parsed: Mutex<LruCache<Arc<str>, Arc<Rules>>>,
     /// Merged permissions, keyed by the sorted source texts.
-    merged: Mutex<Recent<Vec<Arc<str>>, Arc<Permissions>>>,
+    merged: Mutex<LruCache<Vec<Arc<str>>, Arc<Permissions>>>,
 }
 
 impl Compiler {
     /// Creates a compiler with the given cache capacities (`spec/acl-and-tls.md` 5.3).
     pub fn new(base: Base, policies: usize, permissions: usize) -> Compiler {
-        Compiler { base, parsed: Mutex::new(Recent::new(policies)), merged: Mutex::new(Recent::new(permissions)) }
+        Compiler { base, parsed: Mutex::new(LruCache::new(policies)), merged: Mutex::new(LruCache::new(permissions)) }
     }
 
     /// Returns the default policy, which applies when no rule matches.
@@ -36,8 +36,8 @@ impl Compiler {
         let mut texts: Vec<Arc<str>> = policies.into_iter().map(Arc::from).collect();
         texts.sort_unstable();
         texts.dedup();
-        if let Some(known) = self.merged.lock().get(&texts) {
-            return Ok(Arc::clone(known));
+        if let Some(cached) = self.merged.lock().get(&texts) {
+            return Ok(Arc::clone(cached));
         }
         let rules: Vec<Arc<Rules>> = texts.iter().map(|text| self.rules(text)).collect::<Result<_>>()?;
         let permissions = Arc::new(Permissions::merged(self.base, rules.iter().map(|rules| &**rules)));
@@ -46,8 +46,8 @@ impl Compiler {
     }
 
     fn rules(&self, text: &Arc<str>) -> Result<Arc<Rules>> {
-        if let Some(known) = self.parsed.lock().get(text) {
-            return Ok(Arc::clone(known));
+        if let Some(cached) = self.parsed.lock().get(text) {
+            return Ok(Arc::clone(cached));
         }
         let rules = Arc::new(Rules::parse(text)?);
         self.parsed.lock().insert(Arc::clone(text), Arc::clone(&rules));

@@ -18,8 +18,14 @@ pub fn rules(data: &[u8]) {
             for access in Access::ALL {
                 for name in labels.iter().copied().chain(["", "web", "web-admin"]).take(24) {
                     let allowed = permissions.allows(resource, access, name);
-                    assert!(!allowed || permissions.any(resource, access) || name == "*", "a name is allowed but `any` is false");
-                    assert!(allowed || !permissions.all(resource, access) || name == "*", "a name is denied but `all` is true");
+                    assert!(
+                        !allowed || permissions.any(resource, access) || name == "*",
+                        "a name is allowed but `any` is false"
+                    );
+                    assert!(
+                        allowed || !permissions.all(resource, access) || name == "*",
+                        "a name is denied but `all` is true"
+                    );
                 }
             }
             for prefix in labels.iter().copied().chain([""]).take(24) {

@@ -9,8 +9,8 @@ mod authorizer;
 mod compile;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod lru;
 mod permissions;
-pub mod recent;
 mod resource;
 mod rules;
 mod settings;

@@ -60,7 +60,7 @@ struct Table {
     /// Per access level: whether any rule grants it.
     any: [bool; 3],
     /// Per access level: whether any rule denies it.
-    refused: [bool; 3],
+    denied: [bool; 3],
 }
 
 impl Table {
@@ -69,18 +69,18 @@ impl Table {
         let levels: Vec<Level> = exact.iter().chain(&prefix).map(|(_, level)| *level).collect();
         let by_access = |decide: &dyn Fn(Access) -> bool| Access::ALL.map(decide);
         let any = by_access(&|access| levels.iter().any(|level| level.grants(access)));
-        let refused = by_access(&|access| levels.iter().any(|level| !level.grants(access)));
+        let denied = by_access(&|access| levels.iter().any(|level| !level.grants(access)));
         let mut uniform = [None; 3];
         for (at, uniform) in uniform.iter_mut().enumerate() {
             let fallback = (!rooted).then(|| base.allows(resource));
-            let (yes, no) = (any[at] || fallback == Some(true), refused[at] || fallback == Some(false));
+            let (yes, no) = (any[at] || fallback == Some(true), denied[at] || fallback == Some(false));
             *uniform = (yes != no).then_some(yes);
         }
-        Table { exact: exact.into(), prefix: linked(prefix), uniform, any, refused }
+        Table { exact: exact.into(), prefix: link_parents(prefix), uniform, any, denied }
     }
 
     /// Returns the level of the longest prefix rule that matches `name`.
-    fn longest(&self, name: &str) -> Option<Level> {
+    fn longest_prefix_match(&self, name: &str) -> Option<Level> {
         let mut at = self.prefix.partition_point(|rule| *rule.label <= *name).checked_sub(1);
         // Any label that sorts between a matching prefix and `name` also starts with that prefix,
         // so every match is among its ancestors.
@@ -97,7 +97,7 @@ impl Table {
     fn level(&self, name: &str) -> Option<Level> {
         match self.exact.binary_search_by(|(label, _)| (**label).cmp(name)) {
             Ok(at) => Some(self.exact[at].1),
-            Err(_) => self.longest(name),
+            Err(_) => self.longest_prefix_match(name),
         }
     }
 
@@ -109,7 +109,7 @@ impl Table {
     /// Returns whether `access` is granted to all names under `prefix`, or `None` if no rule
     /// decides.
     fn below(&self, prefix: &str, access: Access) -> Option<bool> {
-        let covering = self.longest(prefix);
+        let covering = self.longest_prefix_match(prefix);
         if covering.is_some_and(|level| !level.grants(access)) {
             return Some(false);
         }
@@ -133,7 +133,7 @@ impl Table {
 }
 
 /// Links each prefix rule to the rule with its longest proper prefix.
-fn linked(sorted: Vec<(Box<str>, Level)>) -> Box<[Prefix]> {
+fn link_parents(sorted: Vec<(Box<str>, Level)>) -> Box<[Prefix]> {
     let mut linked: Vec<Prefix> = Vec::with_capacity(sorted.len());
     for (label, level) in sorted {
         let mut parent = linked.len().checked_sub(1).map(|last| last as u32);
@@ -194,11 +194,11 @@ impl Permissions {
         let mut scalars = [None; SCALARS];
         let mut merged = Merged::new();
         for policy in policies {
-            for (scalar, said) in scalars.iter_mut().zip(policy.scalars) {
-                *scalar = said.max(*scalar);
+            for (scalar, level) in scalars.iter_mut().zip(policy.scalars) {
+                *scalar = level.max(*scalar);
             }
             for rule in &policy.rules {
-                let label = rule.resource.spelled(&rule.label);
+                let label = rule.resource.normalize_name(&rule.label);
                 merge(&mut merged, (named(rule.resource), rule.prefix, &label), rule.level);
                 if let Some(level) = rule.intentions {
                     merge(&mut merged, (intention, rule.prefix, &label), level);
@@ -280,7 +280,7 @@ impl Permissions {
         if resource == Resource::Intention && name == "*" {
             return if access == Access::Write { self.all(resource, access) } else { self.any(resource, access) };
         }
-        match table.level(&resource.spelled(name)) {
+        match table.level(&resource.normalize_name(name)) {
             Some(level) => level.grants(access),
             None => self.base.allows(resource),
         }
@@ -290,7 +290,7 @@ impl Permissions {
     pub fn allows_below(&self, resource: Resource, access: Access, prefix: &str) -> bool {
         let Some(at) = resource.named() else { return self.scalar(resource, access) };
         let table = &self.tables[at];
-        table.below(&resource.spelled(prefix), access).unwrap_or_else(|| self.base.allows(resource))
+        table.below(&resource.normalize_name(prefix), access).unwrap_or_else(|| self.base.allows(resource))
     }
 
     /// Whether `access` is granted to at least one name.
@@ -304,6 +304,6 @@ impl Permissions {
     pub fn all(&self, resource: Resource, access: Access) -> bool {
         let Some(at) = resource.named() else { return self.scalar(resource, access) };
         let table = &self.tables[at];
-        !table.refused[access as usize] && (table.root().is_some() || self.base.allows(resource))
+        !table.denied[access as usize] && (table.root().is_some() || self.base.allows(resource))
     }
 }

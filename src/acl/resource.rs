@@ -83,7 +83,7 @@ impl Resource {
 
     /// Normalizes a name for rule matching. Resources that are looked up case-insensitively are
     /// case-folded, or a different case would bypass the rule. Keys and events are case-sensitive.
-    pub(super) fn spelled(self, name: &str) -> Cow<'_, str> {
+    pub(super) fn normalize_name(self, name: &str) -> Cow<'_, str> {
         match self {
             Resource::Key | Resource::Event => Cow::Borrowed(name),
             _ => folded(name),

@@ -6,7 +6,7 @@ use tribune_types::{Error, Result, go_quote};
 
 /// One kind of labelled rule: `keyword "label" { policy = "level" }`.
 struct Labelled {
-    word: &'static str,
+    keyword: &'static str,
     resource: Resource,
     /// Whether the label is a prefix.
     prefix: bool,
@@ -16,9 +16,9 @@ struct Labelled {
     enterprise: bool,
 }
 
-const fn row(word: &'static str, resource: Resource, prefix: bool, go: (&'static str, &'static str)) -> Labelled {
+const fn row(keyword: &'static str, resource: Resource, prefix: bool, go: (&'static str, &'static str)) -> Labelled {
     let enterprise = matches!(resource, Resource::Key | Resource::Node | Resource::Service);
-    Labelled { word, resource, prefix, go, enterprise }
+    Labelled { keyword, resource, prefix, go, enterprise }
 }
 
 /// Resources with labels, in the order in which they are checked.
@@ -81,17 +81,17 @@ impl Rules {
     /// Returns Consul's error for invalid syntax (`Failed to parse ACL rules: ...`) or an invalid
     /// level (`Invalid key policy: ...`).
     pub fn parse(text: &str) -> Result<Rules> {
-        let failed = |why: String| Error::new(format!("Failed to parse ACL rules: {why}"));
+        let failed = |reason: String| Error::new(format!("Failed to parse ACL rules: {reason}"));
         let entries = tree::parse(text.as_bytes()).map_err(|error| failed(error.to_string()))?;
         let acl = scalar(&entries, "root.acl", Resource::Acl.name()).map_err(failed)?;
         let mut raw = Vec::new();
         for row in &LABELLED {
             raw.push(labelled(&entries, row).map_err(failed)?);
         }
-        let mut words = Vec::new();
+        let mut levels = Vec::new();
         for resource in LAST {
             let path = format!("root.{}", resource.name());
-            words.push(scalar(&entries, &path, resource.name()).map_err(failed)?);
+            levels.push(scalar(&entries, &path, resource.name()).map_err(failed)?);
         }
         let mut rules = Rules::default();
         rules.scalars[Resource::Acl as usize] = unnamed(Resource::Acl, &acl)?;
@@ -100,7 +100,7 @@ impl Rules {
                 rules.rules.push(rule.checked(row)?);
             }
         }
-        for (resource, word) in LAST.iter().zip(words) {
+        for (resource, word) in LAST.iter().zip(levels) {
             rules.scalars[*resource as usize] = unnamed(*resource, &word)?;
         }
         Ok(rules)
@@ -125,7 +125,7 @@ impl Rules {
 impl Raw {
     /// Validates the levels and returns the rule.
     fn checked(self, row: &Labelled) -> Result<Rule> {
-        let invalid = |what: &str| Error::new(format!("Invalid {}{what} policy: {}", row.word, self.go(row)));
+        let invalid = |what: &str| Error::new(format!("Invalid {}{what} policy: {}", row.keyword, self.go(row)));
         let list = row.resource == Resource::Key;
         let known = |word: &str| Level::parse(word).filter(|level| list || *level != Level::List);
         let level = known(&self.policy).ok_or_else(|| invalid(""))?;
@@ -160,8 +160,8 @@ fn unnamed(resource: Resource, word: &str) -> Result<Option<Level>> {
     }
 }
 
-fn at(place: SourcePosition, why: impl std::fmt::Display) -> String {
-    format!("At {place}: {why}")
+fn at(position: SourcePosition, reason: impl std::fmt::Display) -> String {
+    format!("At {position}: {reason}")
 }
 
 /// Returns the Go type name that Consul's error messages use for a value.
@@ -177,15 +177,16 @@ fn go_type(kind: &TreeKind) -> &'static str {
 fn scalar(entries: &[Entry], path: &str, word: &str) -> Result<String, String> {
     let mut found = String::new();
     for entry in entries.iter().filter(|entry| entry.keys[0].eq_ignore_ascii_case(word)) {
-        let unknown = |place, kind: &TreeKind| at(place, format!("{path}: unknown type for string {}", go_type(kind)));
+        let unknown =
+            |position, kind: &TreeKind| at(position, format!("{path}: unknown type for string {}", go_type(kind)));
         match &entry.value.kind {
-            _ if entry.keys.len() > 1 => return Err(unknown(entry.value.place, &TreeKind::Object(Vec::new()))),
+            _ if entry.keys.len() > 1 => return Err(unknown(entry.value.position, &TreeKind::Object(Vec::new()))),
             TreeKind::Text(text) => found.clone_from(text),
             TreeKind::Object(inner) => {
-                let place = inner.first().map_or(entry.value.place, |first| first.place);
-                return Err(unknown(place, &entry.value.kind));
+                let position = inner.first().map_or(entry.value.position, |first| first.position);
+                return Err(unknown(position, &entry.value.kind));
             }
-            kind => return Err(unknown(entry.value.place, kind)),
+            kind => return Err(unknown(entry.value.position, kind)),
         }
     }
     Ok(found)
@@ -194,7 +195,7 @@ fn scalar(entries: &[Entry], path: &str, word: &str) -> Result<String, String> {
 /// Collects all rules of one kind, in source order.
 fn labelled(entries: &[Entry], row: &Labelled) -> Result<Vec<Raw>, String> {
     let mut rules = Vec::new();
-    for entry in entries.iter().filter(|entry| entry.keys[0].eq_ignore_ascii_case(row.word)) {
+    for entry in entries.iter().filter(|entry| entry.keys[0].eq_ignore_ascii_case(row.keyword)) {
         if let [_, label, more @ ..] = entry.keys.as_slice() {
             // A second label hides the body, which leaves an empty rule.
             let body: &[Entry] = match &entry.value.kind {
@@ -211,7 +212,7 @@ fn labelled(entries: &[Entry], row: &Labelled) -> Result<Vec<Raw>, String> {
                     list_item(object, row, &mut rules)?;
                 }
             }
-            kind => return Err(at(entry.value.place, format!("unknown slice type: {}", go_type(kind)))),
+            kind => return Err(at(entry.value.position, format!("unknown slice type: {}", go_type(kind)))),
         }
     }
     Ok(rules)
@@ -219,14 +220,14 @@ fn labelled(entries: &[Entry], row: &Labelled) -> Result<Vec<Raw>, String> {
 
 /// Parses an object in a list of rules. In JSON the keys are the labels; HCL cannot label them.
 fn list_item(object: &Tree, row: &Labelled, rules: &mut Vec<Raw>) -> Result<(), String> {
-    let path = format!("root.{}[{}]", row.word, rules.len());
+    let path = format!("root.{}[{}]", row.keyword, rules.len());
     match &object.kind {
-        TreeKind::Object(inner) if object.place.0.is_none() => unlabelled(inner, row, rules),
+        TreeKind::Object(inner) if object.position.0.is_none() => unlabelled(inner, row, rules),
         TreeKind::Object(inner) => {
-            let place = inner.first().map_or(object.place, |first| first.place);
-            Err(at(place, format!("{path}: {} asked for 'key', impossible", row.go.1)))
+            let position = inner.first().map_or(object.position, |first| first.position);
+            Err(at(position, format!("{path}: {} asked for 'key', impossible", row.go.1)))
         }
-        kind => Err(at(object.place, format!("{path}: not an object type for struct ({})", go_type(kind)))),
+        kind => Err(at(object.position, format!("{path}: not an object type for struct ({})", go_type(kind)))),
     }
 }
 
@@ -240,9 +241,12 @@ fn unlabelled(entries: &[Entry], row: &Labelled, rules: &mut Vec<Raw>) -> Result
             TreeKind::List(bodies) => {
                 for body in bodies {
                     let TreeKind::Object(body) = &body.kind else {
-                        let path = format!("root.{}[{}]", row.word, rules.len());
+                        let path = format!("root.{}[{}]", row.keyword, rules.len());
                         let kind = go_type(&body.kind);
-                        return Err(at(entry.value.place, format!("{path}: not an object type for struct ({kind})")));
+                        return Err(at(
+                            entry.value.position,
+                            format!("{path}: not an object type for struct ({kind})"),
+                        ));
                     };
                     rules.push(rule(label, body, row, rules.len())?);
                 }
@@ -256,7 +260,7 @@ fn unlabelled(entries: &[Entry], row: &Labelled, rules: &mut Vec<Raw>) -> Result
 
 /// Parses one rule. `number` is its index among the rules of its kind.
 fn rule(label: &str, body: &[Entry], row: &Labelled, number: usize) -> Result<Raw, String> {
-    let path = |field: &str| format!("root.{}[{number}].{field}", row.word);
+    let path = |field: &str| format!("root.{}[{number}].{field}", row.keyword);
     let intentions = match row.resource {
         Resource::Service => scalar(body, &path("Intentions"), "intentions")?,
         _ => String::new(),

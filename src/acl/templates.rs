@@ -139,7 +139,7 @@ impl Template {
     /// Returns an error if the variables violate the JSON schema or the name is invalid.
     pub fn check(&self, name: Option<&str>) -> Result<()> {
         let Some(variable) = self.variable else { return Ok(()) };
-        let schema = |why: &str| Err(Error::new(format!("1 error occurred:\n\t* {why}\n\n")));
+        let schema = |reason: &str| Err(Error::new(format!("1 error occurred:\n\t* {reason}\n\n")));
         let name = match name {
             None => return schema("Invalid type. Expected: object, given: null"),
             Some("") => return schema("name is required"),

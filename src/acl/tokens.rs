@@ -109,9 +109,9 @@ impl Tokens {
         let mut changed = false;
         self.current.rcu(|tokens| {
             let mut tokens = AclTokens::clone(tokens);
-            let place = purpose.of_mut(&mut tokens);
-            changed = place != secret;
-            secret.clone_into(place);
+            let slot = purpose.of_mut(&mut tokens);
+            changed = slot != secret;
+            secret.clone_into(slot);
             tokens
         });
         changed
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_use_has_a_name_of_its_own_and_a_place_of_its_own() {
+    fn each_purpose_has_its_own_name_and_slot() {
         let tokens = Tokens::new(AclTokens::default());
         for purpose in TokenUse::ALL {
             assert_eq!(TokenUse::parse(purpose.name()), Some(purpose));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_set_falls_back_to_the_default() {
+    fn unset_tokens_fall_back_to_the_default() {
         let tokens = Tokens::new(AclTokens { default: "d".into(), ..AclTokens::default() });
         assert_eq!((tokens.agent(), tokens.dns(), tokens.replication()), ("d".into(), "d".into(), String::new()));
         tokens.set(TokenUse::Agent, "a");
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_secret_is_never_the_one_for_emergencies() {
+    fn empty_secret_is_never_the_recovery_token() {
         let tokens = Tokens::new(AclTokens::default());
         assert!(!tokens.is_recovery(""));
         tokens.set(TokenUse::AgentRecovery, "r");

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::{AclPolicyResolve, AclRoleResolve, AclTokenRead};
-use tribune_server::resolver::Ask;
+use tribune_server::resolver::AclClient;
 use tribune_types::acl::{
     AclPolicyBatchGetRequest, AclPolicyBatchResponse, AclRoleBatchGetRequest, AclRoleBatchResponse, AclTokenGetRequest,
     AclTokenResponse,
@@ -20,12 +20,12 @@ use tribune_types::name::is_same;
 use tribune_types::{HealthCheck, Result};
 
 /// How often the token of a blocked request or a stream is resolved again.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Fetches tokens, policies and roles from the datacenter's servers.
 struct Servers(Client);
 
-impl Ask for Servers {
+impl AclClient for Servers {
     fn token(&self, args: AclTokenGetRequest) -> BoxFuture<'static, Result<AclTokenResponse>> {
         let client = self.0.clone();
         async move { client.call::<AclTokenRead>(args).await }.boxed()
@@ -61,15 +61,15 @@ impl Agent {
     ///
     /// Polls every few seconds. Client agents cache results for `acl.token_ttl` and
     /// `acl.policy_ttl`.
-    pub async fn until_refused(&self, secret: &str, lost: impl Fn(&Authorizer) -> bool) {
+    pub async fn wait_until_denied(&self, secret: &str, lost: impl Fn(&Authorizer) -> bool) {
         if !self.config().acl.enabled {
             // Without ACLs nothing is denied, so spare thousands of waiters the polling.
             std::future::pending::<()>().await;
         }
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             match self.resolve(secret).await {
-                Ok(who) if lost(&who) => return,
+                Ok(authorizer) if lost(&authorizer) => return,
                 Err(error) if error.is_denial() => return,
                 _ => {}
             }
@@ -77,9 +77,9 @@ impl Agent {
     }
 
     /// Returns whether the token can read the check's service, or the node for a node check.
-    pub fn may_see_check(&self, who: &Authorizer, check: &HealthCheck) -> bool {
+    pub fn may_see_check(&self, authorizer: &Authorizer, check: &HealthCheck) -> bool {
         let (resource, name) = self.subject(check);
-        who.allows(resource, Access::Read, &name)
+        authorizer.allows(resource, Access::Read, &name)
     }
 
     /// Returns the ACL resource that guards a check: its service, or else this node.
@@ -112,38 +112,38 @@ impl Agent {
     ///
     /// # Errors
     /// Returns `Permission denied...`, or an error if the sidecar is invalid.
-    pub fn check_service_register(&self, who: &Authorizer, registration: &ServiceRegistration) -> Result<()> {
+    pub fn check_service_register(&self, authorizer: &Authorizer, registration: &ServiceRegistration) -> Result<()> {
         let mut parent = registration.clone();
         // The sidecar's port does not matter here.
         let sidecar = sidecar::take(&mut parent, 1..=1, &BTreeSet::new(), Some(1))?;
         // `with_ids` copies the ID and the name of a service into each of its checks.
         registration_limits::validate(&parent, sidecar.as_ref(), |_| 0)?;
         for ServiceRegistration { service, checks, .. } in [parent].into_iter().chain(sidecar) {
-            let write = |name: &str| who.check(Resource::Service, Access::Write, name);
+            let write = |name: &str| authorizer.check(Resource::Service, Access::Write, name);
             write(&service.service)?;
             self.replaced_service(&service.id).map_or(Ok(()), |other| write(&other))?;
             if service.kind == "connect-proxy" {
                 write(&service.proxy.destination_service_name)?;
             }
             for check in with_ids(&service, checks) {
-                self.check_replaced(who, &check.check_id)?;
+                self.check_replaced(authorizer, &check.check_id)?;
             }
         }
         Ok(())
     }
 
-    fn check_replaced(&self, who: &Authorizer, check: &str) -> Result<()> {
+    fn check_replaced(&self, authorizer: &Authorizer, check: &str) -> Result<()> {
         let replaced = self.replaced_check(check);
-        replaced.map_or(Ok(()), |(resource, name)| who.check(resource, Access::Write, &name))
+        replaced.map_or(Ok(()), |(resource, name)| authorizer.check(resource, Access::Write, &name))
     }
 
     /// Authorizes a change to a service, which needs write access to its name.
     ///
     /// # Errors
     /// Returns `Permission denied...`, or 404 if the ID is unknown.
-    pub fn check_service_update(&self, who: &Authorizer, id: &str) -> Result<()> {
+    pub fn check_service_update(&self, authorizer: &Authorizer, id: &str) -> Result<()> {
         let service = self.local().service(id).ok_or_else(|| unknown_service(id))?;
-        who.check(Resource::Service, Access::Write, &service.service)
+        authorizer.check(Resource::Service, Access::Write, &service.service)
     }
 
     /// Authorizes a check registration. It needs write access to the service or node of the check
@@ -151,19 +151,19 @@ impl Agent {
     ///
     /// # Errors
     /// Returns `Permission denied...` if access is missing.
-    pub fn check_check_register(&self, who: &Authorizer, check: &HealthCheck) -> Result<()> {
-        self.check_replaced(who, &check.check_id)?;
+    pub fn check_check_register(&self, authorizer: &Authorizer, check: &HealthCheck) -> Result<()> {
+        self.check_replaced(authorizer, &check.check_id)?;
         let (resource, name) = self.subject(check);
-        who.check(resource, Access::Write, &name)
+        authorizer.check(resource, Access::Write, &name)
     }
 
     /// Authorizes a change to a check, which needs write access to its service or node.
     ///
     /// # Errors
     /// Returns `Permission denied...`, or 404 if the ID is unknown.
-    pub fn check_check_update(&self, who: &Authorizer, id: &str) -> Result<()> {
+    pub fn check_check_update(&self, authorizer: &Authorizer, id: &str) -> Result<()> {
         let check = self.local().check(id).ok_or_else(|| unknown_check(id))?;
         let (resource, name) = self.subject(&check);
-        who.check(resource, Access::Write, &name)
+        authorizer.check(resource, Access::Write, &name)
     }
 }

@@ -71,7 +71,7 @@ impl AntiEntropy {
                     Ok(()) => due = due.min(Instant::now() + stagger(self.timings.server_up, (self.members)())),
                     Err(_) => return,
                 },
-                () = self.local.sync_wanted() => {
+                () = self.local.wait_for_sync_request() => {
                     self.local.release_deferred(Instant::now());
                     if healthy {
                         self.push_changes().await;

@@ -10,45 +10,46 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Inode, size and mtime of a file, or `None` if it does not exist.
-type Mark = Option<(u64, u64, i64, i64)>;
+type Fingerprint = Option<(u64, u64, i64, i64)>;
 
-fn mark(path: &Path) -> Mark {
+fn fingerprint(path: &Path) -> Fingerprint {
     let found = std::fs::metadata(path).ok()?;
     Some((found.ino(), found.size(), found.mtime(), found.mtime_nsec()))
 }
 
-fn marks(paths: &[PathBuf]) -> Vec<Mark> {
-    paths.iter().map(|path| mark(path)).collect()
+fn fingerprints(paths: &[PathBuf]) -> Vec<Fingerprint> {
+    paths.iter().map(|path| fingerprint(path)).collect()
 }
 
 /// Polls files for changes, with debouncing.
 struct Watcher {
     paths: Vec<PathBuf>,
     /// Fingerprints at the last load.
-    loaded: Vec<Mark>,
+    loaded: Vec<Fingerprint>,
     /// Fingerprints at the last poll.
-    last: Vec<Mark>,
+    last: Vec<Fingerprint>,
 }
 
 impl Watcher {
     fn new(paths: Vec<PathBuf>) -> Watcher {
-        let loaded = marks(&paths);
+        let loaded = fingerprints(&paths);
         Watcher { paths, last: loaded.clone(), loaded }
     }
 
     /// Replaces the watched paths. Retains known fingerprints so that no change is missed.
     fn with_paths(self, paths: Vec<PathBuf>) -> Watcher {
         let before = |path: &PathBuf| self.paths.iter().position(|known| known == path).map(|at| self.loaded[at]);
-        let loaded: Vec<Mark> = paths.iter().map(|path| before(path).unwrap_or_else(|| mark(path))).collect();
+        let loaded: Vec<Fingerprint> =
+            paths.iter().map(|path| before(path).unwrap_or_else(|| fingerprint(path))).collect();
         Watcher { paths, last: loaded.clone(), loaded }
     }
 
     /// Polls the files and returns whether they have changed and are now stable.
     fn changed(&mut self) -> bool {
-        let now = marks(&self.paths);
-        let still = now == self.last;
+        let now = fingerprints(&self.paths);
+        let stable = now == self.last;
         self.last = now;
-        still && self.last != self.loaded
+        stable && self.last != self.loaded
     }
 }
 
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_counts_once_the_files_are_still() {
+    fn change_is_reported_once_files_are_stable() {
         let directory = tempfile::tempdir().expect("a directory");
         let (present, absent) = (directory.path().join("a.hcl"), directory.path().join("b.hcl"));
         std::fs::write(&present, "one").expect("a file");

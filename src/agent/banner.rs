@@ -18,7 +18,7 @@ fn build_date() -> String {
 }
 
 /// Renders the lines that follow `==> Starting Tribune agent...`.
-pub fn text(config: &RuntimeConfig, node_id: &str) -> String {
+pub fn render(config: &RuntimeConfig, node_id: &str) -> String {
     let ports = &config.ports;
     let tls = &config.tls;
     let segment = if config.server { "<all>" } else { "" };
@@ -83,12 +83,12 @@ mod tests {
     #[test]
     fn labels_are_aligned_and_clients_have_no_reporting_line() {
         let mut config = RuntimeConfig { node_name: "n1".into(), datacenter: "dc1".into(), ..RuntimeConfig::default() };
-        let client = text(&config, "3258daf9-b326-b14c-b241-cf009c828ab3");
+        let client = render(&config, "3258daf9-b326-b14c-b241-cf009c828ab3");
         assert!(client.contains("\n               Node ID: '3258daf9-b326-b14c-b241-cf009c828ab3'\n"), "{client}");
         assert!(client.contains("            Datacenter: 'dc1' (Segment: '')\n"), "{client}");
         assert!(!client.contains("Reporting"));
         config.server = true;
-        let server = text(&config, "");
+        let server = render(&config, "");
         assert!(server.contains("    Reporting Enabled: false\n"), "{server}");
         assert!(server.ends_with("\n\n==> Log data will now stream in as it occurs:\n\n"));
     }

@@ -10,15 +10,15 @@ use tribune_rpc::{
     Archive, CallSettings, ConnectionSettings, Connections, Method, Security, Servers, SnapshotOp, SnapshotReply,
     SnapshotRequest,
 };
-use tribune_server::{Answer, AnyRead, Body, SingleFlight};
+use tribune_server::{AnyRead, Body, ReadResponse, SingleFlight};
 use tribune_types::requests::Request;
 use tribune_types::{Error, Result};
 
 /// A blocking query that is retried after this long waits only for its remaining time.
-const RESUMED: Duration = Duration::from_secs(1);
+const RESUME_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// Minimum remaining wait time, because zero would select the default.
-const SHORTEST_WAIT: Duration = Duration::from_millis(10);
+const MIN_WAIT: Duration = Duration::from_millis(10);
 
 /// Sends RPCs to the first server in its list. Identical blocking queries share one call.
 #[derive(Clone)]
@@ -86,12 +86,12 @@ impl Client {
             let server = self.servers().pick().ok_or_else(|| Error::new("No known Consul servers"))?;
             let restores = request.op == SnapshotOp::Restore;
             let made = self.connections().snapshot(server.address, request, restores.then_some(archive)).await;
-            let (answer, archive) = made.inspect_err(|error| {
+            let (reply, archive) = made.inspect_err(|error| {
                 if error.is_broken() {
                     self.servers().failed(&server);
                 }
             })?;
-            Ok(SnapshotReply { meta: answer.meta, archive: (!restores).then_some(archive) })
+            Ok(SnapshotReply { meta: reply.meta, archive: (!restores).then_some(archive) })
         })
     }
 
@@ -99,37 +99,37 @@ impl Client {
     ///
     /// # Errors
     /// Returns the same errors as [`Client::call`].
-    pub fn ask(&self, mut read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<Answer<Body>>> {
+    pub fn query(&self, mut read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<ReadResponse<Body>>> {
         Box::pin(async move {
             if let Some(datacenter) = read.datacenter_mut().filter(|datacenter| datacenter.is_empty()) {
                 datacenter.clone_from(&self.inner.datacenter);
             }
             let options = read.options();
             if options.min_query_index == 0 || options.require_consistent {
-                return self.answer(&*read).await;
+                return self.send_read(&*read).await;
             }
             let client = self.clone();
             let shared = self.inner.shared_calls.share(read, move |read| {
                 let read = read.clone();
-                async move { client.answer(&*read).await }.boxed()
+                async move { client.send_read(&*read).await }.boxed()
             });
             shared.await
         })
     }
 
-    async fn answer(&self, read: &dyn AnyRead) -> Result<Answer<Body>> {
+    async fn send_read(&self, read: &dyn AnyRead) -> Result<ReadResponse<Body>> {
         let request = read.encode()?;
         let wait = CallSettings::wait(read.options());
         let encode = |waited: Duration| {
-            if wait.is_zero() || waited < RESUMED {
+            if wait.is_zero() || waited < RESUME_THRESHOLD {
                 return Ok(request.clone());
             }
             let mut rest = read.boxed();
-            rest.options_mut().max_query_time = wait.saturating_sub(waited).max(SHORTEST_WAIT).into();
+            rest.options_mut().max_query_time = wait.saturating_sub(waited).max(MIN_WAIT).into();
             rest.encode()
         };
         let (servers, connections) = (&self.inner.servers, &self.inner.connections);
-        let reply = servers.call_bytes(connections, read.about().name, &encode, Some(read.options())).await?;
+        let reply = servers.call_bytes(connections, read.info().name, &encode, Some(read.options())).await?;
         read.decode(&reply)
     }
 }

@@ -17,7 +17,7 @@ impl Agent {
     pub async fn may_connect(&self, domain: &str, source: &str, target: &str, token: String) -> Result<(bool, String)> {
         let peer = self.peer_of(domain, &token).await?;
         let request = IntentionQueryRequest {
-            matching: Some(IntentionQueryMatch::about("destination", [target.to_owned()])),
+            matching: Some(IntentionQueryMatch::new("destination", [target.to_owned()])),
             query: QueryOptions { token, ..QueryOptions::default() },
             ..IntentionQueryRequest::default()
         };

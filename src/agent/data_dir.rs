@@ -17,7 +17,7 @@ const LOCK: &str = ".lock";
 const SERVER_METADATA: &str = "server_metadata.json";
 
 /// Entries that belong to the agent. Some contain tokens and keys. Other files are left alone.
-const KEPT: [&str; 11] = [
+const AGENT_FILES: [&str; 11] = [
     LOCK,
     NODE_ID,
     SERVER_METADATA,
@@ -38,7 +38,7 @@ pub struct DataDir {
 }
 
 /// Builds an I/O error message with the path, the cause and a suggested fix.
-fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Error {
+fn io_error(action: &str, path: &Path, error: &std::io::Error) -> Error {
     let user = nix::unistd::geteuid();
     let advice = match error.kind() {
         std::io::ErrorKind::PermissionDenied => {
@@ -48,7 +48,7 @@ fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Error {
         std::io::ErrorKind::StorageFull => "; free some space".to_owned(),
         _ => String::new(),
     };
-    Error::new(format!("failed to {what} {}: {error}{advice}", path.display()))
+    Error::new(format!("failed to {action} {}: {error}{advice}", path.display()))
 }
 
 impl DataDir {
@@ -59,26 +59,26 @@ impl DataDir {
     /// Returns an error if the directory is not writable or another agent has locked it.
     pub fn open(path: &Path) -> Result<DataDir> {
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
-        made.map_err(|error| cannot("create data_dir", path, &error))?;
+        made.map_err(|error| io_error("create data_dir", path, &error))?;
         let lock_path = path.join(LOCK);
         let file = fs::OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(&lock_path);
-        let file = file.map_err(|error| cannot("write to data_dir", &lock_path, &error))?;
+        let file = file.map_err(|error| io_error("write to data_dir", &lock_path, &error))?;
         let lock = Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| {
             let path = path.display();
             Error::new(format!(
                 "data_dir {path} is in use by another agent; stop that agent or give this one a data_dir of its own"
             ))
         })?;
-        for kept in KEPT.map(|name| path.join(name)) {
-            if let Err(error) = keep_to_owner(&kept) {
-                tracing::warn!(target: "agent", path = %kept.display(), error = %error, "failed to restrict permissions, other users may be able to read this path");
+        for entry in AGENT_FILES.map(|name| path.join(name)) {
+            if let Err(error) = restrict_to_owner(&entry) {
+                tracing::warn!(target: "agent", path = %entry.display(), error = %error, "failed to restrict permissions, other users may be able to read this path");
             }
         }
         Ok(DataDir { path: path.to_owned(), _lock: lock })
     }
 
     /// Returns the server metadata, if it is readable.
-    fn presence(&self) -> Option<ServerMetadata> {
+    fn server_metadata(&self) -> Option<ServerMetadata> {
         serde_json::from_slice(&fs::read(self.path.join(SERVER_METADATA)).ok()?).ok()
     }
 
@@ -100,7 +100,7 @@ impl DataDir {
         let path = self.path.join(NODE_ID);
         if !configured.is_empty() {
             let id = valid_id(configured).map_err(|error| error.prefixed("specified NodeID is invalid: "))?;
-            let owner = self.presence().map(|presence| presence.node_id).filter(|_| self.has_log());
+            let owner = self.server_metadata().map(|metadata| metadata.node_id).filter(|_| self.has_log());
             if let Some(owner) = owner.filter(|owner| !owner.is_empty() && *owner != id) {
                 return Err(Error::new(format!(
                     "node_id is {id}, but the raft log in {} belongs to {owner}, and without it this server would have no vote and no leader: \
@@ -114,13 +114,13 @@ impl DataDir {
             return Ok(id);
         }
         let id = match fs::read(&path) {
-            Ok(bytes) if is_blank(&bytes) => self.lost_node_id(&path, random)?,
+            Ok(bytes) if is_blank(&bytes) => self.recover_node_id(&path, random)?,
             Ok(bytes) => {
                 return valid_id(String::from_utf8_lossy(&bytes).trim())
                     .map_err(|error| error.prefixed(&format!("NodeID in {} is invalid: ", path.display())));
             }
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(cannot("read", &path, &error)),
-            Err(_) if self.has_log() => self.lost_node_id(&path, random)?,
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(io_error("read", &path, &error)),
+            Err(_) if self.has_log() => self.recover_node_id(&path, random)?,
             Err(_) => new_node_id(random),
         };
         self.store_node_id(&path, &id)?;
@@ -129,9 +129,9 @@ impl DataDir {
 
     /// Recovers the node ID when its file is empty or missing, or generates one if nothing depends
     /// on the old ID.
-    fn lost_node_id(&self, path: &Path, random: bool) -> Result<String> {
+    fn recover_node_id(&self, path: &Path, random: bool) -> Result<String> {
         let shown = path.display();
-        if let Some(id) = self.presence().and_then(|presence| valid_id(&presence.node_id).ok()) {
+        if let Some(id) = self.server_metadata().and_then(|metadata| valid_id(&metadata.node_id).ok()) {
             tracing::warn!(
                 target: "agent", path = %shown, id,
                 "the node ID file was lost, restoring the ID that owns the Raft log; if this data_dir was copied from \
@@ -151,7 +151,7 @@ impl DataDir {
     }
 
     fn store_node_id(&self, path: &Path, id: &str) -> Result<()> {
-        write_file(path, id.as_bytes(), true).map_err(|error| cannot("write NodeID to disk at", path, &error))
+        write_file(path, id.as_bytes(), true).map_err(|error| io_error("write NodeID to disk at", path, &error))
     }
 
     /// Rejects the data directory of a Consul server. Tribune cannot read its Raft log and would
@@ -178,8 +178,8 @@ impl DataDir {
     /// # Errors
     /// Returns an error that names the missing path and explains how to recover.
     pub fn check_lost_log(&self) -> Result<()> {
-        match self.presence() {
-            Some(presence) if presence.has_log && !self.has_log() => Err(Error::new(format!(
+        match self.server_metadata() {
+            Some(metadata) if metadata.has_log && !self.has_log() => Err(Error::new(format!(
                 "{} is missing, so this server has lost writes that it acknowledged: restore it, or move {} away and restart to \
                  replicate from the other servers. If there are none, restore the latest snapshot",
                 self.path.join("raft/log").display(),
@@ -200,7 +200,7 @@ impl DataDir {
         let (text, written) = match found {
             Ok(found) => found,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
-            Err(error) => return Err(cannot("read", &path, &error)),
+            Err(error) => return Err(io_error("read", &path, &error)),
         };
         let last_seen = match serde_json::from_slice::<ServerMetadata>(&text) {
             Ok(metadata) => metadata.last_seen_unix,
@@ -218,13 +218,13 @@ impl DataDir {
     ///
     /// # Errors
     /// Returns an error if the file cannot be written for any other reason.
-    pub fn mark_presence(&self, node_id: &str, now: SystemTime) -> Result<()> {
-        match write_presence(&self.path, node_id, now) {
+    pub fn record_last_seen(&self, node_id: &str, now: SystemTime) -> Result<()> {
+        match write_server_metadata(&self.path, node_id, now) {
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
                 tracing::error!(target: "agent", path = %self.path.display(), error = %error, "failed to update server metadata");
                 Ok(())
             }
-            written => written.map_err(|error| cannot("write", &self.path.join(SERVER_METADATA), &error)),
+            written => written.map_err(|error| io_error("write", &self.path.join(SERVER_METADATA), &error)),
         }
     }
 }
@@ -233,7 +233,7 @@ impl DataDir {
 ///
 /// # Errors
 /// Returns an error if the file cannot be written.
-pub fn write_presence(data_dir: &Path, node_id: &str, now: SystemTime) -> std::io::Result<()> {
+pub fn write_server_metadata(data_dir: &Path, node_id: &str, now: SystemTime) -> std::io::Result<()> {
     let has_log = data_dir.join("raft/log").exists();
     let metadata = ServerMetadata { last_seen_unix: unix_secs(now), node_id: node_id.to_owned(), has_log };
     let text = serde_json::to_vec(&metadata).expect("metadata is serializable");
@@ -258,7 +258,7 @@ pub(crate) fn is_blank(bytes: &[u8]) -> bool {
 }
 
 /// Recursively removes group and other permissions. Does not follow symlinks.
-fn keep_to_owner(path: &Path) -> std::io::Result<()> {
+fn restrict_to_owner(path: &Path) -> std::io::Result<()> {
     let found = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         found => found?,
@@ -271,7 +271,7 @@ fn keep_to_owner(path: &Path) -> std::io::Result<()> {
         fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o700))?;
     }
     if found.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| keep_to_owner(&entry?.path()))?;
+        fs::read_dir(path)?.try_for_each(|entry| restrict_to_owner(&entry?.path()))?;
     }
     Ok(())
 }
@@ -329,7 +329,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let first = open(&directory);
         let error = DataDir::open(&first.path).err().expect("it is taken");
-        assert!(error.text.contains("is in use by another agent"), "{error}");
+        assert!(error.message.contains("is in use by another agent"), "{error}");
         drop(first);
         open(&directory);
     }
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_a_crash_emptied_keep_no_agent_from_starting() {
+    fn agent_starts_with_files_truncated_by_a_crash() {
         let directory = tempfile::tempdir().expect("a directory");
         let data = open(&directory);
         let empty = |name: &str, zeros: usize| fs::write(data.path.join(name), vec![0; zeros]).expect("written");
@@ -357,7 +357,7 @@ mod tests {
         assert_ne!(other, id);
         // A Raft log is tied to its server's ID.
         fs::create_dir_all(data.path.join("raft/log")).expect("made");
-        data.mark_presence(&other, SystemTime::now()).expect("written");
+        data.record_last_seen(&other, SystemTime::now()).expect("written");
         for zeros in [0, 36] {
             empty(NODE_ID, zeros);
             assert_eq!(data.node_id("", true), Ok(other.clone()));
@@ -369,34 +369,34 @@ mod tests {
         let late = SystemTime::now() + week.to_std() + Duration::from_secs(60);
         assert_eq!(data.was_offline_longer_than(week, late), Ok(true), "the modification time counts");
         empty(NODE_ID, 0);
-        let error = data.node_id("", true).expect_err("the ID is unrecoverable").text;
+        let error = data.node_id("", true).expect_err("the ID is unrecoverable").message;
         assert!(error.contains("node-id is empty") && error.contains("or delete "), "{error}");
     }
 
     #[test]
-    fn the_log_of_a_server_belongs_to_its_id() {
+    fn raft_log_is_tied_to_the_node_id() {
         let directory = tempfile::tempdir().expect("a directory");
         let data = open(&directory);
         let id = data.node_id("", true).expect("a new id");
-        data.mark_presence(&id, SystemTime::now()).expect("written");
+        data.record_last_seen(&id, SystemTime::now()).expect("written");
         assert_eq!(data.check_lost_log(), Ok(()), "it never had one");
         fs::create_dir_all(data.path.join("raft/log")).expect("made");
-        data.mark_presence(&id, SystemTime::now()).expect("written");
+        data.record_last_seen(&id, SystemTime::now()).expect("written");
         fs::remove_file(data.path.join(NODE_ID)).expect("removed");
         assert_eq!(data.node_id("", true), Ok(id.clone()));
         let other = "adf4238a-882b-9ddc-4a9d-5b6758e4159e";
-        let error = data.node_id(other, true).expect_err("another id").text;
+        let error = data.node_id(other, true).expect_err("another id").message;
         assert!(error.contains(&format!("belongs to {id}")), "{error}");
         assert_eq!(data.node_id("", true), Ok(id), "the ID is unchanged");
         fs::rename(data.path.join("raft/log"), data.path.join("raft/log.old")).expect("renamed");
         assert_eq!(data.check_lost_log(), Ok(()), "the log is being rewritten");
         fs::remove_dir_all(data.path.join("raft")).expect("removed");
-        let error = data.check_lost_log().expect_err("it had one").text;
+        let error = data.check_lost_log().expect_err("it had one").message;
         assert!(error.contains("raft/log is missing"), "{error}");
     }
 
     #[test]
-    fn what_an_agent_keeps_is_for_its_user_alone() {
+    fn agent_files_are_restricted_to_their_owner() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("data");
         fs::create_dir_all(path.join("raft/log")).expect("made");
@@ -417,18 +417,21 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_node_id_is_named() {
+    fn invalid_node_id_is_reported() {
         let directory = tempfile::tempdir().expect("a directory");
         let data = open(&directory);
         let error = data.node_id("nope", true).expect_err("not a UUID");
-        assert_eq!(error.text, "specified NodeID is invalid: uuid string is wrong length");
+        assert_eq!(error.message, "specified NodeID is invalid: uuid string is wrong length");
         fs::write(data.path.join(NODE_ID), "nope\n").expect("written");
         let error = data.node_id("", true).expect_err("not a UUID");
-        assert!(error.text.starts_with("NodeID in ") && error.text.ends_with("uuid string is wrong length"), "{error}");
+        assert!(
+            error.message.starts_with("NodeID in ") && error.message.ends_with("uuid string is wrong length"),
+            "{error}"
+        );
     }
 
     #[test]
-    fn the_directory_of_a_consul_server_is_refused_and_left_as_it_is() {
+    fn consul_server_data_dir_is_rejected() {
         for name in ["raft.db", "wal"] {
             let directory = tempfile::tempdir().expect("a directory");
             let data = open(&directory);
@@ -437,20 +440,20 @@ mod tests {
             fs::create_dir(&raft).expect("made");
             fs::write(raft.join(name), "theirs").expect("written");
             let error = data.check_foreign_log().expect_err("not ours");
-            assert!(error.text.contains(&format!("raft/{name} is the log of a Consul server")), "{error}");
+            assert!(error.message.contains(&format!("raft/{name} is the log of a Consul server")), "{error}");
             fs::create_dir(raft.join("log")).expect("made");
             assert_eq!(data.check_foreign_log(), Ok(()), "Consul's log is ignored next to Tribune's");
         }
     }
 
     #[test]
-    fn absence_is_measured_from_the_last_mark() {
+    fn offline_time_is_measured_from_last_seen() {
         let directory = tempfile::tempdir().expect("a directory");
         let data = open(&directory);
         let now = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         let week = GoDuration::secs(7 * 24 * 3600);
         assert_eq!(data.was_offline_longer_than(week, now), Ok(false), "a new server has no metadata");
-        data.mark_presence("", now).expect("written");
+        data.record_last_seen("", now).expect("written");
         assert_eq!(data.was_offline_longer_than(week, now + week.to_std()), Ok(false));
         assert_eq!(data.was_offline_longer_than(week, now + week.to_std() + Duration::from_secs(1)), Ok(true));
     }

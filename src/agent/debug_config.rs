@@ -9,14 +9,14 @@ use tribune_config::{ListenAddr, RuntimeConfig, TlsProtocol};
 const HIDDEN: &str = "hidden";
 
 /// Settings whose name contains one of these are redacted.
-const SECRET_WORDS: [&str; 4] = ["Token", "Secret", "Password", "EncryptKey"];
+const SECRET_NAME_PARTS: [&str; 4] = ["Token", "Secret", "Password", "EncryptKey"];
 
-fn shown(value: impl Display) -> Value {
+fn to_string_value(value: impl Display) -> Value {
     Value::String(value.to_string())
 }
 
 fn address(address: Option<SocketAddr>) -> Value {
-    address.map_or_else(|| json!(""), |address| shown(format_args!("tcp://{address}")))
+    address.map_or_else(|| json!(""), |address| to_string_value(format_args!("tcp://{address}")))
 }
 
 fn addresses(addresses: &[ListenAddr]) -> Value {
@@ -31,7 +31,7 @@ fn dns_addresses(addresses: &[SocketAddr]) -> Value {
     ["tcp", "udp"].iter().flat_map(|network| addresses.iter().map(move |a| format!("{network}://{a}"))).collect()
 }
 
-fn texts<T: Display>(items: &[T]) -> Value {
+fn to_string_array<T: Display>(items: &[T]) -> Value {
     items.iter().map(ToString::to_string).collect()
 }
 
@@ -52,8 +52,8 @@ fn tls(port: &TlsProtocol) -> Value {
 
 /// Builds the document from the settings as configured and the values derived from them.
 pub fn document(config: &RuntimeConfig, node_id: &str) -> Value {
-    let mut document = config.shown();
-    document.extend(made(config, node_id).into_iter().map(|(name, value)| (name.to_owned(), value)));
+    let mut document = config.debug_config();
+    document.extend(derived_settings(config, node_id).into_iter().map(|(name, value)| (name.to_owned(), value)));
     let mut add = |block: &str, name: &str, value: Value| {
         if let Some(Value::Object(block)) = document.get_mut(block) {
             block.insert(name.to_owned(), value);
@@ -63,7 +63,7 @@ pub fn document(config: &RuntimeConfig, node_id: &str) -> Value {
     add("Telemetry", "BlockedPrefixes", json!(config.telemetry.blocked_prefixes));
     add("UIConfig", "ContentPath", json!(config.ui_config.content_path));
     for (name, value) in &mut document {
-        if value.is_string() && SECRET_WORDS.iter().any(|word| name.contains(word)) {
+        if value.is_string() && SECRET_NAME_PARTS.iter().any(|word| name.contains(word)) {
             *value = json!(HIDDEN);
         }
     }
@@ -71,32 +71,32 @@ pub fn document(config: &RuntimeConfig, node_id: &str) -> Value {
     Value::Object(document)
 }
 
-fn made(c: &RuntimeConfig, node_id: &str) -> Vec<(&'static str, Value)> {
-    let ip = |ip: Option<std::net::IpAddr>| ip.map_or_else(|| json!(""), shown);
-    let ttls = c.dns_config.service_ttl.iter().map(|(name, ttl)| (name.clone(), shown(*ttl)));
+fn derived_settings(c: &RuntimeConfig, node_id: &str) -> Vec<(&'static str, Value)> {
+    let ip = |ip: Option<std::net::IpAddr>| ip.map_or_else(|| json!(""), to_string_value);
+    let ttls = c.dns_config.service_ttl.iter().map(|(name, ttl)| (name.clone(), to_string_value(*ttl)));
     vec![
         ("ACLTokens", json!(HIDDEN)),
-        ("AEInterval", shown(c.ae_interval)),
+        ("AEInterval", to_string_value(c.ae_interval)),
         ("AdvertiseAddrLAN", ip(c.advertise_addr)),
         ("AdvertiseAddrWAN", ip(c.advertise_addr_wan)),
         ("BindAddr", ip(c.bind_addr)),
         ("Bootstrap", json!(c.bootstrap)),
         ("BootstrapExpect", json!(c.bootstrap_expect)),
-        ("CheckDeregisterIntervalMin", shown(c.check_deregister_interval_min)),
-        ("CheckReapInterval", shown(c.check_reap_interval)),
+        ("CheckDeregisterIntervalMin", to_string_value(c.check_deregister_interval_min)),
+        ("CheckReapInterval", to_string_value(c.check_reap_interval)),
         ("Checks", c.checks.iter().map(|check| check.name.clone()).collect()),
-        ("ClientAddrs", texts(&c.client_addrs)),
+        ("ClientAddrs", to_string_array(&c.client_addrs)),
         ("ConnectEnabled", json!(c.connect_enabled)),
         ("ConnectMeshGatewayWANFederationEnabled", json!(c.federates_through_gateways)),
-        ("ConsulRaftElectionTimeout", shown(c.performance.raft_election_timeout)),
-        ("ConsulRaftHeartbeatTimeout", shown(c.performance.raft_heartbeat_timeout)),
-        ("ConsulRaftLeaderLeaseTimeout", shown(c.performance.raft_leader_lease_timeout)),
-        ("ConsulServerHealthInterval", shown(c.server_health_interval)),
+        ("ConsulRaftElectionTimeout", to_string_value(c.performance.raft_election_timeout)),
+        ("ConsulRaftHeartbeatTimeout", to_string_value(c.performance.raft_heartbeat_timeout)),
+        ("ConsulRaftLeaderLeaseTimeout", to_string_value(c.performance.raft_leader_lease_timeout)),
+        ("ConsulServerHealthInterval", to_string_value(c.server_health_interval)),
         ("DNSAddrs", dns_addresses(&c.dns_addrs)),
         ("DNSAltDomain", json!(c.alt_domain)),
         ("DNSDomain", json!(c.domain)),
         ("DNSPort", json!(c.ports.dns)),
-        ("DNSRecursors", texts(&c.recursors)),
+        ("DNSRecursors", to_string_array(&c.recursors)),
         ("DNSServiceTTL", Value::Object(ttls.collect())),
         ("DataDir", json!(c.data_dir)),
         ("Datacenter", json!(c.datacenter)),
@@ -126,7 +126,7 @@ fn made(c: &RuntimeConfig, node_id: &str) -> Vec<(&'static str, Value)> {
         ("ServerPort", json!(c.ports.server)),
         ("Services", c.services.iter().map(|service| service.service.service.clone()).collect()),
         ("SkipLeaveOnInt", json!(c.skip_leave_on_interrupt)),
-        ("SyncCoordinateIntervalMin", shown(c.sync_coordinate_interval_min)),
+        ("SyncCoordinateIntervalMin", to_string_value(c.sync_coordinate_interval_min)),
         ("SyncCoordinateRateTarget", json!(c.sync_coordinate_rate_target)),
         (
             "TLS",

@@ -6,7 +6,7 @@ use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use tribune_rpc::{Archive, SnapshotReply, SnapshotRequest};
 use tribune_server::{
-    Answer, AnyRead, Body, Encoded, Encoding, Endpoint, ReadEndpoint, Server, Shared, Standing, any_read,
+    AnyRead, Body, Encoded, Encoding, Endpoint, ReadEndpoint, ReadResponse, Server, Shared, Standing, any_read,
 };
 use tribune_telemetry::metrics;
 use tribune_types::{Error, QueryMeta, Result};
@@ -63,16 +63,16 @@ impl Agent {
     ///
     /// # Errors
     /// Returns the same errors as [`Agent::call`].
-    pub fn ask(&self, read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<Answer<Body>>> {
+    pub fn query(&self, read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<ReadResponse<Body>>> {
         CLIENT_RPC.add(1);
         match self.delegate() {
-            Delegate::Server(server) => Box::pin(server.ask(read).inspect_err(count_failure)),
-            Delegate::Client(client) => client.ask(read),
+            Delegate::Server(server) => Box::pin(server.call_read(read).inspect_err(count_failure)),
+            Delegate::Client(client) => client.query(read),
         }
     }
 
     /// See [`Server::answer_standing`]. Always `None` on a client agent, which cannot revalidate.
-    pub fn answer_standing(&self, read: &dyn AnyRead) -> Option<(Answer<Body>, Standing)> {
+    pub fn query_revalidatable(&self, read: &dyn AnyRead) -> Option<(ReadResponse<Body>, Standing)> {
         self.server()?.answer_standing(read).inspect(|_| CLIENT_RPC.add(1))
     }
 
@@ -87,7 +87,7 @@ impl Agent {
     /// # Errors
     /// Returns the same errors as [`Agent::call`].
     pub async fn call_encoded<M: ReadEndpoint>(&self, args: M::Args, encoding: &Encoding<M::Reply>) -> Result<Encoded> {
-        Ok(self.ask(any_read::encoded::<M>(args, encoding)).await?.map(Body::into_bytes))
+        Ok(self.query(any_read::encoded::<M>(args, encoding)).await?.map(Body::into_bytes))
     }
 
     /// Calls a read method. Identical reads share one evaluation and one reply.
@@ -95,7 +95,7 @@ impl Agent {
     /// # Errors
     /// Returns the same errors as [`Agent::call`].
     pub async fn call_shared<M: ReadEndpoint>(&self, args: M::Args) -> Result<Shared<M::Reply>> {
-        Ok(self.ask(any_read::typed::<M>(args)).await?.map(Body::into_reply))
+        Ok(self.query(any_read::typed::<M>(args)).await?.map(Body::into_reply))
     }
 
     /// Saves a snapshot, or restores one from `archive`. The request's datacenter must be set.

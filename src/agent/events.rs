@@ -13,7 +13,7 @@ use tribune_gossip::UserEvent;
 use tribune_types::{Blob, Error, NodeService, Result, msgpack};
 
 /// Capacity of the buffer of recent events.
-const REMEMBERED: usize = 256;
+const MAX_RECENT_EVENTS: usize = 256;
 
 /// Version of the event format.
 pub const VERSION: u8 = 1;
@@ -82,7 +82,7 @@ fn put(out: &mut Vec<u8>, bytes: &[u8], short: Option<u8>, markers: [u8; 3]) {
     out.extend_from_slice(bytes);
 }
 
-fn put_text(out: &mut Vec<u8>, text: &str) {
+fn put_str(out: &mut Vec<u8>, text: &str) {
     put(out, text.as_bytes(), Some(0xa0), [0xd9, 0xda, 0xdb]);
 }
 
@@ -104,8 +104,8 @@ impl Event {
         let mut out = vec![0];
         let mut text = |out: &mut Vec<u8>, key: &str, value: &str, always: bool| {
             if always || !value.is_empty() {
-                put_text(out, key);
-                put_text(out, value);
+                put_str(out, key);
+                put_str(out, value);
                 fields += 1;
             }
         };
@@ -114,12 +114,12 @@ impl Event {
         text(&mut out, "nf", &self.node_filter, false);
         let payload = u8::from(!self.payload.is_empty());
         if payload > 0 {
-            put_text(&mut out, "p");
+            put_str(&mut out, "p");
             put(&mut out, &self.payload.0, None, [0xc4, 0xc5, 0xc6]);
         }
         text(&mut out, "sf", &self.service_filter, false);
         text(&mut out, "tf", &self.tag_filter, false);
-        put_text(&mut out, "v");
+        put_str(&mut out, "v");
         out.push(self.version);
         out[0] = 0x80 | (fields + payload + 1);
         out
@@ -189,7 +189,7 @@ impl Default for Events {
 impl Events {
     fn add(&self, event: Event) {
         let mut recent = self.recent.lock();
-        if recent.len() == REMEMBERED {
+        if recent.len() == MAX_RECENT_EVENTS {
             recent.pop_front();
         }
         recent.push_back(Arc::new(event));
@@ -200,8 +200,8 @@ impl Events {
     /// name `may_see` accepts.
     pub fn named(&self, name: &str, may_see: impl Fn(&str) -> bool) -> (u64, Vec<Arc<Event>>) {
         let recent = self.recent.lock();
-        let wanted = |event: &&Arc<Event>| (name.is_empty() || event.name == name) && may_see(&event.name);
-        let events: Vec<_> = recent.iter().filter(wanted).cloned().collect();
+        let matches = |event: &&Arc<Event>| (name.is_empty() || event.name == name) && may_see(&event.name);
+        let events: Vec<_> = recent.iter().filter(matches).cloned().collect();
         (events.last().map_or(1, |event| event.index()), events)
     }
 
@@ -220,7 +220,7 @@ impl Agent {
                 Delegate::Server(_) => tracing::info!(target: "agent.server", payload = %leader, "New leader elected"),
                 Delegate::Client(_) => tracing::info!(target: "agent.client", payload = %leader, "New leader elected"),
             }
-            self.notice_server();
+            self.notify_server_up();
         }
         let Some(name) = event.name.strip_prefix(PREFIX) else { return };
         match Event::decode(&event.payload, event.ltime) {
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_has_the_recorded_form_on_the_wire() {
+    fn event_encoding_matches_recorded_bytes() {
         let recorded = "85a24944d92436663736633662392d623433642d313532362d306461332d363539613936653838393965a16ea66465706c6f79a26e66a3737276a170c40b6576742d7061796c6f6164a17601";
         let recorded = hex(recorded);
         let event = Event {
@@ -309,13 +309,13 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_events_are_forgotten() {
+    fn oldest_events_are_evicted() {
         let events = Events::default();
-        for number in 0..REMEMBERED + 2 {
+        for number in 0..MAX_RECENT_EVENTS + 2 {
             events.add(Event { time: number as u64, ..event(if number % 2 == 0 { "even" } else { "odd" }) });
         }
         let (index, all) = events.named("", |_| true);
-        assert_eq!((all.len(), all[0].time, index), (REMEMBERED, 2, all[REMEMBERED - 1].index()));
+        assert_eq!((all.len(), all[0].time, index), (MAX_RECENT_EVENTS, 2, all[MAX_RECENT_EVENTS - 1].index()));
         assert!(events.named("odd", |_| true).1.iter().all(|event| event.name == "odd"));
         for (name, hidden) in [("none", "odd"), ("odd", "odd")] {
             let (index, events) = events.named(name, |name| name != hidden);

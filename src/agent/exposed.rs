@@ -2,8 +2,8 @@
 //! applications that only accept connections from their proxy. Each check gets its own proxy
 //! listener port, which exposes only the check's path.
 
-use super::proxies::Inside;
-use super::{Agent, Inner, Run};
+use super::proxies::AgentSource;
+use super::{Agent, Inner, RunParams};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tribune_rpc::method::ConfigEntryResolveServiceConfig;
-use tribune_sidecar::{QueryError, Seen};
+use tribune_sidecar::{Cursor, QueryError};
 use tribune_types::mesh::ServiceConfigRequest;
 use tribune_types::service::{CONNECT_PROXY, ExposePath};
 use tribune_types::{CheckType, HealthCheck, NodeService};
@@ -22,7 +22,7 @@ use tribune_types::{CheckType, HealthCheck, NodeService};
 const GRPC_PATH: &str = "/grpc.health.v1.Health/Check";
 
 /// Delay between config entry queries, after a response or an error.
-const PAUSE: Duration = Duration::from_secs(1);
+const QUERY_DELAY: Duration = Duration::from_secs(1);
 
 /// The state of checks that are exposed through proxies.
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl Exposed {
 }
 
 /// The port and path that an HTTP or gRPC check requests.
-struct Asked<'a> {
+struct CheckTarget<'a> {
     port: i64,
     path: &'a str,
     /// The part of the URL after the host and port.
@@ -62,9 +62,9 @@ struct Asked<'a> {
     is_grpc: bool,
 }
 
-impl Asked<'_> {
+impl CheckTarget<'_> {
     /// Parses the target, or returns `None` if the check cannot be proxied.
-    fn of(definition: &CheckType) -> Option<Asked<'_>> {
+    fn of(definition: &CheckType) -> Option<CheckTarget<'_>> {
         let is_grpc = definition.http.is_empty();
         if is_grpc && definition.grpc_use_tls {
             return None;
@@ -77,58 +77,62 @@ impl Asked<'_> {
             None => 80,
         };
         let path = rest.split('?').next().filter(|path| !path.is_empty()).unwrap_or("/");
-        Some(Asked { port, path: if is_grpc { GRPC_PATH } else { path }, rest, is_grpc })
+        Some(CheckTarget { port, path: if is_grpc { GRPC_PATH } else { path }, rest, is_grpc })
     }
 }
 
 /// A proxy's ID and the name of its destination service.
-type Beside = (String, String);
+type ProxyKey = (String, String);
 
 /// Blocks until the proxy's resolved service config differs from `seen`, and returns whether it
 /// exposes checks.
-async fn ask(agent: Weak<Inner>, beside: Beside, seen: Seen) -> (Beside, Seen, Result<bool, QueryError>) {
+async fn query_expose_setting(
+    agent: Weak<Inner>,
+    key: ProxyKey,
+    seen: Cursor,
+) -> (ProxyKey, Cursor, Result<bool, QueryError>) {
     if !seen.is_empty() {
-        sleep(PAUSE).await;
+        sleep(QUERY_DELAY).await;
     }
-    let args = ServiceConfigRequest { name: beside.1.clone(), ..ServiceConfigRequest::default() };
-    let source = Inside::new(agent, &beside.0);
+    let args = ServiceConfigRequest { name: key.1.clone(), ..ServiceConfigRequest::default() };
+    let source = AgentSource::new(agent, &key.0);
     match source.read::<ConfigEntryResolveServiceConfig>(args, &seen).await {
-        Ok((reply, seen)) => (beside, seen, Ok(reply.config.expose.checks)),
+        Ok((reply, seen)) => (key, seen, Ok(reply.config.expose.checks)),
         Err(error) => {
-            tracing::debug!(target: "agent", proxy = beside.0, %error, "failed to resolve the expose.checks setting of a proxy");
-            sleep(PAUSE).await;
-            (beside, Seen::new(), Err(error.into()))
+            tracing::debug!(target: "agent", proxy = key.0, %error, "failed to resolve the expose.checks setting of a proxy");
+            sleep(QUERY_DELAY).await;
+            (key, Cursor::new(), Err(error.into()))
         }
     }
 }
 
 /// Watches the config entries of proxies whose services have checks that could be exposed.
-pub(super) async fn follow_entries(agent: Weak<Inner>, mut changes: watch::Receiver<u64>) {
-    let (mut open, mut asked) = (FuturesUnordered::new(), BTreeSet::new());
+pub(super) async fn watch_config_entries(agent: Weak<Inner>, mut changes: watch::Receiver<u64>) {
+    let (mut open, mut watched) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
         changes.mark_unchanged();
-        let Some(wanted) = agent.upgrade().map(|inner| Agent { inner }.exposable()) else { return };
-        for beside in &wanted {
-            if asked.insert(beside.clone()) {
-                open.push(ask(agent.clone(), beside.clone(), Seen::new()));
+        let Some(exposable) = agent.upgrade().map(|inner| Agent { inner }.exposable()) else { return };
+        for key in &exposable {
+            if watched.insert(key.clone()) {
+                open.push(query_expose_setting(agent.clone(), key.clone(), Cursor::new()));
             }
         }
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            Some((beside, seen, says)) = open.next() => {
+            Some((key, seen, result)) = open.next() => {
                 let Some(agent) = agent.upgrade().map(|inner| Agent { inner }) else { return };
-                if wanted.contains(&beside) {
-                    if let Ok(exposes) = says {
-                        agent.expose_by_entries(&beside.0, exposes).await;
+                if exposable.contains(&key) {
+                    if let Ok(exposes) = result {
+                        agent.expose_by_entries(&key.0, exposes).await;
                     }
-                    if says.err().is_none_or(|error| error.is_rejection()) {
-                        agent.inner.exposed.resolved.send_if_modified(|ids| ids.insert(beside.0.clone()));
+                    if result.err().is_none_or(|error| error.is_rejection()) {
+                        agent.inner.exposed.resolved.send_if_modified(|ids| ids.insert(key.0.clone()));
                     }
-                    open.push(ask(Arc::downgrade(&agent.inner), beside, seen));
+                    open.push(query_expose_setting(Arc::downgrade(&agent.inner), key, seen));
                 } else {
-                    agent.inner.exposed.by_entries.lock().remove(&beside.0);
-                    agent.inner.exposed.resolved.send_if_modified(|ids| ids.remove(&beside.0));
-                    asked.remove(&beside);
+                    agent.inner.exposed.by_entries.lock().remove(&key.0);
+                    agent.inner.exposed.resolved.send_if_modified(|ids| ids.remove(&key.0));
+                    watched.remove(&key);
                 }
             }
         }
@@ -137,14 +141,14 @@ pub(super) async fn follow_entries(agent: Weak<Inner>, mut changes: watch::Recei
 
 impl Agent {
     /// Returns the proxies that would expose checks if a config entry enabled it.
-    fn exposable(&self) -> BTreeSet<Beside> {
+    fn exposable(&self) -> BTreeSet<ProxyKey> {
         let running = self.inner.running.lock();
         let has_checks = |service: &str| {
             let checks = self.local().checks_of(service);
             checks
                 .iter()
                 .filter_map(|check| running.get(&check.check_id))
-                .any(|it| Asked::of(&it.run.definition).is_some())
+                .any(|it| CheckTarget::of(&it.run.definition).is_some())
         };
         let services = self.local().services();
         let proxies = services.values().filter(|row| row.kind == CONNECT_PROXY && !row.proxy.expose.checks);
@@ -198,20 +202,20 @@ impl Agent {
         let mut definition = CheckType { proxy_http: String::new(), proxy_grpc: String::new(), ..definition.clone() };
         let proxy = Some(&check.service_id).filter(|id| !id.is_empty()).and_then(|id| self.exposing(id));
         let ports = self.config().ports.clone();
-        let exposed = proxy.zip(Asked::of(&definition)).and_then(|(proxy, asked)| {
+        let exposed = proxy.zip(CheckTarget::of(&definition)).and_then(|(proxy, target)| {
             let (first, last) = (i64::from(ports.expose_min_port), i64::from(ports.expose_max_port));
             let port = self.inner.exposed.port(&check.check_id, first, last)?;
-            let place = std::net::SocketAddr::new(tribune_sidecar::check_address(&proxy), u16::try_from(port).ok()?);
-            Some((port, asked.is_grpc, format!("{place}{}", asked.rest)))
+            let url = std::net::SocketAddr::new(tribune_sidecar::check_address(&proxy), u16::try_from(port).ok()?);
+            Some((port, target.is_grpc, format!("{url}{}", target.rest)))
         });
-        let Some((port, is_grpc, place)) = exposed else {
+        let Some((port, is_grpc, url)) = exposed else {
             self.inner.exposed.free(&check.check_id);
             return (definition, 0);
         };
         if is_grpc {
-            definition.proxy_grpc = place;
+            definition.proxy_grpc = url;
         } else {
-            definition.proxy_http = format!("http://{place}");
+            definition.proxy_http = format!("http://{url}");
         }
         (definition, port)
     }
@@ -222,7 +226,7 @@ impl Agent {
             let old = self.inner.running.lock().get(&check.check_id).map(|running| running.run.clone());
             let Some(old) = old else { continue };
             let (definition, exposed_port) = self.through_proxy(&check, &old.definition);
-            let run = Run { definition, ..old.clone() };
+            let run = RunParams { definition, ..old.clone() };
             if run == old {
                 continue;
             }
@@ -247,12 +251,12 @@ impl Agent {
         }
         let running = self.inner.running.lock();
         let exposed = self.local().checks_of(&service.proxy.destination_service_id).into_iter().filter_map(|check| {
-            let asked = Asked::of(&running.get(&check.check_id)?.run.definition)?;
-            let protocol = if asked.is_grpc { "http2" } else { "http" };
+            let target = CheckTarget::of(&running.get(&check.check_id)?.run.definition)?;
+            let protocol = if target.is_grpc { "http2" } else { "http" };
             (check.exposed_port > 0).then(|| ExposePath {
                 listener_port: check.exposed_port,
-                path: asked.path.to_owned(),
-                local_path_port: asked.port,
+                path: target.path.to_owned(),
+                local_path_port: target.port,
                 protocol: protocol.to_owned(),
                 parsed_from_check: true,
             })
@@ -268,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checks_are_taken_apart_if_a_proxy_can_stand_for_them() {
+    fn check_target_is_parsed_only_if_it_can_be_proxied() {
         let http = |url: &str| CheckType { http: url.into(), ..CheckType::default() };
         let grpc = |target: &str| CheckType { grpc: target.into(), ..CheckType::default() };
         let cases = [
@@ -280,13 +284,13 @@ mod tests {
             (CheckType { tcp: "127.0.0.1:1".into(), ..CheckType::default() }, None),
         ];
         for (definition, expected) in cases {
-            let asked = Asked::of(&definition).map(|asked| (asked.port, asked.path, asked.rest));
-            assert_eq!(asked, expected, "{definition:?}");
+            let target = CheckTarget::of(&definition).map(|target| (target.port, target.path, target.rest));
+            assert_eq!(target, expected, "{definition:?}");
         }
     }
 
     #[test]
-    fn a_check_keeps_its_port_and_gives_it_back() {
+    fn check_port_is_stable_until_released() {
         let exposed = Exposed::default();
         assert_eq!(["a", "b", "a"].map(|check| exposed.port(check, 5, 6)), [Some(5), Some(6), Some(5)]);
         assert_eq!(exposed.port("c", 5, 6), None);

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tribune_config::{GossipConfig, RuntimeConfig};
-use tribune_gossip::{Detour, Logger, Member, MergeCheck, Pool, PoolConfig, Timing};
+use tribune_gossip::{GatewayTransport, Logger, Member, MergeCheck, Pool, PoolConfig, Timing};
 use tribune_rpc::{Gateways, ServerAddress};
 use tribune_server::{ServerDetails, ThroughGateways};
 use tribune_types::{Error, Result, version};
@@ -75,7 +75,7 @@ pub(super) fn wan(
         reconnect_timeout: config.reconnect_timeout_wan.to_std(),
         allowed_cidrs: config.serf_wan_allowed_cidrs.clone(),
         merge_check: Some(Arc::new(wan_check)),
-        detour: gateways.map(|gateways| Arc::new(ThroughGateways(gateways)) as Arc<dyn Detour>),
+        gateway_transport: gateways.map(|gateways| Arc::new(ThroughGateways(gateways)) as Arc<dyn GatewayTransport>),
         log: Logger::ServerWan,
         network: "wan",
         ..common(config, keys, base)
@@ -107,7 +107,7 @@ pub(super) async fn start_wan(
 }
 
 /// Applies the settings that both pools share.
-fn common(config: &RuntimeConfig, keys: keyring::Loaded, base: PoolConfig) -> PoolConfig {
+fn common(config: &RuntimeConfig, keys: keyring::LoadedKeyring, base: PoolConfig) -> PoolConfig {
     PoolConfig {
         keys: keys.keys,
         keyring_file: keys.file,
@@ -148,9 +148,9 @@ fn lan_check(config: &RuntimeConfig) -> MergeCheck {
     Arc::new(move |members: &[Member]| {
         for member in members {
             let name = member.name.as_str();
-            let theirs = member.tag("dc");
-            if is_agent(member) && theirs != datacenter {
-                return Err(format!("Member '{name}' part of wrong datacenter '{theirs}'"));
+            let member_dc = member.tag("dc");
+            if is_agent(member) && member_dc != datacenter {
+                return Err(format!("Member '{name}' part of wrong datacenter '{member_dc}'"));
             }
             let foreign = [
                 ("segment", "Network Segments are", member.tag("segment")),

@@ -73,9 +73,9 @@ fn memory(meminfo: &str) -> Value {
         .lines()
         .filter_map(|line| {
             let (key, rest) = line.split_once(':')?;
-            let mut words = rest.split_whitespace();
-            let number: u64 = words.next()?.parse().ok()?;
-            Some((key, if words.next() == Some("kB") { number * 1024 } else { number }))
+            let mut fields = rest.split_whitespace();
+            let number: u64 = fields.next()?.parse().ok()?;
+            Some((key, if fields.next() == Some("kB") { number * 1024 } else { number }))
         })
         .collect();
     let get = |key: &str| rows.get(key).copied().unwrap_or(0);
@@ -167,10 +167,10 @@ fn disk() -> std::io::Result<Value> {
     let root = mounts
         .lines()
         .map(|line| line.split_whitespace().collect::<Vec<_>>())
-        .rfind(|words| words.get(1) == Some(&"/"));
+        .rfind(|fields| fields.get(1) == Some(&"/"));
     Ok(json!({
         "path": "/",
-        "fstype": root.and_then(|words| words.get(2).map(|kind| (*kind).to_owned())).unwrap_or_default(),
+        "fstype": root.and_then(|fields| fields.get(2).map(|kind| (*kind).to_owned())).unwrap_or_default(),
         "total": total,
         "free": available,
         "used": used,

@@ -21,7 +21,7 @@ struct RetryJoin {
 }
 
 /// Minimum interval between attempts to rejoin a pool.
-const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
+const MIN_REJOIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Logs the result of a join.
 fn report(pool: &str, joined: &Result<usize>) {
@@ -32,7 +32,7 @@ fn report(pool: &str, joined: &Result<usize>) {
 }
 
 /// Formats addresses for the log.
-fn listed(addresses: &[String]) -> String {
+fn format_addresses(addresses: &[String]) -> String {
     format!("[{}]", addresses.join(" "))
 }
 
@@ -66,7 +66,7 @@ impl Agent {
     /// Returns an error if every address fails.
     pub fn join_lan<'a>(&'a self, addresses: &'a [String]) -> BoxFuture<'a, Result<usize>> {
         Box::pin(async move {
-            tracing::info!(target: "agent", lan_addresses = listed(addresses), "(LAN) joining");
+            tracing::info!(target: "agent", lan_addresses = format_addresses(addresses), "(LAN) joining");
             let joined = self.lan().join(addresses).await;
             report("LAN", &joined);
             if joined.is_ok() {
@@ -82,7 +82,7 @@ impl Agent {
     /// Returns an error if the agent has no WAN pool or every address fails.
     pub fn join_wan<'a>(&'a self, addresses: &'a [String]) -> BoxFuture<'a, Result<usize>> {
         Box::pin(async move {
-            tracing::info!(target: "agent", wan_addresses = listed(addresses), "(WAN) joining");
+            tracing::info!(target: "agent", wan_addresses = format_addresses(addresses), "(WAN) joining");
             let joined = match (self.wan(), self.delegate()) {
                 (Some(wan), _) => wan.join(addresses).await,
                 (None, Delegate::Server(_)) => Err(Error::new("WAN federation is disabled")),
@@ -157,7 +157,7 @@ impl Agent {
             if !pool.addresses.is_empty() {
                 crate::spawn(async move {
                     match agent.retry_join(&pool).await {
-                        Ok(()) => agent.join_when_lost(&pool).await,
+                        Ok(()) => agent.rejoin_when_isolated(&pool).await,
                         // The receiver is gone during shutdown.
                         Err(error) => drop(failed.send(error).await),
                     }
@@ -202,25 +202,27 @@ impl Agent {
     }
 
     /// Rejoins a pool at every interval while the agent is isolated from it.
-    async fn join_when_lost(&self, pool: &RetryJoin) {
+    async fn rejoin_when_isolated(&self, pool: &RetryJoin) {
         let RetryJoin { cluster, addresses, interval, .. } = pool;
         let mut lost = false;
         loop {
-            tokio::time::sleep(interval.to_std().max(SHORTEST_INTERVAL)).await;
+            tokio::time::sleep(interval.to_std().max(MIN_REJOIN_INTERVAL)).await;
             let gossip = if *cluster == "WAN" { self.wan() } else { Some(self.lan()) };
             let Some(gossip) = gossip.filter(|gossip| gossip.state() == PoolState::Alive) else { return };
-            let before = std::mem::replace(&mut lost, self.is_lost(cluster));
+            let before = std::mem::replace(&mut lost, self.is_isolated(cluster));
             if !lost {
                 continue;
             }
             if !before {
                 tracing::warn!(
-                    target: "agent", cluster = *cluster, retry_interval = %interval, addresses = listed(addresses),
+                    target: "agent", cluster = *cluster, retry_interval = %interval, addresses = format_addresses(addresses),
                     "lost contact with the cluster, retrying join until it succeeds"
                 );
             }
             match gossip.join(addresses).await {
-                Ok(number) => tracing::debug!(target: "agent", cluster = *cluster, num_agents = number, "rejoined the cluster"),
+                Ok(number) => {
+                    tracing::debug!(target: "agent", cluster = *cluster, num_agents = number, "rejoined the cluster")
+                }
                 Err(error) => {
                     tracing::debug!(target: "agent", cluster = *cluster, error = %error, "failed to rejoin the cluster");
                 }
@@ -230,7 +232,7 @@ impl Agent {
 
     /// Returns whether a pool has no useful members: no server for a client agent, no other server
     /// for a leaderless server, or no member of another datacenter in the WAN pool.
-    fn is_lost(&self, cluster: &str) -> bool {
+    fn is_isolated(&self, cluster: &str) -> bool {
         let datacenter = self.config().datacenter.clone();
         match (cluster, self.wan(), self.delegate()) {
             ("WAN", Some(wan), _) => {
@@ -262,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_gets_its_datacenter_in_the_wan_pool_once() {
+    fn wan_name_appends_the_datacenter_once() {
         let config = RuntimeConfig { datacenter: "dc1".into(), ..RuntimeConfig::default() };
         for (node, name) in [("a", "a.dc1"), ("a.dc1", "a.dc1"), ("a.dc2", "a.dc2.dc1")] {
             assert_eq!(wan_name(node, &config), name);

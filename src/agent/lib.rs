@@ -26,7 +26,7 @@ mod gossip;
 mod host;
 mod info;
 mod join;
-mod leaves;
+mod leaf_certs;
 pub mod listener;
 mod loading;
 pub mod local;
@@ -35,10 +35,10 @@ pub mod members;
 mod membership;
 mod notify;
 mod persist;
+pub mod preflight;
 mod proxies;
 mod proxy_cache;
 mod reaper;
-pub mod refusals;
 mod registration;
 mod registration_limits;
 mod reload;
@@ -58,8 +58,8 @@ pub use events::{Event, Events};
 pub use info::ENVOY_MINORS;
 pub use local::LocalState;
 pub use members::Member;
-pub use proxies::OtherProxy;
-pub use tokens::KeptTokens;
+pub use proxies::ExternalProxy;
+pub use tokens::PersistedTokens;
 pub use tribune_gossip::MemberStatus;
 
 use futures::future::BoxFuture;
@@ -70,11 +70,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tribune_acl::{AclSettings, Tokens};
-use tribune_checks::{CheckEnv, CheckHandle, CheckSink, CheckTls, NodeWatches, Starts};
+use tribune_checks::{CheckEnv, CheckHandle, CheckSink, CheckTls, NodeWatches, StartScheduler};
 use tribune_config::settings::AclTokens;
 use tribune_config::{Load, RuntimeConfig};
 use tribune_gossip::Pool;
-use tribune_server::resolver::{Bounds, Remote};
+use tribune_server::resolver::{CacheSizes, RemoteResolver};
 use tribune_tls::Configurator;
 use tribune_types::secret::hidden;
 use tribune_types::{CheckStatus, CheckType, NodeService, Result};
@@ -116,7 +116,7 @@ pub struct Parts {
     /// The agent's ACL tokens, shared with the embedded server.
     pub tokens: Arc<Tokens>,
     /// The tokens that are persisted to disk.
-    pub kept_tokens: KeptTokens,
+    pub token_store: PersistedTokens,
     /// The LAN gossip pool.
     pub lan: Pool,
     /// The WAN gossip pool, on a server.
@@ -139,9 +139,9 @@ struct Inner {
     node_id: String,
     tokens: Arc<Tokens>,
     /// The tokens that were set through the API.
-    kept_tokens: Mutex<KeptTokens>,
+    token_store: Mutex<PersistedTokens>,
     /// The ACL cache of a client agent. Servers read their own state instead.
-    remote: Remote,
+    remote: RemoteResolver,
     lan: Pool,
     wan: Option<Pool>,
     delegate: Delegate,
@@ -151,10 +151,10 @@ struct Inner {
     /// Incremented whenever a server or leader is discovered.
     server_up: watch::Sender<u64>,
     local: Arc<LocalState>,
-    running: Mutex<HashMap<String, Running>>,
+    running: Mutex<HashMap<String, RunningCheck>>,
     results: Mutex<results::Results>,
     /// Staggers the first runs of checks.
-    starts: Arc<Starts>,
+    starts: Arc<StartScheduler>,
     /// Blocking queries on other nodes, shared by alias checks.
     node_watches: Arc<NodeWatches>,
     sink: Arc<dyn CheckSink>,
@@ -170,21 +170,21 @@ struct Inner {
 }
 
 /// A running check.
-struct Running {
+struct RunningCheck {
     handle: CheckHandle,
-    run: Run,
+    run: RunParams,
 }
 
 /// The parameters that a check runs with.
 #[derive(Clone, PartialEq)]
-struct Run {
+struct RunParams {
     definition: CheckType,
     token: String,
     source: Source,
 }
 
 /// How long a graceful leave waits for an in-flight catalog sync.
-const LAST_PUSH: Duration = Duration::from_secs(1);
+const FINAL_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether the agent has left the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -205,9 +205,9 @@ impl CheckSink for LocalSink {
 impl Agent {
     /// Creates an agent without starting any checks, syncs or listeners.
     pub fn new(parts: Parts) -> Agent {
-        let Parts { config, load, node_id, tokens, kept_tokens, lan, wan, delegate, tls } = parts;
+        let Parts { config, load, node_id, tokens, token_store, lan, wan, delegate, tls } = parts;
         let local = Arc::new(LocalState::new(local_settings(&config, &tokens.get(), &node_id)));
-        let remote = Remote::new(AclSettings::of(&config, Arc::clone(&tokens)), Bounds::CLIENT);
+        let remote = RemoteResolver::new(AclSettings::of(&config, Arc::clone(&tokens)), CacheSizes::CLIENT);
         let data_dir = config.data_dir.clone().filter(|_| !config.dev_mode);
         let check_tls = Arc::new(CheckTls::agent(tls.clone()));
         let cache = cache::Cache::new(config.cache_entry_fetch_rate, config.cache_entry_fetch_max_burst);
@@ -216,7 +216,7 @@ impl Agent {
                 config: arc_swap::ArcSwap::from_pointee(config),
                 load,
                 node_id,
-                kept_tokens: Mutex::new(kept_tokens),
+                token_store: Mutex::new(token_store),
                 tokens,
                 remote,
                 lan,
@@ -306,7 +306,7 @@ impl Agent {
     ///
     /// # Errors
     /// Returns an error if a definition in the configuration cannot be registered.
-    pub fn start_duties(&self) -> Result<()> {
+    pub fn start_background_tasks(&self) -> Result<()> {
         let config = self.config();
         let catalog: Arc<dyn Catalog> = Arc::new(catalog::ServerCatalog { agent: self.clone() });
         self.load_definitions(&config)?;
@@ -325,8 +325,8 @@ impl Agent {
         };
         spawn(sync.run());
         tracing::info!(target: "agent", "started state syncer");
-        if self.inner.persistence.is_on() {
-            spawn(self.clone().keep_results());
+        if self.inner.persistence.is_enabled() {
+            spawn(self.clone().persist_results());
         }
         spawn(self.clone().reap_critical_services(config.check_reap_interval.to_std()));
         if config.auto_reload_config {
@@ -334,7 +334,7 @@ impl Agent {
         }
         spawn(cache::sweep(Arc::downgrade(&self.inner)));
         spawn(tls::report_expiry(Arc::downgrade(&self.inner)));
-        spawn(exposed::follow_entries(Arc::downgrade(&self.inner), self.local().subscribe()));
+        spawn(exposed::watch_config_entries(Arc::downgrade(&self.inner), self.local().subscribe()));
         self.run_proxies(config.run_sidecars);
         if !config.disable_coordinates {
             spawn(self.clone().send_coordinates());
@@ -351,7 +351,7 @@ impl Agent {
         spawn(async move {
             while leadership.changed().await.is_ok() {
                 if *leadership.borrow_and_update() {
-                    agent.notice_server();
+                    agent.notify_server_up();
                 }
             }
         });
@@ -371,13 +371,13 @@ impl Agent {
 
     async fn leave_cluster(&self) -> Result<()> {
         // The leader deregisters a node that has left, and a later sync would register it again.
-        let _ = tokio::time::timeout(LAST_PUSH, self.inner.local.fall_silent()).await;
+        let _ = tokio::time::timeout(FINAL_SYNC_TIMEOUT, self.inner.local.pause_sync()).await;
         let left = match self.delegate() {
             Delegate::Server(server) => server.leave().await,
             Delegate::Client(_) => self.lan().leave().await,
         };
         if left.is_err() {
-            self.inner.local.speak_again();
+            self.inner.local.resume_sync();
         }
         left
     }
@@ -386,7 +386,7 @@ impl Agent {
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             tracing::info!(target: "agent", "Requesting shutdown");
-            self.end_proxies().await;
+            self.stop_proxies().await;
             self.store_results();
             self.inner.running.lock().clear();
             *self.inner.watches.lock() = watches::Watches::default();

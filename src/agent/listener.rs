@@ -11,7 +11,7 @@ use tribune_config::runtime::{ListenAddr, UnixSockets};
 use tribune_types::{Error, Result};
 
 /// Delay after a failed `accept`.
-const PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A bound listener.
 pub enum Socket {
@@ -58,7 +58,7 @@ impl Socket {
             let accepted = match self {
                 Socket::Tcp(listener) => listener.accept().await.map(|(stream, client)| {
                     tune(&stream);
-                    Stream::Tcp(stream, sockets::plain(client))
+                    Stream::Tcp(stream, sockets::canonical(client))
                 }),
                 Socket::Unix(listener) => listener.accept().await.map(|(stream, _)| Stream::Unix(stream)),
             };
@@ -67,7 +67,7 @@ impl Socket {
                 Err(error) => {
                     // Probably out of file descriptors. Wait for connections to close.
                     tracing::warn!(target: "agent", %error, "accept failed");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }

@@ -28,7 +28,7 @@ impl Agent {
         let defined = self.load_configured(config)?;
         self.restore_services(&defined)?;
         self.restore_checks(&defined)?;
-        Ok(self.inner.persistence.keep_check_states(self.local().checks().keys())?)
+        Ok(self.inner.persistence.retain_check_states(self.local().checks().keys())?)
     }
 
     /// Replaces the old configuration's definitions with the new ones. Checks retain their state,

@@ -37,9 +37,9 @@ impl Agent {
         token: &'a str,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let wanted =
+            let desired =
                 enable.then(|| check(NODE_MAINTENANCE.to_owned(), "Node Maintenance Mode", reason, NODE_REASON));
-            if self.set_maintenance(NODE_MAINTENANCE, wanted, token).await? {
+            if self.set_maintenance(NODE_MAINTENANCE, desired, token).await? {
                 let entered = if enable { "entered" } else { "left" };
                 tracing::info!(target: "agent", "Node {entered} maintenance mode");
             }
@@ -61,12 +61,12 @@ impl Agent {
         Box::pin(async move {
             let service = self.local().service(id).ok_or_else(|| unknown_service(id))?;
             let check_id = format!("{SERVICE_MAINTENANCE}{id}");
-            let wanted = enable.then(|| HealthCheck {
+            let desired = enable.then(|| HealthCheck {
                 service_id: id.to_owned(),
                 service_name: service.service.clone(),
                 ..check(check_id.clone(), "Service Maintenance Mode", reason, SERVICE_REASON)
             });
-            if self.set_maintenance(&check_id, wanted, token).await? {
+            if self.set_maintenance(&check_id, desired, token).await? {
                 let entered = if enable { "entered" } else { "left" };
                 tracing::info!(target: "agent", service = id, "Service {entered} maintenance mode");
             }
@@ -75,11 +75,11 @@ impl Agent {
     }
 
     /// Adds or removes a maintenance check and returns whether anything changed.
-    async fn set_maintenance(&self, id: &str, wanted: Option<HealthCheck>, token: &str) -> Result<bool> {
+    async fn set_maintenance(&self, id: &str, desired: Option<HealthCheck>, token: &str) -> Result<bool> {
         {
             let _one_at_a_time = self.inner.registration.lock().await;
             let is_on = self.local().check(id).is_some();
-            match wanted {
+            match desired {
                 Some(check) if !is_on => self.add_check(check, None, token, Source::Local, Persist::Yes)?,
                 None if is_on => self.remove_check(id)?,
                 _ => return Ok(false),

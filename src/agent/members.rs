@@ -79,7 +79,7 @@ mod filter_tests {
         let status = MemberStatus::Alive;
         let member =
             Member { addr: "127.0.0.1".into(), port: 8301, tags, status, protocol_cur: 2, ..Member::default() };
-        for (text, wanted) in [
+        for (text, expected) in [
             ("127 in Addr", Ok(true)),
             ("9 in Addr", Ok(false)),
             ("Addr is empty", Ok(false)),
@@ -95,9 +95,13 @@ mod filter_tests {
                 Err("\"x\" for selector \"ProtocolCur\": strconv.ParseUint: parsing \"x\": invalid syntax"),
             ),
         ] {
-            let answer = Filter::<Member>::parse(text).map(|filter| filter.matches(&member));
+            let result = Filter::<Member>::parse(text).map(|filter| filter.matches(&member));
             let prefix = "Failed to create boolean expression evaluator: Failed to coerce value ";
-            assert_eq!(answer.map_err(|error| error.text), wanted.map_err(|rest| format!("{prefix}{rest}")), "{text}");
+            assert_eq!(
+                result.map_err(|error| error.message),
+                expected.map_err(|rest| format!("{prefix}{rest}")),
+                "{text}"
+            );
         }
     }
 }

@@ -9,7 +9,7 @@ use tribune_rpc::ServerAddress;
 use tribune_types::Error;
 
 /// Formats a server for the log.
-fn described(server: &ServerAddress) -> String {
+fn describe_server(server: &ServerAddress) -> String {
     format!("{} (Addr: tcp/{}) (DC: {})", server.name, server.address, server.datacenter)
 }
 
@@ -42,7 +42,7 @@ impl Agent {
         loop {
             changes.borrow_and_update();
             if self.update_servers(&client, &mut known) {
-                self.notice_server();
+                self.notify_server_up();
             }
             if changes.changed().await.is_err() {
                 return;
@@ -64,7 +64,7 @@ impl Agent {
             match gossip::server_address(member, &datacenter) {
                 Some(server) => {
                     added = true;
-                    tracing::info!(target: "agent.client", server = described(&server), "adding server");
+                    tracing::info!(target: "agent.client", server = describe_server(&server), "adding server");
                     client.servers().add(server);
                 }
                 None if member.tag("dc") != datacenter => {
@@ -79,9 +79,9 @@ impl Agent {
         for name in known.keys().filter(|name| !next.contains_key(*name)) {
             let list = client.servers().list();
             let Some(server) = list.iter().find(|server| server.name == *name) else { continue };
-            tracing::info!(target: "agent.client", server = described(server), "removing server");
+            tracing::info!(target: "agent.client", server = describe_server(server), "removing server");
             client.servers().remove(name);
-            client.connections().forget(server.address);
+            client.connections().evict(server.address);
         }
         *known = next;
         added
@@ -97,7 +97,7 @@ impl Agent {
     }
 
     /// Notifies anti-entropy and the cache that a new server or leader is available.
-    pub(super) fn notice_server(&self) {
+    pub(super) fn notify_server_up(&self) {
         self.inner.server_up.send_modify(|count| *count += 1);
         self.cache().retry();
     }

@@ -35,8 +35,8 @@ fn send(state: &str) {
 
 /// Formats a `STATUS=` assignment, collapsing whitespace because a newline would end it.
 fn status(text: &str) -> String {
-    let words: Vec<&str> = text.split_whitespace().collect();
-    format!("STATUS={}", words.join(" "))
+    let parts: Vec<&str> = text.split_whitespace().collect();
+    format!("STATUS={}", parts.join(" "))
 }
 
 /// Reports that the agent is listening and has joined, if configured to. Like Consul, it repeats
@@ -49,15 +49,15 @@ pub fn ready() {
 
 /// Reports a failed join and extends the start timeout to cover the next attempt.
 pub fn joining(pool: &str, attempt: u64, error: &str, interval: Duration) {
-    try_again(&format!("Joining the {pool} pool, try {attempt} failed: {error}"), interval);
+    extend_start_timeout(&format!("Joining the {pool} pool, try {attempt} failed: {error}"), interval);
 }
 
 /// Reports a failed `auto_encrypt` or `auto_config` request and extends the start timeout.
-pub fn asking(what: &str, attempt: u64, error: &str, interval: Duration) {
-    try_again(&format!("Requesting {what}, try {attempt} failed: {error}"), interval);
+pub fn requesting(what: &str, attempt: u64, error: &str, interval: Duration) {
+    extend_start_timeout(&format!("Requesting {what}, try {attempt} failed: {error}"), interval);
 }
 
-fn try_again(failure: &str, interval: Duration) {
+fn extend_start_timeout(failure: &str, interval: Duration) {
     if PHASE.load(Ordering::Relaxed) == STARTING {
         let allowed = (interval + START_ALLOWANCE).as_micros();
         send(&format!("EXTEND_TIMEOUT_USEC={allowed}\n{}", status(failure)));
@@ -90,15 +90,15 @@ pub fn stopping() {
 /// Returns the watchdog timeout, if systemd watches this process.
 fn watchdog() -> Option<Duration> {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    let ours = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
-    number("WATCHDOG_USEC").filter(|micros| *micros > 0 && ours).map(Duration::from_micros)
+    let is_this_process = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
+    number("WATCHDOG_USEC").filter(|micros| *micros > 0 && is_this_process).map(Duration::from_micros)
 }
 
 /// Sends watchdog pings and status updates until the process ends.
 ///
 /// A ping requires that the timer fires, a new task runs, Raft responds on a server, and members,
 /// leader and services can be read. A hung runtime or a deadlock therefore trips the watchdog.
-pub async fn keep_informed(agent: Agent) {
+pub async fn report_status(agent: Agent) {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;
     }
@@ -109,9 +109,9 @@ pub async fn keep_informed(agent: Agent) {
     let mut shown = String::new();
     loop {
         ticks.tick().await;
-        let looking = agent.clone();
-        let look = tokio::spawn(async move { looking.works().await.then(|| looking.status_line()) });
-        let Ok(Some(line)) = look.await else { continue };
+        let probed = agent.clone();
+        let probe = tokio::spawn(async move { probed.is_responsive().await.then(|| probed.status_line()) });
+        let Ok(Some(line)) = probe.await else { continue };
         if watchdog.is_some() {
             send("WATCHDOG=1");
         }
@@ -124,7 +124,7 @@ pub async fn keep_informed(agent: Agent) {
 
 impl Agent {
     /// Returns whether Raft responds, waiting as long as that takes. Always true on a client agent.
-    async fn works(&self) -> bool {
+    async fn is_responsive(&self) -> bool {
         match self.delegate() {
             Delegate::Server(server) => server.raft().responds().await,
             Delegate::Client(_) => true,

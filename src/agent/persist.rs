@@ -109,14 +109,14 @@ pub struct PersistedCheckState {
 impl PersistedCheckState {
     /// Returns the time until expiry. The truncated second counts in full, so a TTL never expires
     /// early.
-    pub fn left(&self) -> Duration {
+    pub fn remaining(&self) -> Duration {
         let end = Duration::from_secs(u64::try_from(self.expires).unwrap_or(0) + 1);
         end.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
     }
 }
 
 /// Returns the on-disk name of a source.
-pub fn source_text(source: Source) -> &'static str {
+pub fn source_name(source: Source) -> &'static str {
     match source {
         Source::Local => "local",
         Source::Remote => "remote",
@@ -172,7 +172,7 @@ impl Persistence {
     }
 
     /// Returns whether there is a data directory.
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.root.is_some()
     }
 
@@ -257,16 +257,16 @@ impl Persistence {
     }
 
     /// Deletes the stored results of all checks except `ids`.
-    pub fn keep_check_states<'a>(&self, ids: impl Iterator<Item = &'a String>) -> io::Result<()> {
+    pub fn retain_check_states<'a>(&self, ids: impl Iterator<Item = &'a String>) -> io::Result<()> {
         let Some(root) = &self.root else { return Ok(()) };
-        let kept: BTreeSet<String> = ids.map(|id| file_name(id)).collect();
+        let retained: BTreeSet<String> = ids.map(|id| file_name(id)).collect();
         let entries = match fs::read_dir(root.join(CHECK_STATE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries?,
         };
         let paths = entries.map(|entry| entry.map(|entry| entry.path()));
         paths
-            .filter(|path| path.as_ref().map_or(true, |path| !kept.contains(&name_of(path))))
+            .filter(|path| path.as_ref().map_or(true, |path| !retained.contains(&name_of(path))))
             .try_for_each(|path| fs::remove_file(path?))
     }
 
@@ -406,11 +406,11 @@ fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<T> {
 /// Moves an unusable file to a subdirectory, where nothing overwrites it and the operator can fix
 /// it.
 fn set_aside(path: &Path, what: &str, reason: &str) {
-    let kept = path.with_file_name(SET_ASIDE).join(name_of(path));
+    let destination = path.with_file_name(SET_ASIDE).join(name_of(path));
     let moved = fs::DirBuilder::new().recursive(true).mode(0o700).create(path.with_file_name(SET_ASIDE));
-    match moved.and_then(|()| fs::rename(path, &kept)) {
+    match moved.and_then(|()| fs::rename(path, &destination)) {
         Ok(()) => tracing::error!(
-            target: "agent", error = reason, file = %kept.display(),
+            target: "agent", error = reason, file = %destination.display(),
             "stored {what} cannot be used and is set aside; fix the file and move it back, or register the {what} again"
         ),
         Err(error) => tracing::error!(
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_is_loaded_and_what_is_purged_is_gone() {
+    fn stored_services_load_until_purged() {
         let (_directory, persistence) = persistence();
         persistence.store_service(&service("w1")).expect("stored");
         persistence.store_service(&service("w2")).expect("stored");
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn files_have_the_reference_names_and_shapes() {
+    fn file_names_and_contents_match_consul() {
         let (directory, persistence) = persistence();
         persistence.store_service(&service("w1")).expect("stored");
         let path = directory.path().join("services").join(file_name("w1"));
@@ -499,8 +499,8 @@ mod tests {
         let loaded = persistence.load_services().expect("loaded");
         assert_eq!(loaded.keys().collect::<Vec<_>>(), ["good"]);
         assert!(services.join(file_name("good")).exists());
-        let kept = fs::read(services.join("set-aside/bad")).expect("the corrupt file is preserved");
-        assert_eq!((kept.as_slice(), services.join("bad").exists()), (b"{\"Token\":".as_slice(), false));
+        let stored = fs::read(services.join("set-aside/bad")).expect("the corrupt file is preserved");
+        assert_eq!((stored.as_slice(), services.join("bad").exists()), (b"{\"Token\":".as_slice(), false));
     }
 
     #[test]
@@ -542,19 +542,19 @@ mod tests {
     }
 
     #[test]
-    fn results_of_checks_that_are_gone_go_too() {
+    fn states_of_removed_checks_are_deleted() {
         let (_directory, persistence) = persistence();
         let store = |id| persistence.store_check_state(id, "passing", "", Duration::from_secs(60)).expect("stored");
-        persistence.keep_check_states(std::iter::empty()).expect("nothing there is fine");
+        persistence.retain_check_states(std::iter::empty()).expect("nothing there is fine");
         ["kept", "gone"].into_iter().for_each(store);
-        persistence.keep_check_states([&"kept".to_owned()].into_iter()).expect("removed");
+        persistence.retain_check_states([&"kept".to_owned()].into_iter()).expect("removed");
         assert_eq!(persistence.load_check_state("gone"), None);
-        let left = persistence.load_check_state("kept").expect("it stays").left().as_secs();
+        let left = persistence.load_check_state("kept").expect("it stays").remaining().as_secs();
         assert!((58..=61).contains(&left), "{left}");
     }
 
     #[test]
-    fn ttl_state_is_worth_its_ttl() {
+    fn check_state_expires_after_its_ttl() {
         let (directory, persistence) = persistence();
         let store = |ttl| persistence.store_check_state("c", "warning", "fine", Duration::from_secs(ttl));
         store(60).expect("stored");

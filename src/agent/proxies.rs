@@ -19,8 +19,8 @@ use tribune_mesh::intention::Intention;
 use tribune_rpc::method::*;
 use tribune_server::ReadEndpoint;
 use tribune_sidecar::{
-    ARE_MESH_GATEWAYS, Answer, ChainOf, EntryOf, Follower, InstancesOf, LeafFor, POLL, PathPolicy, QueryError, QueryOf,
-    Question, Seen, Sidecar, Source, Violation, socket_paths,
+    ChainKey, Cursor, DataQuery, DataResult, EntryKey, Follower, IngressLeafKey, InstancesKey, MESH_GATEWAY_FILTER,
+    POLL_INTERVAL, PathPolicy, PreparedQueryKey, QueryError, Sidecar, Source, Violation, socket_paths,
 };
 use tribune_types::mesh::*;
 use tribune_types::prepared_query::PreparedQueryExecuteRequest;
@@ -31,20 +31,20 @@ use tribune_types::{
 };
 
 /// Wait time of a proxy's blocking queries.
-const WAIT: GoDuration = GoDuration::secs(300);
+const MAX_QUERY_TIME: GoDuration = GoDuration::secs(300);
 
 /// Delay before restarting a failed proxy or polling again for a registration.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How long after a proxy starts listening a TCP check that began earlier may still report a
 /// failure.
-const LATE: Duration = Duration::from_secs(10);
+const LATE_RESULT_WINDOW: Duration = Duration::from_secs(10);
 
 /// How long the connections of a deregistered proxy may drain.
-const GRACE: Duration = Duration::from_secs(30);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long connections may drain when the agent shuts down.
-const LAST_GRACE: Duration = Duration::from_secs(5);
+const SHUTDOWN_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Name of the critical check that a proxy has while it rejects all traffic.
 const CONFIGURATION_CHECK: &str = "Built-in Proxy Configuration";
@@ -62,7 +62,7 @@ pub(super) struct Proxies {
 }
 
 /// A running proxy. Sending a drain timeout on `end` stops it.
-struct Running {
+struct RunningProxy {
     end: oneshot::Sender<Duration>,
     paths: watch::Sender<PathPolicy>,
     task: JoinHandle<()>,
@@ -70,22 +70,22 @@ struct Running {
 
 impl Agent {
     /// Starts or stops the supervisor of this agent's built-in proxies.
-    pub(super) fn run_proxies(&self, wanted: bool) {
+    pub(super) fn run_proxies(&self, enabled: bool) {
         let mut proxies = self.inner.proxies.lock();
         proxies.directories.send_replace(self.allowed_proxy_dirs());
         if proxies.follower.is_none() {
-            let services = self.local().services().into_iter().filter(|(_, service)| wanted && is_ours(service));
+            let services = self.local().services().into_iter().filter(|(_, service)| enabled && runs_in_agent(service));
             self.retain_proxy_caches(&services.map(|(id, _)| id).collect::<Vec<_>>());
         }
-        match (wanted, &proxies.follower) {
+        match (enabled, &proxies.follower) {
             (true, None) => {
                 let (end, ended) = oneshot::channel();
                 let directories = proxies.directories.subscribe();
-                let follower = follow(Arc::downgrade(&self.inner), self.local().subscribe(), directories, ended);
+                let follower = supervise(Arc::downgrade(&self.inner), self.local().subscribe(), directories, ended);
                 proxies.follower = Some((end, tokio::spawn(follower)));
             }
             (false, _) => proxies.follower.take().into_iter().for_each(|(end, _)| {
-                let _ = end.send(GRACE);
+                let _ = end.send(DRAIN_TIMEOUT);
             }),
             (true, Some(_)) => {}
         }
@@ -97,7 +97,7 @@ impl Agent {
 
     /// Validates the socket paths of an API registration whose proxy would run inside this agent.
     pub(super) fn check_socket_paths(&self, service: &NodeService) -> Result<()> {
-        if !self.config().run_sidecars || !is_ours(service) {
+        if !self.config().run_sidecars || !runs_in_agent(service) {
             return Ok(());
         }
         let policy = PathPolicy { directories: self.allowed_proxy_dirs(), ..PathPolicy::default() };
@@ -161,18 +161,18 @@ impl Agent {
 
     /// Returns a handle for an external proxy that queries with `token`. `node` is set if the proxy
     /// is registered on another node.
-    pub fn proxy(&self, id: &str, node: Option<&str>, token: &str) -> OtherProxy {
+    pub fn proxy(&self, id: &str, node: Option<&str>, token: &str) -> ExternalProxy {
         // Without ACLs, ignore the token so that all proxies share cache entries.
         let token = if self.config().acl.enabled { token.to_owned() } else { String::new() };
         let (agent, node) = (Arc::downgrade(&self.inner), node.map(str::to_owned));
-        OtherProxy(Arc::new(Inside { agent, proxy: id.to_owned(), node, token: Some(token) }))
+        ExternalProxy(Arc::new(AgentSource { agent, proxy: id.to_owned(), node, token: Some(token) }))
     }
 
     /// Stops all proxies after draining their connections.
-    pub(super) async fn end_proxies(&self) {
+    pub(super) async fn stop_proxies(&self) {
         let follower = self.inner.proxies.lock().follower.take();
         if let Some((end, task)) = follower {
-            let _ = end.send(LAST_GRACE);
+            let _ = end.send(SHUTDOWN_DRAIN_TIMEOUT);
             let _ = task.await;
         }
     }
@@ -193,7 +193,7 @@ impl Agent {
     }
 
     /// Marks a proxy's "listening" check as passing without waiting for its next interval.
-    fn note_listening(&self, proxy: &NodeService) {
+    fn mark_listening(&self, proxy: &NodeService) {
         let checks = self.local().checks_of(&proxy.id);
         for check in checks.iter().filter(|check| check.kind == "tcp" && check.name == super::sidecar::LISTENING) {
             let host = if proxy.address.is_empty() { "127.0.0.1" } else { &proxy.address };
@@ -204,7 +204,7 @@ impl Agent {
 }
 
 /// Returns whether the agent runs this proxy: a sidecar or gateway that has no process of its own.
-fn is_ours(service: &NodeService) -> bool {
+fn runs_in_agent(service: &NodeService) -> bool {
     let is_alone = || !service.meta.as_ref().is_some_and(|meta| meta.contains_key(tribune_sidecar::OWN_PROCESS));
     let is_sidecar = service.kind == CONNECT_PROXY && service.locally_registered_as_sidecar;
     (is_sidecar || GATEWAYS.contains(&service.kind.as_str())) && is_alone()
@@ -220,32 +220,32 @@ fn path_policy(proxy: &str, directories: &[PathBuf], from_files: &[NodeService])
 }
 
 /// Starts a proxy for each registration that needs one, and stops those that were deregistered.
-async fn follow(
+async fn supervise(
     agent: Weak<Inner>,
     mut changes: watch::Receiver<u64>,
     mut directories: watch::Receiver<Vec<PathBuf>>,
     mut ended: oneshot::Receiver<Duration>,
 ) {
-    let mut running: BTreeMap<String, Running> = BTreeMap::new();
+    let mut running: BTreeMap<String, RunningProxy> = BTreeMap::new();
     let grace = loop {
         changes.mark_unchanged();
         let Some(inner) = agent.upgrade() else { break Duration::ZERO };
         let services = inner.local.services();
-        let wanted = |id: &String| services.get(id).is_some_and(|service| is_ours(service));
-        let gone: Vec<String> = running.keys().filter(|id| !wanted(id)).cloned().collect();
+        let should_run = |id: &String| services.get(id).is_some_and(|service| runs_in_agent(service));
+        let gone: Vec<String> = running.keys().filter(|id| !should_run(id)).cloned().collect();
         for id in gone {
             if let Some(proxy) = running.remove(&id) {
                 tracing::info!(target: "agent.proxy", proxy = id, "service was deregistered, stopping its proxy");
-                let _ = proxy.end.send(GRACE);
+                let _ = proxy.end.send(DRAIN_TIMEOUT);
             }
         }
         let allowed = directories.borrow_and_update().clone();
         let from_files = inner.local.services_from_files(|service| socket_paths(service).next().is_some());
-        for id in services.keys().filter(|id| wanted(id)) {
+        for id in services.keys().filter(|id| should_run(id)) {
             let policy = path_policy(id, &allowed, &from_files);
             let proxy = running.entry(id.clone()).or_insert_with(|| {
                 let ((end, ended), (paths, followed)) = (oneshot::channel(), watch::channel(policy.clone()));
-                Running { end, paths, task: tokio::spawn(keep(agent.clone(), id.clone(), followed, ended)) }
+                RunningProxy { end, paths, task: tokio::spawn(run_proxy(agent.clone(), id.clone(), followed, ended)) }
             });
             if *proxy.paths.borrow() != policy {
                 proxy.paths.send_replace(policy);
@@ -266,7 +266,7 @@ async fn follow(
 }
 
 /// Runs a proxy until it is stopped, restarting it if it fails.
-async fn keep(
+async fn run_proxy(
     agent: Weak<Inner>,
     id: String,
     paths: watch::Receiver<PathPolicy>,
@@ -276,11 +276,11 @@ async fn keep(
         let cache = CachedSource::start(&agent, &id);
         let source: Arc<dyn Source> = match &cache {
             Some(cache) => cache.clone(),
-            None => Arc::new(Inside::new(agent.clone(), &id)),
+            None => Arc::new(AgentSource::new(agent.clone(), &id)),
         };
         let sidecar = Sidecar::start_confined(source, &id, paths.clone());
         let grace = tokio::select! {
-            () = notice(&agent, &id, &sidecar) => {
+            () = monitor_proxy(&agent, &id, &sidecar) => {
                 tracing::error!(target: "agent.proxy", proxy = id, "proxy failed, restarting it");
                 None
             }
@@ -291,21 +291,21 @@ async fn keep(
                 Agent { inner }.report_violation(&id, None);
             }
             // any other grace period means that the agent is shutting down
-            if let Some(cache) = cache.filter(|_| grace == GRACE) {
+            if let Some(cache) = cache.filter(|_| grace == DRAIN_TIMEOUT) {
                 cache.discard().await;
             }
             return sidecar.stop(grace).await;
         }
         drop(sidecar);
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 /// Updates a proxy's checks and returns when the proxy exits.
-async fn notice(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
+async fn monitor_proxy(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
     tokio::select! {
         () = sidecar.ended() => {}
-        _ = join(note_start(agent, id, sidecar), report_violations(agent, id, sidecar)) => sidecar.ended().await,
+        _ = join(report_listening(agent, id, sidecar), report_violations(agent, id, sidecar)) => sidecar.ended().await,
     }
 }
 
@@ -330,7 +330,7 @@ async fn report_violations(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
     }
 }
 
-async fn note_start(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
+async fn report_listening(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
     if !sidecar.listens().await {
         return;
     }
@@ -340,24 +340,24 @@ async fn note_start(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
     let noting = async {
         let mut changes = agent.local().subscribe();
         while changes.changed().await.is_ok() {
-            agent.note_listening(&service);
+            agent.mark_listening(&service);
         }
     };
-    agent.note_listening(&service);
-    let _ = timeout(LATE, noting).await;
+    agent.mark_listening(&service);
+    let _ = timeout(LATE_RESULT_WINDOW, noting).await;
 }
 
 /// A proxy in another process that gets its configuration from this agent.
-pub struct OtherProxy(Arc<Inside>);
+pub struct ExternalProxy(Arc<AgentSource>);
 
-impl OtherProxy {
+impl ExternalProxy {
     /// Waits for the proxy's registration, which may arrive after the proxy connects.
     pub async fn registered(&self) -> Arc<NodeService> {
         loop {
-            if let Ok((service, _)) = self.0.registration(&self.0.proxy, &Seen::new()).await {
+            if let Ok((service, _)) = self.0.registration(&self.0.proxy, &Cursor::new()).await {
                 return service;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -368,7 +368,7 @@ impl OtherProxy {
 }
 
 /// A [`Source`] that serves a proxy's queries from this agent.
-pub(super) struct Inside {
+pub(super) struct AgentSource {
     agent: Weak<Inner>,
     proxy: String,
     /// The node that the proxy is registered on, if it is not this agent.
@@ -377,62 +377,69 @@ pub(super) struct Inside {
     token: Option<String>,
 }
 
-impl Source for Inside {
-    fn ask<'a>(
+impl Source for AgentSource {
+    fn fetch<'a>(
         &'a self,
-        question: &'a Question,
-        seen: &'a Seen,
-    ) -> BoxFuture<'a, std::result::Result<(Answer, Seen), QueryError>> {
-        Box::pin(async move { self.answer(question, seen).await.map_err(QueryError::from) })
+        query: &'a DataQuery,
+        seen: &'a Cursor,
+    ) -> BoxFuture<'a, std::result::Result<(DataResult, Cursor), QueryError>> {
+        Box::pin(async move { self.execute(query, seen).await.map_err(QueryError::from) })
     }
 
-    fn ask_uncached<'a>(&'a self, question: &'a Question) -> BoxFuture<'a, std::result::Result<Answer, QueryError>> {
+    fn fetch_uncached<'a>(
+        &'a self,
+        query: &'a DataQuery,
+    ) -> BoxFuture<'a, std::result::Result<DataResult, QueryError>> {
         Box::pin(async move {
-            let Question::Chain(of) = question else { return Ok(self.answer(question, &Seen::new()).await?.0) };
+            let DataQuery::Chain(of) = query else { return Ok(self.execute(query, &Cursor::new()).await?.0) };
             let (agent, mut args) = (super::cache::upgrade(&self.agent)?, chain(of));
-            *args.options_mut() = QueryOptions { allow_stale: true, ..self.options(&agent, &Seen::new()) };
+            *args.options_mut() = QueryOptions { allow_stale: true, ..self.options(&agent, &Cursor::new()) };
             // `call` also bypasses a server's cache of shared reads
             let reply = agent.call::<DiscoveryChainGet>(args).await?;
             let chain = reply.chain.ok_or_else(|| Error::new("the response has no discovery chain"))?;
-            Ok(Answer::Chain(Arc::new(chain)))
+            Ok(DataResult::Chain(Arc::new(chain)))
         })
     }
 }
 
 /// Waits for the polling interval, unless this is the first read. For data without blocking
 /// queries.
-async fn pause(seen: &Seen) {
+async fn poll_delay(seen: &Cursor) {
     if !seen.is_empty() {
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-impl Inside {
+impl AgentSource {
     /// Creates a source that uses the proxy's registration token.
-    pub(super) fn new(agent: Weak<Inner>, proxy: &str) -> Inside {
-        Inside { agent, proxy: proxy.to_owned(), node: None, token: None }
+    pub(super) fn new(agent: Weak<Inner>, proxy: &str) -> AgentSource {
+        AgentSource { agent, proxy: proxy.to_owned(), node: None, token: None }
     }
 
     /// Reads through the agent cache, which all proxies share.
-    pub(super) async fn read<M: ReadEndpoint>(&self, mut args: M::Args, seen: &Seen) -> Result<(Arc<M::Reply>, Seen)> {
+    pub(super) async fn read<M: ReadEndpoint>(
+        &self,
+        mut args: M::Args,
+        seen: &Cursor,
+    ) -> Result<(Arc<M::Reply>, Cursor)> {
         let agent = super::cache::upgrade(&self.agent)?;
         let options = args.options_mut();
         let filter = std::mem::take(&mut options.filter);
         *options = QueryOptions { filter, ..self.options(&agent, seen) };
-        let (kept, _) = agent.cached::<M>(args).await?;
-        let answer = kept.shared();
-        Ok((answer.body, answer.meta.index.to_string()))
+        let (cached, _) = agent.cached::<M>(args).await?;
+        let response = cached.shared();
+        Ok((response.body, response.meta.index.to_string()))
     }
 
     fn token(&self, agent: &Agent) -> String {
         self.token.clone().unwrap_or_else(|| agent.token_of_proxy(&self.proxy))
     }
 
-    fn options(&self, agent: &Agent, seen: &Seen) -> QueryOptions {
+    fn options(&self, agent: &Agent, seen: &Cursor) -> QueryOptions {
         QueryOptions {
             token: self.token(agent),
             min_query_index: seen.parse().unwrap_or(0),
-            max_query_time: WAIT,
+            max_query_time: MAX_QUERY_TIME,
             ..QueryOptions::default()
         }
     }
@@ -442,13 +449,13 @@ impl Inside {
         &self,
         kind: Kind,
         name: &str,
-        seen: &Seen,
+        seen: &Cursor,
         typed: fn(&tribune_mesh::ConfigEntry) -> Option<&T>,
-    ) -> Result<(Arc<T>, Seen)> {
+    ) -> Result<(Arc<T>, Cursor)> {
         let args = ConfigEntryQuery { kind: kind.name().to_owned(), name: name.to_owned(), ..Default::default() };
         let (reply, seen) = match self.read::<ConfigEntryGet>(args, seen).await {
             Err(error) if error.is(ErrorKind::UnknownEntryKind) => {
-                pause(seen).await;
+                poll_delay(seen).await;
                 return Ok((Arc::default(), "polled".to_owned()));
             }
             found => found?,
@@ -457,8 +464,8 @@ impl Inside {
         Ok((Arc::new(entry.unwrap_or_default()), seen))
     }
 
-    async fn intentions(&self, side: &str, name: &str, seen: &Seen) -> Result<(Arc<Vec<Intention>>, Seen)> {
-        let matching = Some(IntentionQueryMatch::about(side, [name.to_owned()]));
+    async fn intentions(&self, side: &str, name: &str, seen: &Cursor) -> Result<(Arc<Vec<Intention>>, Cursor)> {
+        let matching = Some(IntentionQueryMatch::new(side, [name.to_owned()]));
         let args = IntentionQueryRequest { matching, ..Default::default() };
         let (reply, seen) = self.read::<IntentionMatch>(args, seen).await?;
         Ok((Arc::new(reply.matches.first().cloned().unwrap_or_default()), seen))
@@ -466,11 +473,11 @@ impl Inside {
 
     async fn instances(
         &self,
-        of: &InstancesOf,
+        of: &InstancesKey,
         connect: bool,
         filter: String,
-        seen: &Seen,
-    ) -> Result<(Arc<Vec<CheckServiceNode>>, Seen)> {
+        seen: &Cursor,
+    ) -> Result<(Arc<Vec<CheckServiceNode>>, Cursor)> {
         let args = ServiceRequest {
             service_name: of.service.clone(),
             datacenter: of.datacenter.clone(),
@@ -484,7 +491,7 @@ impl Inside {
     }
 
     /// Returns the registration once its content hash differs from `seen`.
-    pub(super) async fn registration(&self, id: &str, seen: &Seen) -> Result<(Arc<NodeService>, Seen)> {
+    pub(super) async fn registration(&self, id: &str, seen: &Cursor) -> Result<(Arc<NodeService>, Cursor)> {
         let missing = || Error::new("the proxy is not registered");
         if let Some(node) = &self.node {
             let args = NodeRequest { node: node.clone(), ..Default::default() };
@@ -506,98 +513,98 @@ impl Inside {
         }
     }
 
-    pub(super) async fn answer(&self, question: &Question, seen: &Seen) -> Result<(Answer, Seen)> {
+    pub(super) async fn execute(&self, query: &DataQuery, seen: &Cursor) -> Result<(DataResult, Cursor)> {
         macro_rules! result_of {
             ($name:ident, $future:expr) => {{
                 let (reply, seen) = $future.await?;
-                (Answer::$name(reply), seen)
+                (DataResult::$name(reply), seen)
             }};
         }
-        Ok(match question {
-            Question::Registration(id) => {
+        Ok(match query {
+            DataQuery::Registration(id) => {
                 if seen.is_empty() && self.node.is_none() {
                     super::cache::upgrade(&self.agent)?.wait_for_exposed_checks(id).await;
                 }
                 result_of!(Registration, self.registration(id, seen))
             }
-            Question::Roots(()) => result_of!(Roots, self.read::<ConnectCaRoots>(DcRequest::default(), seen)),
-            Question::Leaf(service) => {
+            DataQuery::Roots(()) => result_of!(Roots, self.read::<ConnectCaRoots>(DcRequest::default(), seen)),
+            DataQuery::Leaf(service) => {
                 let agent = super::cache::upgrade(&self.agent)?;
-                let (kept, _) = agent.leaf(service, None, self.options(&agent, seen)).await?;
-                let answer = kept.shared();
-                (Answer::Leaf(answer.body), answer.meta.index.to_string())
+                let (cached, _) = agent.leaf(service, None, self.options(&agent, seen)).await?;
+                let response = cached.shared();
+                (DataResult::Leaf(response.body), response.meta.index.to_string())
             }
-            Question::IngressLeaf(LeafFor { service, hosts }) => {
+            DataQuery::IngressLeaf(IngressLeafKey { service, hosts }) => {
                 let agent = super::cache::upgrade(&self.agent)?;
-                let (kept, _) = agent.leaf(service, Some(hosts), self.options(&agent, seen)).await?;
-                let answer = kept.shared();
-                (Answer::IngressLeaf(answer.body), answer.meta.index.to_string())
+                let (cached, _) = agent.leaf(service, Some(hosts), self.options(&agent, seen)).await?;
+                let response = cached.shared();
+                (DataResult::IngressLeaf(response.body), response.meta.index.to_string())
             }
-            Question::Intentions(service) => result_of!(Intentions, self.intentions("destination", service, seen)),
-            Question::IntentionsOf(service) => result_of!(IntentionsOf, self.intentions("source", service, seen)),
-            Question::OpenByDefault(_) => {
+            DataQuery::Intentions(service) => result_of!(Intentions, self.intentions("destination", service, seen)),
+            DataQuery::IntentionsOf(service) => result_of!(IntentionsOf, self.intentions("source", service, seen)),
+            DataQuery::OpenByDefault(_) => {
                 if !seen.is_empty() {
                     // This cannot change without a restart.
                     std::future::pending::<()>().await;
                 }
                 let open = super::cache::upgrade(&self.agent)?.is_open_by_default().0;
-                (Answer::OpenByDefault(Arc::new(open)), "static".to_owned())
+                (DataResult::OpenByDefault(Arc::new(open)), "static".to_owned())
             }
-            Question::ProxyDefaults(()) => {
+            DataQuery::ProxyDefaults(()) => {
                 result_of!(ProxyDefaults, self.entry(Kind::ProxyDefaults, "global", seen, ProxyDefaults::of))
             }
-            Question::MeshDefaults(()) => {
+            DataQuery::MeshDefaults(()) => {
                 result_of!(MeshDefaults, self.entry(Kind::MeshDefaults, "mesh", seen, MeshDefaults::of))
             }
-            Question::ServiceDefaults(service) => {
+            DataQuery::ServiceDefaults(service) => {
                 result_of!(ServiceDefaults, self.entry(Kind::ServiceDefaults, service, seen, ServiceDefaults::of))
             }
-            Question::JwtProvider(name) => {
+            DataQuery::JwtProvider(name) => {
                 result_of!(JwtProvider, self.entry(Kind::JwtProvider, name, seen, JwtProvider::of))
             }
-            Question::MeshGateways(datacenter) => {
-                let query = QueryOptions { filter: ARE_MESH_GATEWAYS.to_owned(), ..Default::default() };
+            DataQuery::MeshGateways(datacenter) => {
+                let query = QueryOptions { filter: MESH_GATEWAY_FILTER.to_owned(), ..Default::default() };
                 let args = DcRequest { datacenter: datacenter.clone(), query, ..Default::default() };
                 let (reply, seen) = self.read::<CatalogListServices>(args, seen).await?;
-                (Answer::MeshGateways(Arc::new(reply.services.keys().cloned().collect())), seen)
+                (DataResult::MeshGateways(Arc::new(reply.services.keys().cloned().collect())), seen)
             }
-            Question::Datacenters(()) => {
-                pause(seen).await;
+            DataQuery::Datacenters(()) => {
+                poll_delay(seen).await;
                 let agent = super::cache::upgrade(&self.agent)?;
                 let names = agent.call::<CatalogListDatacenters>(DcRequest::default()).await?;
-                (Answer::Datacenters(Arc::new(names)), "polled".to_owned())
+                (DataResult::Datacenters(Arc::new(names)), "polled".to_owned())
             }
-            Question::Resolvers(()) => {
+            DataQuery::Resolvers(()) => {
                 let args = ConfigEntryQuery { kind: Kind::ServiceResolver.name().to_owned(), ..Default::default() };
                 let (reply, seen) = self.read::<ConfigEntryList>(args, seen).await?;
                 let resolvers = reply.entries.iter().filter_map(|entry| ServiceResolver::of(entry).cloned());
-                (Answer::Resolvers(Arc::new(resolvers.collect())), seen)
+                (DataResult::Resolvers(Arc::new(resolvers.collect())), seen)
             }
-            Question::Entry(EntryOf { kind, name }) => {
+            DataQuery::Entry(EntryKey { kind, name }) => {
                 let args = ConfigEntryQuery { kind: kind.name().to_owned(), name: name.clone(), ..Default::default() };
                 let (reply, seen) = self.read::<ConfigEntryGet>(args, seen).await?;
-                (Answer::Entry(reply.entry.clone().unwrap_or_else(|| Arc::new(kind.empty()))), seen)
+                (DataResult::Entry(reply.entry.clone().unwrap_or_else(|| Arc::new(kind.empty()))), seen)
             }
-            Question::GatewayServices(name) => {
+            DataQuery::GatewayServices(name) => {
                 let args = ServiceRequest { service_name: name.clone(), ..Default::default() };
                 let (reply, seen) = self.read::<CatalogGatewayServices>(args, seen).await?;
-                (Answer::GatewayServices(Arc::new(reply.services.clone())), seen)
+                (DataResult::GatewayServices(Arc::new(reply.services.clone())), seen)
             }
-            Question::Chain(of) => {
+            DataQuery::Chain(of) => {
                 let (reply, seen) = self.read::<DiscoveryChainGet>(chain(of), seen).await?;
                 let chain = reply.chain.clone().ok_or_else(|| Error::new("the response has no discovery chain"))?;
-                (Answer::Chain(Arc::new(chain)), seen)
+                (DataResult::Chain(Arc::new(chain)), seen)
             }
-            Question::Instances(of) => {
+            DataQuery::Instances(of) => {
                 let (nodes, seen) = self.instances(of, true, of.filter_in_mesh(), seen).await?;
-                (Answer::Instances(nodes), seen)
+                (DataResult::Instances(nodes), seen)
             }
-            Question::Members(of) => {
+            DataQuery::Members(of) => {
                 let (nodes, seen) = self.instances(of, false, of.filter.clone(), seen).await?;
-                (Answer::Members(nodes), seen)
+                (DataResult::Members(nodes), seen)
             }
-            Question::Query(QueryOf { name, datacenter }) => {
-                pause(seen).await;
+            DataQuery::Query(PreparedQueryKey { name, datacenter }) => {
+                poll_delay(seen).await;
                 let agent = super::cache::upgrade(&self.agent)?;
                 let args = PreparedQueryExecuteRequest {
                     query_id_or_name: name.clone(),
@@ -606,40 +613,42 @@ impl Inside {
                     query: QueryOptions { token: self.token(&agent), ..Default::default() },
                     ..Default::default()
                 };
-                (Answer::Query(Arc::new(agent.call::<PreparedQueryExecute>(args).await?)), "polled".to_owned())
+                (DataResult::Query(Arc::new(agent.call::<PreparedQueryExecute>(args).await?)), "polled".to_owned())
             }
-            Question::Peers(()) => {
+            DataQuery::Peers(()) => {
                 let agent = super::cache::upgrade(&self.agent)?;
                 match agent.mesh_peers(self.options(&agent, seen)).await? {
-                    Some(found) => (Answer::Peers(Arc::new(found.body.peers.clone())), found.meta.index.to_string()),
+                    Some(found) => {
+                        (DataResult::Peers(Arc::new(found.body.peers.clone())), found.meta.index.to_string())
+                    }
                     None => {
-                        pause(seen).await;
-                        (Answer::Peers(Arc::default()), "polled".to_owned())
+                        poll_delay(seen).await;
+                        (DataResult::Peers(Arc::default()), "polled".to_owned())
                     }
                 }
             }
-            Question::Domain(()) => {
+            DataQuery::Domain(()) => {
                 if !seen.is_empty() {
                     // This cannot change without a restart.
                     std::future::pending::<()>().await;
                 }
                 let domain = super::cache::upgrade(&self.agent)?.config().domain.trim_end_matches('.').to_owned();
-                (Answer::Domain(Arc::new(domain)), "static".to_owned())
+                (DataResult::Domain(Arc::new(domain)), "static".to_owned())
             }
-            Question::FederatedGateways(()) => {
+            DataQuery::FederatedGateways(()) => {
                 let (reply, seen) = self.read::<FederationStateListMeshGateways>(DcRequest::default(), seen).await?;
-                (Answer::FederatedGateways(Arc::new(reply.datacenter_nodes.clone())), seen)
+                (DataResult::FederatedGateways(Arc::new(reply.datacenter_nodes.clone())), seen)
             }
-            Question::Services(peer) => {
+            DataQuery::Services(peer) => {
                 let args = DcRequest { peer_name: peer.clone(), ..Default::default() };
                 let (reply, seen) = self.read::<CatalogListServices>(args, seen).await?;
-                (Answer::Services(Arc::new(reply.services.keys().cloned().collect())), seen)
+                (DataResult::Services(Arc::new(reply.services.keys().cloned().collect())), seen)
             }
         })
     }
 }
 
-fn chain(of: &ChainOf) -> DiscoveryChainRequest {
+fn chain(of: &ChainKey) -> DiscoveryChainRequest {
     DiscoveryChainRequest {
         name: of.service.clone(),
         evaluate_in_datacenter: of.datacenter.clone(),

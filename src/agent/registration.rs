@@ -2,8 +2,8 @@
 //! (`spec/services-and-checks.md` 1 to 4).
 
 use super::local::{unknown_check, unknown_service};
-use super::persist::{PersistedCheck, PersistedCheckState, PersistedService, source_text};
-use super::{Agent, Run, Running, ServiceRegistration, Source, registration_limits, sidecar};
+use super::persist::{PersistedCheck, PersistedCheckState, PersistedService, source_name};
+use super::{Agent, RunParams, RunningCheck, ServiceRegistration, Source, registration_limits, sidecar};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -103,7 +103,7 @@ impl Agent {
         bounds::check_row(&service)?;
         validate::checks_length(&service, checks.len())?;
         if matches!(persist, Persist::Yes) {
-            refuse_twin("Service", &service.id, &self.local().services())?;
+            reject_case_conflict("Service", &service.id, &self.local().services())?;
         }
         let definitions = with_ids(&service, checks);
         for definition in &definitions {
@@ -115,7 +115,7 @@ impl Agent {
         }
         let known_service = self.local().service(&service.id).is_some();
         let known_checks: BTreeSet<String> = self.local().checks().into_keys().collect();
-        for other in self.local().services().keys().filter(|other| is_namesake(other, &service.id)) {
+        for other in self.local().services().keys().filter(|other| differs_only_in_case(other, &service.id)) {
             tracing::warn!(target: "agent", service = %service.id, replaced = %other, "replacing a service whose ID differs only in case");
             self.drop_service(other);
         }
@@ -138,11 +138,11 @@ impl Agent {
             return Err(error);
         }
         if replace_existing_checks {
-            let kept: BTreeSet<&String> = added.iter().collect();
+            let retained: BTreeSet<&String> = added.iter().collect();
             let stale = self.local().checks_of(&service.id);
             stale
                 .iter()
-                .filter(|check| !kept.contains(&check.check_id))
+                .filter(|check| !retained.contains(&check.check_id))
                 .for_each(|check| self.drop_check(&check.check_id));
         }
         Ok(())
@@ -152,7 +152,7 @@ impl Agent {
         let stored = self.inner.persistence.store_service(&PersistedService {
             token: token.to_owned(),
             service: service.clone(),
-            source: source_text(source).to_owned(),
+            source: source_name(source).to_owned(),
             locally_registered_as_sidecar: service.locally_registered_as_sidecar,
         });
         stored.map_err(|error| Error::new(format!("failed to persist service {:?}: {error}", service.id)))
@@ -201,7 +201,7 @@ impl Agent {
         let id = check.check_id.clone();
         if matches!(persist, Persist::Yes) {
             registration_limits::validate_token(token)?;
-            refuse_twin("Check", &id, &self.local().checks())?;
+            reject_case_conflict("Check", &id, &self.local().checks())?;
         }
         let definition = definition.map(|definition| with_minimums(&check, definition, &self.config()));
         let run = definition.as_ref().map(|definition| self.run_of(&check, definition, token, source));
@@ -212,25 +212,29 @@ impl Agent {
             self.drop_check(&placeholder);
         }
         let existing = self.local().check(&id);
-        let kept = match (&existing, &run) {
+        let restored = match (&existing, &run) {
             (None, Some(_)) => self.inner.persistence.load_check_state(&id),
             _ => None,
         };
         if let Some(existing) = &existing {
             check.status.clone_from(&existing.status);
-            if run.as_ref().is_none_or(|run| self.looks_at_the_same(&id, run)) {
+            if run.as_ref().is_none_or(|run| self.has_same_target(&id, run)) {
                 check.output.clone_from(&existing.output);
             }
-        } else if let Some(kept) = &kept {
-            (check.status, check.output) = (kept.status.clone(), kept.output.clone());
+        } else if let Some(restored) = &restored {
+            (check.status, check.output) = (restored.status.clone(), restored.output.clone());
         }
         if check.status.is_empty() {
             CheckStatus::Critical.as_str().clone_into(&mut check.status);
         }
-        self.local().checks().keys().filter(|other| is_namesake(other, &id)).for_each(|other| self.drop_check(other));
+        self.local()
+            .checks()
+            .keys()
+            .filter(|other| differs_only_in_case(other, &id))
+            .for_each(|other| self.drop_check(other));
         self.inner.local.add_check(check, token, source.is_local())?;
         if let (Some(run), Some(prepared)) = (run, prepared) {
-            self.start_check(&id, run, prepared, kept);
+            self.start_check(&id, run, prepared, restored);
         }
         let stored = match persist {
             Persist::Yes => self.store_check(&id, definition.as_ref(), token, source),
@@ -244,27 +248,33 @@ impl Agent {
 
     /// Returns a check's run parameters and its exposed proxy port. The token is the check's, or
     /// else the service's, or else the default token.
-    fn run_of(&self, check: &HealthCheck, definition: &CheckType, token: &str, source: Source) -> (Run, i64) {
+    fn run_of(&self, check: &HealthCheck, definition: &CheckType, token: &str, source: Source) -> (RunParams, i64) {
         let service_token = self.local().service_token(&check.service_id);
         let own = [token, service_token.as_deref().unwrap_or_default()];
         let default = self.tokens().default();
         let token = own.into_iter().find(|token| !token.is_empty()).unwrap_or(&default).to_owned();
         let (definition, exposed_port) = self.through_proxy(check, definition);
-        (Run { definition, token, source }, exposed_port)
+        (RunParams { definition, token, source }, exposed_port)
     }
 
-    pub(super) fn prepare(&self, id: &str, run: &Run) -> Result<Prepared> {
+    pub(super) fn prepare(&self, id: &str, run: &RunParams) -> Result<Prepared> {
         let spec = CheckSpec { check_id: id, def: &run.definition, source: run.source.into(), token: &run.token };
         checks::prepare(spec, &self.check_env())
     }
 
     /// Returns whether the running check with this ID probes the same target.
-    fn looks_at_the_same(&self, id: &str, run: &Run) -> bool {
+    fn has_same_target(&self, id: &str, run: &RunParams) -> bool {
         let running = self.inner.running.lock();
-        running.get(id).is_some_and(|running| question(&running.run.definition) == question(&run.definition))
+        running.get(id).is_some_and(|running| probe_target(&running.run.definition) == probe_target(&run.definition))
     }
 
-    pub(super) fn start_check(&self, id: &str, run: Run, prepared: Prepared, kept: Option<PersistedCheckState>) {
+    pub(super) fn start_check(
+        &self,
+        id: &str,
+        run: RunParams,
+        prepared: Prepared,
+        restored: Option<PersistedCheckState>,
+    ) {
         let mut running = self.inner.running.lock();
         // Clients re-register often, which must not reset the check's timer or threshold counts.
         if running.get(id).is_some_and(|running| running.run == run && running.handle.kind() != CheckKind::Ttl) {
@@ -272,10 +282,10 @@ impl Agent {
         }
         running.remove(id);
         let handle = prepared.start(self.inner.sink.clone());
-        if let Some(kept) = kept {
-            handle.ttl_resume(kept.left(), &kept.output);
+        if let Some(restored) = restored {
+            handle.ttl_resume(restored.remaining(), &restored.output);
         }
-        running.insert(id.to_owned(), Running { handle, run });
+        running.insert(id.to_owned(), RunningCheck { handle, run });
     }
 
     fn store_check(&self, id: &str, definition: Option<&CheckType>, token: &str, source: Source) -> Result<()> {
@@ -284,7 +294,7 @@ impl Agent {
             check: HealthCheck::clone(&check),
             chk_type: definition.cloned(),
             token: token.to_owned(),
-            source: source_text(source).to_owned(),
+            source: source_name(source).to_owned(),
         });
         let ttl = definition.map(|definition| definition.ttl.to_std()).unwrap_or_default();
         let stored = match stored {
@@ -327,13 +337,13 @@ impl Agent {
 
     /// Removes a service and its checks from memory and disk.
     fn drop_service(&self, id: &str) {
-        let stood_for = self.local().service(id).filter(|service| self.exposes(service));
+        let exposing_proxy = self.local().service(id).filter(|service| self.exposes(service));
         self.local().checks_of(id).iter().for_each(|check| self.drop_check(&check.check_id));
         let _ = self.inner.local.remove_service(id);
         if let Err(error) = self.inner.persistence.purge_service(id) {
             tracing::error!(target: "agent", service = id, error = %error, "failed to purge service file");
         }
-        stood_for.into_iter().for_each(|proxy| self.reroute_checks(&proxy.proxy.destination_service_id));
+        exposing_proxy.into_iter().for_each(|proxy| self.reroute_checks(&proxy.proxy.destination_service_id));
         tracing::debug!(target: "agent", service = id, "removed service");
     }
 
@@ -341,7 +351,7 @@ impl Agent {
     fn drop_check(&self, id: &str) {
         self.inner.running.lock().remove(id);
         self.inner.exposed.free(id);
-        self.forget_result(id);
+        self.untrack_result(id);
         let _ = self.inner.local.remove_check(id);
         if let Err(error) = self.inner.persistence.purge_check(id) {
             tracing::error!(target: "agent", check = id, error = %error, "failed to purge check file");
@@ -390,7 +400,7 @@ impl Agent {
 
 /// Rejects a new ID that differs from a registered one only in case. The catalog is
 /// case-insensitive, so the two would overwrite each other on every sync.
-fn refuse_twin<T>(what: &str, id: &str, known: &BTreeMap<String, T>) -> Result<()> {
+fn reject_case_conflict<T>(what: &str, id: &str, known: &BTreeMap<String, T>) -> Result<()> {
     if known.contains_key(id) {
         return Ok(());
     }
@@ -432,7 +442,7 @@ pub(super) fn complete(service: &mut NodeService) -> Result<()> {
 
 /// Returns whether two IDs differ only in case. They share one catalog row, so the later
 /// registration replaces the earlier.
-fn is_namesake(other: &str, id: &str) -> bool {
+fn differs_only_in_case(other: &str, id: &str) -> bool {
     other != id && is_same(other, id)
 }
 
@@ -476,7 +486,7 @@ pub(super) fn with_ids(service: &NodeService, mut checks: Vec<CheckType>) -> Vec
 }
 
 /// Formats a duration as Go does, or returns an empty string for zero.
-fn shown(duration: GoDuration) -> String {
+fn format_nonzero(duration: GoDuration) -> String {
     if duration.is_zero() { String::new() } else { duration.to_string() }
 }
 
@@ -491,14 +501,14 @@ fn row_of(service: &NodeService, definition: &CheckType) -> HealthCheck {
         service_name: service.service.clone(),
         service_tags: service.tags.clone().unwrap_or_default(),
         kind: CheckKind::reported(definition).to_owned(),
-        interval: shown(definition.interval),
-        timeout: shown(definition.timeout),
+        interval: format_nonzero(definition.interval),
+        timeout: format_nonzero(definition.timeout),
         ..HealthCheck::default()
     }
 }
 
 /// Strips a definition down to its target, dropping names, timing and thresholds.
-fn question(definition: &CheckType) -> CheckType {
+fn probe_target(definition: &CheckType) -> CheckType {
     CheckType {
         check_id: String::new(),
         name: String::new(),
@@ -523,11 +533,11 @@ fn with_minimums(check: &HealthCheck, mut definition: CheckType, config: &tribun
         tracing::warn!(target: "agent", check = id, minimum_interval = %MIN_INTERVAL, "check has interval below minimum");
         definition.interval = MIN_INTERVAL;
     }
-    let least = config.check_deregister_interval_min;
+    let minimum = config.check_deregister_interval_min;
     let after = definition.deregister_critical_service_after;
-    if after.0 > 0 && after < least && !check.service_id.is_empty() {
-        tracing::warn!(target: "agent", check = id, minimum_interval = %least, "check has deregister interval below minimum");
-        definition.deregister_critical_service_after = least;
+    if after.0 > 0 && after < minimum && !check.service_id.is_empty() {
+        tracing::warn!(target: "agent", check = id, minimum_interval = %minimum, "check has deregister interval below minimum");
+        definition.deregister_critical_service_after = minimum;
     }
     definition
 }

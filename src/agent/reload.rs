@@ -28,8 +28,8 @@ impl Agent {
         let loaded = tokio::task::spawn_blocking(move || config::load(&load)).await;
         let loaded = loaded.map_err(|error| Error::new(error.to_string()))?;
         let loaded = loaded.map_err(|error| Error::new(error.to_string()))?;
-        let refused = loaded.config.refused.iter().map(|refused| &refused.text);
-        for warning in loaded.warnings.iter().chain(refused) {
+        let invalid = loaded.config.invalid_values.iter().map(|invalid| &invalid.message);
+        for warning in loaded.warnings.iter().chain(invalid) {
             tracing::warn!(target: "agent", "{warning}");
         }
         let _one_at_a_time = self.inner.registration.lock().await;
@@ -58,7 +58,7 @@ impl Agent {
         self.reload_definitions(&config)?;
         if tokens != self.tokens().get() {
             // The new tokens may permit writes that were denied before.
-            self.notice_server();
+            self.notify_server_up();
         }
         self.run_proxies(config.run_sidecars);
         self.apply_watches(&config)

@@ -18,11 +18,11 @@ use tribune_types::{Blob, DirEntry, Error, GoDuration, KvOp, KvRequest, QueryOpt
 /// Maximum size of an output chunk in bytes.
 const CHUNK: usize = 4096;
 /// Buffered output is flushed after this much idle time.
-const IDLE: Duration = Duration::from_millis(500);
+const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(500);
 /// Lower bound for the job's heartbeat interval.
 const MIN_HEARTBEAT: Duration = Duration::from_millis(100);
 /// Exit code reported if the command cannot be started or its output cannot be written.
-const BROKEN: i32 = 255;
+const INTERNAL_ERROR_EXIT_CODE: i32 = 255;
 
 /// The event payload, which locates the job in the KV store.
 #[derive(Debug, Default, Deserialize)]
@@ -117,12 +117,12 @@ impl Execution<'_> {
             Ok(running) => running,
             Err(error) => {
                 tracing::error!(target: "agent", error, "failed to start remote exec");
-                return BROKEN;
+                return INTERNAL_ERROR_EXIT_CODE;
             }
         };
         if let Err(error) = self.send_output(&mut running.process, job.wait.to_std().max(MIN_HEARTBEAT)).await {
             tracing::error!(target: "agent", error = %error, "failed to write output for remote exec");
-            return BROKEN;
+            return INTERNAL_ERROR_EXIT_CODE;
         }
         running.process.child.wait().await.map_or(1, exit_code)
     }
@@ -130,9 +130,9 @@ impl Execution<'_> {
     /// Streams output in chunks until it ends. An empty chunk is a heartbeat.
     async fn send_output(&self, output: &mut process::Running, heartbeat: Duration) -> Result<()> {
         let mut number = 0;
-        let mut pieces = Pieces::new(output, heartbeat, IDLE);
-        while let Some(piece) = pieces.next().await? {
-            self.write(&format!("out/{number:05x}"), piece).await?;
+        let mut chunks = OutputChunks::new(output, heartbeat, IDLE_FLUSH_DELAY);
+        while let Some(chunk) = chunks.next().await? {
+            self.write(&format!("out/{number:05x}"), chunk).await?;
             number += 1;
         }
         Ok(())
@@ -140,37 +140,37 @@ impl Execution<'_> {
 }
 
 /// Splits a command's output into chunks.
-struct Pieces<'a> {
+struct OutputChunks<'a> {
     output: &'a mut process::Running,
     /// Idle time after which an empty chunk is sent.
     heartbeat: Duration,
     /// Idle time after which a partial chunk is flushed.
     idle: Duration,
-    held: BytesMut,
+    buffered: BytesMut,
     ended: bool,
 }
 
-impl<'a> Pieces<'a> {
+impl<'a> OutputChunks<'a> {
     fn new(output: &'a mut process::Running, heartbeat: Duration, idle: Duration) -> Self {
-        Pieces { output, heartbeat, idle, held: BytesMut::with_capacity(CHUNK), ended: false }
+        OutputChunks { output, heartbeat, idle, buffered: BytesMut::with_capacity(CHUNK), ended: false }
     }
 
     /// Returns the next chunk when it is full, idle or the last. An empty chunk is a heartbeat, and
     /// `None` marks the end.
     async fn next(&mut self) -> std::io::Result<Option<Bytes>> {
-        while !self.ended && self.held.len() < CHUNK {
-            let patience = if self.held.is_empty() { self.heartbeat } else { self.idle };
+        while !self.ended && self.buffered.len() < CHUNK {
+            let timeout = if self.buffered.is_empty() { self.heartbeat } else { self.idle };
             let mut buffer = [0; CHUNK];
-            let room = CHUNK - self.held.len();
-            let read = self.output.read(&mut buffer[..room]);
-            match timeout_at(Instant::now() + patience, read).await {
+            let capacity = CHUNK - self.buffered.len();
+            let read = self.output.read(&mut buffer[..capacity]);
+            match timeout_at(Instant::now() + timeout, read).await {
                 Ok(Ok(0)) => self.ended = true,
-                Ok(Ok(length)) => self.held.extend_from_slice(&buffer[..length]),
+                Ok(Ok(length)) => self.buffered.extend_from_slice(&buffer[..length]),
                 Ok(Err(error)) => return Err(error),
-                Err(_) => return Ok(Some(self.held.split().freeze())),
+                Err(_) => return Ok(Some(self.buffered.split().freeze())),
             }
         }
-        Ok((!self.held.is_empty()).then(|| self.held.split().freeze()))
+        Ok((!self.buffered.is_empty()).then(|| self.buffered.split().freeze()))
     }
 }
 
@@ -178,17 +178,17 @@ impl<'a> Pieces<'a> {
 struct Running {
     process: process::Running,
     /// The directory that contains the script.
-    _script: Option<tempdir::Folder>,
+    _script: Option<tempdir::TempDir>,
 }
 
 fn start(job: &Job) -> Result<Running, String> {
-    let text = |error: std::io::Error| tribune_types::error::os_text(&error);
+    let text = |error: std::io::Error| tribune_types::error::os_message(&error);
     let (mut command, script) = match (job.script.is_empty(), job.command.is_empty(), job.args.split_first()) {
         (false, ..) => {
-            let folder = tempdir::Folder::new().map_err(text)?;
-            let path = folder.path().join("script");
+            let directory = tempdir::TempDir::new().map_err(text)?;
+            let path = directory.path().join("script");
             process::write_program(&path, &job.script.0).map_err(text)?;
-            (process::script_command(&path.to_string_lossy()), Some(folder))
+            (process::script_command(&path.to_string_lossy()), Some(directory))
         }
         (_, false, _) => (process::script_command(&job.command), None),
         (_, _, Some((program, arguments))) => {
@@ -214,14 +214,14 @@ mod tempdir {
     use std::path::{Path, PathBuf};
 
     /// Owns the directory.
-    pub struct Folder(PathBuf);
+    pub struct TempDir(PathBuf);
 
-    impl Folder {
+    impl TempDir {
         /// Creates a directory that only the current user can access.
-        pub fn new() -> io::Result<Folder> {
+        pub fn new() -> io::Result<TempDir> {
             let path = std::env::temp_dir().join(format!("rexec-{}", uuid::Uuid::new_v4()));
             std::fs::DirBuilder::new().mode(0o700).create(&path)?;
-            Ok(Folder(path))
+            Ok(TempDir(path))
         }
 
         /// Returns the directory's path.
@@ -230,7 +230,7 @@ mod tempdir {
         }
     }
 
-    impl Drop for Folder {
+    impl Drop for TempDir {
         fn drop(&mut self) {
             let _ = std::fs::remove_dir_all(&self.0);
         }
@@ -249,16 +249,16 @@ mod tests {
     /// Runs a job and returns its output and exit code.
     async fn outcome(text: &str) -> (String, i32) {
         let mut running = start(&job(text)).expect("starts");
-        let mut pieces = Pieces::new(&mut running.process, Duration::from_secs(60), IDLE);
+        let mut chunks = OutputChunks::new(&mut running.process, Duration::from_secs(60), IDLE_FLUSH_DELAY);
         let mut printed = Vec::new();
-        while let Some(piece) = pieces.next().await.expect("a pipe") {
-            printed.extend_from_slice(&piece);
+        while let Some(chunk) = chunks.next().await.expect("a pipe") {
+            printed.extend_from_slice(&chunk);
         }
         (String::from_utf8(printed).expect("text"), running.process.child.wait().await.map_or(1, exit_code))
     }
 
     #[tokio::test]
-    async fn commands_scripts_and_plain_words_run() {
+    async fn commands_scripts_and_argument_lists_run() {
         let cases = [
             (r#"{"Command":"echo a; echo b >&2; exit 3"}"#, "a\nb\n", 3),
             (r#"{"Args":["printf","%s","$HOME"]}"#, "$HOME", 0),
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_command_leaves_in_the_background_is_not_waited_for() {
+    async fn background_processes_are_not_waited_for() {
         let ended = outcome(r#"{"Command":"sleep 600 & echo $!; exit 5"}"#);
         let (left, code) = tokio::time::timeout(Duration::from_secs(60), ended).await.expect("in time");
         std::process::Command::new("kill").arg(left.trim()).status().expect("kill");
@@ -280,27 +280,27 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_start_is_told() {
+    async fn start_failures_are_reported() {
         let error = |text: &str| start(&job(text)).map(drop).err();
         assert_eq!(error("{}").as_deref(), Some("need an executable to run"));
         assert_eq!(error(r#"{"Args":["/nonexistent/x"]}"#).as_deref(), Some("no such file or directory"));
     }
 
     #[tokio::test]
-    async fn silence_flushes_and_then_beats() {
+    async fn idle_output_is_flushed_and_then_heartbeats_are_sent() {
         let mut output = process::Running::start(Command::new("cat").stdin(Stdio::piped())).expect("starts");
         let mut writer = output.child.stdin.take().expect("a pipe");
         let (soon, never) = (Duration::from_millis(1), Duration::from_secs(600));
         writer.write_all(b"ab").await.expect("written");
-        let mut pieces = Pieces::new(&mut output, never, soon);
-        assert_eq!(pieces.next().await.expect("a pipe"), Some(Bytes::from("ab")));
-        let mut pieces = Pieces::new(&mut output, soon, never);
-        assert_eq!(pieces.next().await.expect("a pipe"), Some(Bytes::new()), "a heartbeat");
-        let mut pieces = Pieces::new(&mut output, never, never);
+        let mut chunks = OutputChunks::new(&mut output, never, soon);
+        assert_eq!(chunks.next().await.expect("a pipe"), Some(Bytes::from("ab")));
+        let mut chunks = OutputChunks::new(&mut output, soon, never);
+        assert_eq!(chunks.next().await.expect("a pipe"), Some(Bytes::new()), "a heartbeat");
+        let mut chunks = OutputChunks::new(&mut output, never, never);
         writer.write_all(&[b'x'; CHUNK + 1]).await.expect("written");
         drop(writer);
-        assert_eq!(pieces.next().await.expect("a pipe").map(|piece| piece.len()), Some(CHUNK));
-        assert_eq!(pieces.next().await.expect("a pipe"), Some(Bytes::from("x")));
-        assert_eq!(pieces.next().await.expect("a pipe"), None);
+        assert_eq!(chunks.next().await.expect("a pipe").map(|chunk| chunk.len()), Some(CHUNK));
+        assert_eq!(chunks.next().await.expect("a pipe"), Some(Bytes::from("x")));
+        assert_eq!(chunks.next().await.expect("a pipe"), None);
     }
 }

@@ -13,10 +13,10 @@ use tribune_checks::CheckKind;
 use tribune_types::HealthCheck;
 
 /// Results that arrive within this window are written together.
-const GATHER: Duration = Duration::from_secs(1);
+const BATCH_WINDOW: Duration = Duration::from_secs(1);
 
 /// Minimum validity of a stored result, to cover an upgrade or a reboot.
-const LEAST: Duration = Duration::from_secs(60);
+const MIN_VALIDITY: Duration = Duration::from_secs(60);
 
 /// The last persisted status of a check.
 pub(super) struct Stored {
@@ -30,11 +30,11 @@ pub(super) type Results = BTreeMap<String, Stored>;
 
 impl Agent {
     /// Persists results as they change. Never returns.
-    pub(super) async fn keep_results(self) {
+    pub(super) async fn persist_results(self) {
         let mut changes = self.local().subscribe();
         loop {
-            let _ = tokio::time::timeout(LEAST / 4, changes.changed()).await;
-            tokio::time::sleep(GATHER).await;
+            let _ = tokio::time::timeout(MIN_VALIDITY / 4, changes.changed()).await;
+            tokio::time::sleep(BATCH_WINDOW).await;
             changes.mark_unchanged();
             let agent = self.clone();
             let _ = tokio::task::spawn_blocking(move || agent.store_results()).await;
@@ -61,7 +61,7 @@ impl Agent {
     }
 
     /// Stops tracking the persisted result of a check.
-    pub(super) fn forget_result(&self, id: &str) {
+    pub(super) fn untrack_result(&self, id: &str) {
         self.inner.results.lock().remove(id);
     }
 
@@ -69,7 +69,7 @@ impl Agent {
     fn results(&self) -> Vec<(Arc<HealthCheck>, Duration)> {
         let running = self.inner.running.lock();
         let own = running.iter().filter(|(_, running)| running.handle.kind() != CheckKind::Ttl);
-        let time = |interval: Duration| interval.max(LEAST);
+        let time = |interval: Duration| interval.max(MIN_VALIDITY);
         own.filter_map(|(id, running)| Some((self.local().check(id)?, time(running.run.definition.interval.to_std()))))
             .collect()
     }

@@ -214,7 +214,7 @@ mod tests {
     fn a_full_range_is_an_error() {
         let error = take_from(&mut parent(json!({})), &[21000, 21001, 21002], None).expect_err("nothing is left");
         assert_eq!(
-            error.text,
+            error.message,
             "no port provided for sidecar_service and none left in the configured range [21000, 21002]"
         );
     }

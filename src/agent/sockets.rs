@@ -27,19 +27,19 @@ pub fn udp(address: SocketAddr, all: &[SocketAddr]) -> io::Result<UdpSocket> {
 }
 
 /// Converts an IPv4-mapped address from a dual-stack socket back to IPv4.
-pub fn plain(client: SocketAddr) -> SocketAddr {
+pub fn canonical(client: SocketAddr) -> SocketAddr {
     SocketAddr::new(client.ip().to_canonical(), client.port())
 }
 
 /// Returns whether to bind dual-stack: `address` is a wildcard and `all` has no address of the
 /// other family on that port.
-fn serves_both(address: SocketAddr, all: &[SocketAddr]) -> bool {
+fn is_dual_stack(address: SocketAddr, all: &[SocketAddr]) -> bool {
     let other_family = |other: &SocketAddr| other.port() == address.port() && other.is_ipv4() != address.is_ipv4();
     address.ip().is_unspecified() && !all.iter().any(other_family)
 }
 
 fn open(address: SocketAddr, all: &[SocketAddr], kind: Type) -> io::Result<Socket> {
-    if !serves_both(address, all) {
+    if !is_dual_stack(address, all) {
         return bind(address, kind, true);
     }
     let at = |ip: IpAddr| SocketAddr::new(ip, address.port());
@@ -88,7 +88,7 @@ mod tests {
         let parsed = |text: &str| text.parse::<SocketAddr>().expect("an address");
         for (address, others, expected) in cases {
             let all: Vec<SocketAddr> = others.iter().chain([&address]).map(|text| parsed(text)).collect();
-            assert_eq!(serves_both(parsed(address), &all), expected, "{address} beside {others:?}");
+            assert_eq!(is_dual_stack(parsed(address), &all), expected, "{address} beside {others:?}");
         }
     }
 

@@ -17,7 +17,7 @@ async fn agent_with(config: RuntimeConfig) -> Agent {
         load: Load::default(),
         node_id: "id".into(),
         tokens: Arc::default(),
-        kept_tokens: KeptTokens::default(),
+        token_store: PersistedTokens::default(),
         lan,
         wan: None,
         delegate,
@@ -56,7 +56,7 @@ fn ids<T>(map: BTreeMap<String, T>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn checks_of_a_service_get_ids_names_and_the_service_gets_addresses() {
+async fn registration_generates_check_ids_names_and_tagged_addresses() {
     let directory = tempfile::tempdir().expect("a directory");
     let agent = agent_with(config(directory.path())).await;
     agent.register_service(web(vec![ttl("")])).await.expect("valid");
@@ -81,7 +81,7 @@ async fn a_definition_that_fails_midway_leaves_nothing_behind() {
     let script =
         CheckType { script_args: Some(vec!["true".into()]), interval: GoDuration::secs(10), ..CheckType::default() };
     let error = agent.register_service(web(vec![ttl("first"), script])).await.expect_err("scripts are off");
-    assert!(error.text.starts_with("Scripts are disabled on this agent"), "{error}");
+    assert!(error.message.starts_with("Scripts are disabled on this agent"), "{error}");
     assert!(agent.local().services().is_empty() && agent.local().checks().is_empty());
     assert!(agent.inner.persistence.load_services().expect("readable").is_empty());
 }
@@ -122,12 +122,12 @@ fn state(agent: &Agent) -> (String, String) {
     (check.status.clone(), check.output.clone())
 }
 
-fn told(status: &str, output: &str) -> (String, String) {
+fn check_state(status: &str, output: &str) -> (String, String) {
     (status.to_owned(), output.to_owned())
 }
 
 #[tokio::test]
-async fn a_stored_check_that_may_not_run_any_more_stays_and_is_critical() {
+async fn restored_check_that_cannot_run_stays_critical() {
     let directory = tempfile::tempdir().expect("a directory");
     let with_scripts = |enable_script_checks| RuntimeConfig { enable_script_checks, ..config(directory.path()) };
     let agent = agent_with(with_scripts(true)).await;
@@ -137,7 +137,7 @@ async fn a_stored_check_that_may_not_run_any_more_stays_and_is_critical() {
     for _ in 0..2 {
         let closed = agent_with(with_scripts(false)).await;
         closed.load_definitions(&closed.config()).expect("readable");
-        assert_eq!(state(&closed), told("critical", reason));
+        assert_eq!(state(&closed), check_state("critical", reason));
     }
     let open = agent_with(with_scripts(true)).await;
     open.load_definitions(&open.config()).expect("readable");
@@ -145,7 +145,7 @@ async fn a_stored_check_that_may_not_run_any_more_stays_and_is_critical() {
 }
 
 #[tokio::test]
-async fn a_refused_definition_leaves_the_check_that_runs_alone() {
+async fn rejected_definition_leaves_running_check_unchanged() {
     let directory = tempfile::tempdir().expect("a directory");
     let agent = agent_with(config(directory.path())).await;
     agent.register_service(web(vec![ttl("c")])).await.expect("valid");
@@ -155,13 +155,13 @@ async fn a_refused_definition_leaves_the_check_that_runs_alone() {
         ..web(vec![script("exit 0")])
     };
     agent.register_service(moved).await.expect_err("scripts are off");
-    assert_eq!(state(&agent), told("passing", "fine"));
+    assert_eq!(state(&agent), check_state("passing", "fine"));
     assert_eq!(agent.local().service("web").expect("exists").port, 80);
     agent.update_ttl_check("c", CheckStatus::Warning, "it still listens").expect("a TTL check");
 }
 
 #[tokio::test]
-async fn results_are_kept_over_a_restart_as_long_as_they_are_worth_something() {
+async fn check_results_survive_a_restart_until_they_expire() {
     let directory = tempfile::tempdir().expect("a directory");
     let tcp = CheckType { tcp: "127.0.0.1:1".into(), interval: GoDuration::secs(3600), ..ttl("c") };
     let tcp = CheckType { ttl: GoDuration::ZERO, ..tcp };
@@ -174,24 +174,24 @@ async fn results_are_kept_over_a_restart_as_long_as_they_are_worth_something() {
         agent.load_definitions(&agent.config()).expect("readable");
         state(&agent)
     };
-    assert_eq!(restarted().await, told("passing", "fine"));
+    assert_eq!(restarted().await, check_state("passing", "fine"));
     agent.inner.persistence.store_check_state("c", "passing", "fine", Duration::ZERO).expect("stored");
-    assert_eq!(restarted().await, told("critical", ""));
+    assert_eq!(restarted().await, check_state("critical", ""));
     agent.deregister_service("web").await.expect("known");
     agent.store_results();
     assert_eq!(agent.inner.persistence.load_check_state("c"), None);
 }
 
 #[tokio::test]
-async fn stored_files_that_cannot_be_used_are_set_aside_and_the_rest_goes_on() {
+async fn corrupt_files_are_set_aside_and_the_rest_is_loaded() {
     let directory = tempfile::tempdir().expect("a directory");
     let agent = agent_with(config(directory.path())).await;
     agent.register_service(web(vec![ttl("c")])).await.expect("valid");
     let mut other = web(vec![ttl("d")]);
     other.service.service = "other".into();
     agent.register_service(other).await.expect("valid");
-    let files = |folder: &str| {
-        let entries = std::fs::read_dir(directory.path().join(folder)).into_iter().flatten().flatten();
+    let files = |name: &str| {
+        let entries = std::fs::read_dir(directory.path().join(name)).into_iter().flatten().flatten();
         entries.map(|entry| entry.path()).filter(|path| path.is_file()).collect::<Vec<_>>()
     };
     let of_web =
@@ -208,7 +208,7 @@ async fn stored_files_that_cannot_be_used_are_set_aside_and_the_rest_goes_on() {
 }
 
 #[tokio::test]
-async fn a_check_keeps_its_status_and_says_nothing_of_what_it_no_longer_looks_at() {
+async fn changing_the_target_retains_status_and_clears_output() {
     let directory = tempfile::tempdir().expect("a directory");
     let agent = agent_with(config(directory.path())).await;
     let tcp = |port: u16, seconds| CheckType {
@@ -221,7 +221,7 @@ async fn a_check_keeps_its_status_and_says_nothing_of_what_it_no_longer_looks_at
     for (next, output) in [(tcp(1, 3600), "fine"), (tcp(1, 1800), "fine"), (tcp(2, 1800), "")] {
         agent.inner.sink.update("c", CheckStatus::Passing, "fine".into());
         agent.register_service(web(vec![next])).await.expect("valid");
-        assert_eq!(state(&agent), told("passing", output));
+        assert_eq!(state(&agent), check_state("passing", output));
     }
 }
 
@@ -233,8 +233,8 @@ async fn registering_the_same_again_does_not_run_a_check_again() {
     let agent = agent_with(config).await;
     let check = script(&format!("echo x >> {}", runs.display()));
     let count = || std::fs::read_to_string(&runs).unwrap_or_default().lines().count();
-    let until = |wanted| async move {
-        while count() < wanted {
+    let until = |expected| async move {
+        while count() < expected {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -249,14 +249,14 @@ async fn registering_the_same_again_does_not_run_a_check_again() {
 }
 
 #[tokio::test]
-async fn updates_of_checks_without_ttl_are_refused() {
+async fn updates_of_checks_without_ttl_are_rejected() {
     let directory = tempfile::tempdir().expect("a directory");
     let agent = agent_with(config(directory.path())).await;
     let tcp = CheckType { tcp: "127.0.0.1:1".into(), interval: GoDuration::secs(3600), ..CheckType::default() };
     let check = HealthCheck { check_id: "tcp".into(), name: "tcp".into(), ..HealthCheck::default() };
     agent.register_check(check, tcp, "", Source::Remote).await.expect("valid");
     let update = |id| agent.update_ttl_check(id, CheckStatus::Passing, "").expect_err("not a TTL check");
-    assert_eq!(update("tcp").text, "CheckID \"tcp\" does not have associated TTL");
+    assert_eq!(update("tcp").message, "CheckID \"tcp\" does not have associated TTL");
     assert_eq!(update("nope").status, Some(404));
 }
 
@@ -288,7 +288,7 @@ async fn maintenance_keeps_its_first_reason() {
 }
 
 #[tokio::test]
-async fn files_win_over_what_was_stored_and_a_reload_drops_what_they_no_longer_say() {
+async fn config_overrides_persisted_services_and_reload_drops_removed_ones() {
     let directory = tempfile::tempdir().expect("a directory");
     let agent = agent_with(config(directory.path())).await;
     agent.register_service(web(vec![ttl("old")])).await.expect("valid");

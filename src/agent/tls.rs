@@ -4,7 +4,7 @@ use super::Inner;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tribune_config::RuntimeConfig;
-use tribune_rpc::{Secured, Security};
+use tribune_rpc::{Security, TlsSecurity};
 use tribune_telemetry::metrics::Gauge;
 use tribune_tls::{Configurator, Settings};
 
@@ -28,7 +28,7 @@ pub(super) fn settings(config: &RuntimeConfig) -> Settings {
 
 /// Returns the TLS wrapper for RPC connections.
 pub(super) fn security(tls: &Arc<Configurator>) -> Arc<dyn Security> {
-    Arc::new(Secured::new(tls.clone()))
+    Arc::new(TlsSecurity::new(tls.clone()))
 }
 
 /// Updates the certificate expiry gauge until the agent is dropped.
@@ -37,7 +37,7 @@ pub(super) async fn report_expiry(agent: Weak<Inner>) {
     loop {
         ticks.tick().await;
         let Some(agent) = agent.upgrade() else { return };
-        if let Some(end) = agent.tls.certificate_end() {
+        if let Some(end) = agent.tls.certificate_expiry() {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             EXPIRY.set(end as f64 - now.as_secs_f64());
         }

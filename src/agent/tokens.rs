@@ -22,7 +22,7 @@ const OLD_RECOVERY: &str = "agent_master";
 
 /// Tokens that were set through the API and may be persisted.
 #[derive(Debug, Default)]
-pub struct KeptTokens {
+pub struct PersistedTokens {
     secrets: AclTokens,
 }
 
@@ -32,26 +32,26 @@ fn path(config: &RuntimeConfig) -> Option<PathBuf> {
     Some(directory.join(FILE))
 }
 
-impl KeptTokens {
+impl PersistedTokens {
     /// Reads the file. A missing file means no tokens.
-    fn read(path: &Path) -> Result<KeptTokens> {
+    fn read(path: &Path) -> Result<PersistedTokens> {
         let failed = |reason: String| Error::new(format!("failed reading token persistence file: {reason}"));
         let text = match std::fs::read(path) {
             Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(KeptTokens::default()),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(PersistedTokens::default()),
             Err(error) => return Err(failed(format!("{}: {error}", path.display()))),
         };
         let document: Map<String, Value> =
             serde_json::from_slice(&text).map_err(|error| failed(format!("{}: {error}{ADVICE}", path.display())))?;
-        let mut kept = KeptTokens::default();
+        let mut persisted = PersistedTokens::default();
         let text = |name: &str| document.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
         for purpose in TokenUse::ALL {
-            *purpose.of_mut(&mut kept.secrets) = text(purpose.name());
+            *purpose.of_mut(&mut persisted.secrets) = text(purpose.name());
         }
-        if kept.secrets.agent_recovery.is_empty() {
-            kept.secrets.agent_recovery = text(OLD_RECOVERY);
+        if persisted.secrets.agent_recovery.is_empty() {
+            persisted.secrets.agent_recovery = text(OLD_RECOVERY);
         }
-        Ok(kept)
+        Ok(persisted)
     }
 
     fn write(&self, path: &Path) -> std::io::Result<()> {
@@ -64,21 +64,21 @@ impl KeptTokens {
     }
 
     /// Returns the effective tokens. Persisted ones take precedence over the configuration.
-    fn over(&self, configured: &AclTokens) -> AclTokens {
+    fn merge_over(&self, configured: &AclTokens) -> AclTokens {
         let mut tokens = configured.clone();
         for purpose in TokenUse::ALL {
-            let (kept, place) = (purpose.of(&self.secrets), purpose.of_mut(&mut tokens));
-            if kept.is_empty() {
+            let (persisted, slot) = (purpose.of(&self.secrets), purpose.of_mut(&mut tokens));
+            if persisted.is_empty() {
                 continue;
             }
-            if !place.is_empty() {
+            if !slot.is_empty() {
                 tracing::warn!(
                     target: "agent",
                     "\"{}\" token present in both the configuration and persisted token store, using the persisted token",
                     purpose.name()
                 );
             }
-            place.clone_from(kept);
+            slot.clone_from(persisted);
         }
         tokens
     }
@@ -88,9 +88,9 @@ impl KeptTokens {
 ///
 /// # Errors
 /// Returns an error if the token file cannot be read.
-pub(super) fn load(config: &RuntimeConfig) -> Result<(AclTokens, KeptTokens)> {
-    let kept = path(config).map_or_else(|| Ok(KeptTokens::default()), |path| KeptTokens::read(&path))?;
-    Ok((kept.over(&config.acl.tokens), kept))
+pub(super) fn load(config: &RuntimeConfig) -> Result<(AclTokens, PersistedTokens)> {
+    let persisted = path(config).map_or_else(|| Ok(PersistedTokens::default()), |path| PersistedTokens::read(&path))?;
+    Ok((persisted.merge_over(&config.acl.tokens), persisted))
 }
 
 impl Agent {
@@ -106,9 +106,9 @@ impl Agent {
 
     /// Applies the tokens of a reloaded configuration.
     pub(super) fn reload_tokens(&self, config: &RuntimeConfig) -> Result<()> {
-        let mut kept = self.inner.kept_tokens.lock();
+        let mut persisted = self.inner.token_store.lock();
         let (tokens, known) = load(config)?;
-        *kept = known;
+        *persisted = known;
         self.inner.tokens.replace(tokens);
         Ok(())
     }
@@ -121,19 +121,21 @@ impl Agent {
         Box::pin(async move {
             let config = self.config();
             {
-                let mut kept = self.inner.kept_tokens.lock();
+                let mut persisted = self.inner.token_store.lock();
                 let changed = self.inner.tokens.set(purpose, secret);
                 if changed {
                     self.inner.local.configure(local_settings(&config, &self.inner.tokens.get(), self.node_id()));
                 }
-                secret.clone_into(purpose.of_mut(&mut kept.secrets));
+                secret.clone_into(purpose.of_mut(&mut persisted.secrets));
                 if let Some(path) = path(&config) {
-                    kept.write(&path).map_err(|error| Error::new(format!("failed to persist tokens - {error}")))?;
+                    persisted
+                        .write(&path)
+                        .map_err(|error| Error::new(format!("failed to persist tokens - {error}")))?;
                 }
             }
             tracing::info!(target: "agent", token = purpose.name(), "Updated agent's ACL token");
             if matches!(purpose, TokenUse::Default | TokenUse::Agent | TokenUse::ConfigFile) {
-                self.notice_server();
+                self.notify_server_up();
             }
             Ok(())
         })
@@ -154,15 +156,15 @@ mod tests {
     }
 
     #[test]
-    fn what_was_set_is_kept_and_wins_over_the_configuration() {
+    fn persisted_tokens_override_the_configuration() {
         let directory = tempfile::tempdir().expect("a directory");
         let config = config(directory.path());
-        let (tokens, mut kept) = load(&config).expect("no file yet");
+        let (tokens, mut persisted) = load(&config).expect("no file yet");
         assert_eq!((tokens.default.as_str(), tokens.dns.as_str()), ("configured", "dns"));
-        kept.secrets.default = "set".into();
-        kept.secrets.agent_recovery = "recovery".into();
+        persisted.secrets.default = "set".into();
+        persisted.secrets.agent_recovery = "recovery".into();
         let file = path(&config).expect("persistence is enabled");
-        kept.write(&file).expect("written");
+        persisted.write(&file).expect("written");
         assert_eq!(std::fs::read_to_string(&file).expect("exists"), r#"{"agent_recovery":"recovery","default":"set"}"#);
         let mode = std::fs::metadata(&file).expect("exists").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
@@ -180,17 +182,17 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_read_is_an_error_and_not_an_agent_without_tokens() {
+    fn corrupt_token_file_is_an_error() {
         let directory = tempfile::tempdir().expect("a directory");
         let config = config(directory.path());
         let file = path(&config).expect("persistence is enabled");
         std::fs::write(&file, "{").expect("written");
-        let error = load(&config).expect_err("refused").text;
+        let error = load(&config).expect_err("refused").message;
         assert!(error.contains("acl-tokens.json") && error.contains("; delete it"), "{error}");
     }
 
     #[test]
-    fn nothing_is_kept_where_it_is_not_wanted() {
+    fn tokens_are_not_persisted_when_disabled_or_in_dev_mode() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut config = config(directory.path());
         config.acl.enable_token_persistence = false;

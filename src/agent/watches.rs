@@ -96,7 +96,7 @@ pub(super) fn check(config: &RuntimeConfig) -> Result<()> {
 }
 
 /// A request to run a watch until the sender of `stopped` is dropped.
-struct Order {
+struct WatchRequest {
     watch: Watch,
     /// IDs of events that predate the watch and must be ignored.
     before: HashSet<String>,
@@ -110,23 +110,28 @@ struct Order {
 pub(super) struct Watches {
     running: Vec<(Watch, oneshot::Sender<()>)>,
     /// The channel to the watch thread, which exits when this is dropped.
-    orders: Option<mpsc::UnboundedSender<Order>>,
+    requests: Option<mpsc::UnboundedSender<WatchRequest>>,
 }
 
 impl Watches {
     /// Starts new watches and stops removed ones, letting running handlers finish. `events` holds
     /// the IDs of the events seen so far.
-    fn change(&mut self, wanted: Vec<Watch>, events: &HashSet<String>, server_up: &watch::Receiver<u64>) -> Result<()> {
+    fn change(
+        &mut self,
+        desired: Vec<Watch>,
+        events: &HashSet<String>,
+        server_up: &watch::Receiver<u64>,
+    ) -> Result<()> {
         let mut before = std::mem::take(&mut self.running);
-        for watch in wanted {
+        for watch in desired {
             if let Some(at) = before.iter().position(|(old, _)| *old == watch) {
                 self.running.push(before.swap_remove(at));
                 continue;
             }
             let (stop, stopped) = oneshot::channel();
             let (before, server_up) = (events.clone(), server_up.clone());
-            let order = Order { watch: watch.clone(), before, server_up, stopped };
-            let sent = self.thread()?.send(order);
+            let request = WatchRequest { watch: watch.clone(), before, server_up, stopped };
+            let sent = self.thread()?.send(request);
             sent.map_err(|_| Error::new("the watch thread has exited"))?;
             self.running.push((watch, stop));
         }
@@ -135,14 +140,14 @@ impl Watches {
 
     /// Returns the channel to the watch thread, starting it on first use. A separate thread keeps
     /// handlers from delaying requests.
-    fn thread(&mut self) -> Result<&mpsc::UnboundedSender<Order>> {
-        if self.orders.is_none() {
-            let (orders, received) = mpsc::unbounded_channel();
+    fn thread(&mut self) -> Result<&mpsc::UnboundedSender<WatchRequest>> {
+        if self.requests.is_none() {
+            let (requests, received) = mpsc::unbounded_channel();
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             std::thread::Builder::new().name("watches".into()).spawn(move || run_all(&runtime, received))?;
-            self.orders = Some(orders);
+            self.requests = Some(requests);
         }
-        self.orders.as_ref().ok_or_else(|| Error::new("the watch thread is not running"))
+        self.requests.as_ref().ok_or_else(|| Error::new("the watch thread is not running"))
     }
 }
 
@@ -158,21 +163,21 @@ impl Agent {
     }
 }
 
-fn run_all(runtime: &tokio::runtime::Runtime, mut orders: mpsc::UnboundedReceiver<Order>) {
+fn run_all(runtime: &tokio::runtime::Runtime, mut requests: mpsc::UnboundedReceiver<WatchRequest>) {
     tokio::task::LocalSet::new().block_on(runtime, async {
-        while let Some(order) = orders.recv().await {
-            tokio::task::spawn_local(follow(order));
+        while let Some(request) = requests.recv().await {
+            tokio::task::spawn_local(run_watch(request));
         }
     });
 }
 
 /// Runs one watch until it is stopped. After an error, it retries early if a server becomes
 /// available.
-async fn follow(order: Order) {
-    let Order { watch, before, mut server_up, stopped } = order;
+async fn run_watch(request: WatchRequest) {
+    let WatchRequest { watch, before, mut server_up, stopped } = request;
     let watch = Rc::new(watch);
     let connect = || watch.listener.client(&watch.plan.token);
-    let tell = async |index: u64, data: &Value| -> ControlFlow<Infallible> {
+    let on_update = async |index: u64, data: &Value| -> ControlFlow<Infallible> {
         let mut data = data.clone();
         if let Some(events) = data.as_array_mut().filter(|_| watch.plan.is_event()) {
             events.retain(|event| event["ID"].as_str().is_none_or(|id| !before.contains(id)));
@@ -184,15 +189,15 @@ async fn follow(order: Order) {
         let _ = tokio::task::spawn_local(handle(watch.clone(), index, data)).await;
         ControlFlow::Continue(())
     };
-    let failed = async |text: &str, pause: Duration| {
+    let failed = async |text: &str, delay: Duration| {
         tracing::error!(target: "agent", "{text}");
         tokio::select! {
-            () = sleep(pause) => {}
+            () = sleep(delay) => {}
             Ok(()) = server_up.changed() => {}
         }
     };
     tokio::select! {
-        never = watch.plan.run(connect, tell, failed) => match never {},
+        never = watch.plan.run(connect, on_update, failed) => match never {},
         _ = stopped => {}
     }
 }
@@ -224,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_watch_is_said() {
+    fn invalid_watches_are_rejected() {
         let cases = [
             (json!({"type": "key", "key": "a"}), "Must define a watch handler"),
             (
@@ -234,12 +239,12 @@ mod tests {
             (json!({"type": "nodes", "args": ["true"], "handler": "true"}), "Only one watch handler allowed"),
         ];
         for (watch, expected) in cases {
-            assert_eq!(parse(&config(watch), "").expect_err("not valid").text, expected);
+            assert_eq!(parse(&config(watch), "").expect_err("not valid").message, expected);
         }
     }
 
     #[test]
-    fn a_listener_on_all_addresses_is_asked_on_loopback() {
+    fn wildcard_listener_is_reached_on_loopback() {
         let listener = |text: &str| ListenAddr::Ip(text.parse().expect("an address"));
         assert_eq!(reachable(&listener("0.0.0.0:8500"), "http"), "http://127.0.0.1:8500");
         assert_eq!(reachable(&listener("[::]:8501"), "https"), "https://[::1]:8501");

@@ -46,12 +46,12 @@ fn is_valid_name(bind_type: &str, name: &str) -> Option<bool> {
 /// Returns Consul's `Invalid Binding Rule` message if the rule is invalid.
 pub fn check(
     rule: &BindingRule,
-    blank: &Identity,
+    empty_identity: &Identity,
     check_template: impl Fn(&str, Option<&str>) -> Result<(), String>,
 ) -> Result<(), String> {
     const INVALID: &str = "Invalid Binding Rule: ";
-    if let Err(why) = blank.fields.matches(&rule.selector) {
-        return Err(format!("invalid Binding Rule: Selector is invalid: {why}"));
+    if let Err(reason) = empty_identity.fields.matches(&rule.selector) {
+        return Err(format!("invalid Binding Rule: Selector is invalid: {reason}"));
     }
     for (what, value) in [("BindType", &rule.bind_type), ("BindName", &rule.bind_name)] {
         if value.is_empty() {
@@ -61,25 +61,25 @@ pub fn check(
     if rule.bind_vars.is_some() && rule.bind_type != "templated-policy" {
         return Err("invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy.".to_owned());
     }
-    let wrong = |why: String| Err(format!("{INVALID}invalid BindName or BindVars: {why}"));
-    let failed = |why: String| wrong(format!("failed to validate bindType {:?}: {why}", rule.bind_type));
+    let invalid = |reason: String| Err(format!("{INVALID}invalid BindName or BindVars: {reason}"));
+    let failed = |reason: String| invalid(format!("failed to validate bindType {:?}: {reason}", rule.bind_type));
     if is_valid_name(&rule.bind_type, "x").is_none() {
-        return wrong(format!("invalid Binding Rule: unknown BindType {:?}", rule.bind_type));
+        return invalid(format!("invalid Binding Rule: unknown BindType {:?}", rule.bind_type));
     }
     // Substitute a value that is valid in any name, so that only the rule's literal text is
     // checked.
-    let sample = blank.variables.keys().map(|name| (name.clone(), "fake".to_owned())).collect();
+    let sample = empty_identity.variables.keys().map(|name| (name.clone(), "fake".to_owned())).collect();
     if rule.bind_type == "templated-policy" {
         let variable = rule.bind_vars.as_ref().map(|variables| interpolate(&variables.name, &sample)).transpose();
         return match variable {
             Ok(variable) => check_template(&rule.bind_name, variable.as_deref()).or_else(failed),
-            Err(why) => failed(why),
+            Err(reason) => failed(reason),
         };
     }
     match interpolate(&rule.bind_name, &sample) {
         Ok(name) if is_valid_name(&rule.bind_type, &name) == Some(true) => Ok(()),
         Ok(_) => failed(format!("invalid bind name: {:?}", rule.bind_name)),
-        Err(why) => failed(why),
+        Err(reason) => failed(reason),
     }
 }
 
@@ -90,19 +90,20 @@ pub fn check(
 pub fn evaluate<'a>(rules: impl Iterator<Item = &'a BindingRule>, identity: &Identity) -> Result<Bindings, String> {
     let mut bindings = Bindings::default();
     for rule in rules.filter(|rule| identity.fields.matches(&rule.selector) == Ok(true)) {
-        let refuse = |why: String| format!("cannot compute {:?} bind name for bind target: {why}", rule.bind_type);
+        let bind_error =
+            |reason: String| format!("cannot compute {:?} bind name for bind target: {reason}", rule.bind_type);
         if rule.bind_type == "templated-policy" {
             let variables = rule.bind_vars.as_ref().map(|variables| {
                 interpolate(&variables.name, &identity.variables).map(|name| TemplateVariables { name })
             });
             bindings.templates.push(TemplatedPolicy {
                 template_name: rule.bind_name.clone(),
-                template_variables: variables.transpose().map_err(refuse)?,
+                template_variables: variables.transpose().map_err(bind_error)?,
                 ..TemplatedPolicy::default()
             });
             continue;
         }
-        let name = interpolate(&rule.bind_name, &identity.variables).map_err(refuse)?;
+        let name = interpolate(&rule.bind_name, &identity.variables).map_err(bind_error)?;
         if is_valid_name(&rule.bind_type, &name) != Some(true) {
             return Err(format!("computed {:?} bind name for bind target is invalid: {name:?}", rule.bind_type));
         }
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_refused_in_the_words_of_the_reference() {
+    fn invalid_rules_are_rejected_with_consul_messages() {
         let template = |name: &str, _: Option<&str>| match name {
             "builtin/service" => Ok(()),
             other => Err(format!("templated policy not found: {other}")),
@@ -152,7 +153,7 @@ mod tests {
             bind_vars: Some(TemplateVariables { name: name.into() }),
             ..rule(bind_type, "builtin/service", "")
         };
-        let wrong = "Invalid Binding Rule: invalid BindName or BindVars: ";
+        let invalid = "Invalid Binding Rule: invalid BindName or BindVars: ";
         let cases = [
             (rule("service", "a-${serviceaccount.name}", "serviceaccount.name == x"), None),
             (rule("role", "A_b", ""), None),
@@ -162,20 +163,22 @@ mod tests {
             (rule("service", "", ""), Some("Invalid Binding Rule: no BindName is set".to_owned())),
             (
                 rule("service", "x y", ""),
-                Some(format!("{wrong}failed to validate bindType \"service\": invalid bind name: \"x y\"")),
+                Some(format!("{invalid}failed to validate bindType \"service\": invalid bind name: \"x y\"")),
             ),
-            (rule("foo", "x", ""), Some(format!("{wrong}invalid Binding Rule: unknown BindType \"foo\""))),
+            (rule("foo", "x", ""), Some(format!("{invalid}invalid Binding Rule: unknown BindType \"foo\""))),
             (
                 with_vars("service", "x"),
                 Some("invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy.".to_owned()),
             ),
             (
                 rule("service", "${nope}", ""),
-                Some(format!("{wrong}failed to validate bindType \"service\": 1:3: unknown variable accessed: nope")),
+                Some(format!("{invalid}failed to validate bindType \"service\": 1:3: unknown variable accessed: nope")),
             ),
             (
                 rule("templated-policy", "x", ""),
-                Some(format!("{wrong}failed to validate bindType \"templated-policy\": templated policy not found: x")),
+                Some(format!(
+                    "{invalid}failed to validate bindType \"templated-policy\": templated policy not found: x"
+                )),
             ),
             (
                 rule("service", "x", "nope == 1"),
@@ -183,12 +186,12 @@ mod tests {
             ),
         ];
         for (rule, expected) in cases {
-            assert_eq!(check(&rule, &kubernetes::blank(), template).err(), expected, "{rule:?}");
+            assert_eq!(check(&rule, &kubernetes::empty_identity(), template).err(), expected, "{rule:?}");
         }
     }
 
     #[test]
-    fn all_matching_rules_count_and_values_are_lower_case() {
+    fn all_matching_rules_apply_and_values_are_lowercased() {
         let rules = [
             rule("service", "k8s-${serviceaccount.name}", "serviceaccount.namespace == default"),
             rule("service", "k8s-web", ""),

@@ -8,10 +8,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 /// Default timeout for a whole request, from connecting to the last byte of the response.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum size of a response body.
-pub const LARGEST: usize = 1 << 20;
+pub const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Parses PEM certificates into a root store.
 ///
@@ -33,14 +33,18 @@ pub(super) fn roots(pem: &str) -> Result<RootCertStore, String> {
 /// # Errors
 /// Returns an error if the certificates cannot be parsed.
 pub(super) fn client(ca_pem: &str) -> Result<reqwest::Client, String> {
-    client_within(ca_pem, PATIENCE, PATIENCE)
+    client_with_timeouts(ca_pem, REQUEST_TIMEOUT, REQUEST_TIMEOUT)
 }
 
 /// Builds a [`client`] with the given connect and request timeouts.
 ///
 /// # Errors
 /// Returns an error if the certificates cannot be parsed.
-pub(super) fn client_within(ca_pem: &str, connect: Duration, patience: Duration) -> Result<reqwest::Client, String> {
+pub(super) fn client_with_timeouts(
+    ca_pem: &str,
+    connect: Duration,
+    timeout: Duration,
+) -> Result<reqwest::Client, String> {
     let roots = if ca_pem.is_empty() {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -56,7 +60,7 @@ pub(super) fn client_within(ca_pem: &str, connect: Duration, patience: Duration)
     reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
         .redirect(reqwest::redirect::Policy::none())
-        .timeout(patience)
+        .timeout(timeout)
         .connect_timeout(connect)
         .build()
         .map_err(|error| error.to_string())
@@ -67,39 +71,39 @@ pub(super) fn client_within(ca_pem: &str, connect: Duration, patience: Duration)
 /// # Errors
 /// Returns an error if the request fails or the response is too large.
 pub(super) async fn send(request: reqwest::RequestBuilder) -> Result<(u16, Vec<u8>), String> {
-    let mut answer = request.send().await.map_err(|error| reason(&error))?;
-    let status = answer.status().as_u16();
+    let mut response = request.send().await.map_err(|error| format_error_chain(&error))?;
+    let status = response.status().as_u16();
     let mut body = Vec::new();
-    while let Some(piece) = answer.chunk().await.map_err(|error| reason(&error))? {
-        if body.len() + piece.len() > LARGEST {
-            return Err(format!("the response is larger than {LARGEST} bytes"));
+    while let Some(chunk) = response.chunk().await.map_err(|error| format_error_chain(&error))? {
+        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+            return Err(format!("the response is larger than {MAX_RESPONSE_BYTES} bytes"));
         }
-        body.extend_from_slice(&piece);
+        body.extend_from_slice(&chunk);
     }
     Ok((status, body))
 }
 
 /// Shared client that trusts the system roots.
-static TRUSTING: LazyLock<Result<reqwest::Client, String>> = LazyLock::new(|| client(""));
+static SYSTEM_ROOTS_CLIENT: LazyLock<Result<reqwest::Client, String>> = LazyLock::new(|| client(""));
 
 /// Sends a GET request and returns the status and body. Redirects are not followed.
 ///
 /// # Errors
 /// Returns an error if the request fails or the response is too large.
 pub async fn get(url: &str, headers: &[(String, String)]) -> Result<(u16, Vec<u8>), String> {
-    let client = TRUSTING.as_ref().map_err(Clone::clone)?;
+    let client = SYSTEM_ROOTS_CLIENT.as_ref().map_err(Clone::clone)?;
     send(headers.iter().fold(client.get(url), |request, (name, value)| request.header(name, value))).await
 }
 
 /// Formats an error with its chain of causes. The outermost error includes the URL.
-fn reason(error: &reqwest::Error) -> String {
-    let mut text = error.to_string();
+fn format_error_chain(error: &reqwest::Error) -> String {
+    let mut message = error.to_string();
     let mut cause = std::error::Error::source(error);
     while let Some(inner) = cause {
-        text.push_str(&format!(": {inner}"));
+        message.push_str(&format!(": {inner}"));
         cause = inner.source();
     }
-    text
+    message
 }
 
 #[cfg(test)]
@@ -152,21 +156,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_servers_of_the_given_authority_are_believed() {
+    async fn only_servers_signed_by_configured_ca_are_trusted() {
         let (ca, certificate, key) = certificates();
         let url = serve(certificate, key, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n".into(), 1).await;
-        let ask = async |ca: &str| send(client(ca).expect("a client").get(&url)).await;
-        assert_eq!(ask(&ca).await, Ok((200, b"x".to_vec())));
-        let error = ask(&certificates().0).await.expect_err("untrusted CA");
+        let request_with_ca = async |ca: &str| send(client(ca).expect("a client").get(&url)).await;
+        assert_eq!(request_with_ca(&ca).await, Ok((200, b"x".to_vec())));
+        let error = request_with_ca(&certificates().0).await.expect_err("untrusted CA");
         assert!(error.contains("invalid peer certificate"), "{error}");
     }
 
     #[tokio::test]
-    async fn answers_without_end_and_redirects_are_not_followed() {
+    async fn oversized_responses_fail_and_redirects_are_not_followed() {
         let (ca, certificate, key) = certificates();
-        let big = serve(certificate, key, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n".into(), LARGEST + 1).await;
+        let big =
+            serve(certificate, key, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n".into(), MAX_RESPONSE_BYTES + 1)
+                .await;
         let error = send(client(&ca).expect("a client").get(big)).await.expect_err("too large");
-        assert_eq!(error, format!("the response is larger than {LARGEST} bytes"));
+        assert_eq!(error, format!("the response is larger than {MAX_RESPONSE_BYTES} bytes"));
         let (ca, certificate, key) = certificates();
         let head = "HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n".to_owned();
         let moved = serve(certificate, key, head, 0).await;
@@ -174,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_without_certificates_is_no_authority() {
+    fn invalid_ca_pem_is_rejected() {
         for bad in ["x", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"] {
             assert!(client(bad).is_err(), "{bad}");
         }

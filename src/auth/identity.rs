@@ -120,7 +120,7 @@ fn matches<T: Filterable>(row: &T, selector: &str) -> Result<bool, String> {
     const PREFIX: &str = "Failed to create boolean expression evaluator: ";
     match Filter::<T>::parse(selector) {
         Ok(filter) => Ok(filter.matches_strict(row)),
-        Err(error) => Err(error.text.strip_prefix(PREFIX).unwrap_or(&error.text).to_owned()),
+        Err(error) => Err(error.message.strip_prefix(PREFIX).unwrap_or(&error.message).to_owned()),
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn selectors_see_the_fields_of_their_type() {
+    fn selectors_match_fields_of_each_auth_method() {
         let jwt = Fields::Jwt(JwtFields {
             value: BTreeMap::from([("user".to_owned(), "bob".to_owned())]),
             list: BTreeMap::from([("groups".to_owned(), vec!["dev".to_owned()])]),

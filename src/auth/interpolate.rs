@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_filled_in_lower_case() {
+    fn placeholders_are_replaced_with_lowercase_values() {
         let variables = BTreeMap::from([("serviceaccount.name".to_owned(), "Web".to_owned())]);
         let cases = [
             ("k8s-${serviceaccount.name}", Ok("k8s-web")),

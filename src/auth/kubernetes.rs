@@ -15,7 +15,7 @@ const NAME_ANNOTATION: &str = "consul.hashicorp.com/service-name";
 pub struct Validator {
     http: reqwest::Client,
     host: String,
-    own_token: String,
+    reviewer_token: String,
 }
 
 /// A TokenReview response.
@@ -87,7 +87,7 @@ impl Account {
 /// An error response from the API server.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Refusal {
+struct ApiError {
     message: String,
 }
 
@@ -98,23 +98,24 @@ impl Validator {
     /// Returns an error if the configuration is invalid.
     pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, String> {
         let mut settings = Settings::new(config);
-        let host = settings.text("Host")?;
-        let ca = settings.text("CACert")?;
-        let own_token = settings.text("ServiceAccountJWT")?;
+        let host = settings.string("Host")?;
+        let ca = settings.string("CACert")?;
+        let reviewer_token = settings.string("ServiceAccountJWT")?;
         for enterprise in ["MapNamespaces", "ConsulNamespacePrefix", "ConsulNamespaceOverrides"] {
             if settings.is_set(enterprise) {
                 return Err(format!("Config.{enterprise} is a Consul Enterprise feature"));
             }
         }
         settings.finish()?;
-        for (name, value) in [("Host", &host), ("CACert", &ca), ("ServiceAccountJWT", &own_token)] {
+        for (name, value) in [("Host", &host), ("CACert", &ca), ("ServiceAccountJWT", &reviewer_token)] {
             if value.is_empty() {
                 return Err(format!("Config.{name} is required"));
             }
         }
-        let http = fetch::client(&ca).map_err(|why| format!("error parsing kubernetes ca cert: {why}"))?;
-        jwt::is_token(&own_token).map_err(|why| format!("Config.ServiceAccountJWT is not a valid JWT: {why}"))?;
-        Ok(Validator { http, host: host.trim_end_matches('/').to_owned(), own_token })
+        let http = fetch::client(&ca).map_err(|reason| format!("error parsing kubernetes ca cert: {reason}"))?;
+        jwt::is_token(&reviewer_token)
+            .map_err(|reason| format!("Config.ServiceAccountJWT is not a valid JWT: {reason}"))?;
+        Ok(Validator { http, host: host.trim_end_matches('/').to_owned(), reviewer_token })
     }
 
     /// Validates a service account token and returns its identity.
@@ -122,11 +123,13 @@ impl Validator {
     /// # Errors
     /// Returns an error if the token is malformed or rejected, or an API request fails.
     pub async fn validate(&self, token: &str) -> Result<Identity, String> {
-        jwt::is_token(token).map_err(|why| format!("failed to parse and validate JWT: {why}"))?;
-        let user = self.review(token).await.map_err(|why| format!("lookup failed: {why}"))?;
+        jwt::is_token(token).map_err(|reason| format!("failed to parse and validate JWT: {reason}"))?;
+        let user = self.review(token).await.map_err(|reason| format!("lookup failed: {reason}"))?;
         let (namespace, name) = user.service_account()?;
-        let annotated =
-            self.annotated_name(namespace, name).await.map_err(|why| format!("annotation lookup failed: {why}"))?;
+        let annotated = self
+            .annotated_name(namespace, name)
+            .await
+            .map_err(|reason| format!("annotation lookup failed: {reason}"))?;
         let (namespace, name) = (namespace.to_owned(), annotated.unwrap_or_else(|| name.to_owned()));
         Ok(identity(ServiceAccount { namespace, name, uid: user.uid }))
     }
@@ -138,19 +141,19 @@ impl Validator {
             "kind": "TokenReview",
             "spec": { "token": token },
         });
-        self.ask::<Review>(self.http.post(url).json(&body)).await?.user()
+        self.send::<Review>(self.http.post(url).json(&body)).await?.user()
     }
 
     async fn annotated_name(&self, namespace: &str, name: &str) -> Result<Option<String>, String> {
         let escape = |text: &str| percent_encoding::utf8_percent_encode(text, PATH_SEGMENT).to_string();
         let (namespace, name) = (escape(namespace), escape(name));
         let url = format!("{}/api/v1/namespaces/{namespace}/serviceaccounts/{name}", self.host);
-        Ok(self.ask::<Account>(self.http.get(url)).await?.annotated_name())
+        Ok(self.send::<Account>(self.http.get(url)).await?.annotated_name())
     }
 
     /// Sends a request to the API server, authenticated with `ServiceAccountJWT`.
-    async fn ask<T: for<'de> Deserialize<'de>>(&self, request: reqwest::RequestBuilder) -> Result<T, String> {
-        let (status, body) = fetch::send(request.bearer_auth(&self.own_token)).await?;
+    async fn send<T: for<'de> Deserialize<'de>>(&self, request: reqwest::RequestBuilder) -> Result<T, String> {
+        let (status, body) = fetch::send(request.bearer_auth(&self.reviewer_token)).await?;
         read(status, &body)
     }
 }
@@ -158,8 +161,8 @@ impl Validator {
 /// Decodes an API server response.
 fn read<T: for<'de> Deserialize<'de>>(status: u16, body: &[u8]) -> Result<T, String> {
     if !(200..300).contains(&status) {
-        let refusal: Refusal = serde_json::from_slice(body).unwrap_or_default();
-        let text = if refusal.message.is_empty() { "no message".to_owned() } else { refusal.message };
+        let api_error: ApiError = serde_json::from_slice(body).unwrap_or_default();
+        let text = if api_error.message.is_empty() { "no message".to_owned() } else { api_error.message };
         return Err(format!("the API server returned {status}: {text}"));
     }
     serde_json::from_slice(body).map_err(|error| format!("failed to decode the API server's response: {error}"))
@@ -179,7 +182,7 @@ const PATH_SEGMENT: &percent_encoding::AsciiSet =
     &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// Returns a service account identity with empty values.
-pub fn blank() -> Identity {
+pub fn empty_identity() -> Identity {
     identity(ServiceAccount::default())
 }
 
@@ -199,23 +202,23 @@ mod tests {
 
     const JWT: &str = "eyJhbGciOiJSUzI1NiJ9.e30.c2ln";
 
-    fn refused(config: Value) -> String {
+    fn config_error(config: Value) -> String {
         Validator::new(&serde_json::from_value(config).expect("an object")).err().expect("an error")
     }
 
     #[test]
-    fn configurations_are_refused_in_the_words_of_the_reference() {
-        assert_eq!(refused(json!({})), "Config.Host is required");
-        assert_eq!(refused(json!({"Host": "h"})), "Config.CACert is required");
-        assert_eq!(refused(json!({"Host": "h", "CACert": "c"})), "Config.ServiceAccountJWT is required");
-        let error = refused(json!({"Host": "h", "CACert": "c", "ServiceAccountJWT": JWT}));
+    fn invalid_configs_are_rejected_with_consul_messages() {
+        assert_eq!(config_error(json!({})), "Config.Host is required");
+        assert_eq!(config_error(json!({"Host": "h"})), "Config.CACert is required");
+        assert_eq!(config_error(json!({"Host": "h", "CACert": "c"})), "Config.ServiceAccountJWT is required");
+        let error = config_error(json!({"Host": "h", "CACert": "c", "ServiceAccountJWT": JWT}));
         assert!(error.starts_with("error parsing kubernetes ca cert: "), "{error}");
         let key = rcgen::KeyPair::generate().expect("a key");
         let ca = rcgen::CertificateParams::new(Vec::new()).and_then(|params| params.self_signed(&key));
         let ca = ca.expect("a certificate").pem();
-        let error = refused(json!({"Host": "h", "CACert": ca, "ServiceAccountJWT": "x"}));
+        let error = config_error(json!({"Host": "h", "CACert": ca, "ServiceAccountJWT": "x"}));
         assert!(error.starts_with("Config.ServiceAccountJWT is not a valid JWT: "), "{error}");
-        let error = refused(json!({"Host": "h", "CACert": ca, "ServiceAccountJWT": JWT, "Hosts": "x"}));
+        let error = config_error(json!({"Host": "h", "CACert": ca, "ServiceAccountJWT": JWT, "Hosts": "x"}));
         assert!(error.ends_with("has invalid keys: Hosts"), "{error}");
         let config = json!({"host": "h", "cacert": ca, "serviceaccountjwt": JWT});
         assert!(Validator::new(&serde_json::from_value(config).expect("an object")).is_ok());

@@ -46,13 +46,13 @@ impl Validator {
     pub fn new(method: &AuthMethod) -> Result<Validator> {
         let empty = Default::default();
         let config = method.config.as_ref().unwrap_or(&empty);
-        let made = match method.kind.as_str() {
-            "jwt" => jwt::Validator::new(config).map(|made| Validator::Jwt(Box::new(made))),
+        let result = match method.kind.as_str() {
+            "jwt" => jwt::Validator::new(config).map(|validator| Validator::Jwt(Box::new(validator))),
             "kubernetes" => kubernetes::Validator::new(config).map(Validator::Kubernetes),
             "aws-iam" => aws::Validator::new(config).map(Validator::Aws),
             _ => return Err(Error::new(format!("Type should be one of: [{}]", KINDS.join(" ")))),
         };
-        made.map_err(Error::new)
+        result.map_err(Error::new)
     }
 
     /// Checks that a remote JWKS is reachable. Other auth methods are not contacted.
@@ -69,11 +69,11 @@ impl Validator {
     }
 
     /// Returns an identity with empty values, for validating selectors and bind names.
-    pub fn blank(&self) -> Identity {
+    pub fn empty_identity(&self) -> Identity {
         match self {
-            Validator::Jwt(validator) => validator.blank(),
-            Validator::Kubernetes(_) => kubernetes::blank(),
-            Validator::Aws(validator) => validator.blank(),
+            Validator::Jwt(validator) => validator.empty_identity(),
+            Validator::Kubernetes(_) => kubernetes::empty_identity(),
+            Validator::Aws(validator) => validator.empty_identity(),
         }
     }
 
@@ -101,11 +101,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_types_are_refused_and_the_enterprise_one_is_unknown() {
+    fn unknown_and_enterprise_types_are_rejected() {
         for kind in ["oidc", "", "JWT"] {
             let method = AuthMethod { kind: kind.into(), ..AuthMethod::default() };
             let error = Validator::new(&method).err().expect("an error");
-            assert_eq!(error.text, "Type should be one of: [aws-iam jwt kubernetes]");
+            assert_eq!(error.message, "Type should be one of: [aws-iam jwt kubernetes]");
         }
     }
 }

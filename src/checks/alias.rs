@@ -1,14 +1,14 @@
 //! Alias checks, which mirror the worst status of other checks (`spec/services-and-checks.md` 4.2,
 //! alias).
 
-use super::output::cut_note;
+use super::output::truncate_output;
 use super::{AliasSource, AliasView, CheckSink, NodeWatches};
 use std::sync::Arc;
 use std::time::Duration;
 use tribune_types::CheckStatus;
 
 /// How often to re-read local state without a change notification.
-const REFRESH: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Maximum length of an aliased check's name in the output of an alias, in bytes.
 const MAX_NAME_BYTES: usize = 256;
@@ -46,7 +46,7 @@ impl Alias {
         loop {
             changes.mark_unchanged();
             self.report(&self.source.local(&self.service_id), sink);
-            match tokio::time::timeout(REFRESH, changes.changed()).await {
+            match tokio::time::timeout(REFRESH_INTERVAL, changes.changed()).await {
                 Ok(Ok(())) | Err(_) => {}
                 // The agent is shutting down.
                 Ok(Err(_)) => return,
@@ -68,13 +68,13 @@ impl Alias {
     }
 
     fn report(&self, view: &AliasView, sink: &dyn CheckSink) {
-        let (status, output) = judge(view, &self.check_id, &self.service_id, &self.node, self.output_max_size);
+        let (status, output) = evaluate(view, &self.check_id, &self.service_id, &self.node, self.output_max_size);
         sink.update(&self.check_id, status, output);
     }
 }
 
 /// Returns the status and output of the first critical check, or else of the first warning one.
-fn judge(
+fn evaluate(
     view: &AliasView,
     own_id: &str,
     service_id: &str,
@@ -102,7 +102,8 @@ fn judge(
     match failing {
         Some((status, check)) => {
             // Every alias stores a copy, and aliases that follow each other would otherwise grow their outputs without end.
-            let (name, output) = (cut_note(&check.name, MAX_NAME_BYTES), cut_note(&check.output, output_max_size));
+            let (name, output) =
+                (truncate_output(&check.name, MAX_NAME_BYTES), truncate_output(&check.output, output_max_size));
             (status, format!("Aliased check {name:?} failing: {output}"))
         }
         None => (CheckStatus::Passing, "All checks passing.".to_owned()),
@@ -115,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_of_the_right_checks_decides() {
+    fn worst_relevant_check_determines_the_status() {
         let check = |service: &str, status: &str| AliasedCheck {
             check_id: format!("{service}-{status}"),
             kind: "ttl".into(),
@@ -124,23 +125,23 @@ mod tests {
             status: status.into(),
             output: "why\n".into(),
         };
-        let judged = |checks: Vec<AliasedCheck>| {
-            judge(&AliasView { index: 1, service_ids: ["web".into()].into(), checks }, "own", "web", "", 4096)
+        let evaluated = |checks: Vec<AliasedCheck>| {
+            evaluate(&AliasView { index: 1, service_ids: ["web".into()].into(), checks }, "own", "web", "", 4096)
         };
         let failing = |name: &str| format!("Aliased check {name:?} failing: why\n");
-        assert_eq!(judged(vec![]), (CheckStatus::Passing, "No checks found.".into()));
-        assert_eq!(judged(vec![check("db", "critical")]), (CheckStatus::Passing, "No checks found.".into()));
+        assert_eq!(evaluated(vec![]), (CheckStatus::Passing, "No checks found.".into()));
+        assert_eq!(evaluated(vec![check("db", "critical")]), (CheckStatus::Passing, "No checks found.".into()));
         let own = AliasedCheck { check_id: "own".into(), ..check("", "critical") };
-        assert_eq!(judged(vec![own]), (CheckStatus::Passing, "No checks found.".into()));
+        assert_eq!(evaluated(vec![own]), (CheckStatus::Passing, "No checks found.".into()));
         let other = AliasedCheck { kind: "alias".into(), ..check("", "critical") };
-        assert_eq!(judged(vec![other]), (CheckStatus::Passing, "No checks found.".into()));
+        assert_eq!(evaluated(vec![other]), (CheckStatus::Passing, "No checks found.".into()));
         let passing = || vec![check("web", "passing"), check("", "passing"), check("db", "critical")];
-        assert_eq!(judged(passing()), (CheckStatus::Passing, "All checks passing.".into()));
+        assert_eq!(evaluated(passing()), (CheckStatus::Passing, "All checks passing.".into()));
         let warning = || [passing(), vec![check("", "warning"), check("web", "warning")]].concat();
-        assert_eq!(judged(warning()), (CheckStatus::Warning, failing("-warning")));
+        assert_eq!(evaluated(warning()), (CheckStatus::Warning, failing("-warning")));
         let critical = [warning(), vec![check("web", "critical"), check("", "critical")]].concat();
-        assert_eq!(judged(critical), (CheckStatus::Critical, failing("web-critical")));
-        let gone = judge(&AliasView::default(), "own", "nope", "ext", 4096);
+        assert_eq!(evaluated(critical), (CheckStatus::Critical, failing("web-critical")));
+        let gone = evaluate(&AliasView::default(), "own", "nope", "ext", 4096);
         assert_eq!(gone, (CheckStatus::Critical, "Service nope could not be found on node ext".into()));
     }
 }

@@ -35,7 +35,7 @@ pub fn split_host_port(address: &str) -> Result<(&str, u16), String> {
 }
 
 /// Formats an OS error as Go does, without the syscall name: `connection refused`.
-pub fn errno_text(error: &io::Error) -> String {
+pub fn errno_message(error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(code) => nix::errno::Errno::from_raw(code).desc().to_lowercase(),
         None if error.kind() == io::ErrorKind::UnexpectedEof => "EOF".to_owned(),
@@ -67,15 +67,15 @@ pub async fn tcp(address: &str, deadline: Instant) -> Result<TcpStream, String> 
     let (preferred, other): (Vec<_>, Vec<_>) = addresses.iter().partition(|address| address.is_ipv4() == first_is_v4);
     let connect = async {
         if other.is_empty() {
-            return in_turn(&preferred).await;
+            return connect_in_order(&preferred).await;
         }
-        let mut first = std::pin::pin!(in_turn(&preferred));
+        let mut first = std::pin::pin!(connect_in_order(&preferred));
         let early = tokio::time::timeout(FALLBACK_DELAY, &mut first).await;
         match early {
             Ok(Ok(stream)) => Ok(stream),
-            Ok(Err(error)) => in_turn(&other).await.or(Err(error)),
+            Ok(Err(error)) => connect_in_order(&other).await.or(Err(error)),
             Err(_) => {
-                let mut second = std::pin::pin!(in_turn(&other));
+                let mut second = std::pin::pin!(connect_in_order(&other));
                 tokio::select! {
                     result = &mut first => match result {
                         Ok(stream) => Ok(stream),
@@ -95,13 +95,13 @@ pub async fn tcp(address: &str, deadline: Instant) -> Result<TcpStream, String> 
     }
 }
 
-async fn in_turn(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
+async fn connect_in_order(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
     let mut first_error = None;
     for address in addresses {
         match TcpStream::connect(address).await {
             Ok(stream) => return Ok(stream),
             Err(error) => {
-                first_error.get_or_insert_with(|| format!("dial tcp {address}: connect: {}", errno_text(&error)));
+                first_error.get_or_insert_with(|| format!("dial tcp {address}: connect: {}", errno_message(&error)));
             }
         }
     }
@@ -132,7 +132,7 @@ pub async fn handshake(
         .map_err(|_| format!("tls: invalid server name {name:?}"))?;
     match timeout_at(deadline, TlsConnector::from(config).connect(server_name, stream)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(tls::error_text(&error, name)),
+        Ok(Err(error)) => Err(tls::error_message(&error, name)),
         Err(_) => Err("i/o timeout".to_owned()),
     }
 }
@@ -142,8 +142,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_split_with_gos_errors() {
-        for (address, wanted) in [
+    fn split_host_port_matches_go() {
+        for (address, expected) in [
             ("127.0.0.1:80", Ok(("127.0.0.1", 80))),
             ("[::1]:80", Ok(("::1", 80))),
             (":80", Ok(("", 80))),
@@ -155,12 +155,12 @@ mod tests {
             ("h:foo", Err("address tcp/foo: unknown port")),
             ("h:99999", Err("address 99999: invalid port")),
         ] {
-            assert_eq!(split_host_port(address), wanted.map_err(str::to_owned), "{address}");
+            assert_eq!(split_host_port(address), expected.map_err(str::to_owned), "{address}");
         }
     }
 
     #[tokio::test]
-    async fn refused_and_unknown_hosts_are_told_in_gos_words() {
+    async fn dial_errors_match_go() {
         let deadline = Instant::now() + Duration::from_secs(10);
         let bound = tokio::net::TcpSocket::new_v4().expect("socket");
         bound.bind(([127, 0, 0, 1], 0).into()).expect("a free port");

@@ -1,7 +1,7 @@
 //! Docker checks, which run a command in a container through the Docker API
 //! (`spec/services-and-checks.md` 4, docker).
 
-use super::dial::errno_text;
+use super::dial::errno_message;
 use super::output::Tail;
 use super::runner::{Outcome, Probe};
 use bytes::{Buf, Bytes, BytesMut};
@@ -20,7 +20,7 @@ use tribune_types::{CheckStatus, GoDuration};
 const DEFAULT_HOST: &str = "unix:///var/run/docker.sock";
 
 /// Maximum size of a JSON response from the Docker daemon.
-const MAX_ANSWER: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// A command in a container.
 pub struct Docker {
@@ -65,10 +65,10 @@ impl Docker {
         let body = json!({
             "AttachStdin": false, "AttachStdout": true, "AttachStderr": true, "Tty": false, "Cmd": self.args,
         });
-        let answer =
+        let response =
             self.engine.call("POST", &format!("/containers/{container}/exec"), Some(&body)).await.map_err(failed)?;
-        let status = answer.status();
-        let text = read_text(answer).await.map_err(failed)?;
+        let status = response.status();
+        let text = read_text(response).await.map_err(failed)?;
         match status {
             StatusCode::CREATED => {
                 let value: Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
@@ -85,12 +85,12 @@ impl Docker {
         let container = &self.container;
         let failed = |error: String| format!("start exec failed for container {container}: {error}");
         let body = json!({"Detach": false, "Tty": false});
-        let answer = self.engine.call("POST", &format!("/exec/{exec}/start"), Some(&body)).await.map_err(failed)?;
-        match answer.status() {
+        let response = self.engine.call("POST", &format!("/exec/{exec}/start"), Some(&body)).await.map_err(failed)?;
+        match response.status() {
             StatusCode::OK => {
                 let mut output =
                     Output { tail: Tail::new(self.output_max_size), pending: BytesMut::new(), framed: None };
-                let mut body = answer.into_body();
+                let mut body = response.into_body();
                 while let Some(frame) = body.frame().await {
                     let frame = frame.map_err(|error| failed(error.to_string()))?;
                     if let Ok(data) = frame.into_data() {
@@ -102,7 +102,7 @@ impl Docker {
             StatusCode::NOT_FOUND => Err(failed(format!("invalid exec id {exec}"))),
             StatusCode::CONFLICT => Err(format!("start exec failed since container {container} is paused or stopped")),
             code => {
-                let text = read_text(answer).await.map_err(failed)?;
+                let text = read_text(response).await.map_err(failed)?;
                 Err(format!("start exec failed for container {container} with status {}: {text}", code.as_u16()))
             }
         }
@@ -111,9 +111,9 @@ impl Docker {
     async fn inspect(&self, exec: &str) -> Result<i64, String> {
         let container = &self.container;
         let failed = |error: String| format!("inspect exec failed for container {container}: {error}");
-        let answer = self.engine.call("GET", &format!("/exec/{exec}/json"), None).await.map_err(failed)?;
-        let status = answer.status();
-        let text = read_text(answer).await.map_err(failed)?;
+        let response = self.engine.call("GET", &format!("/exec/{exec}/json"), None).await.map_err(failed)?;
+        let status = response.status();
+        let text = read_text(response).await.map_err(failed)?;
         match status {
             StatusCode::OK => {
                 let value: Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
@@ -165,8 +165,8 @@ impl Output {
             } else if available > 0 {
                 let kind = [self.pending[0], 0, 0, 0];
                 self.pending.advance(FRAME_HEADER);
-                let piece = std::mem::take(&mut self.pending);
-                self.tail.write(&piece);
+                let chunk = std::mem::take(&mut self.pending);
+                self.tail.write(&chunk);
                 self.pending.extend_from_slice(&kind);
                 self.pending.extend_from_slice(&((len - available) as u32).to_be_bytes());
                 return;
@@ -211,7 +211,7 @@ impl Engine {
     }
 
     /// Formats the URL of a path as Consul's error messages show it.
-    fn shown(&self, path: &str) -> String {
+    fn display_url(&self, path: &str) -> String {
         match self {
             Engine::Unix(socket) => format!("http://{}{path}", socket.replace('/', "%2F")),
             Engine::Tcp(address) => format!("http://{address}{path}"),
@@ -220,7 +220,7 @@ impl Engine {
 
     async fn call(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Response<Incoming>, String> {
         let verb = if method == "GET" { "Get" } else { "Post" };
-        let failed = |error: String| format!("{verb} {:?}: {error}", self.shown(path));
+        let failed = |error: String| format!("{verb} {:?}: {error}", self.display_url(path));
         let host = match self {
             Engine::Unix(_) => "docker",
             Engine::Tcp(address) => address,
@@ -236,13 +236,13 @@ impl Engine {
             Engine::Unix(socket) => {
                 let stream = UnixStream::connect(socket)
                     .await
-                    .map_err(|error| failed(format!("dial unix {socket}: connect: {}", errno_text(&error))))?;
+                    .map_err(|error| failed(format!("dial unix {socket}: connect: {}", errno_message(&error))))?;
                 send(stream, request).await
             }
             Engine::Tcp(address) => {
                 let stream = TcpStream::connect(address)
                     .await
-                    .map_err(|error| failed(format!("dial tcp {address}: connect: {}", errno_text(&error))))?;
+                    .map_err(|error| failed(format!("dial tcp {address}: connect: {}", errno_message(&error))))?;
                 send(stream, request).await
             }
         };
@@ -260,8 +260,8 @@ where
     sender.send_request(request).await
 }
 
-async fn read_text(answer: Response<Incoming>) -> Result<String, String> {
-    let body = http_body_util::Limited::new(answer.into_body(), MAX_ANSWER);
+async fn read_text(response: Response<Incoming>) -> Result<String, String> {
+    let body = http_body_util::Limited::new(response.into_body(), MAX_RESPONSE_BYTES);
     let bytes = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -271,14 +271,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_taken_apart_wherever_they_are_cut() {
+    fn frames_are_demultiplexed_at_any_split_point() {
         let stream = b"\x01\0\0\0\0\0\0\x03out\x02\0\0\0\0\0\0\x04err\n\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\x01!";
-        for piece in 1..stream.len() {
+        for chunk in 1..stream.len() {
             let mut output = Output { tail: Tail::new(100), pending: BytesMut::new(), framed: None };
-            for data in stream.chunks(piece) {
+            for data in stream.chunks(chunk) {
                 output.write(data);
             }
-            assert_eq!(output.finish(), "outerr\n!", "{piece}");
+            assert_eq!(output.finish(), "outerr\n!", "{chunk}");
         }
         for plain in ["hi\n", "a longer line without frames\n"] {
             let mut output = Output { tail: Tail::new(100), pending: BytesMut::new(), framed: None };
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_is_where_docker_host_says() {
+    fn docker_host_is_parsed() {
         assert_eq!(Engine::parse(None), Ok(Engine::Unix("/var/run/docker.sock".into())));
         assert_eq!(Engine::parse(Some("unix:///x.sock")), Ok(Engine::Unix("/x.sock".into())));
         assert_eq!(Engine::parse(Some("tcp://h:2375")), Ok(Engine::Tcp("h:2375".into())));

@@ -2,7 +2,7 @@
 //! (`spec/services-and-checks.md` 4, grpc). The two messages are tiny, so they are encoded by hand
 //! and sent directly over HTTP/2.
 
-use super::dial::{self, TlsOptions, errno_text};
+use super::dial::{self, TlsOptions, errno_message};
 use super::runner::{Outcome, Probe};
 use super::tls::{Alpn, CheckTls};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tribune_types::CheckStatus;
 
 /// Maximum response size. A health response is normally two bytes.
-const MAX_ANSWER: usize = 64 * 1024;
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// A gRPC health check.
 pub struct Grpc {
@@ -34,7 +34,7 @@ impl Probe for Grpc {
             report(match self.check().await {
                 Ok(1) => Outcome::new(CheckStatus::Passing, format!("gRPC check {target}: success")),
                 Ok(status) => Outcome::critical(format!("gRPC {target} serving status: {}", serving_status(status))),
-                Err(Failure { code, text }) => {
+                Err(Failure { code, message: text }) => {
                     Outcome::critical(format!("rpc error: code = {} desc = {text}", code_name(code)))
                 }
             });
@@ -50,16 +50,16 @@ const UNAVAILABLE: u64 = 14;
 /// A failed call.
 struct Failure {
     code: u64,
-    text: String,
+    message: String,
 }
 
 impl Failure {
     fn unavailable(reason: &str) -> Failure {
-        Failure { code: UNAVAILABLE, text: format!("connection error: desc = {reason:?}") }
+        Failure { code: UNAVAILABLE, message: format!("connection error: desc = {reason:?}") }
     }
 
     fn internal(text: impl Into<String>) -> Failure {
-        Failure { code: INTERNAL, text: text.into() }
+        Failure { code: INTERNAL, message: text.into() }
     }
 }
 
@@ -102,7 +102,7 @@ impl Grpc {
         let stream = dial::tcp(address, deadline)
             .await
             .map_err(|error| Failure::unavailable(&format!("transport: Error while dialing: {error}")))?;
-        let late = |_| Failure { code: DEADLINE_EXCEEDED, text: "context deadline exceeded".to_owned() };
+        let late = |_| Failure { code: DEADLINE_EXCEEDED, message: "context deadline exceeded".to_owned() };
         let Some((options, tls)) = &self.tls else {
             return timeout_at(deadline, call(stream, "http", address, service)).await.map_err(late)?;
         };
@@ -121,7 +121,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let preface =
-        |error: &h2::Error| Failure::unavailable(&format!("error reading server preface: {}", h2_text(error)));
+        |error: &h2::Error| Failure::unavailable(&format!("error reading server preface: {}", h2_message(error)));
     let (sender, connection) = h2::client::handshake(stream).await.map_err(|error| preface(&error))?;
     let request = Request::post(format!("{scheme}://{authority}/grpc.health.v1.Health/Check"))
         .header("content-type", "application/grpc")
@@ -131,9 +131,9 @@ where
     let exchange = async {
         let mut sender = sender.ready().await.map_err(|error| preface(&error))?;
         let (response, mut body) = sender.send_request(request, false).map_err(|error| preface(&error))?;
-        body.send_data(question(service), true).map_err(|error| preface(&error))?;
+        body.send_data(encode_request(service), true).map_err(|error| preface(&error))?;
         let response = response.await.map_err(|error| preface(&error))?;
-        read_answer(response).await
+        read_response(response).await
     };
     tokio::select! {
         biased;
@@ -143,11 +143,11 @@ where
     }
 }
 
-async fn read_answer(response: hyper::Response<h2::RecvStream>) -> Result<u64, Failure> {
+async fn read_response(response: hyper::Response<h2::RecvStream>) -> Result<u64, Failure> {
     if response.status() != StatusCode::OK {
         return Err(http_failure(response.status()));
     }
-    let broken = |error: h2::Error| Failure { code: UNAVAILABLE, text: h2_text(&error) };
+    let broken = |error: h2::Error| Failure { code: UNAVAILABLE, message: h2_message(&error) };
     if response.headers().contains_key("grpc-status") {
         check_status(response.headers())?;
     }
@@ -157,8 +157,8 @@ async fn read_answer(response: hyper::Response<h2::RecvStream>) -> Result<u64, F
         let data = data.map_err(broken)?;
         let _ = body.flow_control().release_capacity(data.len());
         message.put(data);
-        if message.len() > MAX_ANSWER {
-            return Err(Failure { code: 8, text: "grpc: received message larger than max".to_owned() });
+        if message.len() > MAX_RESPONSE_BYTES {
+            return Err(Failure { code: 8, message: "grpc: received message larger than max".to_owned() });
         }
     }
     match body.trailers().await.map_err(broken)? {
@@ -169,7 +169,7 @@ async fn read_answer(response: hyper::Response<h2::RecvStream>) -> Result<u64, F
 }
 
 /// Encodes a framed `HealthCheckRequest`. Field 1 is the service name.
-fn question(service: &str) -> Bytes {
+fn encode_request(service: &str) -> Bytes {
     let mut message = BytesMut::new();
     if !service.is_empty() {
         message.put_u8(1 << 3 | 2);
@@ -235,9 +235,9 @@ fn check_status(headers: &HeaderMap) -> Result<(), Failure> {
         Some(code) => {
             let message = text("grpc-message").unwrap_or_default();
             let text = percent_encoding::percent_decode_str(&message).decode_utf8_lossy().into_owned();
-            Err(Failure { code, text })
+            Err(Failure { code, message: text })
         }
-        None => Err(Failure { code: UNKNOWN, text: "malformed grpc-status".to_owned() }),
+        None => Err(Failure { code: UNKNOWN, message: "malformed grpc-status".to_owned() }),
     }
 }
 
@@ -252,13 +252,13 @@ fn http_failure(status: StatusCode) -> Failure {
     };
     let reason = status.canonical_reason().unwrap_or_default();
     let text = format!("unexpected HTTP status code received from server: {} ({reason})", status.as_u16());
-    Failure { code, text }
+    Failure { code, message: text }
 }
 
 /// Formats an HTTP/2 error for check output.
-pub fn h2_text(error: &h2::Error) -> String {
+pub fn h2_message(error: &h2::Error) -> String {
     match (error.get_io(), error.reason()) {
-        (Some(io), _) => errno_text(io),
+        (Some(io), _) => errno_message(io),
         (None, Some(h2::Reason::NO_ERROR)) => "EOF".to_owned(),
         (None, Some(h2::Reason::FRAME_SIZE_ERROR)) => "http2: frame too large".to_owned(),
         (None, Some(reason)) => format!("http2: {}", reason.description()),
@@ -272,9 +272,9 @@ mod tests {
 
     #[test]
     fn messages_are_framed_protobuf() {
-        assert_eq!(&question("")[..], [0, 0, 0, 0, 0]);
-        assert_eq!(&question("web")[..], b"\0\0\0\0\x05\x0a\x03web");
-        let long = question(&"x".repeat(300));
+        assert_eq!(&encode_request("")[..], [0, 0, 0, 0, 0]);
+        assert_eq!(&encode_request("web")[..], b"\0\0\0\0\x05\x0a\x03web");
+        let long = encode_request(&"x".repeat(300));
         assert_eq!(&long[..8], [0, 0, 0, 1, 47, 10, 0xac, 2]);
         for (frame, status) in [
             (&b"\0\0\0\0\x02\x08\x01"[..], Some(1)),

@@ -1,7 +1,7 @@
 //! h2ping checks: an HTTP/2 PING and its acknowledgement (`spec/services-and-checks.md` 4, h2ping).
 
 use super::dial::{self, TlsOptions};
-use super::grpc::h2_text;
+use super::grpc::h2_message;
 use super::runner::{Outcome, Probe};
 use super::tls::{Alpn, CheckTls};
 use bytes::Bytes;
@@ -52,9 +52,9 @@ async fn ping<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> Result<(), String
     let (_sender, mut connection) = h2::client::handshake::<S>(stream)
         .await
         .map(|(sender, connection): (h2::client::SendRequest<Bytes>, _)| (sender, connection))
-        .map_err(|error| format!("Failed to create client connection {}", h2_text(&error)))?;
+        .map_err(|error| format!("Failed to create client connection {}", h2_message(&error)))?;
     let mut pings = connection.ping_pong().expect("first call of ping_pong on this connection");
-    let failed = |error: h2::Error| format!("HTTP2 ping failed: {}", h2_text(&error));
+    let failed = |error: h2::Error| format!("HTTP2 ping failed: {}", h2_message(&error));
     tokio::select! {
         biased;
         acknowledged = pings.ping(h2::Ping::opaque()) => acknowledged.map(|_| ()).map_err(failed),

@@ -1,6 +1,6 @@
 //! HTTP checks: one request per run on a new connection (`spec/services-and-checks.md` 4, http).
 
-use super::dial::{self, TlsOptions, errno_text};
+use super::dial::{self, TlsOptions, errno_message};
 use super::output::Tail;
 use super::proxy;
 use super::runner::{Outcome, Probe};
@@ -64,7 +64,7 @@ impl Probe for Http {
 struct Hop {
     url: Url,
     /// The URL as error messages show it.
-    shown: String,
+    display_url: String,
     method: Method,
     headers: HeaderMap,
     host: Option<HeaderValue>,
@@ -83,7 +83,8 @@ impl Http {
         let mut hop = self.first_hop()?;
         let mut redirects = 0;
         let response = loop {
-            let failed = |hop: &Hop, error: String| format!("{} \"{}\": {error}", verb(hop.method.as_str()), hop.shown);
+            let failed =
+                |hop: &Hop, error: String| format!("{} \"{}\": {error}", verb(hop.method.as_str()), hop.display_url);
             // Give the dial a later deadline so that the error names the client timeout.
             let response = match timeout_at(deadline, self.send(&hop, deadline + self.timeout)).await {
                 Ok(sent) => sent.map_err(|error| failed(&hop, error))?,
@@ -96,16 +97,17 @@ impl Http {
                 break response;
             }
             let Some(next) = redirect(&hop, &response) else { break response };
-            hop = next.map_err(|(shown, error)| format!("{} \"{shown}\": {error}", verb(hop.method.as_str())))?;
+            hop = next
+                .map_err(|(display_url, error)| format!("{} \"{display_url}\": {error}", verb(hop.method.as_str())))?;
             redirects += 1;
             if redirects >= MAX_REDIRECTS {
                 return Err(failed(&hop, format!("stopped after {MAX_REDIRECTS} redirects")));
             }
         };
-        Ok(self.judge(response, deadline).await)
+        Ok(self.evaluate(response, deadline).await)
     }
 
-    async fn judge(&self, response: Incoming, deadline: Instant) -> Outcome {
+    async fn evaluate(&self, response: Incoming, deadline: Instant) -> Outcome {
         let code = response.status();
         let reason = match response.extensions().get::<hyper::ext::ReasonPhrase>() {
             Some(phrase) => String::from_utf8_lossy(phrase.as_bytes()).into_owned(),
@@ -172,8 +174,8 @@ impl Http {
             default(header::AUTHORIZATION, &basic);
         }
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
-        let shown = url.shown(&self.url);
-        Ok(Hop { url, shown, method, headers, host, body: Bytes::from(self.body.clone()) })
+        let display_url = url.redacted(&self.url);
+        Ok(Hop { url, display_url, method, headers, host, body: Bytes::from(self.body.clone()) })
     }
 
     async fn send(&self, hop: &Hop, deadline: Instant) -> Result<Incoming, String> {
@@ -231,13 +233,13 @@ where
         .title_case_headers(true)
         .handshake(stream)
         .await
-        .map_err(|error| error_text(&error))?;
+        .map_err(|error| error_message(&error))?;
     // The task ends once both the sender and the response body are dropped.
     tokio::spawn(connection);
-    sender.send_request(request).await.map_err(|error| error_text(&error))
+    sender.send_request(request).await.map_err(|error| error_message(&error))
 }
 
-fn error_text(error: &hyper::Error) -> String {
+fn error_message(error: &hyper::Error) -> String {
     const BROKEN: &str = "net/http: HTTP/1.x transport connection broken";
     if error.is_incomplete_message() || error.is_closed() || error.is_canceled() {
         return "EOF".to_owned();
@@ -246,7 +248,7 @@ fn error_text(error: &hyper::Error) -> String {
         return format!("{BROKEN}: malformed HTTP response");
     }
     match error.source().and_then(|source| source.downcast_ref::<std::io::Error>()) {
-        Some(source) => errno_text(source),
+        Some(source) => errno_message(source),
         None => format!("{BROKEN}: {error}"),
     }
 }
@@ -269,13 +271,13 @@ fn redirect(hop: &Hop, response: &Incoming) -> Option<Result<Hop, (String, Strin
         Some(location) => String::from_utf8_lossy(location.as_bytes()).into_owned(),
         // A 307 or 308 without a location is treated as the final response.
         None if keeps_method => return None,
-        None => return Some(Err((hop.shown.clone(), format!("{code} response missing Location header")))),
+        None => return Some(Err((hop.display_url.clone(), format!("{code} response missing Location header")))),
     };
     let url = match hop.url.join(&location) {
         Ok(url) => url,
         Err(error) => {
             let error = format!("failed to parse Location header {location:?}: {error}");
-            return Some(Err((hop.shown.clone(), error)));
+            return Some(Err((hop.display_url.clone(), error)));
         }
     };
     let same_host = url.host == hop.url.host;
@@ -286,7 +288,7 @@ fn redirect(hop: &Hop, response: &Incoming) -> Option<Result<Hop, (String, Strin
     }
     let keep_body = keeps_method || matches!(hop.method, Method::GET | Method::HEAD);
     Some(Ok(Hop {
-        shown: location,
+        display_url: location,
         method: if keep_body { hop.method.clone() } else { Method::GET },
         headers,
         host: if same_host { hop.host.clone() } else { None },

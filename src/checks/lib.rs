@@ -26,7 +26,7 @@ mod udp;
 mod url;
 
 pub use node_watch::NodeWatches;
-pub use starts::Starts;
+pub use starts::StartScheduler;
 pub use tls::CheckTls;
 pub use tribune_types::check_kind::{CheckKind, validate};
 
@@ -114,7 +114,7 @@ pub struct CheckEnv {
     /// Minimum interval between runs.
     pub min_interval: Duration,
     /// Staggers the first runs.
-    pub starts: Arc<Starts>,
+    pub starts: Arc<StartScheduler>,
     /// Source of alias checks.
     pub alias: Arc<dyn AliasSource>,
     /// Queries of other nodes, which alias checks share.
@@ -237,7 +237,7 @@ pub struct Prepared {
 enum Work {
     Ttl { ttl: Duration, output_max_size: usize },
     Alias(alias::Alias),
-    Scheduled { schedule: Schedule, least: Duration, starts: Arc<Starts> },
+    Scheduled { schedule: Schedule, min_interval: Duration, starts: Arc<StartScheduler> },
 }
 
 /// Validates a check and builds its runner without starting it.
@@ -272,14 +272,14 @@ pub fn prepare(spec: CheckSpec<'_>, env: &CheckEnv) -> Result<Prepared, Error> {
             let probe = probe(kind, def, env, output_max_size)?;
             let (thresholds, interval) = (Thresholds::new(def), def.interval.to_std());
             let schedule = Schedule { probe, thresholds, interval };
-            Work::Scheduled { schedule, least: env.min_interval, starts: env.starts.clone() }
+            Work::Scheduled { schedule, min_interval: env.min_interval, starts: env.starts.clone() }
         }
     };
     Ok(Prepared { check_id: check_id.into(), kind, work })
 }
 
 impl Prepared {
-    /// Starts the check on the current Tokio runtime. [`Starts`] staggers the first runs.
+    /// Starts the check on the current Tokio runtime. [`StartScheduler`] staggers the first runs.
     pub fn start(self, sink: Arc<dyn CheckSink>) -> CheckHandle {
         let Prepared { check_id, kind, work } = self;
         let (task, ttl) = match work {
@@ -288,8 +288,8 @@ impl Prepared {
                 (tokio::spawn(ttl.clone().run()), Some(ttl))
             }
             Work::Alias(alias) => (tokio::spawn(alias.run(sink)), None),
-            Work::Scheduled { mut schedule, least, starts } => {
-                schedule.interval = at_least(&check_id, schedule.interval, least);
+            Work::Scheduled { mut schedule, min_interval, starts } => {
+                schedule.interval = at_least(&check_id, schedule.interval, min_interval);
                 let delay = starts.delay(schedule.interval, Instant::now());
                 (tokio::spawn(schedule.run(check_id, delay, sink)), None)
             }
@@ -319,7 +319,7 @@ fn at_least(check_id: &str, interval: Duration, minimum: Duration) -> Duration {
 fn probe(kind: CheckKind, def: &CheckType, env: &CheckEnv, output_max_size: usize) -> Result<Box<dyn Probe>, Error> {
     let timeout = |default| if def.timeout.0 > 0 { def.timeout.to_std() } else { default };
     let tls_options = || TlsOptions { server_name: def.tls_server_name.clone(), skip_verify: def.tls_skip_verify };
-    let tls = |wanted: bool| wanted.then(|| (tls_options(), env.tls.clone()));
+    let tls = |enabled: bool| enabled.then(|| (tls_options(), env.tls.clone()));
     let through_proxy = |proxy: &str, own: &str| if proxy.is_empty() { own.to_owned() } else { proxy.to_owned() };
     let args = || def.script_args.clone().unwrap_or_default();
     Ok(match kind {

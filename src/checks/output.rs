@@ -3,7 +3,7 @@
 pub use tribune_process::Tail;
 
 /// Truncates output to its first `limit` bytes, and appends a note if anything was cut.
-pub fn cut_note(note: &str, limit: usize) -> String {
+pub fn truncate_output(note: &str, limit: usize) -> String {
     if note.len() <= limit {
         return note.to_owned();
     }
@@ -16,8 +16,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notes_keep_their_beginning() {
-        assert_eq!(cut_note("fine", 4), "fine");
-        assert_eq!(cut_note("finer", 4), "fine ... (captured 4 of 5 bytes)");
+    fn truncation_retains_the_beginning() {
+        assert_eq!(truncate_output("fine", 4), "fine");
+        assert_eq!(truncate_output("finer", 4), "fine ... (captured 4 of 5 bytes)");
     }
 }

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Maximum size of a proxy's response to `CONNECT`.
-const MAX_ANSWER: usize = 16 * 1024;
+const MAX_RESPONSE_BYTES: usize = 16 * 1024;
 
 #[derive(Default)]
 struct Settings {
@@ -81,13 +81,13 @@ fn in_network(ip: IpAddr, net: &str, bits: &str) -> bool {
 pub async fn tunnel(stream: &mut TcpStream, address: &str, proxy: &Url) -> Result<(), String> {
     let auth = proxy.basic_auth().map_or_else(String::new, |basic| format!("Proxy-Authorization: {basic}\r\n"));
     let request = format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n{auth}\r\n");
-    let failed = |error: std::io::Error| format!("proxyconnect tcp: {}", super::dial::errno_text(&error));
+    let failed = |error: std::io::Error| format!("proxyconnect tcp: {}", super::dial::errno_message(&error));
     stream.write_all(request.as_bytes()).await.map_err(failed)?;
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"\r\n\r\n") && answer.len() < MAX_ANSWER {
-        answer.push(stream.read_u8().await.map_err(failed)?);
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n\r\n") && response.len() < MAX_RESPONSE_BYTES {
+        response.push(stream.read_u8().await.map_err(failed)?);
     }
-    let first = String::from_utf8_lossy(answer.split(|b| *b == b'\r').next().unwrap_or_default()).into_owned();
+    let first = String::from_utf8_lossy(response.split(|b| *b == b'\r').next().unwrap_or_default()).into_owned();
     let status = first.split_once(' ').map_or("", |(_, status)| status);
     if status.starts_with("200") {
         Ok(())
@@ -111,7 +111,7 @@ mod tests {
             }
             .map(str::to_owned)
         });
-        for (url, wanted) in [
+        for (url, expected) in [
             ("http://example.test/", Some("proxy.test:3128")),
             ("https://example.test/", Some("secure.test:3129")),
             ("http://localhost/", None),
@@ -125,7 +125,7 @@ mod tests {
             ("http://11.1.2.3/", Some("proxy.test:3128")),
         ] {
             let chosen = settings.choose(&Url::parse(url).expect(url)).map(|proxy| proxy.address());
-            assert_eq!(chosen.as_deref(), wanted, "{url}");
+            assert_eq!(chosen.as_deref(), expected, "{url}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //! (`spec/services-and-checks.md` 4 and 5).
 
 use super::CheckSink;
-use super::starts::part_of;
+use super::starts::random_fraction;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ pub struct Outcome {
     /// The check's output.
     pub output: String,
     /// The run could not complete, so the result bypasses the thresholds.
-    pub broken: bool,
+    pub aborted: bool,
 }
 
 impl Outcome {
     /// Creates a result that is subject to the thresholds.
     pub fn new(status: CheckStatus, output: impl Into<String>) -> Outcome {
-        Outcome { status, output: output.into(), broken: false }
+        Outcome { status, output: output.into(), aborted: false }
     }
 
     /// Creates a critical result that is subject to the thresholds.
@@ -56,7 +56,7 @@ impl Schedule {
         tokio::time::sleep(delay).await;
         // Randomize the first interval to desynchronize checks that started together, across agents
         // too.
-        let mut pause = part_of(interval, 0.5);
+        let mut wait = random_fraction(interval, 0.5);
         loop {
             let mut report = |outcome: Outcome| {
                 if let Some(status) = thresholds.count(&check_id, &outcome) {
@@ -64,8 +64,8 @@ impl Schedule {
                 }
             };
             probe.run(&mut report).await;
-            tokio::time::sleep(pause).await;
-            pause = interval;
+            tokio::time::sleep(wait).await;
+            wait = interval;
         }
     }
 }
@@ -95,7 +95,7 @@ impl Thresholds {
 
     /// Counts a result and returns the status to publish, or `None` to leave it unchanged.
     fn count(&mut self, check_id: &str, outcome: &Outcome) -> Option<CheckStatus> {
-        if outcome.broken {
+        if outcome.aborted {
             return Some(outcome.status);
         }
         if outcome.status != CheckStatus::Critical {
@@ -159,8 +159,8 @@ mod tests {
     }
 
     #[test]
-    fn results_count_before_they_are_published() {
-        for (success, warning, critical, results, wanted) in [
+    fn thresholds_delay_status_changes() {
+        for (success, warning, critical, results, expected) in [
             (0, 0, 0, "pcwc", "pcwc"),
             (3, 0, 0, "pcpppp", "pc--pp"),
             (0, 0, 3, "cpcccc", "cp--cc"),
@@ -168,15 +168,15 @@ mod tests {
             (0, 2, 3, "pcccpc", "p-wcp-"),
             (2, 0, 0, "wcwwp", "wc-wp"),
         ] {
-            assert_eq!(published(success, warning, critical, results), wanted, "{success} {warning} {critical}");
+            assert_eq!(published(success, warning, critical, results), expected, "{success} {warning} {critical}");
         }
     }
 
     #[test]
-    fn a_run_that_could_not_be_finished_is_told_at_once() {
+    fn aborted_run_bypasses_the_thresholds() {
         let mut thresholds = Thresholds::new(&CheckType { failures_before_critical: 5, ..CheckType::default() });
         assert_eq!(thresholds.count("x", &Outcome::new(Passing, "")), Some(Passing));
-        let broken = Outcome { broken: true, ..Outcome::critical("Timed out (1s) running check") };
-        assert_eq!(thresholds.count("x", &broken), Some(Critical));
+        let aborted = Outcome { aborted: true, ..Outcome::critical("Timed out (1s) running check") };
+        assert_eq!(thresholds.count("x", &aborted), Some(Critical));
     }
 }

@@ -1,7 +1,7 @@
 //! Script checks, which run a local command and report its exit code and the tail of its output
 //! (`spec/services-and-checks.md` 4, script).
 
-use super::dial::errno_text;
+use super::dial::errno_message;
 use super::output::Tail;
 use super::runner::{Outcome, Probe};
 use futures::future::BoxFuture;
@@ -29,8 +29,8 @@ impl Probe for Script {
     fn run<'a>(&'a self, report: &'a mut (dyn FnMut(Outcome) + Send)) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let mut group = match start(&self.args) {
-                Ok(running) => Group(running),
-                Err(error) => return report(broken(error)),
+                Ok(running) => ProcessGroup(running),
+                Err(error) => return report(aborted(error)),
             };
             let mut output = Tail::new(self.output_max_size);
             let finished = tokio::time::timeout(self.timeout, group.0.finish(|bytes| output.write(bytes))).await;
@@ -44,11 +44,11 @@ impl Probe for Script {
                     let limit = GoDuration::from(self.timeout);
                     let text = output.captured();
                     let gap = if text.is_empty() { "" } else { "\n\n" };
-                    report(broken(format!("Timed out ({limit}) running check{gap}{text}")));
+                    report(aborted(format!("Timed out ({limit}) running check{gap}{text}")));
                     // Reap the process so that runs never overlap.
                     let _ = group.0.child.wait().await;
                 }
-                Err(error) => report(broken(errno_text(&error))),
+                Err(error) => report(aborted(errno_message(&error))),
             }
         })
     }
@@ -57,8 +57,8 @@ impl Probe for Script {
 /// Marks a run that timed out.
 const TIMED_OUT: io::ErrorKind = io::ErrorKind::TimedOut;
 
-fn broken(output: String) -> Outcome {
-    Outcome { status: CheckStatus::Critical, output, broken: true }
+fn aborted(output: String) -> Outcome {
+    Outcome { status: CheckStatus::Critical, output, aborted: true }
 }
 
 fn status_of(exit: ExitStatus) -> CheckStatus {
@@ -80,14 +80,14 @@ fn start(args: &[String]) -> Result<Running, String> {
     }
     let mut command = Command::new(program);
     command.args(&args[1..]).stdin(Stdio::null()).process_group(0);
-    Running::start(&mut command).map_err(|error| format!("fork/exec {program}: {}", errno_text(&error)))
+    Running::start(&mut command).map_err(|error| format!("fork/exec {program}: {}", errno_message(&error)))
 }
 
 /// A command's process group. Dropping it kills the group, unless the command has already exited:
 /// background processes that it left are meant to survive.
-struct Group(Running);
+struct ProcessGroup(Running);
 
-impl Group {
+impl ProcessGroup {
     fn kill(&self) {
         // The child's PID is the group ID, but it can be reused once the child is reaped.
         if let Some(group) = self.0.child.id().and_then(|id| i32::try_from(id).ok()) {
@@ -97,7 +97,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         self.kill();
     }

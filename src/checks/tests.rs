@@ -18,7 +18,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tribune_types::Result as ApiResult;
 
 /// Upper bound for any wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Channel(UnboundedSender<(CheckStatus, String)>);
 
@@ -73,7 +73,7 @@ struct Watched {
 
 impl Watched {
     async fn next(&mut self) -> (CheckStatus, String) {
-        let next = tokio::time::timeout(PATIENCE, self.results.recv()).await;
+        let next = tokio::time::timeout(TEST_TIMEOUT, self.results.recv()).await;
         next.expect("a result in time").expect("the check runs")
     }
 }
@@ -111,16 +111,16 @@ fn silent_socket() -> (TcpSocket, String) {
 }
 
 /// Starts a server that responds to each request with the output of `handler`.
-async fn http_server(answer: impl Fn(&str) -> String + Send + Sync + 'static) -> String {
+async fn http_server(handler: impl Fn(&str) -> String + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("listener");
     let address = listener.local_addr().expect("address").to_string();
-    let answer = Arc::new(answer);
+    let handler = Arc::new(handler);
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let answer = answer.clone();
+            let handler = handler.clone();
             tokio::spawn(async move {
                 let head = read_head(&mut stream).await;
-                let text = answer(&head);
+                let text = handler(&head);
                 if text == "never" {
                     return std::future::pending().await;
                 }
@@ -157,13 +157,13 @@ async fn read_head(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> String {
     head + &String::from_utf8_lossy(&body)
 }
 
-fn answer(status: &str, headers: &str, body: &str) -> String {
+fn http_response(status: &str, headers: &str, body: &str) -> String {
     format!("HTTP/1.1 {status}\r\n{headers}content-length: {}\r\n\r\n{body}", body.len())
 }
 
 #[tokio::test]
-async fn definitions_that_cannot_run_are_refused() {
-    for (id, def, wanted) in [
+async fn definitions_that_cannot_run_are_rejected() {
+    for (id, def, expected) in [
         ("", json!({"TTL": "1s"}), "CheckID missing"),
         ("x", json!({}), "Check is not valid: TTL must be > 0 for TTL checks"),
         ("x", json!({"OSService": "ssh", "Interval": "1s"}), "not implemented"),
@@ -171,15 +171,15 @@ async fn definitions_that_cannot_run_are_refused() {
         let def: CheckType = serde_json::from_value(def).expect("a definition");
         let spec = CheckSpec { check_id: id, def: &def, source: CheckSource::Config, token: "" };
         let prepared = prepare(spec, &env());
-        assert_eq!(prepared.err().map(|error| error.text).as_deref(), Some(wanted));
+        assert_eq!(prepared.err().map(|error| error.message).as_deref(), Some(expected));
     }
 }
 
 #[test]
 fn an_interval_below_the_minimum_is_raised() {
-    for (interval, wanted) in [(10, 1000), (1000, 1000), (7000, 7000)] {
+    for (interval, expected) in [(10, 1000), (1000, 1000), (7000, 7000)] {
         let raised = at_least("x", Duration::from_millis(interval), MIN_INTERVAL);
-        assert_eq!(raised, Duration::from_millis(wanted));
+        assert_eq!(raised, Duration::from_millis(expected));
     }
 }
 
@@ -215,7 +215,7 @@ async fn tls_server(acceptor: tokio_rustls::TlsAcceptor) -> String {
                     return serve_health(stream).await;
                 }
                 read_head(&mut stream).await;
-                let _ = stream.write_all(answer("200 OK", "", "fine").as_bytes()).await;
+                let _ = stream.write_all(http_response("200 OK", "", "fine").as_bytes()).await;
                 let _ = stream.shutdown().await;
             });
         }

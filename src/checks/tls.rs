@@ -6,7 +6,7 @@ pub use tribune_tls::Alpn;
 use rustls::ClientConfig;
 use std::io;
 use std::sync::Arc;
-use tribune_tls::{Certificate, Clients, Configurator, text};
+use tribune_tls::{Certificate, Clients, Configurator, go_errors};
 
 /// Provides TLS client configurations for checks.
 pub struct CheckTls {
@@ -43,9 +43,9 @@ impl CheckTls {
 }
 
 /// Formats a failed handshake with `name` as Go does.
-pub fn error_text(error: &io::Error, name: &str) -> String {
-    match text::tls_error(error) {
-        Some(failed) => text::error_text(failed, name),
-        None => super::dial::errno_text(error),
+pub fn error_message(error: &io::Error, name: &str) -> String {
+    match go_errors::tls_error(error) {
+        Some(failed) => go_errors::error_message(failed, name),
+        None => super::dial::errno_message(error),
     }
 }

@@ -2,7 +2,7 @@
 //! (`spec/services-and-checks.md` 4.2, ttl).
 
 use super::CheckSink;
-use super::output::cut_note;
+use super::output::truncate_output;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Ttl {
 
     /// Applies an update, restarts the TTL and returns the output after truncation.
     pub fn set(&self, status: CheckStatus, output: &str) -> String {
-        let output = cut_note(output, self.output_max_size);
+        let output = truncate_output(output, self.output_max_size);
         {
             let mut state = self.state.lock();
             state.deadline = Instant::now() + self.ttl;

@@ -1,7 +1,7 @@
 //! UDP checks, which send an empty datagram. A reply or a timeout passes, and a socket error such
 //! as connection refused fails (`spec/services-and-checks.md` 4, udp).
 
-use super::dial::{errno_text, resolve, split_host_port};
+use super::dial::{errno_message, resolve, split_host_port};
 use super::runner::{Outcome, Probe};
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
@@ -40,10 +40,11 @@ impl Udp {
         };
         let remote = addresses[0];
         let socket =
-            connect(remote).await.map_err(|error| format!("dial udp {remote}: connect: {}", errno_text(&error)))?;
+            connect(remote).await.map_err(|error| format!("dial udp {remote}: connect: {}", errno_message(&error)))?;
         let local = socket.local_addr().map_or_else(|_| String::new(), |address| address.to_string());
-        let failed =
-            |call: &str, error: &std::io::Error| format!("{call} udp {local}->{remote}: {call}: {}", errno_text(error));
+        let failed = |call: &str, error: &std::io::Error| {
+            format!("{call} udp {local}->{remote}: {call}: {}", errno_message(error))
+        };
         socket.send(&[]).await.map_err(|error| failed("write", &error))?;
         match timeout_at(deadline, socket.recv(&mut [0])).await {
             Ok(received) => received.map(|_| ()).map_err(|error| failed("read", &error)),

@@ -103,7 +103,7 @@ impl Url {
     }
 
     /// Returns `text`, the source of this URL, with the password redacted.
-    pub fn shown(&self, text: &str) -> String {
+    pub fn redacted(&self, text: &str) -> String {
         match (&self.userinfo, text.split_once("://").zip(text.split_once('@'))) {
             (Some(userinfo), Some(((scheme, _), (_, rest)))) if userinfo.contains(':') => {
                 let user = userinfo.split(':').next().unwrap_or_default();
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_are_taken_apart_as_go_does() {
+    fn parsing_matches_go() {
         for (text, address, authority, target) in [
             ("http://127.0.0.1:80/x?y=1#z", "127.0.0.1:80", "127.0.0.1:80", "/x?y=1"),
             ("HTTP://host", "host:80", "host", "/"),
@@ -221,7 +221,7 @@ mod tests {
         let text = "http://joe:secret@h/x";
         let url = Url::parse(text).expect("url");
         assert_eq!(url.basic_auth().as_deref(), Some("Basic am9lOnNlY3JldA=="));
-        assert_eq!(url.shown(text), "http://joe:***@h/x");
+        assert_eq!(url.redacted(text), "http://joe:***@h/x");
         assert_eq!(url.host, "h");
     }
 }

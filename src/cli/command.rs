@@ -1,8 +1,8 @@
 //! The [`Command`] table entry that drives dispatch, help, parsing and completion, and the
 //! [`Context`] that commands run in.
 
-use crate::output::harmless;
-use crate::words;
+use crate::go_flags;
+use crate::output::strip_control_chars;
 use clap::error::{ContextKind, ContextValue, ErrorKind as Fault};
 use clap::{Arg, ArgMatches, Args};
 use std::cell::{OnceCell, RefCell};
@@ -78,8 +78,8 @@ impl Command {
     ///
     /// # Errors
     /// Returns an error if the arguments are invalid or the command fails.
-    pub fn execute(&self, cx: &Context, words: &[OsString]) -> Result<(), Exit> {
-        let matches = parse(self.clap(&cx.program).no_binary_name(true), words).map_err(|error| {
+    pub fn execute(&self, cx: &Context, args: &[OsString]) -> Result<(), Exit> {
+        let matches = parse(self.clap(&cx.program).no_binary_name(true), args).map_err(|error| {
             let name = self.name();
             Exit::error(format!("{error}\nSee '{} {name} -help'.", cx.program))
         })?;
@@ -95,14 +95,14 @@ fn run<F: Run>(cx: &Context, matches: &ArgMatches) -> Result<(), Exit> {
 ///
 /// # Errors
 /// Returns the message that Go's `flag` package would print, with any suggestion on a second line.
-pub fn parse(command: clap::Command, words: &[OsString]) -> Result<ArgMatches, String> {
-    let words = words::for_clap(&command, words)?;
-    command.mut_args(words::as_in_go).try_get_matches_from(words).map_err(|error| explain(&error))
+pub fn parse(command: clap::Command, args: &[OsString]) -> Result<ArgMatches, String> {
+    let args = go_flags::for_clap(&command, args)?;
+    command.mut_args(go_flags::with_go_semantics).try_get_matches_from(args).map_err(|error| explain(&error))
 }
 
 /// Returns the error message for arguments that do not name a subcommand of `group`.
-pub fn parse_names(group: clap::Command, words: &[OsString]) -> String {
-    let first = words.first().map(|word| word.to_string_lossy());
+pub fn unknown_subcommand_message(group: clap::Command, args: &[OsString]) -> String {
+    let first = args.first().map(|word| word.to_string_lossy());
     let first = first.map(|word| {
         word.strip_prefix('-').map_or(word.to_string(), |flag| format!("--{}", flag.trim_start_matches('-')))
     });
@@ -117,30 +117,30 @@ fn explain(error: &clap::Error) -> String {
         _ => "",
     };
     let flag = |kind| text(kind).trim_start_matches('-').split(['=', ' ', '[']).next().unwrap_or_default();
-    let (said, meant) = match error.kind() {
+    let (message, suggestion) = match error.kind() {
         Fault::UnknownArgument => {
-            let meant = Some(flag(ContextKind::SuggestedArg)).filter(|flag| !flag.is_empty());
-            let said = format!("flag provided but not defined: -{}", flag(ContextKind::InvalidArg));
-            (said, meant.map(|flag| format!("-{flag}")))
+            let suggestion = Some(flag(ContextKind::SuggestedArg)).filter(|flag| !flag.is_empty());
+            let message = format!("flag provided but not defined: -{}", flag(ContextKind::InvalidArg));
+            (message, suggestion.map(|flag| format!("-{flag}")))
         }
         Fault::InvalidSubcommand => {
-            let meant = Some(text(ContextKind::SuggestedSubcommand)).filter(|name| !name.is_empty());
-            (format!("Unknown command: {}", text(ContextKind::InvalidSubcommand)), meant.map(str::to_owned))
+            let suggestion = Some(text(ContextKind::SuggestedSubcommand)).filter(|name| !name.is_empty());
+            (format!("Unknown command: {}", text(ContextKind::InvalidSubcommand)), suggestion.map(str::to_owned))
         }
         Fault::ValueValidation => {
             let (value, flag) = (text(ContextKind::InvalidValue), flag(ContextKind::InvalidArg));
             let reason = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
             let is_bool = text(ContextKind::InvalidArg).contains("[=");
-            let said = match is_bool {
+            let message = match is_bool {
                 true => format!("invalid boolean value {value:?} for -{flag}: {reason}"),
                 false => format!("invalid value {value:?} for flag -{flag}: {reason}"),
             };
-            (said, None)
+            (message, None)
         }
         Fault::InvalidUtf8 => ("a flag or argument is not valid UTF-8".to_owned(), None),
         _ => (error.to_string(), None),
     };
-    meant.map_or(said.clone(), |meant| format!("{said}\nDid you mean {meant}?"))
+    suggestion.map_or(message.clone(), |suggestion| format!("{message}\nDid you mean {suggestion}?"))
 }
 
 /// An unsuccessful exit of a command.
@@ -223,10 +223,10 @@ impl Context {
         Context { program, colour: false, out: RefCell::new(out), err: RefCell::new(err), runtime: OnceCell::new() }
     }
 
-    /// Writes a line to stdout. Control characters are removed with [`harmless`], because output
+    /// Writes a line to stdout. Control characters are removed with [`strip_control_chars`], because output
     /// can contain untrusted names.
     pub fn output(&self, text: impl AsRef<str>) {
-        write_line(&mut **self.out.borrow_mut(), harmless(text.as_ref()).as_bytes(), b"\n");
+        write_line(&mut **self.out.borrow_mut(), strip_control_chars(text.as_ref()).as_bytes(), b"\n");
     }
 
     /// Writes raw bytes and a newline to stdout.
@@ -239,9 +239,9 @@ impl Context {
         write_line(&mut **self.out.borrow_mut(), bytes.as_ref(), b"");
     }
 
-    /// Writes a line to stderr, sanitized with [`harmless`].
+    /// Writes a line to stderr, sanitized with [`strip_control_chars`].
     pub fn error(&self, text: impl AsRef<str>) {
-        write_line(&mut **self.err.borrow_mut(), harmless(text.as_ref()).as_bytes(), b"\n");
+        write_line(&mut **self.err.borrow_mut(), strip_control_chars(text.as_ref()).as_bytes(), b"\n");
     }
 
     /// Runs a future to completion on a current-thread runtime.

@@ -5,7 +5,7 @@
 //! the line split into arguments, call `generate candidates`.
 
 use crate::flags::Api;
-use crate::{commands, names, shell, words};
+use crate::{commands, go_flags, names, shell};
 use clap::{Args, FromArgMatches};
 use clap_complete::engine::CompletionCandidate;
 use std::ffi::OsString;
@@ -56,24 +56,24 @@ impl Style {
 }
 
 /// Returns the candidates, quoted for the shell, that can replace the current word.
-pub fn answer(request: Request<'_>) -> Vec<String> {
+pub fn completions(request: Request<'_>) -> Vec<String> {
     let end = request.point.and_then(|point| request.line.char_indices().nth(point)).map(|(at, _)| at);
-    let words = shell::split(&request.line[..end.unwrap_or(request.line.len())]);
-    let Some(last) = words.last() else { return Vec::new() };
-    let texts: Vec<String> = words.iter().skip(1).map(|word| word.text.clone()).collect();
-    let kept = request.word.and_then(|word| last.raw.strip_suffix(word)).map(shell::unquote).unwrap_or_default();
+    let args = shell::split(&request.line[..end.unwrap_or(request.line.len())]);
+    let Some(last) = args.last() else { return Vec::new() };
+    let texts: Vec<String> = args.iter().skip(1).map(|word| word.text.clone()).collect();
+    let prefix = request.word.and_then(|word| last.raw.strip_suffix(word)).map(shell::unquote).unwrap_or_default();
     let mut found: Vec<String> = candidates(&texts).into_iter().map(|(candidate, _)| candidate).collect();
     // zsh drops a trailing space, and a truncated name is worse than no candidate.
     found.retain(|candidate| request.style != Style::Split || !candidate.ends_with(' '));
     let parts =
-        found.into_iter().map(|candidate| candidate.strip_prefix(&*kept).map(str::to_owned).unwrap_or(candidate));
+        found.into_iter().map(|candidate| candidate.strip_prefix(&*prefix).map(str::to_owned).unwrap_or(candidate));
     let quote = |part: String| match request.style {
         Style::Plain => part,
         Style::Quoted => match part.strip_prefix("~/").filter(|_| last.raw.starts_with("~/")) {
             Some(below) => format!("~/{}", shell::quote(below, None)),
             None => shell::quote(&part, last.open),
         },
-        Style::Split => shell::without_blanks(&part),
+        Style::Split => shell::quote_without_spaces(&part),
     };
     parts.map(quote).collect()
 }
@@ -94,12 +94,12 @@ pub fn candidates(typed: &[String]) -> Vec<(String, String)> {
         return flags.map(|(flag, about)| ((*flag).to_owned(), (*about).to_owned())).collect();
     }
     let begins = matches!(last, "-" | "--");
-    let words: Vec<OsString> = rest.iter().map(String::as_str).chain([last]).map(OsString::from).collect();
+    let args: Vec<OsString> = rest.iter().map(String::as_str).chain([last]).map(OsString::from).collect();
     let line = match command.has_subcommands() {
-        true if rest.is_empty() => Ok(words),
+        true if rest.is_empty() => Ok(args),
         true => return Vec::new(),
-        false if begins => words::for_clap(&command, &words[..rest.len()]),
-        false => words::for_clap(&command, &words),
+        false if begins => go_flags::for_clap(&command, &args[..rest.len()]),
+        false => go_flags::for_clap(&command, &args),
     };
     let Ok(mut line) = line else { return Vec::new() };
     if begins {
@@ -109,13 +109,13 @@ pub fn candidates(typed: &[String]) -> Vec<(String, String)> {
         }
         line.push("--".into());
     }
-    names::ASKED.set(asked(&line));
+    names::API_OVERRIDES.set(api_overrides(&line));
     // clap expects two dashes and `--flag=value` in a single argument.
     let word = line.last().map(|word| word.to_string_lossy().into_owned()).unwrap_or_default();
     let before = word.strip_suffix(last).unwrap_or_default().to_owned();
     line.insert(0, OsString::new());
-    let place = line.len() - 1;
-    let found = clap_complete::engine::complete(&mut command, line, place, None).unwrap_or_default();
+    let cursor = line.len() - 1;
+    let found = clap_complete::engine::complete(&mut command, line, cursor, None).unwrap_or_default();
     let shown = |candidate: &CompletionCandidate| {
         let text = candidate.get_value().to_str()?.strip_prefix(&before)?;
         let about = candidate.get_help().map(ToString::to_string).unwrap_or_default();
@@ -130,7 +130,7 @@ pub fn candidates(typed: &[String]) -> Vec<(String, String)> {
 }
 
 /// Extracts the API connection flags from a partial command line.
-fn asked(line: &[OsString]) -> tribune_client::Overrides {
+fn api_overrides(line: &[OsString]) -> tribune_client::Overrides {
     let command = <Api>::augment_args(clap::Command::new("")).no_binary_name(true).ignore_errors(true);
     let known = |word: &&OsString| {
         let word = word.to_string_lossy();
@@ -138,7 +138,7 @@ fn asked(line: &[OsString]) -> tribune_client::Overrides {
         word.contains('=') && command.get_arguments().any(|arg| arg.get_long() == Some(name))
     };
     let known: Vec<OsString> = line.iter().take_while(|word| *word != "--").filter(known).cloned().collect();
-    let matches = command.mut_args(words::as_in_go).try_get_matches_from(known);
+    let matches = command.mut_args(go_flags::with_go_semantics).try_get_matches_from(known);
     let api = matches.ok().and_then(|matches| <Api>::from_arg_matches(&matches).ok());
     api.unwrap_or_default().overrides()
 }
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     fn complete(line: &str) -> Vec<String> {
-        answer(Request { line, ..Request::default() })
+        completions(Request { line, ..Request::default() })
     }
 
     #[test]
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_have_one_dash_and_end_at_the_first_word() {
+    fn flags_have_one_dash_and_end_at_the_first_positional() {
         assert_eq!(complete("tribune kv get -det"), ["-detailed"]);
         assert_eq!(complete("tribune kv get --det"), ["--detailed"]);
         assert!(complete("tribune kv get -").contains(&"-detailed".to_string()));
@@ -181,26 +181,26 @@ mod tests {
     }
 
     #[test]
-    fn values_of_flags_are_offered_behind_a_blank_and_behind_an_equals_sign() {
+    fn flag_values_complete_after_space_or_equals_sign() {
         assert_eq!(complete("tribune watch -type key"), ["key", "keyprefix"]);
         assert_eq!(complete("tribune watch -type=key"), ["-type=key", "-type=keyprefix"]);
         assert_eq!(complete("tribune monitor -log-level d"), ["debug"]);
         assert_eq!(complete("tribune kv get -separator "), Vec::<String>::new());
         let bash =
             Request { line: "tribune watch -type=key", word: Some("key"), style: Style::Quoted, ..Request::default() };
-        assert_eq!(answer(bash), ["key", "keyprefix"], "bash preserves the text before the value");
+        assert_eq!(completions(bash), ["key", "keyprefix"], "bash preserves the text before the value");
     }
 
     #[test]
-    fn what_stands_behind_the_cursor_does_not_count() {
+    fn text_after_the_cursor_is_ignored() {
         let request = Request { line: "tribune kv ge xyz", point: Some(13), ..Request::default() };
-        assert_eq!(answer(request), ["get"]);
+        assert_eq!(completions(request), ["get"]);
     }
 
     #[test]
-    fn the_agent_of_the_line_is_asked() {
+    fn api_flags_on_the_line_are_used_for_lookups() {
         let line = ["--token=x", "--stale", "--datacenter=d", "--separator=y", "--", "--token=z"];
-        let overrides = asked(&line.map(OsString::from));
+        let overrides = api_overrides(&line.map(OsString::from));
         assert_eq!((overrides.token.as_deref(), overrides.datacenter.as_deref()), (Some("x"), Some("d")));
     }
 }

@@ -10,14 +10,14 @@ use tribune_client::{Client, Settings};
 /// Returns `Error connecting to Consul agent: ...` if the address, token file or CA file is invalid
 /// (`spec/cli.md` 7.1).
 pub fn connect<S: Group, T: Group>(cx: &Context, api: &Api<S, T>) -> Result<Client, Exit> {
-    connect_saying(cx, api, "Error connecting to Consul agent")
+    connect_with_context(cx, api, "Error connecting to Consul agent")
 }
 
 /// Like [`connect`], but prefixes errors with `failure`.
 ///
 /// # Errors
 /// Fails in the same cases as [`connect`].
-pub fn connect_saying<S: Group, T: Group>(cx: &Context, api: &Api<S, T>, failure: &str) -> Result<Client, Exit> {
+pub fn connect_with_context<S: Group, T: Group>(cx: &Context, api: &Api<S, T>, failure: &str) -> Result<Client, Exit> {
     settings(cx, api).and_then(Client::new).map_err(|error| Exit::error(format!("{failure}: {error}")))
 }
 

@@ -45,7 +45,7 @@ mod tests {
     use std::ffi::OsString;
 
     #[test]
-    fn text_stands_for_itself_and_an_at_sign_names_a_file() {
+    fn literal_is_used_as_is_and_at_sign_reads_a_file() {
         assert_eq!(load(OsStr::new("-foo")), Ok(b"-foo".to_vec()));
         assert_eq!(load(OsStr::new("")), Ok(Vec::new()));
         let file = tempfile::NamedTempFile::new().expect("temporary file");

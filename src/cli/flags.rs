@@ -5,7 +5,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use tribune_client::{Overrides, Params};
 
-use crate::names::{Known, one_of};
+use crate::names::{NameSource, one_of};
 use crate::output::json;
 use crate::{Context, Exit};
 
@@ -45,7 +45,7 @@ pub struct Agent {
 #[command(next_help_heading = "HTTP API Options")]
 pub struct Server {
     /// Datacenter to query. Defaults to the agent's own.
-    #[arg(long, add = Known::Datacenters.completer())]
+    #[arg(long, add = NameSource::Datacenters.completer())]
     pub datacenter: Option<String>,
     /// Allow any server to serve reads, not only the leader. This is faster, but results may be
     /// stale. Has no effect on writes.
@@ -184,8 +184,8 @@ pub fn map(pairs: &[Pair]) -> BTreeMap<String, String> {
 ///
 /// # Errors
 /// Returns an error if there are any.
-pub fn no_words(words: &[String]) -> Result<(), Exit> {
-    match words.len() {
+pub fn reject_args(args: &[String]) -> Result<(), Exit> {
+    match args.len() {
         0 => Ok(()),
         got => Err(Exit::error(format!("Too many arguments (expected 0, got {got})"))),
     }
@@ -196,7 +196,7 @@ pub fn no_words(words: &[String]) -> Result<(), Exit> {
 /// # Errors
 /// Returns an error if the value is empty, so that an unset shell variable does not select
 /// everything.
-pub fn chosen(text: &str) -> Result<String, String> {
+pub fn non_empty(text: &str) -> Result<String, String> {
     match text {
         "" => Err("must not be empty; omit the flag to select everything".to_owned()),
         text => Ok(text.to_owned()),
@@ -211,12 +211,12 @@ pub fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(NO_VALUE.to_owned()),
+        _ => Err(PARSE_ERROR.to_owned()),
     }
 }
 
 /// Go's message for a flag value that does not parse.
-const NO_VALUE: &str = "parse error";
+const PARSE_ERROR: &str = "parse error";
 
 /// Parses a number like Go's `strconv.ParseUint(text, 0, 64)`. It may have a `0x`, `0o`, `0b` or
 /// `0` prefix, in which case `_` may separate digits.
@@ -235,7 +235,7 @@ pub fn parse_uint(text: &str) -> Result<u64, String> {
     let misplaced = digits.ends_with('_') || digits.contains("__") || (base == 10 && digits.contains('_'));
     let digits = digits.replace('_', "");
     if misplaced || digits.is_empty() || !digits.chars().all(|c| c.is_digit(base)) {
-        return Err(NO_VALUE.to_owned());
+        return Err(PARSE_ERROR.to_owned());
     }
     u64::from_str_radix(&digits, base).map_err(|_| "value out of range".to_owned())
 }

@@ -1,7 +1,7 @@
 //! `-autocomplete-install` and `-autocomplete-uninstall`: edits the rc file of each of the user's
 //! shells (`spec/cli.md` 1).
 
-use crate::draft;
+use crate::atomic_file;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -13,19 +13,19 @@ struct Target {
     /// The lines to add, or the whole content.
     text: String,
     /// The shell's configuration directory, if the file contains only our completion (fish).
-    folder: Option<PathBuf>,
+    dir: Option<PathBuf>,
 }
 
 /// Returns a target for each shell that is configured under `home`.
 fn targets(home: &Path, program: &str, binary: &str) -> Vec<Target> {
     let mut targets = Vec::new();
     if let Some(file) = [".bashrc", ".bash_profile"].iter().map(|name| home.join(name)).find(|file| file.exists()) {
-        targets.push(Target { file, text: format!("complete -C {binary} {program}\n"), folder: None });
+        targets.push(Target { file, text: format!("complete -C {binary} {program}\n"), dir: None });
     }
     let zshrc = home.join(".zshrc");
     if zshrc.exists() {
         let text = format!("autoload -U +X bashcompinit && bashcompinit\ncomplete -o nospace -C {binary} {program}\n");
-        targets.push(Target { file: zshrc, text, folder: None });
+        targets.push(Target { file: zshrc, text, dir: None });
     }
     let fish = home.join(".config/fish");
     if fish.is_dir() {
@@ -34,7 +34,7 @@ fn targets(home: &Path, program: &str, binary: &str) -> Vec<Target> {
              and set COMP_LINE \"$COMP_LINE \"\n    {binary}\nend\ncomplete -f -c {program} -a \"(__complete_{program})\"\n\n"
         );
         let file = fish.join("completions").join(format!("{program}.fish"));
-        targets.push(Target { file, text, folder: Some(fish) });
+        targets.push(Target { file, text, dir: Some(fish) });
     }
     targets
 }
@@ -56,10 +56,10 @@ impl Target {
     fn install(&self) -> Result<(), String> {
         let old = self.content()?;
         if lines(&old).any(|line| line == self.mark()) {
-            let at = if self.folder.is_some() { "at" } else { "in" };
+            let at = if self.dir.is_some() { "at" } else { "in" };
             return Err(format!("already installed {at} {}", self.file.display()));
         }
-        let old = if self.folder.is_some() { Vec::new() } else { old };
+        let old = if self.dir.is_some() { Vec::new() } else { old };
         let mut new = old.clone();
         new.push(b'\n');
         // A line that another program's completion put there is not repeated.
@@ -73,10 +73,10 @@ impl Target {
     fn uninstall(&self) -> Result<(), String> {
         let old = self.content()?;
         if !lines(&old).any(|line| line == self.mark()) {
-            let place = self.folder.as_ref().unwrap_or(&self.file);
-            return Err(format!("does not installed in {}", place.display()));
+            let location = self.dir.as_ref().unwrap_or(&self.file);
+            return Err(format!("does not installed in {}", location.display()));
         }
-        if self.folder.is_some() {
+        if self.dir.is_some() {
             return fs::remove_file(&self.file).map_err(|error| self.failure("remove", &error));
         }
         let rest: Vec<u8> =
@@ -86,7 +86,9 @@ impl Target {
 
     fn write(&self, text: &[u8]) -> Result<(), String> {
         let directory = self.file.parent().map_or(Ok(()), fs::create_dir_all);
-        directory.and_then(|()| draft::write(&self.file, text, true)).map_err(|error| self.failure("open", &error))
+        directory
+            .and_then(|()| atomic_file::write(&self.file, text, true))
+            .map_err(|error| self.failure("open", &error))
     }
 
     fn failure(&self, action: &str, error: &std::io::Error) -> String {
@@ -146,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_a_link_or_no_text_keeps_what_it_is_and_holds() {
+    fn symlinked_non_utf8_rc_file_is_preserved() {
         let home = tempfile::tempdir().expect("temporary directory");
         let (rc, dotfile) = (home.path().join(".bashrc"), home.path().join("dotfile"));
         let old = b"alias caf\xe9=x\n";
@@ -160,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_home_without_shells_is_told() {
+    fn home_without_shells_is_an_error() {
         let home = tempfile::tempdir().expect("temporary directory");
         for (install, text) in
             [(true, "Did not find any shells to install"), (false, "Did not find any shells to uninstall")]

@@ -6,13 +6,14 @@
 //! tables or JSON to stdout through its [`Context`], and fails by returning an [`Exit`], whose
 //! message goes to stderr.
 
+pub mod atomic_file;
 pub mod command;
 pub mod commands;
 pub mod complete;
 pub mod connect;
 pub mod data;
-pub mod draft;
 pub mod flags;
+pub mod go_flags;
 pub mod help;
 pub mod install;
 pub mod man;
@@ -22,7 +23,6 @@ pub mod pattern;
 pub mod shell;
 mod signals;
 mod watchdog;
-pub mod words;
 
 pub use command::{Command, Context, Exit, OrExit, Run};
 
@@ -44,7 +44,7 @@ pub fn run(args: Vec<OsString>) -> i32 {
             word: word.as_deref(),
             style: complete::Style::of(|name| std::env::var_os(name).is_some()),
         };
-        complete::answer(request).iter().for_each(|word| cx.output(word));
+        complete::completions(request).iter().for_each(|word| cx.output(word));
         return 0;
     }
     dispatch(&cx, args.get(1..).unwrap_or_default())
@@ -60,7 +60,7 @@ struct Request<'a> {
     uninstall: bool,
     top_flags: bool,
     command: Option<&'static Command>,
-    known_words: bool,
+    has_command: bool,
     #[debug("{}", hidden(args))]
     args: &'a [OsString],
 }
@@ -72,24 +72,24 @@ impl std::fmt::Debug for Command {
 }
 
 impl<'a> Request<'a> {
-    fn read(words: &'a [OsString]) -> Request<'a> {
+    fn read(args: &'a [OsString]) -> Request<'a> {
         let mut request = Request::default();
-        for (position, word) in words.iter().enumerate() {
+        for (position, word) in args.iter().enumerate() {
             let word = word.to_string_lossy();
             match &*word {
                 "--" => break,
                 "-h" | "-help" | "--help" => request.help = true,
                 "-autocomplete-install" | "--autocomplete-install" => request.install = true,
                 "-autocomplete-uninstall" | "--autocomplete-uninstall" => request.uninstall = true,
-                "-v" | "-version" | "--version" if !request.known_words => request.version = true,
-                word if request.known_words || word.is_empty() => {}
+                "-v" | "-version" | "--version" if !request.has_command => request.version = true,
+                word if request.has_command || word.is_empty() => {}
                 word if word.starts_with('-') => request.top_flags = true,
                 _ => {
-                    request.known_words = true;
-                    let path = command_words(&words[position..]);
+                    request.has_command = true;
+                    let path = command_path(&args[position..]);
                     request.command = find(&path);
                     let used = request.command.map_or(0, |command| command.path.len());
-                    request.args = &words[position + used..];
+                    request.args = &args[position + used..];
                 }
             }
         }
@@ -99,25 +99,25 @@ impl<'a> Request<'a> {
 
 /// Returns the leading arguments that can be part of a command name, stopping at one that is empty,
 /// contains a space or starts with a dash.
-fn command_words(words: &[OsString]) -> Vec<String> {
-    let texts = words.iter().map(|word| word.to_string_lossy().into_owned());
+fn command_path(args: &[OsString]) -> Vec<String> {
+    let texts = args.iter().map(|word| word.to_string_lossy().into_owned());
     texts.take_while(|word| !word.is_empty() && !word.contains(' ') && !word.starts_with('-')).collect()
 }
 
 /// Returns the command with the longest path that is a prefix of `args`.
-fn find(words: &[String]) -> Option<&'static Command> {
+fn find(args: &[String]) -> Option<&'static Command> {
     let begins = |command: &&&'static Command| {
-        command.path.len() <= words.len() && command.path.iter().zip(words).all(|(a, b)| a == b)
+        command.path.len() <= args.len() && command.path.iter().zip(args).all(|(a, b)| a == b)
     };
     commands::ALL.iter().chain(commands::HIDDEN).filter(begins).max_by_key(|command| command.path.len()).copied()
 }
 
-fn dispatch(cx: &Context, words: &[OsString]) -> i32 {
-    let request = Request::read(words);
+fn dispatch(cx: &Context, args: &[OsString]) -> i32 {
+    let request = Request::read(args);
     if request.version {
         return execute(cx, &commands::version::COMMAND, &[]);
     }
-    if request.help && !request.known_words {
+    if request.help && !request.has_command {
         cx.content(help::top_level(&cx.program, cx.colour));
         return 0;
     }
@@ -125,7 +125,7 @@ fn dispatch(cx: &Context, words: &[OsString]) -> i32 {
         return autocomplete(cx, request.install, request.uninstall);
     }
     match request.command {
-        None if request.known_words => {
+        None if request.has_command => {
             cx.error(unknown(&cx.program, &[], request.args));
             127
         }
@@ -156,18 +156,18 @@ fn dispatch(cx: &Context, words: &[OsString]) -> i32 {
 
 /// Returns the error message for an unknown command. `args` are the arguments after the group
 /// `path`.
-fn unknown(program: &str, path: &[&str], words: &[OsString]) -> String {
+fn unknown(program: &str, path: &[&str], args: &[OsString]) -> String {
     let mut name: Vec<_> = path.iter().map(|word| (*word).to_owned()).collect();
-    name.extend(command_words(words));
+    name.extend(command_path(args));
     let name = name.join(" ");
     let is_absent = |(absent, _): &&(&str, &str)| name == *absent || name.starts_with(&format!("{absent} "));
     if let Some((absent, instead)) = commands::ABSENT.iter().find(is_absent) {
         return format!("{program} does not implement Consul's '{absent}' command. {instead}");
     }
     let group = commands::tree(program, path).no_binary_name(true);
-    let said = command::parse_names(group, words);
+    let message = command::unknown_subcommand_message(group, args);
     let help = [&[program], path, &["-help"]].concat().join(" ");
-    format!("{said}\nSee '{help}'.")
+    format!("{message}\nSee '{help}'.")
 }
 
 fn autocomplete(cx: &Context, install: bool, uninstall: bool) -> i32 {
@@ -186,11 +186,11 @@ fn autocomplete(cx: &Context, install: bool, uninstall: bool) -> i32 {
     }
 }
 
-fn execute(cx: &Context, command: &Command, words: &[OsString]) -> i32 {
-    let Err(exit) = command.execute(cx, words) else { return 0 };
+fn execute(cx: &Context, command: &Command, args: &[OsString]) -> i32 {
+    let Err(exit) = command.execute(cx, args) else { return 0 };
     if let Some(message) = exit.message {
         cx.error(&message);
-        if NOBODY.iter().any(|reason| message.trim_end().ends_with(reason)) {
+        if NO_LISTENER_ERRORS.iter().any(|reason| message.trim_end().ends_with(reason)) {
             cx.error(format!(
                 "No agent is listening at that address. Start a development agent with '{0} agent -dev', or set -http-addr or \
                  CONSUL_HTTP_ADDR to reach another one.",
@@ -205,7 +205,7 @@ fn execute(cx: &Context, command: &Command, words: &[OsString]) -> i32 {
 }
 
 /// Suffixes of error messages that mean no agent is listening.
-const NOBODY: [&str; 2] = ["connect: connection refused", "connect: no such file or directory"];
+const NO_LISTENER_ERRORS: [&str; 2] = ["connect: connection refused", "connect: no such file or directory"];
 
 /// Returns when the command receives SIGINT, SIGTERM, SIGHUP or SIGQUIT.
 async fn interrupted() {
@@ -244,18 +244,18 @@ mod tests {
     }
 
     /// Exit code, stdout and stderr of a command line.
-    fn outcome(words: &[&str]) -> (i32, String, String) {
+    fn outcome(args: &[&str]) -> (i32, String, String) {
         let (out, err) = (Captured::default(), Captured::default());
         let cx = Context::new("tribune".into(), Box::new(out.clone()), Box::new(err.clone()));
-        let code = dispatch(&cx, &words.iter().map(OsString::from).collect::<Vec<_>>());
+        let code = dispatch(&cx, &args.iter().map(OsString::from).collect::<Vec<_>>());
         (code, out.text(), err.text())
     }
 
     #[test]
     fn without_a_command_all_are_listed_on_stderr() {
-        for words in [&[][..], &["-http-addr=x"]] {
-            let (code, out, err) = outcome(words);
-            assert_eq!((code, out.as_str()), (127, ""), "{words:?}");
+        for args in [&[][..], &["-http-addr=x"]] {
+            let (code, out, err) = outcome(args);
+            assert_eq!((code, out.as_str()), (127, ""), "{args:?}");
             assert!(
                 err.starts_with("Usage: tribune [--version] [--help] <command> [<args>]\n\nSubcommands:\n"),
                 "{err}"
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_command_is_named_with_the_nearest_one_and_without_a_listing() {
+    fn unknown_command_error_suggests_the_closest_match() {
         let cases = [
             (&["nosuch"][..], 127, "Unknown command: nosuch\nSee 'tribune -help'.\n"),
             (&["member"], 127, "Unknown command: member\nDid you mean members?\nSee 'tribune -help'.\n"),
@@ -277,16 +277,16 @@ mod tests {
                  services: use 'services export'.\n",
             ),
         ];
-        for (words, code, error) in cases {
-            assert_eq!(outcome(words), (code, String::new(), error.to_owned()), "{words:?}");
+        for (args, code, error) in cases {
+            assert_eq!(outcome(args), (code, String::new(), error.to_owned()), "{args:?}");
         }
     }
 
     #[test]
     fn help_goes_to_stdout_from_anywhere_before_the_double_dash() {
-        for words in [&["-h"][..], &["--help", "-x"]] {
-            assert_eq!(outcome(words).0, 0);
-            assert!(outcome(words).1.starts_with("Usage: tribune [--version]"));
+        for args in [&["-h"][..], &["--help", "-x"]] {
+            assert_eq!(outcome(args).0, 0);
+            assert!(outcome(args).1.starts_with("Usage: tribune [--version]"));
         }
         let (code, out, err) = outcome(&["kv", "get", "key", "-help"]);
         assert_eq!((code, err.as_str()), (0, ""));
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_left_of_the_command_are_refused() {
+    fn flags_before_the_command_are_rejected() {
         let (code, out, err) = outcome(&["-http-addr=x", "kv", "get", "k"]);
         assert_eq!((code, out.as_str()), (1, ""));
         let first = "Invalid flags before the subcommand. If these flags are for\nthe subcommand, please put them after the subcommand.\n\nSee 'tribune kv get -help'.";
@@ -322,10 +322,10 @@ mod tests {
     }
 
     #[test]
-    fn flag_errors_name_the_flag_and_the_nearest_one() {
+    fn unknown_flag_error_suggests_the_closest_match() {
         let (code, _, err) = outcome(&["operator", "raft", "list-peers", "-stael"]);
-        let said = "flag provided but not defined: -stael\nDid you mean -stale?\nSee 'tribune operator raft list-peers -help'.\n";
-        assert_eq!((code, err.as_str()), (1, said));
+        let expected = "flag provided but not defined: -stael\nDid you mean -stale?\nSee 'tribune operator raft list-peers -help'.\n";
+        assert_eq!((code, err.as_str()), (1, expected));
     }
 
     #[test]
@@ -348,13 +348,13 @@ mod tests {
                 "Error connecting to Consul agent: Unknown protocol scheme: foo\n",
             ),
         ];
-        for (words, error) in cases {
-            assert_eq!(outcome(words), (1, String::new(), error.to_string()), "{words:?}");
+        for (args, error) in cases {
+            assert_eq!(outcome(args), (1, String::new(), error.to_string()), "{args:?}");
         }
     }
 
     #[test]
-    fn every_command_has_a_parent_and_tells_how_to_use_it() {
+    fn every_command_has_a_parent_and_usage_text() {
         for command in commands::ALL {
             let parent = &command.path[..command.path.len() - 1];
             assert!(parent.is_empty() || commands::ALL.iter().any(|c| c.path == parent), "{command:?} has no parent");

@@ -107,7 +107,7 @@ fn page(program: &str, command: Option<&Command>, date: DateTime<Utc>) -> std::i
     let tree = if command.is_some() { tree } else { tree.about(ABOUT) };
     let usage = command.map_or("Usage: {program} [--version] [--help] <command> [<args>]", |command| command.usage);
     let usage = usage.replace("{program}", program);
-    let speaks = command.is_none() || tree.get_arguments().any(|arg| arg.get_long() == Some("http-addr"));
+    let uses_api = command.is_none() || tree.get_arguments().any(|arg| arg.get_long() == Some("http-addr"));
     let (has_flags, has_children) = (tree.get_arguments().any(|arg| !arg.is_hide_set()), tree.has_subcommands());
     let man =
         Man::new(tree).title(page.to_uppercase()).date(date.format("%Y-%m-%d").to_string()).manual("User Commands");
@@ -131,7 +131,7 @@ fn page(program: &str, command: Option<&Command>, date: DateTime<Utc>) -> std::i
         man.render_subcommands_section(&mut text)?;
     }
     let mut roff = Roff::new();
-    let shared = if speaks { CLIENT_ENVIRONMENT } else { &[] };
+    let shared = if uses_api { CLIENT_ENVIRONMENT } else { &[] };
     section(&mut roff, "ENVIRONMENT", rows(ENVIRONMENT, &called).chain(shared), program);
     section(&mut roff, "FILES", rows(FILES, &called), program);
     let usual = [("0", "Success."), ("1", "The command failed, or its arguments are wrong.")];
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_has_what_the_help_has() {
+    fn page_contains_the_help_content() {
         let command = ALL.iter().find(|command| command.path == ["kv", "get"]);
         let text = page("tribune", command.copied(), DateTime::UNIX_EPOCH).expect("a text");
         for part in [

@@ -12,17 +12,17 @@ use std::time::Duration;
 use tribune_client::{Client, Overrides, Params, Path, Settings};
 
 /// Time limit for the lookup. Together with shell and program startup, it stays below 100 ms.
-pub const PATIENCE: Duration = Duration::from_millis(50);
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_millis(50);
 
 thread_local! {
     /// The API flags of the line being completed. They are stored here because completers receive
     /// only the current word.
-    pub static ASKED: RefCell<Overrides> = RefCell::default();
+    pub static API_OVERRIDES: RefCell<Overrides> = RefCell::default();
 }
 
 /// A kind of name that can be fetched from the agent for completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Known {
+pub enum NameSource {
     /// KV keys, one path segment at a time.
     Keys,
     /// IDs of the agent's own services.
@@ -61,19 +61,21 @@ pub enum Known {
     Peers,
 }
 
-impl Known {
+impl NameSource {
     /// Returns a completer that offers these names.
     pub fn completer(self) -> ArgValueCompleter {
-        ArgValueCompleter::new(move |typed: &OsStr| candidates(&self.ask(&typed.to_string_lossy()), typed))
+        ArgValueCompleter::new(move |typed: &OsStr| {
+            candidates(&self.fetch_with_timeout(&typed.to_string_lossy()), typed)
+        })
     }
 
     /// Fetches the names from the agent. The request runs on its own thread, which is abandoned on
     /// timeout, because resolving the address or loading certificates can block.
-    fn ask(self, typed: &str) -> Vec<String> {
-        let (asked, typed) = (ASKED.take(), typed.to_owned());
+    fn fetch_with_timeout(self, typed: &str) -> Vec<String> {
+        let (overrides, typed) = (API_OVERRIDES.take(), typed.to_owned());
         let (send, receive) = mpsc::channel();
-        std::thread::spawn(move || send.send(answer(self, asked, &typed)));
-        receive.recv_timeout(PATIENCE).ok().flatten().unwrap_or_default()
+        std::thread::spawn(move || send.send(fetch_names(self, overrides, &typed)));
+        receive.recv_timeout(LOOKUP_TIMEOUT).ok().flatten().unwrap_or_default()
     }
 }
 
@@ -87,14 +89,14 @@ fn candidates(names: &[impl AsRef<str>], typed: &OsStr) -> Vec<CompletionCandida
     names.filter(|name| name.as_bytes().starts_with(typed.as_encoded_bytes())).map(CompletionCandidate::new).collect()
 }
 
-fn answer(known: Known, asked: Overrides, typed: &str) -> Option<Vec<String>> {
-    let settings = Settings::resolve(asked, &|name| std::env::var(name).ok()).ok()?;
+fn fetch_names(source: NameSource, overrides: Overrides, typed: &str) -> Option<Vec<String>> {
+    let settings = Settings::resolve(overrides, &|name| std::env::var(name).ok()).ok()?;
     let client = Client::new(settings).ok()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    let (path, params) = question(known, typed);
-    let answer: Json = runtime.block_on(client.get(path, params.with("stale", ""))).ok()?;
-    let mut names = names(known, &answer);
-    if matches!(known, Known::Keys) && typed.starts_with('/') {
+    let (path, params) = lookup_request(source, typed);
+    let response: Json = runtime.block_on(client.get(path, params.with("stale", ""))).ok()?;
+    let mut names = names(source, &response);
+    if matches!(source, NameSource::Keys) && typed.starts_with('/') {
         // Keys are stored without a leading slash, but the commands accept one.
         names.iter_mut().for_each(|name| name.insert(0, '/'));
     }
@@ -102,50 +104,55 @@ fn answer(known: Known, asked: Overrides, typed: &str) -> Option<Vec<String>> {
 }
 
 /// Returns the path and query parameters of a lookup.
-fn question(known: Known, typed: &str) -> (Path, Params) {
-    let path = match known {
-        Known::Keys => {
+fn lookup_request(source: NameSource, typed: &str) -> (Path, Params) {
+    let path = match source {
+        NameSource::Keys => {
             let typed = typed.strip_prefix('/').unwrap_or(typed);
-            let folder = typed.rfind('/').map_or("", |end| &typed[..=end]);
-            return (Path::from("/v1/kv").key(folder), Params::new().with("keys", "").with("separator", "/"));
+            let dir = typed.rfind('/').map_or("", |end| &typed[..=end]);
+            return (Path::from("/v1/kv").key(dir), Params::new().with("keys", "").with("separator", "/"));
         }
-        Known::ServiceIds => "/v1/agent/services",
-        Known::Services => "/v1/catalog/services",
-        Known::Nodes => "/v1/catalog/nodes",
-        Known::Members => "/v1/agent/members",
-        Known::Datacenters => "/v1/catalog/datacenters",
-        Known::PeerIds | Known::PeerAddresses => "/v1/operator/raft/configuration",
-        Known::Events => "/v1/event/list",
-        Known::Tokens => "/v1/acl/tokens",
-        Known::PolicyIds | Known::PolicyNames => "/v1/acl/policies",
-        Known::RoleIds | Known::RoleNames => "/v1/acl/roles",
-        Known::AuthMethods => "/v1/acl/auth-methods",
-        Known::BindingRules => "/v1/acl/binding-rules",
-        Known::Templates => "/v1/acl/templated-policies",
-        Known::Peers => "/v1/peerings",
+        NameSource::ServiceIds => "/v1/agent/services",
+        NameSource::Services => "/v1/catalog/services",
+        NameSource::Nodes => "/v1/catalog/nodes",
+        NameSource::Members => "/v1/agent/members",
+        NameSource::Datacenters => "/v1/catalog/datacenters",
+        NameSource::PeerIds | NameSource::PeerAddresses => "/v1/operator/raft/configuration",
+        NameSource::Events => "/v1/event/list",
+        NameSource::Tokens => "/v1/acl/tokens",
+        NameSource::PolicyIds | NameSource::PolicyNames => "/v1/acl/policies",
+        NameSource::RoleIds | NameSource::RoleNames => "/v1/acl/roles",
+        NameSource::AuthMethods => "/v1/acl/auth-methods",
+        NameSource::BindingRules => "/v1/acl/binding-rules",
+        NameSource::Templates => "/v1/acl/templated-policies",
+        NameSource::Peers => "/v1/peerings",
     };
     (path.into(), Params::new())
 }
 
 /// Extracts the names from a response.
-fn names(known: Known, answer: &Json) -> Vec<String> {
+fn names(source: NameSource, response: &Json) -> Vec<String> {
     let text = |value: &Json| value.as_str().map(str::to_owned);
     let field = |list: &Json, name: &str| -> Vec<String> {
         list.as_array().into_iter().flatten().filter_map(|row| text(&row[name])).collect()
     };
-    match known {
-        Known::Keys | Known::Datacenters => answer.as_array().into_iter().flatten().filter_map(text).collect(),
-        Known::ServiceIds | Known::Services | Known::Templates => {
-            answer.as_object().into_iter().flat_map(|map| map.keys().cloned()).collect()
+    match source {
+        NameSource::Keys | NameSource::Datacenters => {
+            response.as_array().into_iter().flatten().filter_map(text).collect()
         }
-        Known::Nodes => field(answer, "Node"),
-        Known::Members | Known::Events | Known::PolicyNames | Known::RoleNames | Known::AuthMethods | Known::Peers => {
-            field(answer, "Name")
+        NameSource::ServiceIds | NameSource::Services | NameSource::Templates => {
+            response.as_object().into_iter().flat_map(|map| map.keys().cloned()).collect()
         }
-        Known::PolicyIds | Known::RoleIds | Known::BindingRules => field(answer, "ID"),
-        Known::Tokens => field(answer, "AccessorID"),
-        Known::PeerIds => field(&answer["Servers"], "ID"),
-        Known::PeerAddresses => field(&answer["Servers"], "Address"),
+        NameSource::Nodes => field(response, "Node"),
+        NameSource::Members
+        | NameSource::Events
+        | NameSource::PolicyNames
+        | NameSource::RoleNames
+        | NameSource::AuthMethods
+        | NameSource::Peers => field(response, "Name"),
+        NameSource::PolicyIds | NameSource::RoleIds | NameSource::BindingRules => field(response, "ID"),
+        NameSource::Tokens => field(response, "AccessorID"),
+        NameSource::PeerIds => field(&response["Servers"], "ID"),
+        NameSource::PeerAddresses => field(&response["Servers"], "Address"),
     }
 }
 
@@ -155,26 +162,26 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn names_are_found_in_the_answers() {
+    fn names_are_extracted_from_responses() {
         let raft = json!({"Servers": [{"ID": "a", "Address": "127.0.0.1:8300"}]});
         let cases = [
-            (Known::Keys, json!(["a/", "b"]), ["a/", "b"].as_slice()),
-            (Known::ServiceIds, json!({"web-1": {}, "web-2": {}}), &["web-1", "web-2"]),
-            (Known::Nodes, json!([{"Node": "n1"}]), &["n1"]),
-            (Known::Members, json!([{"Name": "n1"}, {"Nothing": 1}]), &["n1"]),
-            (Known::PeerIds, raft.clone(), &["a"]),
-            (Known::PeerAddresses, raft, &["127.0.0.1:8300"]),
-            (Known::Services, json!("nonsense"), &[]),
+            (NameSource::Keys, json!(["a/", "b"]), ["a/", "b"].as_slice()),
+            (NameSource::ServiceIds, json!({"web-1": {}, "web-2": {}}), &["web-1", "web-2"]),
+            (NameSource::Nodes, json!([{"Node": "n1"}]), &["n1"]),
+            (NameSource::Members, json!([{"Name": "n1"}, {"Nothing": 1}]), &["n1"]),
+            (NameSource::PeerIds, raft.clone(), &["a"]),
+            (NameSource::PeerAddresses, raft, &["127.0.0.1:8300"]),
+            (NameSource::Services, json!("nonsense"), &[]),
         ];
-        for (known, answer, expected) in cases {
-            assert_eq!(names(known, &answer), expected, "{known:?}");
+        for (source, response, expected) in cases {
+            assert_eq!(names(source, &response), expected, "{source:?}");
         }
     }
 
     #[test]
-    fn keys_are_asked_for_folder_by_folder() {
+    fn keys_are_listed_one_segment_at_a_time() {
         for (typed, path) in [("", "/v1/kv/"), ("a", "/v1/kv/"), ("a/b/c", "/v1/kv/a/b/"), ("/a/b", "/v1/kv/a/")] {
-            assert_eq!(question(Known::Keys, typed).0.encoded().as_deref(), Ok(path), "{typed}");
+            assert_eq!(lookup_request(NameSource::Keys, typed).0.encoded().as_deref(), Ok(path), "{typed}");
         }
     }
 }

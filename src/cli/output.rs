@@ -6,9 +6,9 @@ use serde_json::ser::{PrettyFormatter, Serializer};
 use std::borrow::Cow;
 
 /// Removes control characters other than newline and tab, to prevent terminal escape injection.
-pub fn harmless(text: &str) -> Cow<'_, str> {
-    let is_obeyed = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
-    if text.contains(is_obeyed) { Cow::Owned(text.replace(is_obeyed, "")) } else { Cow::Borrowed(text) }
+pub fn strip_control_chars(text: &str) -> Cow<'_, str> {
+    let is_unsafe = |ch: char| ch.is_control() && !matches!(ch, '\n' | '\t');
+    if text.contains(is_unsafe) { Cow::Owned(text.replace(is_unsafe, "")) } else { Cow::Borrowed(text) }
 }
 
 /// Formats a table in layout A, with two spaces between columns.
@@ -57,11 +57,11 @@ pub fn json(value: &impl Serialize, indent: &str) -> String {
     let text =
         escapes.iter().fold(text, |text, (from, to)| if text.contains(from) { text.replace(from, to) } else { text });
     // the other control characters are escaped already
-    let is_bare = |letter: char| ('\u{7f}'..='\u{9f}').contains(&letter);
+    let is_bare = |ch: char| ('\u{7f}'..='\u{9f}').contains(&ch);
     if !text.contains(is_bare) {
         return text;
     }
-    let escaped = |letter| if is_bare(letter) { format!("\\u{:04x}", u32::from(letter)) } else { letter.into() };
+    let escaped = |ch| if is_bare(ch) { format!("\\u{:04x}", u32::from(ch)) } else { ch.into() };
     text.chars().map(escaped).collect()
 }
 
@@ -99,8 +99,8 @@ mod tests {
     }
 
     #[test]
-    fn names_say_nothing_to_a_terminal() {
-        assert_eq!(harmless("web\u{1b}[2J\u{9b}\r\n\tdb"), "web[2J\n\tdb");
+    fn control_characters_are_stripped() {
+        assert_eq!(strip_control_chars("web\u{1b}[2J\u{9b}\r\n\tdb"), "web[2J\n\tdb");
         assert_eq!(columns(&[row!["a\nb\u{7}", "c"], row!["d", "e"]]), "ab  c\nd   e");
     }
 

@@ -3,7 +3,7 @@
 use regex::Regex;
 
 /// Maps error messages of the `regex` crate to Go's.
-const WORDS: [(&str, &str); 4] = [
+const GO_MESSAGES: [(&str, &str); 4] = [
     ("unclosed character class", "missing closing ]"),
     ("unclosed group", "missing closing )"),
     ("unopened group", "unexpected )"),
@@ -18,7 +18,10 @@ pub fn compile(pattern: &str) -> Result<Regex, String> {
     Regex::new(pattern).map_err(|error| {
         let text = error.to_string();
         let reason = text.lines().rev().find_map(|line| line.strip_prefix("error: ")).unwrap_or(&text);
-        let reason = WORDS.iter().find(|(ours, _)| *ours == reason).map_or(reason, |(_, gos)| gos);
+        let reason = GO_MESSAGES
+            .iter()
+            .find(|(rust_message, _)| *rust_message == reason)
+            .map_or(reason, |(_, go_message)| go_message);
         format!("error parsing regexp: {reason}: `{pattern}`")
     })
 }

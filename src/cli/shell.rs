@@ -14,26 +14,26 @@ pub struct Word {
 /// Splits a line at unquoted whitespace. The last word is the one under the cursor, and is empty
 /// after trailing whitespace.
 pub fn split(line: &str) -> Vec<Word> {
-    let mut words = vec![Word::default()];
-    let mut letters = line.chars();
-    while let Some(letter) = letters.next() {
-        let word = words.last_mut().expect("the list is never empty");
-        if letter.is_whitespace() && word.open.is_none() {
+    let mut args = vec![Word::default()];
+    let mut chars = line.chars();
+    while let Some(ch) = chars.next() {
+        let word = args.last_mut().expect("the list is never empty");
+        if ch.is_whitespace() && word.open.is_none() {
             if !word.raw.is_empty() {
-                words.push(Word::default());
+                args.push(Word::default());
             }
             continue;
         }
-        word.raw.push(letter);
-        match (letter, word.open) {
+        word.raw.push(ch);
+        match (ch, word.open) {
             ('\\', None) => {
-                if let Some(next) = letters.next() {
+                if let Some(next) = chars.next() {
                     word.raw.push(next);
                     word.text.push(next);
                 }
             }
             ('\\', Some('"')) => {
-                if let Some(next) = letters.next() {
+                if let Some(next) = chars.next() {
                     word.raw.push(next);
                     if !matches!(next, '"' | '\\' | '$' | '`') {
                         word.text.push('\\');
@@ -41,12 +41,12 @@ pub fn split(line: &str) -> Vec<Word> {
                     word.text.push(next);
                 }
             }
-            ('\'' | '"', None) => word.open = Some(letter),
-            (letter, Some(quote)) if letter == quote => word.open = None,
-            _ => word.text.push(letter),
+            ('\'' | '"', None) => word.open = Some(ch),
+            (ch, Some(quote)) if ch == quote => word.open = None,
+            _ => word.text.push(ch),
         }
     }
-    words
+    args
 }
 
 /// Removes quotes and escapes from a word.
@@ -58,29 +58,27 @@ pub fn unquote(raw: &str) -> String {
 pub fn quote(text: &str, open: Option<char>) -> String {
     match open {
         Some('\'') => text.replace('\'', "'\\''"),
-        Some(_) => escape(text, |letter| matches!(letter, '"' | '\\' | '$' | '`')),
-        None => escape(text, |letter| {
-            letter.is_ascii() && !letter.is_ascii_alphanumeric() && !"-_./:=@%+,".contains(letter)
-        }),
+        Some(_) => escape(text, |ch| matches!(ch, '"' | '\\' | '$' | '`')),
+        None => escape(text, |ch| ch.is_ascii() && !ch.is_ascii_alphanumeric() && !"-_./:=@%+,".contains(ch)),
     }
 }
 
 /// Quotes `text` without literal spaces, using `$'...'` if needed, for shells that split at spaces
 /// before unquoting.
-pub fn without_blanks(text: &str) -> String {
+pub fn quote_without_spaces(text: &str) -> String {
     if quote(text, None) == text {
         return text.to_owned();
     }
-    format!("$'{}'", escape(text, |letter| matches!(letter, '\'' | '\\')).replace(' ', "\\x20"))
+    format!("$'{}'", escape(text, |ch| matches!(ch, '\'' | '\\')).replace(' ', "\\x20"))
 }
 
 fn escape(text: &str, special: fn(char) -> bool) -> String {
     let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if special(letter) {
+    for ch in text.chars() {
+        if special(ch) {
             out.push('\\');
         }
-        out.push(letter);
+        out.push(ch);
     }
     out
 }
@@ -90,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_end_at_blanks_outside_of_quotes() {
+    fn line_is_split_at_unquoted_spaces() {
         let texts = |line: &str| split(line).into_iter().map(|word| word.text).collect::<Vec<_>>();
         assert_eq!(texts("tribune  kv get"), ["tribune", "kv", "get"]);
         assert_eq!(texts("tribune kv "), ["tribune", "kv", ""]);
@@ -99,15 +97,15 @@ mod tests {
     }
 
     #[test]
-    fn a_word_can_do_without_blanks() {
+    fn spaces_are_escaped_with_ansi_c_quoting() {
         let cases = [("app/x", "app/x"), ("a b", r"$'a\x20b'"), ("it's", r"$'it\'s'"), (r"a\b c", r"$'a\\b\x20c'")];
         for (text, expected) in cases {
-            assert_eq!(without_blanks(text), expected);
+            assert_eq!(quote_without_spaces(text), expected);
         }
     }
 
     #[test]
-    fn what_is_quoted_means_what_it_was() {
+    fn quoting_round_trips() {
         for text in ["plain/key", "with space", "it's $HOME", "a\"b\\c`d", "ümläut;&|<>(){}[]*?!~#"] {
             assert_eq!(unquote(&quote(text, None)), text);
             assert_eq!(unquote(&format!("'{}'", quote(text, Some('\'')))), text);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tribune_tls::text::error_text;
+use tribune_tls::go_errors::error_message;
 
 /// The response of a Go HTTPS server to a plaintext request.
 const PLAIN_TO_TLS: &str = "Client sent an HTTP request to an HTTPS server.";
@@ -22,7 +22,7 @@ const IN_ADDRESS: &str = "in -http-addr (CONSUL_HTTP_ADDR)";
 const ALERT: u8 = 21;
 
 /// Time limit for probing whether a port uses TLS.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A failed API request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,16 +69,16 @@ pub fn os_text(error: &std::io::Error) -> String {
     if error.kind() == ErrorKind::TimedOut {
         return "i/o timeout".into();
     }
-    tribune_types::error::os_text(error)
+    tribune_types::error::os_message(error)
 }
 
 /// Builds the error for a request that got no response.
 pub(super) async fn transport(method: &str, url: &str, settings: &Settings, error: reqwest::Error) -> Error {
-    let mut letters = method.chars();
-    let first = letters.next().map(|c| c.to_ascii_uppercase()).into_iter();
-    let verb: String = first.chain(letters.map(|c| c.to_ascii_lowercase())).collect();
+    let mut chars = method.chars();
+    let first = chars.next().map(|c| c.to_ascii_uppercase()).into_iter();
+    let verb: String = first.chain(chars.map(|c| c.to_ascii_lowercase())).collect();
     let why = match &settings.endpoint {
-        Endpoint::Tcp { https: false, authority, prefix } if is_no_http(&error) && speaks_tls(authority).await => {
+        Endpoint::Tcp { https: false, authority, prefix } if is_not_http(&error) && speaks_tls(authority).await => {
             format!("the port speaks TLS: write https://{authority}{prefix} {IN_ADDRESS}")
         }
         _ => reason(settings, &error),
@@ -87,19 +87,19 @@ pub(super) async fn transport(method: &str, url: &str, settings: &Settings, erro
 }
 
 /// Returns whether the peer responded with something other than HTTP.
-fn is_no_http(error: &reqwest::Error) -> bool {
+fn is_not_http(error: &reqwest::Error) -> bool {
     let causes = std::iter::successors(error.source(), |&cause| cause.source());
     causes.filter_map(|cause| cause.downcast_ref::<hyper::Error>()).any(hyper::Error::is_parse)
 }
 
 /// Returns whether a port responds to plaintext with a TLS alert.
 async fn speaks_tls(authority: &str) -> bool {
-    let answer = async {
+    let first_byte = async {
         let mut stream = TcpStream::connect(with_port(authority, false)).await?;
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
         stream.read_u8().await
     };
-    matches!(timeout(PATIENCE, answer).await, Ok(Ok(ALERT)))
+    matches!(timeout(TLS_PROBE_TIMEOUT, first_byte).await, Ok(Ok(ALERT)))
 }
 
 fn reason(settings: &Settings, error: &reqwest::Error) -> String {
@@ -177,7 +177,7 @@ fn tls_reason(settings: &Settings, error: &rustls::Error) -> String {
         "" => settings.endpoint.host(),
         name => name.to_owned(),
     };
-    let text = error_text(error, &name);
+    let text = error_message(error, &name);
     if remedy.is_empty() { text } else { format!("{text}: {remedy}") }
 }
 
@@ -186,13 +186,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn os_errors_lose_their_number_and_capital() {
+    fn os_errors_are_formatted_like_go() {
         assert_eq!(os_text(&std::io::Error::from_raw_os_error(2)), "no such file or directory");
         assert_eq!(os_text(&std::io::Error::from_raw_os_error(111)), "connection refused");
     }
 
     #[test]
-    fn a_refusal_carries_code_and_body() {
+    fn status_error_includes_code_and_body() {
         let error = Error::Status { code: 403, body: "Permission denied".into() };
         assert_eq!(error.to_string(), "Unexpected response code: 403 (Permission denied)");
     }

@@ -94,7 +94,7 @@ impl Client {
     /// # Errors
     /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_put(&self, key: &str, value: impl Into<Bytes>, params: Params) -> Result<bool> {
-        if in_body_alone(key) && params.0.keys().all(|name| name == "flags") {
+        if needs_txn(key) && params.0.keys().all(|name| name == "flags") {
             let flags = params.0.get("flags").and_then(|values| values.first()?.parse::<u64>().ok()).unwrap_or(0);
             let value = Blob(value.into());
             return self.kv_operation(json!({"Verb": "set", "Key": key, "Value": value, "Flags": flags})).await;
@@ -109,7 +109,7 @@ impl Client {
     /// # Errors
     /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_delete(&self, key: &str, params: Params) -> Result<bool> {
-        if in_body_alone(key) && params.0.keys().all(|name| name == "recurse") {
+        if needs_txn(key) && params.0.keys().all(|name| name == "recurse") {
             let verb = if params.0.is_empty() { "delete" } else { "delete-tree" };
             return self.kv_operation(json!({"Verb": verb, "Key": key})).await;
         }
@@ -127,8 +127,8 @@ impl Client {
 
 /// Returns true for keys that cannot be sent in a URL path: `.` and `..` get normalized, and agents
 /// may reject some characters.
-fn in_body_alone(key: &str) -> bool {
-    let is_odd = |letter: char| letter.is_control() || !(letter.is_ascii() || letter.is_alphanumeric());
+fn needs_txn(key: &str) -> bool {
+    let is_odd = |ch: char| ch.is_control() || !(ch.is_ascii() || ch.is_alphanumeric());
     matches!(key, "." | "..") || key.contains(is_odd)
 }
 

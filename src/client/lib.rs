@@ -34,7 +34,7 @@ pub use reqwest::Method;
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Maximum number of redirects that a GET follows.
-const REDIRECTS: usize = 5;
+const MAX_REDIRECTS: usize = 5;
 
 /// Characters to escape in a query, matching Go's `url.Values.Encode`. A space becomes `+`.
 const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b' ');
@@ -191,7 +191,7 @@ impl Client {
         let tail = format!("{path}{separator}{query}");
         let shown = format!("{}{tail}", self.shown);
         let mut url = format!("{}{tail}", self.base);
-        for _ in 0..=REDIRECTS {
+        for _ in 0..=MAX_REDIRECTS {
             let mut request = self.http.request(method.clone(), &url).headers(self.headers());
             if let Some(body) = body.take() {
                 request = request.header(CONTENT_TYPE, body.content_type).body(body.data);
@@ -207,7 +207,7 @@ impl Client {
             }
             url = target.into();
         }
-        Err(Error::Transport(format!("Get {shown:?}: stopped after {REDIRECTS} redirects")))
+        Err(Error::Transport(format!("Get {shown:?}: stopped after {MAX_REDIRECTS} redirects")))
     }
 
     /// Sends a request and reads the whole response, regardless of its status.
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_connection_reads_as_in_go() {
+    async fn connection_refused_error_matches_go() {
         let port = std::net::TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr()).expect("free port").port();
         let address = format!("127.0.0.1:{port}");
         let client = Client::new(Settings::for_address(&address).expect("valid")).expect("client");

@@ -16,8 +16,8 @@ pub struct Path {
 }
 
 impl From<&'static str> for Path {
-    fn from(words: &'static str) -> Path {
-        Path { text: words.to_owned(), fault: None }
+    fn from(literal: &'static str) -> Path {
+        Path { text: literal.to_owned(), fault: None }
     }
 }
 
@@ -49,8 +49,8 @@ impl Path {
 
     /// Appends a static suffix.
     #[must_use]
-    pub fn then(mut self, words: &'static str) -> Path {
-        self.text.push_str(words);
+    pub fn then(mut self, literal: &'static str) -> Path {
+        self.text.push_str(literal);
         self
     }
 
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_one_part_whatever_it_holds() {
+    fn name_is_escaped_as_one_segment() {
         let cases = [
             ("web", "web"),
             ("../agent/leave", "..%2Fagent%2Fleave"),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_keeps_its_slashes_unless_they_would_be_tidied_up() {
+    fn key_slashes_are_escaped_only_if_normalization_would_alter_them() {
         let cases = [
             ("", ""),
             ("a/b c/", "a/b%20c/"),

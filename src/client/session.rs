@@ -11,9 +11,9 @@ use tribune_types::GoDuration;
 /// Delay after a failed renewal.
 const RENEW_RETRY: Duration = Duration::from_secs(1);
 /// Timeout of a renewal request. A frozen agent accepts requests but never responds.
-const RENEW_PATIENCE: Duration = Duration::from_secs(3);
+const RENEW_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum sleep between clock checks, since the clock jumps when the machine resumes from suspend.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the time since boot, including suspend, because the servers keep running meanwhile.
 fn now() -> Duration {
@@ -22,7 +22,7 @@ fn now() -> Duration {
 
 /// Options for a new session.
 #[derive(Clone, Debug, Default)]
-pub struct Wanted {
+pub struct SessionOptions {
     /// Human-readable name.
     pub name: String,
     /// Time to live, which also sets the default renewal interval.
@@ -63,19 +63,20 @@ impl Session {
     ///
     /// # Errors
     /// Returns an error if the request fails or is rejected.
-    pub async fn create(client: &Client, wanted: &Wanted, every: Option<Duration>) -> Result<Session> {
-        let behavior = if wanted.delete { "delete" } else { "release" };
-        let ttl = GoDuration::from(wanted.ttl).to_string();
-        let mut body = json!({ "Name": wanted.name, "TTL": ttl, "Behavior": behavior });
-        if let Some(node) = &wanted.node {
+    pub async fn create(client: &Client, options: &SessionOptions, every: Option<Duration>) -> Result<Session> {
+        let behavior = if options.delete { "delete" } else { "release" };
+        let ttl = GoDuration::from(options.ttl).to_string();
+        let mut body = json!({ "Name": options.name, "TTL": ttl, "Behavior": behavior });
+        if let Some(node) = &options.node {
             body["Node"] = json!(node);
             body["Checks"] = Value::Array(Vec::new());
         }
         let sent = now();
-        let answer = client.put("/v1/session/create", Params::new(), Some(Body::json(&body))).await?;
-        let id = serde_json::from_slice::<Created>(&answer).map_err(|error| super::Error::Other(error.to_string()))?.id;
-        let (confirmed, good_until) = watch::channel(sent + wanted.ttl);
-        let renewal = tokio::spawn(renew(client.clone(), id.clone(), wanted.ttl, every, confirmed));
+        let response = client.put("/v1/session/create", Params::new(), Some(Body::json(&body))).await?;
+        let id =
+            serde_json::from_slice::<Created>(&response).map_err(|error| super::Error::Other(error.to_string()))?.id;
+        let (confirmed, good_until) = watch::channel(sent + options.ttl);
+        let renewal = tokio::spawn(renew(client.clone(), id.clone(), options.ttl, every, confirmed));
         Ok(Session { client: client.clone(), id, renewal, good_until })
     }
 
@@ -92,7 +93,7 @@ impl Session {
     /// Completes when the guaranteed lifetime drops to `rest`.
     pub async fn ending(&self, rest: Duration) {
         while let Some(more) = self.left().checked_sub(rest).filter(|more| !more.is_zero()) {
-            tokio::time::sleep(more.min(LOOK)).await;
+            tokio::time::sleep(more.min(POLL_INTERVAL)).await;
         }
     }
 
@@ -122,22 +123,22 @@ async fn renew(
     confirmed: watch::Sender<Duration>,
 ) {
     let path = Path::from("/v1/session/renew").part(&id);
-    let mut pause = every.unwrap_or(ttl / 2);
+    let mut delay = every.unwrap_or(ttl / 2);
     while now() <= *confirmed.borrow() {
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(delay).await;
         let sent = now();
-        let answer = client.put(path.clone(), Params::new(), None);
-        match tokio::time::timeout(RENEW_PATIENCE, answer).await {
-            Ok(Ok(answer)) => {
+        let request = client.put(path.clone(), Params::new(), None);
+        match tokio::time::timeout(RENEW_TIMEOUT, request).await {
+            Ok(Ok(response)) => {
                 // The server may have set another time to live.
-                let rows: Vec<Renewed> = serde_json::from_slice(&answer).unwrap_or_default();
-                let told = rows.first().and_then(|row| row.ttl.parse::<GoDuration>().ok());
-                ttl = told.map_or(ttl, GoDuration::to_std);
-                pause = every.unwrap_or(ttl / 2);
+                let rows: Vec<Renewed> = serde_json::from_slice(&response).unwrap_or_default();
+                let server_ttl = rows.first().and_then(|row| row.ttl.parse::<GoDuration>().ok());
+                ttl = server_ttl.map_or(ttl, GoDuration::to_std);
+                delay = every.unwrap_or(ttl / 2);
                 confirmed.send_replace(sent + ttl);
             }
             Ok(Err(error)) if error.status() == Some(404) => return,
-            _ => pause = RENEW_RETRY,
+            _ => delay = RENEW_RETRY,
         }
     }
 }

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn token_files_win_over_texts_of_their_level() {
+    fn token_file_overrides_token_at_the_same_level() {
         let mut file = tempfile::NamedTempFile::new().expect("temporary file");
         file.write_all(b" from-file\n").expect("write");
         let path = file.path().to_string_lossy().into_owned();

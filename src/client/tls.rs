@@ -5,7 +5,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore};
 use std::path::Path;
 use std::sync::Arc;
-use tribune_tls::verify::Lenient;
+use tribune_tls::verify::LenientVerifier;
 use tribune_tls::{Identity, pem, provider};
 
 /// Builds the TLS configuration. System roots are loaded only if `https` is set.
@@ -19,7 +19,7 @@ pub(super) fn config(settings: &Settings, https: bool) -> Result<ClientConfig, S
     let identity = identity(settings)?;
     let roots = roots(settings, https)?;
     let builder = if settings.insecure {
-        builder.dangerous().with_custom_certificate_verifier(Lenient::anything())
+        builder.dangerous().with_custom_certificate_verifier(LenientVerifier::accept_any())
     } else {
         builder.with_root_certificates(roots)
     };
@@ -54,6 +54,6 @@ fn roots(settings: &Settings, https: bool) -> Result<RootCertStore, String> {
 }
 
 fn add_file(roots: &mut RootCertStore, path: &str) -> Result<(), String> {
-    roots.add_parsable_certificates(pem::authorities_of(path)?);
+    roots.add_parsable_certificates(pem::load_ca_file(path)?);
     Ok(())
 }

@@ -36,52 +36,52 @@ impl Resolver {
     }
 
     /// Expands a template and splits the result at white space.
-    pub fn words(&self, key: &str, text: &str) -> Result<Vec<String>, String> {
+    pub fn expand(&self, key: &str, text: &str) -> Result<Vec<String>, String> {
         if !text.contains("{{") {
             return Ok(text.split_whitespace().map(str::to_string).collect());
         }
-        let expanded =
-            sockaddr::expand(text, &self.interfaces).map_err(|why| format!("{key}: error parsing {text:?}: {why}"))?;
+        let expanded = sockaddr::expand(text, &self.interfaces)
+            .map_err(|reason| format!("{key}: error parsing {text:?}: {reason}"))?;
         Ok(expanded.split_whitespace().map(str::to_string).collect())
     }
 
     /// Expands a list of templates. Each may produce any number of values.
-    pub fn all_words(&self, key: &str, texts: &[String], errors: &mut Vec<String>) -> Vec<String> {
-        let mut words = Vec::new();
+    pub fn expand_all(&self, key: &str, texts: &[String], errors: &mut Vec<String>) -> Vec<String> {
+        let mut values = Vec::new();
         for text in texts {
             if text.is_empty() {
                 continue;
             }
             // Discovery strings and names keep their spaces.
             if text.contains("{{") {
-                match self.words(key, text) {
-                    Ok(more) => words.extend(more),
+                match self.expand(key, text) {
+                    Ok(more) => values.extend(more),
                     Err(error) => errors.push(error),
                 }
             } else {
-                words.push(text.clone());
+                values.push(text.clone());
             }
         }
-        words
+        values
     }
 
     /// Returns the addresses configured for `key`, recording an error for an invalid one.
     pub fn addresses(&self, r: &mut Reader<'_>, key: &str) -> Vec<Address> {
-        let words = match self.words(key, &r.text(key)) {
-            Ok(words) => words,
+        let values = match self.expand(key, &r.string(key)) {
+            Ok(values) => values,
             Err(error) => {
                 r.errors.push(error);
                 return Vec::new();
             }
         };
         let mut addresses = Vec::new();
-        for word in words {
-            match word.strip_prefix("unix://") {
+        for value in values {
+            match value.strip_prefix("unix://") {
                 Some(path) => addresses.push(Address::Unix(PathBuf::from(path))),
-                None => match word.parse() {
+                None => match value.parse() {
                     Ok(ip) => addresses.push(Address::Ip(ip)),
                     Err(_) => {
-                        r.errors.push(format!("{key}: invalid ip address: {word}"));
+                        r.errors.push(format!("{key}: invalid ip address: {value}"));
                         return Vec::new();
                     }
                 },
@@ -105,7 +105,7 @@ impl Resolver {
             }
             Some(last) if !addresses.is_empty() => {
                 addresses.push(last);
-                let texts: Vec<String> = addresses.iter().map(text_of).collect();
+                let texts: Vec<String> = addresses.iter().map(format_address).collect();
                 r.errors.push(format!("{key}: multiple addresses found: {}", texts.join(" ")));
                 Ok(None)
             }
@@ -116,11 +116,11 @@ impl Resolver {
     /// Detects the address to advertise when binding to `0.0.0.0` or `::`.
     fn detect(&self, bind: IpAddr) -> Result<IpAddr, ConfigError> {
         let (what, family) = if bind.is_ipv4() { ("private", "IPv4") } else { ("public", "IPv6") };
-        let wanted = |item: &&Interface| {
+        let is_candidate = |item: &&Interface| {
             item.ip.is_ipv4() == bind.is_ipv4() && item.up && sockaddr::is_private(item.ip) == bind.is_ipv4()
         };
         let candidates = |loopback: bool| -> Vec<IpAddr> {
-            let matching = self.interfaces.iter().filter(wanted).filter(|item| item.loopback == loopback);
+            let matching = self.interfaces.iter().filter(is_candidate).filter(|item| item.loopback == loopback);
             matching.map(|item| item.ip).collect()
         };
         let mut found = candidates(false);
@@ -137,7 +137,7 @@ impl Resolver {
     }
 }
 
-fn text_of(address: &Address) -> String {
+fn format_address(address: &Address) -> String {
     match address {
         Address::Ip(ip) => ip.to_string(),
         Address::Unix(path) => format!("unix://{}", path.display()),
@@ -228,7 +228,7 @@ fn advertise(
         None => bind,
     };
     let wan = resolver.single(r, "advertise_addr_wan")?.or(wan_v4).or(wan_v6).unwrap_or(lan);
-    let mut tagged: BTreeMap<String, String> = r.text_map("tagged_addresses");
+    let mut tagged: BTreeMap<String, String> = r.string_map("tagged_addresses");
     tagged.insert("lan".to_string(), lan.to_string());
     tagged.insert("wan".to_string(), wan.to_string());
     for (name, main, v4, v6) in [("lan", lan, lan_v4, lan_v6), ("wan", wan, wan_v4, wan_v6)] {
@@ -272,11 +272,11 @@ fn cluster(
 
 fn listeners(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) -> Result<(), ConfigError> {
     let client = resolver.addresses(r, "client_addr");
-    config.client_addrs = client.iter().map(text_of).collect();
+    config.client_addrs = client.iter().map(format_address).collect();
     let mut listen = |name: &str, port: i32| -> Vec<ListenAddr> {
         let key = format!("addresses.{name}");
-        let own = resolver.addresses(r, &key);
-        let addresses = if r.text(&key).is_empty() { client.clone() } else { own };
+        let configured = resolver.addresses(r, &key);
+        let addresses = if r.string(&key).is_empty() { client.clone() } else { configured };
         let with_port = |address: Address| match address {
             Address::Ip(ip) => with_port(ip, port).map(ListenAddr::Ip),
             Address::Unix(path) => (port > 0).then_some(ListenAddr::Unix(path)),
@@ -296,31 +296,31 @@ fn listeners(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig
 
 /// Returns the DNS recursors as `host:port` (`spec/dns.md` 8).
 pub fn recursors(r: &mut Reader<'_>, resolver: &Resolver) -> Result<Vec<String>, ConfigError> {
-    let mut known = Vec::new();
-    for text in r.texts("recursors") {
-        let words = match resolver.words("recursors", &text) {
-            Ok(words) => words,
+    let mut recursors = Vec::new();
+    for text in r.strings("recursors") {
+        let values = match resolver.expand("recursors", &text) {
+            Ok(values) => values,
             Err(error) => {
                 r.errors.push(error);
                 continue;
             }
         };
-        for word in words {
-            if word.starts_with("unix://") {
-                return Err(ConfigError(format!("DNS Recursors cannot be unix sockets: {word}")));
+        for value in values {
+            if value.starts_with("unix://") {
+                return Err(ConfigError(format!("DNS Recursors cannot be unix sockets: {value}")));
             }
             let address =
-                host_port(&word, 53).ok_or_else(|| ConfigError(format!("Invalid recursor address: {word}")))?;
+                host_port(&value, 53).ok_or_else(|| ConfigError(format!("Invalid recursor address: {value}")))?;
             let host = address.rsplit_once(':').map_or("", |(host, _)| host);
             if unbracketed(host).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
                 return Err(ConfigError("DNS recursor address cannot be 0.0.0.0, :: or [::]".to_string()));
             }
-            if !known.contains(&address) {
-                known.push(address);
+            if !recursors.contains(&address) {
+                recursors.push(address);
             }
         }
     }
-    Ok(known)
+    Ok(recursors)
 }
 
 fn unbracketed(text: &str) -> &str {

@@ -14,9 +14,9 @@ pub type Tree = Map<String, Value>;
 
 /// Errors and warnings collected during decoding.
 #[derive(Default)]
-struct Findings {
+struct Decoder {
     /// Type name for integers in error messages. Go decodes all JSON numbers as `float64`.
-    whole_number: &'static str,
+    integer_type_name: &'static str,
     type_errors: Vec<String>,
     unknown: Vec<String>,
     warnings: Vec<String>,
@@ -24,19 +24,19 @@ struct Findings {
 
 /// Decodes one source. The caller prefixes an error with `failed to parse <name>: `.
 pub fn decode(raw: hcl::Map<String, Raw>, keys: &'static [Key], format: Format) -> Result<(Tree, Vec<String>), String> {
-    let whole_number = if format == Format::Json { "float64" } else { "int" };
-    let mut findings = Findings { whole_number, ..Findings::default() };
-    let tree = findings.object("", raw, keys);
-    if !findings.type_errors.is_empty() {
-        findings.type_errors.sort();
-        let count = findings.type_errors.len();
-        let list: Vec<String> = findings.type_errors.iter().map(|error| format!("* {error}")).collect();
+    let integer_type_name = if format == Format::Json { "float64" } else { "int" };
+    let mut decoder = Decoder { integer_type_name, ..Decoder::default() };
+    let tree = decoder.object("", raw, keys);
+    if !decoder.type_errors.is_empty() {
+        decoder.type_errors.sort();
+        let count = decoder.type_errors.len();
+        let list: Vec<String> = decoder.type_errors.iter().map(|error| format!("* {error}")).collect();
         return Err(format!("{count} error(s) decoding:\n\n{}", list.join("\n")));
     }
-    if !findings.unknown.is_empty() {
-        return Err(error_list(findings.unknown.iter().map(|key| format!("invalid config key {key}"))));
+    if !decoder.unknown.is_empty() {
+        return Err(error_list(decoder.unknown.iter().map(|key| format!("invalid config key {key}"))));
     }
-    Ok((tree, findings.warnings))
+    Ok((tree, decoder.warnings))
 }
 
 /// Formats errors as Go's multierror does: a count, one indented line per error, and an empty line.
@@ -55,13 +55,13 @@ fn unwrap_single(raw: Raw) -> Raw {
     }
 }
 
-impl Findings {
+impl Decoder {
     /// Returns the Go type name of a value, for error messages.
     fn type_name(&self, raw: &Raw) -> &'static str {
         match raw {
             Raw::Bool(_) => "bool",
             Raw::Number(number) if number.is_f64() => "float64",
-            Raw::Number(_) => self.whole_number,
+            Raw::Number(_) => self.integer_type_name,
             Raw::String(_) => "string",
             Raw::Array(_) => "slice",
             Raw::Object(_) => "map",
@@ -113,11 +113,11 @@ impl Findings {
                 raw => self.mismatch(path, "bool", &raw),
             },
             ValueType::Int => match unwrap_single(raw) {
-                Raw::Number(number) => Some(Value::from(whole(&number))),
+                Raw::Number(number) => Some(Value::from(to_integer(&number))),
                 raw => self.mismatch(path, "int", &raw),
             },
             ValueType::Uint => match unwrap_single(raw) {
-                Raw::Number(number) => match u32::try_from(whole(&number)) {
+                Raw::Number(number) => match u32::try_from(to_integer(&number)) {
                     Ok(value) => Some(Value::from(value)),
                     Err(_) => {
                         self.type_errors.push(format!("cannot parse '{path}', {number} overflows uint"));
@@ -130,7 +130,7 @@ impl Findings {
                 Raw::Number(number) => number.as_f64().map(Value::from),
                 raw => self.mismatch(path, "float64", &raw),
             },
-            ValueType::Text | ValueType::Duration | ValueType::Word(_) => match unwrap_single(raw) {
+            ValueType::Text | ValueType::Duration | ValueType::Enum(_) => match unwrap_single(raw) {
                 Raw::String(text) => Some(Value::String(text)),
                 raw => self.mismatch(path, "string", &raw),
             },
@@ -139,10 +139,10 @@ impl Findings {
             ValueType::Objects(keys) => self.list(path, raw, ValueType::Object(keys)),
             ValueType::TextMap => self.map(path, raw, ValueType::Text),
             ValueType::HeaderMap => self.map(path, raw, ValueType::Texts),
-            ValueType::ObjectMap(keys) => self.map(path, joined(raw), ValueType::Object(keys)),
+            ValueType::ObjectMap(keys) => self.map(path, merge_blocks(raw), ValueType::Object(keys)),
             ValueType::Part(_) => None,
             ValueType::Free => match unwrap_single(raw) {
-                raw @ Raw::Object(_) => Some(free(raw)),
+                raw @ Raw::Object(_) => Some(to_free_form(raw)),
                 raw => self.no_map(path, &raw),
             },
             ValueType::Object(keys) => match unwrap_single(raw) {
@@ -183,7 +183,7 @@ impl Findings {
 }
 
 /// Merges a list of blocks with the same name and different labels into one object.
-fn joined(raw: Raw) -> Raw {
+fn merge_blocks(raw: Raw) -> Raw {
     match raw {
         Raw::Array(blocks) if blocks.len() > 1 && blocks.iter().all(|block| matches!(block, Raw::Object(_))) => {
             let maps =
@@ -194,7 +194,7 @@ fn joined(raw: Raw) -> Raw {
     }
 }
 
-fn whole(number: &hcl::Number) -> i64 {
+fn to_integer(number: &hcl::Number) -> i64 {
     number.as_i64().unwrap_or_else(|| number.as_f64().map_or(0, |float| float as i64))
 }
 
@@ -210,7 +210,7 @@ fn is_set(raw: &Raw) -> bool {
 
 /// Converts a free-form value. A list of one object is unwrapped, because an HCL block could mean
 /// either.
-fn free(raw: Raw) -> Value {
+fn to_free_form(raw: Raw) -> Value {
     match raw {
         Raw::Null => Value::Null,
         Raw::Bool(value) => Value::Bool(value),
@@ -220,10 +220,10 @@ fn free(raw: Raw) -> Value {
         },
         Raw::String(text) => Value::String(text),
         Raw::Array(mut values) if values.len() == 1 && matches!(values[0], Raw::Object(_)) => {
-            free(values.pop().expect("one element"))
+            to_free_form(values.pop().expect("one element"))
         }
-        Raw::Array(values) => values.into_iter().map(free).collect(),
-        Raw::Object(map) => map.into_iter().map(|(key, value)| (key, free(value))).collect(),
+        Raw::Array(values) => values.into_iter().map(to_free_form).collect(),
+        Raw::Object(map) => map.into_iter().map(|(key, value)| (key, to_free_form(value))).collect(),
     }
 }
 
@@ -233,10 +233,10 @@ pub fn merge(base: &mut Tree, over: Tree, keys: &'static [Key]) {
     for (name, value) in over {
         let kind = schema::find(keys, &name).map(|key| key.kind);
         match (base.get_mut(&name), value) {
-            (Some(Value::Array(known)), Value::Array(more)) => known.extend(more),
-            (Some(Value::Object(known)), Value::Object(more)) => match kind {
-                Some(ValueType::Object(inner)) => merge(known, more, inner),
-                _ => known.extend(more),
+            (Some(Value::Array(existing)), Value::Array(more)) => existing.extend(more),
+            (Some(Value::Object(existing)), Value::Object(more)) => match kind {
+                Some(ValueType::Object(inner)) => merge(existing, more, inner),
+                _ => existing.extend(more),
             },
             (_, value) => {
                 base.insert(name, value);

@@ -1,13 +1,13 @@
 //! Built-in configuration sources in HCL: the default settings and the dev mode overrides.
 
-use super::schema::{ROOT, plain};
+use super::schema::{ROOT, flatten_keys};
 use super::setting::{Change, Key, Note, ValueType};
 use std::fmt::Write;
 
 /// Returns the first source, which holds the default of every setting.
 pub fn defaults() -> String {
     fn write(keys: &'static [Key], text: &mut String) {
-        for key in plain(keys).filter(|key| key.note == Note::Plain) {
+        for key in flatten_keys(keys).filter(|key| key.note == Note::Plain) {
             match (key.kind, key.change) {
                 (ValueType::Object(inner), Change::Block) => {
                     let mut block = String::new();

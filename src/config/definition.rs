@@ -48,14 +48,14 @@ pub type Checked<T> = (T, Vec<String>);
 pub fn check_file(tree: &Tree) -> Checked<CheckDefinitionFile> {
     let (mut check, errors) = check(tree);
     let reader = Reader::new(tree);
-    let (name, id) = (reader.text("name"), reader.some_text("id").unwrap_or_else(|| reader.text("name")));
+    let (name, id) = (reader.string("name"), reader.non_empty_string("id").unwrap_or_else(|| reader.string("name")));
     check.check_id.clone_from(&id);
     let file = CheckDefinitionFile {
         id,
         name,
-        notes: reader.text("notes"),
-        service_id: reader.text("service_id"),
-        token: reader.text("token"),
+        notes: reader.string("notes"),
+        service_id: reader.string("service_id"),
+        token: reader.string("token"),
         check,
     };
     (file, errors)
@@ -64,7 +64,7 @@ pub fn check_file(tree: &Tree) -> Checked<CheckDefinitionFile> {
 /// Reads a check's type and parameters.
 pub fn check(tree: &Tree) -> Checked<CheckType> {
     let mut r = Reader::new(tree);
-    let id = r.text("id");
+    let id = r.string("id");
     let named = |key: &str| format!("check[{id}].{key}");
     let header = r.get("header").and_then(Value::as_object).map(|map| {
         let values = |value: &Value| -> Vec<String> {
@@ -72,33 +72,33 @@ pub fn check(tree: &Tree) -> Checked<CheckType> {
         };
         map.iter().map(|(name, value)| (name.clone(), values(value))).collect()
     });
-    let h2ping = r.text("h2ping");
+    let h2ping = r.string("h2ping");
     let failures_before_critical = r.int("failures_before_critical");
     let check = CheckType {
         check_id: id.clone(),
-        name: r.text("name"),
-        status: r.text("status"),
-        notes: r.text("notes"),
-        script_args: r.is_set("args").then(|| r.texts("args")),
-        http: r.text("http"),
+        name: r.string("name"),
+        status: r.string("status"),
+        notes: r.string("notes"),
+        script_args: r.is_set("args").then(|| r.strings("args")),
+        http: r.string("http"),
         h2ping_use_tls: if r.is_set("h2ping_use_tls") { r.bool("h2ping_use_tls") } else { !h2ping.is_empty() },
         h2ping,
         header,
-        method: r.text("method"),
-        body: r.text("body"),
+        method: r.string("method"),
+        body: r.string("body"),
         disable_redirects: r.bool("disable_redirects"),
-        tcp: r.text("tcp"),
+        tcp: r.string("tcp"),
         tcp_use_tls: r.bool("tcp_use_tls"),
-        udp: r.text("udp"),
+        udp: r.string("udp"),
         interval: r.duration_named("interval", &named("interval")),
-        alias_node: r.text("alias_node"),
-        alias_service: r.text("alias_service"),
-        docker_container_id: r.text("docker_container_id"),
-        shell: r.text("shell"),
-        grpc: r.text("grpc"),
+        alias_node: r.string("alias_node"),
+        alias_service: r.string("alias_service"),
+        docker_container_id: r.string("docker_container_id"),
+        shell: r.string("shell"),
+        grpc: r.string("grpc"),
         grpc_use_tls: r.bool("grpc_use_tls"),
-        os_service: r.text("os_service"),
-        tls_server_name: r.text("tls_server_name"),
+        os_service: r.string("os_service"),
+        tls_server_name: r.string("tls_server_name"),
         tls_skip_verify: r.bool("tls_skip_verify"),
         timeout: r.duration_named("timeout", &named("timeout")),
         ttl: r.duration_named("ttl", &named("ttl")),
@@ -112,19 +112,19 @@ pub fn check(tree: &Tree) -> Checked<CheckType> {
         proxy_grpc: String::new(),
         deregister_critical_service_after: r
             .duration_named("deregister_critical_service_after", &named("deregister_critical_service_after")),
-        output_max_size: if r.is_set("output_max_size") { r.int("output_max_size") } else { DEFAULT_OUTPUT },
+        output_max_size: if r.is_set("output_max_size") { r.int("output_max_size") } else { DEFAULT_OUTPUT_MAX_BYTES },
     };
     (check, r.errors)
 }
 
 /// Default limit on a check's output.
-const DEFAULT_OUTPUT: i64 = 4096;
+const DEFAULT_OUTPUT_MAX_BYTES: i64 = 4096;
 
 /// Reads a service.
 pub fn service(tree: &Tree) -> Checked<ServiceDefinition> {
     let r = Reader::new(tree);
     let mut errors = Vec::new();
-    let name = r.text("name");
+    let name = r.string("name");
     let mut checks = Vec::new();
     let single = r.get("check").and_then(Value::as_object);
     for tree in r.objects("checks").chain(single) {
@@ -132,19 +132,19 @@ pub fn service(tree: &Tree) -> Checked<ServiceDefinition> {
         checks.push(check);
         errors.extend(more);
     }
-    let meta = r.is_set("meta").then(|| r.text_map("meta"));
-    let kind = r.text("kind");
+    let meta = r.is_set("meta").then(|| r.string_map("meta"));
+    let kind = r.string("kind");
     let kind = if SERVICE_KINDS.contains(&kind.as_str()) { kind } else { String::new() };
-    if let Some(why) = validate::service_meta_error(&kind, meta.as_ref().unwrap_or(&BTreeMap::new())) {
-        errors.push(format!("invalid meta for service {name}: {why}"));
+    if let Some(reason) = validate::service_meta_error(&kind, meta.as_ref().unwrap_or(&BTreeMap::new())) {
+        errors.push(format!("invalid meta for service {name}: {reason}"));
     }
     let weights = r.get("weights").and_then(Value::as_object).map_or(Weights::default(), |tree| {
         let r = Reader::new(tree);
         let or_one = |key: &str| if r.is_set(key) { r.int(key) } else { 1 };
         Weights { passing: or_one("passing"), warning: or_one("warning") }
     });
-    if let Some(why) = validate::weights_error(&weights) {
-        errors.push(format!("Invalid weight definition for service {name}: {why}"));
+    if let Some(reason) = validate::weights_error(&weights) {
+        errors.push(format!("Invalid weight definition for service {name}: {reason}"));
     }
     let sidecar = "connect.sidecar_service";
     let sidecar_check = r.get(&format!("{sidecar}.check")).and_then(Value::as_object);
@@ -166,14 +166,14 @@ pub fn service(tree: &Tree) -> Checked<ServiceDefinition> {
     });
     let service = NodeService {
         kind,
-        id: r.some_text("id").unwrap_or_else(|| name.clone()),
+        id: r.non_empty_string("id").unwrap_or_else(|| name.clone()),
         service: name,
-        tags: r.is_set("tags").then(|| r.texts("tags")),
-        address: r.text("address"),
+        tags: r.is_set("tags").then(|| r.strings("tags")),
+        address: r.string("address"),
         tagged_addresses,
         meta,
         port: r.int("port"),
-        socket_path: r.text("socket_path"),
+        socket_path: r.string("socket_path"),
         weights: Some(weights),
         enable_tag_override: r.bool("enable_tag_override"),
         locality: locality(&r),
@@ -185,7 +185,7 @@ pub fn service(tree: &Tree) -> Checked<ServiceDefinition> {
         },
         ..NodeService::default()
     };
-    (ServiceDefinition { service, checks, token: r.text("token") }, errors)
+    (ServiceDefinition { service, checks, token: r.string("token") }, errors)
 }
 
 /// Validates the sidecar proxy that the agent would create from a `sidecar_service` block.
@@ -194,8 +194,8 @@ fn sidecar_errors(service: &str, tree: &Tree) -> impl Iterator<Item = String> {
     let mut sidecar = NodeService {
         kind: CONNECT_PROXY.into(),
         service: service.to_owned(),
-        address: r.text("address"),
-        meta: r.is_set("meta").then(|| r.text_map("meta")),
+        address: r.string("address"),
+        meta: r.is_set("meta").then(|| r.string_map("meta")),
         // The agent assigns a port if none is set.
         port: r.int("port").max(1),
         locality: locality(&r),
@@ -205,17 +205,17 @@ fn sidecar_errors(service: &str, tree: &Tree) -> impl Iterator<Item = String> {
     if sidecar.proxy.destination_service_name.is_empty() {
         service.clone_into(&mut sidecar.proxy.destination_service_name);
     }
-    validate::sidecar_errors(&sidecar).into_iter().map(move |why| format!("sidecar_service of {service}: {why}"))
+    validate::sidecar_errors(&sidecar).into_iter().map(move |reason| format!("sidecar_service of {service}: {reason}"))
 }
 
 /// Reads the `locality` block.
 pub fn locality(r: &Reader<'_>) -> Option<Locality> {
-    r.is_set("locality").then(|| Locality { region: r.text("locality.region"), zone: r.text("locality.zone") })
+    r.is_set("locality").then(|| Locality { region: r.string("locality.region"), zone: r.string("locality.zone") })
 }
 
 fn address(tree: &Tree) -> ServiceAddress {
     let r = Reader::new(tree);
-    ServiceAddress { address: r.text("address"), port: r.int("port") }
+    ServiceAddress { address: r.string("address"), port: r.int("port") }
 }
 
 fn free_map(r: &Reader<'_>, path: &str) -> Option<BTreeMap<String, Value>> {
@@ -226,12 +226,12 @@ fn proxy(tree: &Tree) -> ConnectProxyConfig {
     let r = Reader::new(tree);
     ConnectProxyConfig {
         envoy_extensions: r.objects("envoy_extensions").map(|tree| camel_case(&Value::Object(tree.clone()))).collect(),
-        destination_service_name: r.text("destination_service_name"),
-        destination_service_id: r.text("destination_service_id"),
-        local_service_address: r.text("local_service_address"),
+        destination_service_name: r.string("destination_service_name"),
+        destination_service_id: r.string("destination_service_id"),
+        local_service_address: r.string("local_service_address"),
         local_service_port: r.int("local_service_port"),
-        local_service_socket_path: r.text("local_service_socket_path"),
-        mode: r.text("mode"),
+        local_service_socket_path: r.string("local_service_socket_path"),
+        mode: r.string("mode"),
         transparent_proxy: TransparentProxy {
             outbound_listener_port: r.int("transparent_proxy.outbound_listener_port"),
             dialed_directly: r.bool("transparent_proxy.dialed_directly"),
@@ -239,28 +239,28 @@ fn proxy(tree: &Tree) -> ConnectProxyConfig {
         access_logs: r.get("access_logs").map(|value| Box::new(camel_case(value))),
         config: free_map(&r, "config"),
         upstreams: r.objects("upstreams").map(upstream).collect(),
-        mesh_gateway: MeshGateway { mode: r.text("mesh_gateway.mode") },
+        mesh_gateway: MeshGateway { mode: r.string("mesh_gateway.mode") },
         expose: Expose { checks: r.bool("expose.checks"), paths: r.objects("expose.paths").map(expose_path).collect() },
-        mutual_tls_mode: r.text("mutual_tls_mode"),
+        mutual_tls_mode: r.string("mutual_tls_mode"),
     }
 }
 
 fn upstream(tree: &Tree) -> Upstream {
     let r = Reader::new(tree);
     Upstream {
-        destination_type: r.some_text("destination_type").unwrap_or_else(|| "service".to_string()),
-        destination_namespace: r.text("destination_namespace"),
-        destination_partition: r.text("destination_partition"),
-        destination_peer: r.text("destination_peer"),
-        destination_name: r.text("destination_name"),
-        datacenter: r.text("datacenter"),
-        local_bind_address: r.text("local_bind_address"),
+        destination_type: r.non_empty_string("destination_type").unwrap_or_else(|| "service".to_string()),
+        destination_namespace: r.string("destination_namespace"),
+        destination_partition: r.string("destination_partition"),
+        destination_peer: r.string("destination_peer"),
+        destination_name: r.string("destination_name"),
+        datacenter: r.string("datacenter"),
+        local_bind_address: r.string("local_bind_address"),
         local_bind_port: r.int("local_bind_port"),
-        local_bind_socket_path: r.text("local_bind_socket_path"),
-        local_bind_socket_mode: r.text("local_bind_socket_mode"),
+        local_bind_socket_path: r.string("local_bind_socket_path"),
+        local_bind_socket_mode: r.string("local_bind_socket_mode"),
         config: free_map(&r, "config"),
-        mesh_gateway: MeshGateway { mode: r.text("mesh_gateway.mode") },
-        ingress_hosts: r.texts("ingress_hosts"),
+        mesh_gateway: MeshGateway { mode: r.string("mesh_gateway.mode") },
+        ingress_hosts: r.strings("ingress_hosts"),
         centrally_configured: false,
     }
 }
@@ -269,15 +269,15 @@ fn expose_path(tree: &Tree) -> ExposePath {
     let r = Reader::new(tree);
     ExposePath {
         listener_port: r.int("listener_port"),
-        path: r.text("path"),
+        path: r.string("path"),
         local_path_port: r.int("local_path_port"),
-        protocol: r.some_text("protocol").unwrap_or_else(|| "http".to_string()),
+        protocol: r.non_empty_string("protocol").unwrap_or_else(|| "http".to_string()),
         parsed_from_check: false,
     }
 }
 
 /// Words that the API spells in upper case.
-const CAPITALS: [&str; 8] = ["id", "http", "tcp", "udp", "ttl", "tls", "grpc", "h2ping"];
+const ACRONYMS: [&str; 8] = ["id", "http", "tcp", "udp", "ttl", "tls", "grpc", "h2ping"];
 
 /// Converts keys to the API's CamelCase names. The contents of `config`, `meta`, `header` and
 /// `arguments` are left unchanged.
@@ -286,7 +286,7 @@ fn camel_case(value: &Value) -> Value {
     let rename = |key: &str| -> String {
         key.split('_')
             .map(|word| {
-                if CAPITALS.contains(&word) {
+                if ACRONYMS.contains(&word) {
                     return word.to_uppercase();
                 }
                 let mut chars = word.chars();
@@ -312,7 +312,7 @@ fn camel_case(value: &Value) -> Value {
 /// (`spec/services-and-checks.md` 1.4).
 pub fn service_error(definition: &ServiceDefinition) -> Option<String> {
     let name = &definition.service.service;
-    let prefix = |why: String| Some(format!("service {name:?}: {why}"));
+    let prefix = |reason: String| Some(format!("service {name:?}: {reason}"));
     if name.is_empty() {
         return prefix("Service name missing".to_string());
     }
@@ -320,8 +320,8 @@ pub fn service_error(definition: &ServiceDefinition) -> Option<String> {
         return prefix(list);
     }
     for check in &definition.checks {
-        if let Err(why) = tribune_types::check_kind::validate(check) {
-            return prefix(format!("check {:?}: {why}", check.name));
+        if let Err(reason) = tribune_types::check_kind::validate(check) {
+            return prefix(format!("check {:?}: {reason}", check.name));
         }
     }
     None
@@ -332,6 +332,6 @@ pub fn check_error(definition: &CheckDefinitionFile) -> Option<String> {
     if definition.id.is_empty() {
         return Some(format!("check {:?}: CheckID missing", definition.name));
     }
-    let why = tribune_types::check_kind::validate(&definition.check).err()?;
-    Some(format!("check {:?}: {why}", definition.name))
+    let reason = tribune_types::check_kind::validate(&definition.check).err()?;
+    Some(format!("check {:?}: {reason}", definition.name))
 }

@@ -1,6 +1,6 @@
 //! JSON parser that produces [`hcl::Value`] and the same error messages as Go's `encoding/json`.
 
-use super::hcl::{MAX_DEPTH, Position, Repeated, SyntaxError, already_set};
+use super::hcl::{DuplicateKeys, MAX_DEPTH, Position, SyntaxError, already_set};
 use hcl::{Map, Value};
 
 /// Parses a document whose top-level value must be an object. For a duplicate key, the last value
@@ -19,17 +19,17 @@ pub fn parse_object(text: &str) -> Result<Map<String, Value>, String> {
 
 /// Parses any JSON value. An error is Go's message followed by the position.
 pub fn parse(text: &str) -> Result<Value, String> {
-    let mut parser = Parser::new(text, Repeated::Allowed);
-    parser.whole().map_err(|why| format!("{why} (at {})", parser.position(parser.at)))
+    let mut parser = Parser::new(text, DuplicateKeys::Allowed);
+    parser.document().map_err(|reason| format!("{reason} (at {})", parser.position(parser.at)))
 }
 
 /// Parses any JSON value, rejecting duplicate object keys.
 pub fn parse_unique(text: &str) -> Result<Value, SyntaxError> {
-    let mut parser = Parser::new(text, Repeated::Refused);
-    let parsed = parser.whole();
-    parsed.map_err(|why| match parser.twice.take() {
+    let mut parser = Parser::new(text, DuplicateKeys::Rejected);
+    let parsed = parser.document();
+    parsed.map_err(|reason| match parser.duplicate_error.take() {
         Some(error) => error,
-        None => SyntaxError { position: Some(parser.position(parser.at)), message: why },
+        None => SyntaxError { position: Some(parser.position(parser.at)), message: reason },
     })
 }
 
@@ -42,18 +42,18 @@ struct Parser<'a> {
     bytes: &'a [u8],
     text: &'a str,
     at: usize,
-    repeated: Repeated,
+    repeated: DuplicateKeys,
     /// The duplicate key error, if duplicates are rejected.
-    twice: Option<SyntaxError>,
+    duplicate_error: Option<SyntaxError>,
 }
 
 impl<'a> Parser<'a> {
-    fn new(text: &'a str, repeated: Repeated) -> Parser<'a> {
-        Parser { bytes: text.as_bytes(), text, at: 0, repeated, twice: None }
+    fn new(text: &'a str, repeated: DuplicateKeys) -> Parser<'a> {
+        Parser { bytes: text.as_bytes(), text, at: 0, repeated, duplicate_error: None }
     }
 
     /// Parses a single value that spans the whole input.
-    fn whole(&mut self) -> Result<Value, String> {
+    fn document(&mut self) -> Result<Value, String> {
         let value = self.value(0)?;
         match self.next_byte() {
             None => Ok(value),
@@ -113,8 +113,8 @@ impl<'a> Parser<'a> {
             }
             let start = self.at;
             let key = self.string()?;
-            if self.repeated == Repeated::Refused && map.contains_key(&key) {
-                self.twice = Some(already_set(&key, self.position(start)));
+            if self.repeated == DuplicateKeys::Rejected && map.contains_key(&key) {
+                self.duplicate_error = Some(already_set(&key, self.position(start)));
                 return Err("duplicate key".to_string());
             }
             if self.next_byte() != Some(b':') {
@@ -185,14 +185,14 @@ impl<'a> Parser<'a> {
         } else {
             self.digits("in numeric literal")?;
         }
-        let mut whole = true;
+        let mut is_integer = true;
         if self.bytes.get(self.at) == Some(&b'.') {
-            whole = false;
+            is_integer = false;
             self.at += 1;
             self.digits("after decimal point in numeric literal")?;
         }
         if matches!(self.bytes.get(self.at), Some(b'e' | b'E')) {
-            whole = false;
+            is_integer = false;
             self.at += 1;
             if matches!(self.bytes.get(self.at), Some(b'+' | b'-')) {
                 self.at += 1;
@@ -200,7 +200,7 @@ impl<'a> Parser<'a> {
             self.digits("in exponent of numeric literal")?;
         }
         let text = &self.text[start..self.at];
-        if let (true, Ok(number)) = (whole, text.parse::<i64>()) {
+        if let (true, Ok(number)) = (is_integer, text.parse::<i64>()) {
             return Ok(Value::from(number));
         }
         match text.parse::<f64>() {

@@ -7,17 +7,18 @@
 //! opens no sockets and does not depend on the agent.
 
 mod address;
+mod debug_config;
 mod decode;
 mod defaults;
 pub mod definition;
+#[cfg(test)]
+mod docs_page;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod hcl;
 mod hosts;
 mod json;
-#[cfg(test)]
-mod page;
-mod place;
+mod locate;
 mod reader;
 mod reload;
 mod resolve;
@@ -26,13 +27,12 @@ pub mod runtime;
 mod schema;
 mod setting;
 pub mod settings;
-mod shown;
 pub mod sockaddr;
 mod source;
 
 use tribune_types::secret::hidden;
 
-pub use place::place_of;
+pub use locate::locate_value;
 
 pub use definition::{CheckDefinitionFile, ServiceDefinition};
 pub use reload::Reloaded;
@@ -70,8 +70,8 @@ pub struct Load {
     pub hcl: Vec<String>,
     /// JSON received from the servers through `auto_config`. It overrides only the built-in
     /// sources.
-    #[debug("{}", hidden(agreed))]
-    pub agreed: Option<String>,
+    #[debug("{}", hidden(auto_config))]
+    pub auto_config: Option<String>,
     /// Warnings from parsing the flags.
     pub warnings: Vec<String>,
 }
@@ -98,8 +98,8 @@ impl fmt::Display for ConfigError {
 impl std::error::Error for ConfigError {}
 
 impl From<String> for ConfigError {
-    fn from(text: String) -> Self {
-        ConfigError(text)
+    fn from(message: String) -> Self {
+        ConfigError(message)
     }
 }
 
@@ -111,8 +111,8 @@ pub fn is_key(path: &str) -> bool {
 /// Reads, merges and validates all sources.
 pub fn load(load: &Load) -> Result<Loaded, ConfigError> {
     let merged = source::merge(load)?;
-    let machine = address::Resolver::new()?;
-    let (mut config, errors) = resolve::resolve(load.dev, merged.tree.into(), machine.into())?;
+    let host_info = address::Resolver::new()?;
+    let (mut config, errors) = resolve::resolve(load.dev, merged.tree.into(), host_info.into())?;
     config.config_files = merged.files;
     let mut warnings = merged.warnings;
     rules::check(&config, errors, &mut warnings)?;

@@ -51,23 +51,23 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns a string, or an empty one if unset.
-    pub fn text(&self, path: &str) -> String {
+    pub fn string(&self, path: &str) -> String {
         self.get(path).and_then(Value::as_str).unwrap_or_default().to_string()
     }
 
     /// Returns a string, or `None` if it is unset or empty.
-    pub fn some_text(&self, path: &str) -> Option<String> {
+    pub fn non_empty_string(&self, path: &str) -> Option<String> {
         self.get(path).and_then(Value::as_str).filter(|text| !text.is_empty()).map(str::to_string)
     }
 
     /// Returns a list of strings.
-    pub fn texts(&self, path: &str) -> Vec<String> {
+    pub fn strings(&self, path: &str) -> Vec<String> {
         let values = self.get(path).and_then(Value::as_array).into_iter().flatten();
         values.filter_map(|value| value.as_str().map(str::to_string)).collect()
     }
 
     /// Returns a map of strings.
-    pub fn text_map(&self, path: &str) -> BTreeMap<String, String> {
+    pub fn string_map(&self, path: &str) -> BTreeMap<String, String> {
         let values = self.get(path).and_then(Value::as_object).into_iter().flatten();
         values.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_string()))).collect()
     }
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
 
     /// Records an error if the duration is shorter than `minimum`.
     pub fn at_least(&mut self, path: &str, minimum: GoDuration) {
-        let text = self.text(path);
+        let text = self.string(path);
         if text.parse().is_ok_and(|duration: GoDuration| duration < minimum) {
             self.errors.push(format!("{path}: duration '{text}' cannot be less than: {minimum}"));
         }

@@ -20,19 +20,19 @@ use tribune_types::{Cidr, GoDuration};
 pub fn resolve(
     dev: bool,
     tree: Arc<Tree>,
-    machine: Arc<Resolver>,
+    host_info: Arc<Resolver>,
 ) -> Result<(RuntimeConfig, Vec<String>), ConfigError> {
     let mut r = Reader::new(&tree);
-    let resolver = &*machine;
+    let resolver = &*host_info;
     let mut config = RuntimeConfig { dev_mode: dev, ..RuntimeConfig::read(&r, "") };
-    if r.objects("segments").next().is_some() || r.some_text("segment").is_some() {
+    if r.objects("segments").next().is_some() || r.non_empty_string("segment").is_some() {
         return Err(ConfigError("Network segments are not supported in this version of Consul".to_string()));
     }
     identity(&r, resolver, &mut config);
     address::resolve(&mut r, resolver, &mut config)?;
     config.config_entries = config_entries(&r)?;
     networks(&mut r, &mut config)?;
-    doors(&mut r, resolver, &mut config)?;
+    dns_and_http(&mut r, resolver, &mut config)?;
     telemetry(&r, &mut config.telemetry);
     definitions(&mut r, &mut config);
     cluster(&mut r, resolver, &mut config);
@@ -40,16 +40,16 @@ pub fn resolve(
         internal_rpc: tls(&r, "internal_rpc"),
         https: tls(&r, "https"),
         grpc: tls(&r, "grpc"),
-        server_name: r.text("server_name"),
+        server_name: r.string("server_name"),
         enable_agent_tls_for_checks: r.bool("enable_agent_tls_for_checks"),
     };
-    certificates_of_agents(&mut r, resolver, &mut config);
+    auto_tls(&mut r, resolver, &mut config);
     features(&r, &mut config);
-    config.refused = refused(&r);
-    config.refused.extend(hosts::refused(&config));
+    config.invalid_values = invalid_enum_values(&r);
+    config.invalid_values.extend(hosts::invalid_addresses(&config));
     durations(&mut r);
     let errors = std::mem::take(&mut r.errors);
-    config.origin = Origin { tree, machine };
+    config.origin = Origin { tree, host_info };
     Ok((config, errors))
 }
 
@@ -57,10 +57,10 @@ pub fn resolve(
 fn config_entries(r: &Reader<'_>) -> Result<Vec<ConfigEntry>, ConfigError> {
     let read = |(at, tree): (usize, &decode::Tree)| {
         let checked = ConfigEntry::read(Value::Object(tree.clone())).and_then(|mut entry| {
-            entry.settle();
+            entry.normalize();
             entry.check().map(|()| entry)
         });
-        checked.map_err(|why| ConfigError(format!("config_entries.bootstrap[{at}]: {why}")))
+        checked.map_err(|reason| ConfigError(format!("config_entries.bootstrap[{at}]: {reason}")))
     };
     r.objects("config_entries.bootstrap").enumerate().map(read).collect()
 }
@@ -78,26 +78,26 @@ fn durations(r: &mut Reader<'_>) {
 }
 
 /// An enum setting: its path, a validity check, and the error message for an invalid value.
-type Words = (&'static str, fn(&str) -> bool, &'static str);
+type EnumSetting = (&'static str, fn(&str) -> bool, &'static str);
 
 /// Enum settings for which an invalid value fails startup but is skipped on reload. The validation
 /// rules check all others.
-const WORDS: [Words; 3] = [
-    ("log_level", |word| LogLevel::parse(word).is_some(), NO_LOG_LEVEL),
-    ("acl.default_policy", |word| DefaultPolicy::parse(word).is_some(), "Unsupported default ACL policy: {}"),
-    ("acl.down_policy", |word| DownPolicy::parse(word).is_some(), "Unsupported down ACL policy: {}"),
+const DEFERRED_ENUM_SETTINGS: [EnumSetting; 3] = [
+    ("log_level", |value| LogLevel::parse(value).is_some(), INVALID_LOG_LEVEL_MESSAGE),
+    ("acl.default_policy", |value| DefaultPolicy::parse(value).is_some(), "Unsupported default ACL policy: {}"),
+    ("acl.down_policy", |value| DownPolicy::parse(value).is_some(), "Unsupported down ACL policy: {}"),
 ];
 
-fn refused(r: &Reader<'_>) -> Vec<Refused> {
-    let given = WORDS.into_iter().map(|(path, exists, text)| (path, exists, text, r.text(path)));
-    let wrong = given.filter(|(_, exists, _, word)| !exists(word));
-    wrong.map(|(path, _, text, word)| Refused { path, text: text.replace("{}", &word), word }).collect()
+fn invalid_enum_values(r: &Reader<'_>) -> Vec<InvalidValue> {
+    let given = DEFERRED_ENUM_SETTINGS.into_iter().map(|(path, is_valid, text)| (path, is_valid, text, r.string(path)));
+    let invalid = given.filter(|(_, is_valid, _, value)| !is_valid(value));
+    invalid.map(|(path, _, text, value)| InvalidValue { path, message: text.replace("{}", &value), value }).collect()
 }
 
-fn identity(r: &Reader<'_>, machine: &Resolver, config: &mut RuntimeConfig) {
+fn identity(r: &Reader<'_>, host_info: &Resolver, config: &mut RuntimeConfig) {
     config.node_name = match r.is_set("node_name") {
         true => config.node_name.trim().to_string(),
-        false => machine.hostname.clone(),
+        false => host_info.hostname.clone(),
     };
     config.node_id = config.node_id.to_lowercase();
     config.datacenter = config.datacenter.to_lowercase();
@@ -118,7 +118,7 @@ fn identity(r: &Reader<'_>, machine: &Resolver, config: &mut RuntimeConfig) {
 fn networks(r: &mut Reader<'_>, config: &mut RuntimeConfig) -> Result<(), ConfigError> {
     let parse = |key: &str| {
         let (mut errors, mut networks): (Vec<String>, Vec<Cidr>) = (Vec::new(), Vec::new());
-        for text in r.texts(key) {
+        for text in r.strings(key) {
             match text.parse() {
                 Ok(network) => networks.push(network),
                 Err(_) => errors.push(format!("invalid cidr: {text}")),
@@ -138,19 +138,19 @@ fn networks(r: &mut Reader<'_>, config: &mut RuntimeConfig) -> Result<(), Config
     Ok(())
 }
 
-fn doors(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) -> Result<(), ConfigError> {
+fn dns_and_http(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) -> Result<(), ConfigError> {
     let fqdn = |text: String| match text.to_lowercase() {
         text if text.is_empty() || text.ends_with('.') => text,
         text => text + ".",
     };
-    config.domain = fqdn(r.text("domain"));
-    config.alt_domain = fqdn(r.text("alt_domain"));
+    config.domain = fqdn(r.string("domain"));
+    config.alt_domain = fqdn(r.string("alt_domain"));
     config.recursors = address::recursors(r, resolver)?;
-    for (name, text) in r.text_map("dns_config.service_ttl") {
+    for (name, text) in r.string_map("dns_config.service_ttl") {
         let ttl = r.parse_duration(&text, &format!("dns_config.service_ttl[{name:?}]"));
         config.dns_config.service_ttl.insert(name, ttl);
     }
-    let strategy = r.text("dns_config.recursor_strategy");
+    let strategy = r.string("dns_config.recursor_strategy");
     if !strategy.is_empty() && RecursorStrategy::parse(&strategy).is_none() {
         return Err(ConfigError(format!("dns_config.recursor_strategy: invalid strategy: {strategy:?}")));
     }
@@ -167,7 +167,7 @@ fn doors(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) ->
         inner => format!("/{inner}/"),
     };
     let headers = r.objects("ui_config.metrics_proxy.add_headers").map(Reader::new);
-    config.ui_config.metrics_proxy.add_headers = headers.map(|one| (one.text("name"), one.text("value"))).collect();
+    config.ui_config.metrics_proxy.add_headers = headers.map(|one| (one.string("name"), one.string("value"))).collect();
     Ok(())
 }
 
@@ -180,10 +180,10 @@ fn audit_sinks(r: &mut Reader<'_>) -> Vec<AuditSink> {
     for (name, sink) in r.object("audit.sink") {
         let Value::Object(tree) = sink else { continue };
         let mut inner = Reader::new(&tree);
-        let mode = inner.some_text("mode").unwrap_or_else(|| "0600".to_owned());
+        let mode = inner.non_empty_string("mode").unwrap_or_else(|| "0600".to_owned());
         let at = format!("audit.sink[{name:?}].rotate_duration");
         sinks.push(AuditSink {
-            path: inner.text("path"),
+            path: inner.string("path"),
             mode: u32::from_str_radix(&mode, 8).unwrap_or(0),
             rotate_duration: match inner.is_set("rotate_duration") {
                 true => inner.duration_named("rotate_duration", &at),
@@ -201,7 +201,7 @@ fn audit_sinks(r: &mut Reader<'_>) -> Vec<AuditSink> {
 fn telemetry(r: &Reader<'_>, telemetry: &mut TelemetryConfig) {
     let retention = "telemetry.prometheus_retention_time";
     telemetry.prometheus_retention_time = r.is_set(retention).then(|| r.valid_duration(retention));
-    for rule in r.texts("telemetry.prefix_filter") {
+    for rule in r.strings("telemetry.prefix_filter") {
         match rule.split_at_checked(1) {
             Some(("+", prefix)) => telemetry.allowed_prefixes.push(prefix.to_string()),
             Some(("-", prefix)) => telemetry.blocked_prefixes.push(prefix.to_string()),
@@ -218,9 +218,10 @@ fn telemetry(r: &Reader<'_>, telemetry: &mut TelemetryConfig) {
     if !dogstatsd.is_empty() && !dogstatsd.contains(':') {
         dogstatsd.push_str(":8125");
     }
-    let costly = format!("{}.rpc.server.call", telemetry.metrics_prefix);
-    if !telemetry.allowed_prefixes.contains(&costly) && !telemetry.blocked_prefixes.contains(&costly) {
-        telemetry.blocked_prefixes.push(costly);
+    let rpc_call_prefix = format!("{}.rpc.server.call", telemetry.metrics_prefix);
+    if !telemetry.allowed_prefixes.contains(&rpc_call_prefix) && !telemetry.blocked_prefixes.contains(&rpc_call_prefix)
+    {
+        telemetry.blocked_prefixes.push(rpc_call_prefix);
     }
 }
 
@@ -247,9 +248,10 @@ fn cluster(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) 
     config.performance.raft_leader_lease_timeout = GoDuration::millis(lease * multiplier);
     config.gossip_lan = GossipConfig::read(r, "gossip_lan");
     config.gossip_wan = GossipConfig::read(r, "gossip_wan");
-    config.join.retry_join = resolver.all_words("retry_join", &config.join.retry_join, &mut r.errors);
-    config.join.retry_join_wan = resolver.all_words("retry_join_wan", &config.join.retry_join_wan, &mut r.errors);
-    config.join.primary_gateways = resolver.all_words("primary_gateways", &config.join.primary_gateways, &mut r.errors);
+    config.join.retry_join = resolver.expand_all("retry_join", &config.join.retry_join, &mut r.errors);
+    config.join.retry_join_wan = resolver.expand_all("retry_join_wan", &config.join.retry_join_wan, &mut r.errors);
+    config.join.primary_gateways =
+        resolver.expand_all("primary_gateways", &config.join.primary_gateways, &mut r.errors);
     if !r.is_set("leave_on_terminate") {
         config.leave_on_terminate = !config.server;
     }
@@ -268,10 +270,10 @@ fn cluster(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) 
 /// Returns one protocol's TLS settings, falling back to `tls.defaults`.
 fn tls(r: &Reader<'_>, protocol: &str) -> TlsProtocol {
     let path = |key: &str| {
-        let own = format!("tls.{protocol}.{key}");
-        if r.is_set(&own) { own } else { format!("tls.defaults.{key}") }
+        let specific = format!("tls.{protocol}.{key}");
+        if r.is_set(&specific) { specific } else { format!("tls.defaults.{key}") }
     };
-    let text = |key: &str| r.text(&path(key));
+    let text = |key: &str| r.string(&path(key));
     let on = |key: &str| r.bool(&path(key));
     let suites = text("tls_cipher_suites");
     let verify_server_hostname = protocol == "internal_rpc" && on("verify_server_hostname");
@@ -300,14 +302,14 @@ fn ips(texts: &[String]) -> Vec<IpAddr> {
     texts.iter().filter_map(|text| text.parse().ok()).collect()
 }
 
-fn certificates_of_agents(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) {
-    config.auto_encrypt.ip_san = ips(&r.texts("auto_encrypt.ip_san"));
+fn auto_tls(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) {
+    config.auto_encrypt.ip_san = ips(&r.strings("auto_encrypt.ip_san"));
     let auto = &mut config.auto_config;
     if let Some(token) = std::env::var("CONSUL_INTRO_TOKEN").ok().filter(|token| !token.is_empty()) {
         auto.intro_token = token;
     }
-    auto.server_addresses = resolver.all_words("auto_config.server_addresses", &auto.server_addresses, &mut r.errors);
-    auto.ip_sans = ips(&r.texts("auto_config.ip_sans"));
+    auto.server_addresses = resolver.expand_all("auto_config.server_addresses", &auto.server_addresses, &mut r.errors);
+    auto.ip_sans = ips(&r.strings("auto_config.ip_sans"));
     auto.authorization.rules = StaticAuthorizer::read(r, "auto_config.authorization.static");
 }
 
@@ -319,7 +321,7 @@ fn features(r: &Reader<'_>, config: &mut RuntimeConfig) {
     config.federates_through_gateways = r.bool("connect.enable_mesh_gateway_wan_federation");
     config.peering_enabled = config.connect_enabled && r.bool("peering.enabled");
     config.run_sidecars = config.connect_enabled && r.bool("connect.run_sidecars");
-    config.allowed_proxy_dirs = r.texts("connect.allowed_proxy_dirs");
+    config.allowed_proxy_dirs = r.strings("connect.allowed_proxy_dirs");
     config.connect = r.object("connect");
     config.cache_entry_fetch_rate =
         if r.is_set("cache.entry_fetch_rate") { r.float("cache.entry_fetch_rate") } else { f64::INFINITY };

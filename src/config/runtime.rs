@@ -337,32 +337,32 @@ settings! {
         /// Streaming endpoint on servers.
         rpc_enable_streaming: bool;
         /// Invalid values that prevent startup but are skipped on reload.
-        refused: Vec<Refused>;
+        invalid_values: Vec<InvalidValue>;
         /// Files that were read, for `auto_reload_config`.
         config_files: Vec<PathBuf>;
         /// The inputs from which this configuration was resolved.
         #[debug("{}", hidden(origin))]
         origin: Origin;
     }
-    with LATER
+    with LEGACY_KEYS
 }
 
 /// Top-level keys that are ignored or deprecated.
-const LATER: &[super::setting::Key] = &[
+const LEGACY_KEYS: &[super::setting::Key] = &[
     super::setting::Key::new("", super::setting::ValueType::Part(UNUSED), super::setting::Note::Plain),
-    super::setting::Key::new("", super::setting::ValueType::Part(OLD), super::setting::Note::Plain),
+    super::setting::Key::new("", super::setting::ValueType::Part(DEPRECATED), super::setting::Note::Plain),
 ];
 
 /// An invalid value of a setting.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct InvalidValue {
     /// Dotted path of the setting.
     pub path: &'static str,
     /// The invalid value.
-    #[debug("{}", hidden(word))]
-    pub word: String,
+    #[debug("{}", hidden(value))]
+    pub value: String,
     /// The error message to report at startup.
-    pub text: String,
+    pub message: String,
 }
 
 /// The merged values and the host information used to resolve them. A reload reuses the host
@@ -372,7 +372,7 @@ pub struct Origin {
     /// The merged values of all sources.
     pub(crate) tree: Arc<Tree>,
     /// The host's name and interfaces at startup.
-    pub(crate) machine: Arc<Resolver>,
+    pub(crate) host_info: Arc<Resolver>,
 }
 
 impl PartialEq for Origin {

@@ -99,17 +99,17 @@ pub static ROOT: &[Key] = RuntimeConfig::KEYS;
 
 /// Finds a key by name, ignoring case. An alias resolves to its target.
 pub fn find(keys: &'static [Key], name: &str) -> Option<&'static Key> {
-    let key = plain(keys).find(|key| key.name.eq_ignore_ascii_case(name))?;
+    let key = flatten_keys(keys).find(|key| key.name.eq_ignore_ascii_case(name))?;
     match key.note {
-        Note::Alias(of) => plain(keys).find(|key| key.name == of),
+        Note::Alias(of) => flatten_keys(keys).find(|key| key.name == of),
         _ => Some(key),
     }
 }
 
 /// Iterates over an object's keys, flattening nested parts.
-pub fn plain(keys: &'static [Key]) -> Box<dyn Iterator<Item = &'static Key>> {
+pub fn flatten_keys(keys: &'static [Key]) -> Box<dyn Iterator<Item = &'static Key>> {
     Box::new(keys.iter().flat_map(|key| match key.kind {
-        ValueType::Part(more) => plain(more),
+        ValueType::Part(more) => flatten_keys(more),
         _ => Box::new(std::iter::once(key)),
     }))
 }
@@ -141,7 +141,7 @@ pub struct Row {
 /// Returns all settings in declaration order, excluding deprecated and Enterprise keys.
 pub fn rows() -> Vec<Row> {
     fn visit(path: &str, keys: &'static [Key], rows: &mut Vec<Row>) {
-        for key in plain(keys).filter(|key| key.note == Note::Plain) {
+        for key in flatten_keys(keys).filter(|key| key.note == Note::Plain) {
             let path = join(path, key.name);
             match (key.kind, key.change) {
                 (Object(inner), Change::Block) => visit(&path, inner, rows),
@@ -160,7 +160,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn visit(path: &str, keys: &'static [Key], seen: &mut dyn FnMut(String, &'static Key)) {
-        for key in plain(keys) {
+        for key in flatten_keys(keys) {
             seen(format!("{path}{}", key.name), key);
             if let Object(inner) | Objects(inner) | ObjectMap(inner) = key.kind {
                 visit(&format!("{path}{}.", key.name), inner, seen);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_is_in_its_table_once_and_every_note_names_a_key() {
+    fn keys_are_unique_and_deprecated_keys_have_replacements() {
         let mut known = BTreeSet::new();
         visit("", ROOT, &mut |path, key| {
             assert!(known.insert(path.clone()), "{path} is twice in the table");

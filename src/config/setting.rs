@@ -25,7 +25,7 @@ pub enum ValueType {
     /// A Go duration string, such as `10s`.
     Duration,
     /// One of the listed strings.
-    Word(&'static [&'static str]),
+    Enum(&'static [&'static str]),
     /// A list of strings.
     Texts,
     /// A map of strings.
@@ -55,7 +55,7 @@ impl fmt::Display for ValueType {
             ValueType::Float => "number",
             ValueType::Text => "string",
             ValueType::Duration => "duration",
-            ValueType::Word(words) => return write!(f, "`{}`", words.join("`, `")),
+            ValueType::Enum(variants) => return write!(f, "`{}`", variants.join("`, `")),
             ValueType::Texts => "list of strings",
             ValueType::TextMap => "map of strings",
             ValueType::HeaderMap => "map of lists",
@@ -151,11 +151,11 @@ simple_settings! {
     u64, Int, count;
     usize, Int, count;
     f64, Float, float;
-    String, Text, text;
-    Option<String>, Text, some_text;
+    String, Text, string;
+    Option<String>, Text, non_empty_string;
     GoDuration, Duration, valid_duration;
-    Vec<String>, Texts, texts;
-    BTreeMap<String, String>, TextMap, text_map;
+    Vec<String>, Texts, strings;
+    BTreeMap<String, String>, TextMap, string_map;
     Map<String, Value>, Free, object;
     Vec<Map<String, Value>>, FreeList, free_list;
 }
@@ -164,7 +164,7 @@ impl Setting for Option<PathBuf> {
     const KIND: ValueType = ValueType::Text;
 
     fn read(r: &Reader<'_>, path: &str) -> Self {
-        r.some_text(path).map(PathBuf::from)
+        r.non_empty_string(path).map(PathBuf::from)
     }
 }
 
@@ -279,10 +279,10 @@ macro_rules! enum_setting {
         }
 
         impl $crate::setting::Setting for $name {
-            const KIND: $crate::setting::ValueType = $crate::setting::ValueType::Word(&[$($word),+]);
+            const KIND: $crate::setting::ValueType = $crate::setting::ValueType::Enum(&[$($word),+]);
 
             fn read(r: &$crate::reader::Reader<'_>, path: &str) -> Self {
-                $name::parse(&r.text(path)).unwrap_or_default()
+                $name::parse(&r.string(path)).unwrap_or_default()
             }
         }
     };

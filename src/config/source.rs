@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 pub struct Merged {
     /// The merged values.
     pub tree: Tree,
-    defined: Defined,
+    defined: DefinitionSources,
     /// Warnings in order.
     pub warnings: Vec<String>,
     /// Files that were read.
@@ -22,8 +22,12 @@ pub struct Merged {
 
 /// Reads and merges all sources in the order of `spec/agent-config.md` 1.
 pub fn merge(load: &Load) -> Result<Merged, ConfigError> {
-    let mut merged =
-        Merged { tree: Tree::new(), defined: Defined::new(), warnings: load.warnings.clone(), files: Vec::new() };
+    let mut merged = Merged {
+        tree: Tree::new(),
+        defined: DefinitionSources::new(),
+        warnings: load.warnings.clone(),
+        files: Vec::new(),
+    };
     let mut built_in = vec![defaults::defaults()];
     if load.dev {
         built_in.push(defaults::DEV_DEFAULTS.to_owned());
@@ -32,7 +36,7 @@ pub fn merge(load: &Load) -> Result<Merged, ConfigError> {
         let (tree, _) = parse("defaults", text.as_bytes(), Format::Hcl)?;
         decode::merge(&mut merged.tree, tree, ROOT);
     }
-    if let Some(text) = &load.agreed {
+    if let Some(text) = &load.auto_config {
         let (tree, _) = parse("auto-config", text.as_bytes(), Format::Json)?;
         merged.add(tree);
     }
@@ -56,7 +60,7 @@ pub fn merge(load: &Load) -> Result<Merged, ConfigError> {
 }
 
 /// Maps each service and check ID seen so far to the source that defined it.
-type Defined = BTreeMap<(&'static str, String), String>;
+type DefinitionSources = BTreeMap<(&'static str, String), String>;
 
 impl Merged {
     /// Parses and merges a user-provided source, warning about duplicate IDs.
@@ -65,9 +69,9 @@ impl Merged {
         self.warnings.extend(warnings);
         for (what, id) in ids(&tree) {
             if let Some(before) = self.defined.insert((what, id.clone()), name.to_owned()) {
-                let place =
+                let location =
                     if before == name { format!("twice in {name}") } else { format!("in {before} and in {name}") };
-                self.warnings.push(format!("{what} {id:?} is defined {place}: only the last definition is used"));
+                self.warnings.push(format!("{what} {id:?} is defined {location}: only the last definition is used"));
             }
         }
         self.add(tree);
@@ -130,11 +134,11 @@ pub struct File {
 
 fn open_failed(path: &Path, error: &std::io::Error) -> ConfigError {
     let path = path.display();
-    ConfigError(format!("config: Open failed on {path}. open {path}: {}", reason(error)))
+    ConfigError(format!("config: Open failed on {path}. open {path}: {}", os_error_message(error)))
 }
 
 /// Formats an I/O error as Go does: the C library's description in lower case.
-pub fn reason(error: &std::io::Error) -> String {
+pub fn os_error_message(error: &std::io::Error) -> String {
     match error.raw_os_error() {
         Some(code) => nix::errno::Errno::from_raw(code).desc().to_lowercase(),
         None => error.to_string(),
@@ -184,7 +188,7 @@ pub fn expand(path: &Path, forced: Option<Format>, warnings: &mut Vec<String>) -
 /// Parses and decodes one source. Moves deprecated keys, and appends `service` and `check` to their
 /// lists.
 pub fn parse(name: &str, data: &[u8], format: Format) -> Result<(Tree, Vec<String>), ConfigError> {
-    let failed = |why: String| ConfigError(format!("failed to parse {name}: {why}"));
+    let failed = |reason: String| ConfigError(format!("failed to parse {name}: {reason}"));
     let raw = match format {
         Format::Hcl => hcl::parse(data).map_err(|error| failed(error.to_string()))?,
         Format::Json => json::parse_object_bytes(data).map_err(failed)?,
@@ -214,10 +218,10 @@ fn replace_deprecated(tree: &mut Tree, warnings: &mut Vec<String>) {
         Some(ValueType::Object(keys)) => keys,
         _ => &[],
     };
-    for key in schema::plain(ROOT) {
+    for key in schema::flatten_keys(ROOT) {
         move_deprecated(tree, key, "", warnings);
     }
-    for key in schema::plain(tokens) {
+    for key in schema::flatten_keys(tokens) {
         move_deprecated(tree, key, "acl.tokens.", warnings);
     }
 }

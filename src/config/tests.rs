@@ -13,8 +13,8 @@ fn load_text(text: &str, format: Format) -> Result<Loaded, ConfigError> {
     let hcl = vec!["bind_addr = \"127.0.0.1\"".to_string()];
     let needs_bind = !text.contains("bind_addr");
     let result = load(&Load { files: vec![path], hcl: if needs_bind { hcl } else { Vec::new() }, ..Load::default() });
-    let place = dir.path().display().to_string() + "/";
-    result.map_err(|error| ConfigError(error.0.replace(&place, "")))
+    let prefix = dir.path().display().to_string() + "/";
+    result.map_err(|error| ConfigError(error.0.replace(&prefix, "")))
 }
 
 fn loaded(text: &str) -> Loaded {
@@ -44,7 +44,7 @@ leave_on_terminate = true
 "#;
 
 #[test]
-fn the_sample_file_loads_as_it_stands() {
+fn sample_file_loads_unchanged() {
     let Loaded { config, warnings } = load_text(SAMPLE, Format::Hcl).expect("a valid file");
     assert_eq!(config.node_name, "192.168.1.164");
     assert!(config.server && config.bootstrap && config.ui_config.enabled && config.leave_on_terminate);
@@ -64,7 +64,7 @@ fn the_sample_file_loads_as_it_stands() {
 }
 
 #[test]
-fn defaults_and_dev_defaults_are_those_of_the_sheet() {
+fn defaults_and_dev_defaults_match_spec() {
     let plain = config("");
     assert_eq!((plain.ports.dns, plain.ports.http, plain.ports.https, plain.ports.grpc_tls), (8600, 8500, -1, -1));
     assert_eq!((plain.domain.as_str(), plain.datacenter.as_str()), ("consul.", "dc1"));
@@ -151,7 +151,7 @@ fn services_and_checks_of_all_forms_are_read() {
 }
 
 #[test]
-fn a_nested_sidecar_has_the_names_of_the_api() {
+fn nested_sidecar_uses_api_key_names() {
     let config = config(
         "service { name = \"a\" port = 1 connect { sidecar_service { port = 2 tagged_addresses { lan_ipv4 { address = \"10.0.0.1\" } }
          check { id = \"c\" tcp = \"x:1\" interval = \"10s\" } proxy { local_service_port = 3 config { max_connections = 5 } } } } }",
@@ -444,8 +444,8 @@ const ERRORS: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn refusals_have_the_words_of_the_reference() {
-    let wrong: Vec<String> = ERRORS
+fn errors_match_consul_messages() {
+    let mismatches: Vec<String> = ERRORS
         .iter()
         .filter_map(|(text, expected)| {
             let result = load_text(&format!("data_dir = \"/nowhere/tribune\"\n{text}"), Format::Hcl);
@@ -453,11 +453,11 @@ fn refusals_have_the_words_of_the_reference() {
             (got != *expected).then(|| format!("{text}\n  expected {expected:?}\n  got      {got:?}"))
         })
         .collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[test]
-fn json_errors_have_gos_words_and_a_place() {
+fn json_errors_match_go_and_include_position() {
     let cases = [
         (
             "{\n bad}",
@@ -485,7 +485,7 @@ fn json_errors_have_gos_words_and_a_place() {
 }
 
 #[test]
-fn paths_that_cannot_be_read_are_named() {
+fn unreadable_paths_are_reported() {
     let error = |load_: Load| load(&load_).expect_err("an error").0;
     let of = |path: &Path| Load { files: vec![path.to_path_buf()], ..Load::default() };
     assert_eq!(
@@ -515,7 +515,7 @@ fn paths_that_cannot_be_read_are_named() {
 }
 
 #[test]
-fn warnings_have_the_words_of_the_reference() {
+fn warnings_match_consul_messages() {
     let deprecated = |old: &str, new: &str| format!("The '{old}' field is deprecated. Use the '{new}' field instead.");
     let cases = [
         ("ui = true", deprecated("ui", "ui_config.enabled")),
@@ -540,7 +540,7 @@ fn warnings_have_the_words_of_the_reference() {
 }
 
 #[test]
-fn what_is_defined_twice_is_named_with_both_places() {
+fn duplicate_definition_warning_names_both_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = |name: &str, text: &str| {
         let path = dir.path().join(name);
@@ -554,17 +554,17 @@ fn what_is_defined_twice_is_named_with_both_places() {
         r#"{"checks": [{"id": "disk", "name": "x", "ttl": "1h"}, {"name": "alive", "ttl": "1h"}, {"name": "alive", "ttl": "2h"}]}"#,
     );
     let loaded = load(&Load { dev: true, files: vec![dir.path().to_owned()], ..Load::default() }).expect("valid");
-    let wanted = [
+    let expected = [
         format!("service \"web\" is defined in {a} and in {b}: only the last definition is used"),
         format!("check \"disk\" is defined in {b} and in {c}: only the last definition is used"),
         format!("check \"alive\" is defined in {a} and in {c}: only the last definition is used"),
         format!("check \"alive\" is defined twice in {c}: only the last definition is used"),
     ];
-    assert_eq!(loaded.warnings, wanted);
+    assert_eq!(loaded.warnings, expected);
 }
 
 #[test]
-fn deprecated_keys_move_to_their_new_places() {
+fn deprecated_keys_move_to_their_replacements() {
     let config = config(
         "acl_token = \"t\" acl_replication_token = \"r\" acl_datacenter = \"P\" ui = true start_join = [\"a\"] retry_join = [\"b\"]
          verify_incoming = true tls_min_version = \"tls12\" ca_file = \"ca\" acl { tokens { agent_master = \"m\" default = \"new\" } }",
@@ -582,7 +582,7 @@ fn deprecated_keys_move_to_their_new_places() {
 }
 
 #[test]
-fn a_reload_changes_what_its_row_promises_and_names_the_others() {
+fn reload_applies_reloadable_settings_and_reports_the_rest() {
     let old = config(
         "node_name = \"a\" log_level = \"INFO\" ports { http = 1 } dns_config { only_passing = false } recursors = [\"10.0.0.1\"]",
     );
@@ -600,18 +600,19 @@ fn a_reload_changes_what_its_row_promises_and_names_the_others() {
 }
 
 #[test]
-fn a_word_that_does_not_exist_is_told_and_changes_nothing_at_a_reload() {
+fn invalid_enum_value_is_reported_and_skipped_on_reload() {
     let old = config("log_level = \"WARN\"");
     let new = config("log_level = \"loud\" acl { default_policy = \"maybe\" }");
-    let told: Vec<_> = new.refused.iter().map(|invalid| (invalid.path, invalid.text.as_str())).collect();
+    let reported: Vec<_> = new.invalid_values.iter().map(|invalid| (invalid.path, invalid.message.as_str())).collect();
     let levels = "Invalid log level: loud. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]";
-    assert_eq!(told, [("log_level", levels), ("acl.default_policy", "Unsupported default ACL policy: maybe")]);
+    assert_eq!(reported, [("log_level", levels), ("acl.default_policy", "Unsupported default ACL policy: maybe")]);
     assert_eq!(old.reloaded(&new).expect("valid").config.log.log_level, LogLevel::Warn);
 }
 
 #[test]
-fn addresses_that_nobody_can_dial_are_refused() {
-    let errors = |hcl: &str| -> Vec<String> { config(hcl).refused.into_iter().map(|invalid| invalid.text).collect() };
+fn malformed_remote_addresses_are_rejected() {
+    let errors =
+        |hcl: &str| -> Vec<String> { config(hcl).invalid_values.into_iter().map(|invalid| invalid.message).collect() };
     for good in [
         r#"retry_join = ["a", "10.0.0.1", "10.0.0.1:1", "::1", "[::1]", "[::1]:1", "srv1.dc1/a.example:8302", ""]"#,
         r#"server = true primary_datacenter = "a" primary_gateways = ["gw.example:443", "[::1]:1"]"#,
@@ -622,27 +623,27 @@ fn addresses_that_nobody_can_dial_are_refused() {
     ] {
         assert_eq!(errors(good), [""; 0], "{good}");
     }
-    let no = |key: &str, word: &str, form: &str| format!("{key}: {word:?} is not a valid address; expected {form}");
+    let message_for =
+        |key: &str, address: &str, form: &str| format!("{key}: {address:?} is not a valid address; expected {form}");
     let cases = [
         (
             "server = true primary_datacenter = \"a\" primary_gateways = [\"gw\"]",
-            no("primary_gateways", "gw", "host:port"),
+            message_for("primary_gateways", "gw", "host:port"),
         ),
         (
             "server = true primary_datacenter = \"a\" primary_gateways = [\"gw:99999\"]",
-            no("primary_gateways", "gw:99999", "host:port"),
+            message_for("primary_gateways", "gw:99999", "host:port"),
         ),
-        ("retry_join = [\"a:b\"]", no("retry_join", "a:b", "host or host:port")),
-        ("retry_join_wan = [\"a b\"]", no("retry_join_wan", "a b", "host or host:port")),
+        ("retry_join = [\"a:b\"]", message_for("retry_join", "a:b", "host or host:port")),
+        ("retry_join_wan = [\"a b\"]", message_for("retry_join_wan", "a b", "host or host:port")),
         (
             "auto_config { server_addresses = [\"a:0\"] }",
-            no("auto_config.server_addresses", "a:0", "host or host:port"),
+            message_for("auto_config.server_addresses", "a:0", "host or host:port"),
         ),
-        ("telemetry { statsd_address = \"a\" }", no("telemetry.statsd_address", "a", "host:port")),
+        ("telemetry { statsd_address = \"a\" }", message_for("telemetry.statsd_address", "a", "host:port")),
         (
             "retry_join = [\"provider=aws secret_access_key=x\"]",
-            "retry_join: cloud auto-join (provider=...) is not supported; use IP addresses or DNS names"
-                .into(),
+            "retry_join: cloud auto-join (provider=...) is not supported; use IP addresses or DNS names".into(),
         ),
     ];
     for (hcl, text) in cases {
@@ -651,10 +652,10 @@ fn addresses_that_nobody_can_dial_are_refused() {
 }
 
 #[test]
-fn an_agent_is_shown_with_the_names_of_the_rows() {
+fn debug_config_uses_consul_names() {
     let shown =
         config("raft_snapshot_threshold = 7 telemetry { metrics_prefix = \"x\" } gossip_wan { gossip_nodes = 9 }")
-            .shown();
+            .debug_config();
     assert_eq!(shown["RaftSnapshotThreshold"], 7);
     assert_eq!((&shown["GossipLANGossipNodes"], &shown["GossipWANGossipNodes"]), (&3.into(), &9.into()));
     assert_eq!(shown["Telemetry"]["MetricsPrefix"], "x");
@@ -664,7 +665,7 @@ fn an_agent_is_shown_with_the_names_of_the_rows() {
 }
 
 #[test]
-fn listeners_follow_client_addr_unless_they_have_their_own() {
+fn listeners_use_client_addr_unless_overridden() {
     let config = config(
         "client_addr = \"127.0.0.1 127.0.0.2\" addresses { http = \"unix:///x.sock 127.0.0.3\" } ports { dns = -1 }",
     );

@@ -1,8 +1,8 @@
 //! The [`Source`] implementation that queries the catalog through an agent.
 
-use super::above::Above;
+use super::empty_non_terminals::NonTerminalCache;
 use super::settings::Settings;
-use super::source::{Endpoints, Place, Source};
+use super::source::{Endpoints, LookupScope, Source};
 use arc_swap::ArcSwap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ pub struct AgentSource {
     agent: Agent,
     /// ACL token for lookups. `None` uses the agent's DNS token.
     token: Option<Arc<str>>,
-    prepared: Arc<ArcSwap<Prepared>>,
-    nodes: Arc<Above>,
-    queries: Arc<Above>,
+    prepared: Arc<ArcSwap<CachedSettings>>,
+    nodes: Arc<NonTerminalCache>,
+    queries: Arc<NonTerminalCache>,
 }
 
 /// DNS settings and the configuration they were derived from.
-struct Prepared {
+struct CachedSettings {
     config: Arc<tribune_config::RuntimeConfig>,
     settings: Arc<Settings>,
 }
@@ -38,12 +38,12 @@ impl AgentSource {
     pub fn new(agent: Agent) -> Self {
         let config = agent.config();
         let settings = Arc::new(Settings::from_config(&config));
-        let prepared = Arc::new(ArcSwap::from_pointee(Prepared { config, settings }));
+        let prepared = Arc::new(ArcSwap::from_pointee(CachedSettings { config, settings }));
         AgentSource { agent, token: None, prepared, nodes: Arc::default(), queries: Arc::default() }
     }
 
     /// Returns a source that performs lookups with `token`.
-    pub fn as_seen_with(&self, token: &str) -> AgentSource {
+    pub fn with_token(&self, token: &str) -> AgentSource {
         // Start with empty caches, since the existing ones may hold names that this token cannot
         // read.
         AgentSource { token: Some(token.into()), nodes: Arc::default(), queries: Arc::default(), ..self.clone() }
@@ -61,9 +61,9 @@ impl AgentSource {
     }
 
     /// Lists all rows in a datacenter. An empty name means the local one.
-    async fn whole<M: ReadEndpoint<Args = DcRequest>>(&self, datacenter: &str) -> Result<Arc<M::Reply>> {
+    async fn list_all<M: ReadEndpoint<Args = DcRequest>>(&self, datacenter: &str) -> Result<Arc<M::Reply>> {
         let args = |query| DcRequest { datacenter: datacenter.to_owned(), query, ..DcRequest::default() };
-        self.fresh_enough::<M>(&self.settings(), args).await
+        self.read_with_max_stale::<M>(&self.settings(), args).await
     }
 
     /// Reads through the agent's cache if `dns_config.use_cache` is set. `args` builds each
@@ -74,25 +74,25 @@ impl AgentSource {
             let cached = Box::pin(self.agent.cached::<M>(args(self.options(&settings))));
             return cached.await.map(|(value, _)| value.shared().body);
         }
-        self.fresh_enough::<M>(&settings, args).await
+        self.read_with_max_stale::<M>(&settings, args).await
     }
 
     /// Performs a read, and retries it without `stale` if the result exceeds `max_stale`.
-    async fn fresh_enough<M: ReadEndpoint>(
+    async fn read_with_max_stale<M: ReadEndpoint>(
         &self,
         settings: &Settings,
         args: impl Fn(QueryOptions) -> M::Args,
     ) -> Result<Arc<M::Reply>> {
-        let ask = |allow_stale| {
-            self.agent.ask(any_read::typed::<M>(args(QueryOptions { allow_stale, ..self.options(settings) })))
+        let request = |allow_stale| {
+            self.agent.query(any_read::typed::<M>(args(QueryOptions { allow_stale, ..self.options(settings) })))
         };
-        let mut answer = ask(settings.dns.allow_stale).await?;
+        let mut response = request(settings.dns.allow_stale).await?;
         let limit = settings.dns.max_stale;
-        if settings.dns.allow_stale && !limit.is_zero() && answer.meta.last_contact > limit {
+        if settings.dns.allow_stale && !limit.is_zero() && response.meta.last_contact > limit {
             tracing::warn!(target: "agent.dns", "Query results too stale, re-requesting");
-            answer = ask(false).await?;
+            response = request(false).await?;
         }
-        Ok(answer.body.into_reply())
+        Ok(response.body.into_reply())
     }
 }
 
@@ -104,20 +104,20 @@ impl Source for AgentSource {
             return prepared.settings.clone();
         }
         let settings = Arc::new(Settings::from_config(&config));
-        self.prepared.store(Arc::new(Prepared { config, settings: settings.clone() }));
+        self.prepared.store(Arc::new(CachedSettings { config, settings: settings.clone() }));
         settings
     }
 
     async fn service(
         &self,
-        place: Place<'_>,
+        scope: LookupScope<'_>,
         name: &str,
         tag: Option<&str>,
         endpoints: Endpoints,
     ) -> Result<Arc<IndexedCheckServiceNodes>> {
         let args = |query| ServiceRequest {
-            datacenter: place.datacenter.to_owned(),
-            peer_name: place.peer.to_owned(),
+            datacenter: scope.datacenter.to_owned(),
+            peer_name: scope.peer.to_owned(),
             service_name: name.to_owned(),
             service_tags: tag.map(str::to_owned).into_iter().collect(),
             tag_filter: tag.is_some(),
@@ -129,7 +129,7 @@ impl Source for AgentSource {
         self.read::<HealthServiceNodes>(args).await
     }
 
-    async fn virtual_address(&self, peer: &str, name: &str) -> Result<Option<IpAddr>> {
+    async fn virtual_ip(&self, peer: &str, name: &str) -> Result<Option<IpAddr>> {
         let args = ServiceRequest {
             service_name: name.to_owned(),
             peer_name: peer.to_owned(),
@@ -161,29 +161,29 @@ impl Source for AgentSource {
             query: self.options(&settings),
             ..PreparedQueryExecuteRequest::default()
         };
-        let known = |answer: Result<PreparedQueryExecuteResponse>| match answer {
+        let not_found_as_none = |response: Result<PreparedQueryExecuteResponse>| match response {
             Err(error) if error.is(ErrorKind::NotFound) => Ok(None),
-            answer => answer.map(Some),
+            response => response.map(Some),
         };
         if args.query.use_cache {
             let found = self.agent.cached_call::<PreparedQueryExecute>(args).await;
-            return known(found.map(|(value, _)| (*value.shared().body).clone()));
+            return not_found_as_none(found.map(|(value, _)| (*value.shared().body).clone()));
         }
-        let found = known(self.agent.call::<PreparedQueryExecute>(args.clone()).await)?;
+        let found = not_found_as_none(self.agent.call::<PreparedQueryExecute>(args.clone()).await)?;
         let limit = settings.dns.max_stale;
         let too_old = |found: &PreparedQueryExecuteResponse| !limit.is_zero() && found.meta.last_contact > limit;
         if args.query.allow_stale && found.as_ref().is_some_and(too_old) {
             tracing::warn!(target: "agent.dns", "Query results too stale, re-requesting");
             args.query.allow_stale = false;
-            return known(self.agent.call::<PreparedQueryExecute>(args).await);
+            return not_found_as_none(self.agent.call::<PreparedQueryExecute>(args).await);
         }
         Ok(found)
     }
 
-    async fn node(&self, place: Place<'_>, name: &str) -> Result<Option<Arc<Node>>> {
+    async fn node(&self, scope: LookupScope<'_>, name: &str) -> Result<Option<Arc<Node>>> {
         let args = |query| NodeRequest {
-            datacenter: place.datacenter.to_owned(),
-            peer_name: place.peer.to_owned(),
+            datacenter: scope.datacenter.to_owned(),
+            peer_name: scope.peer.to_owned(),
             node: name.to_owned(),
             query,
             ..NodeRequest::default()
@@ -194,28 +194,28 @@ impl Source for AgentSource {
 
     async fn has_nodes_below(&self, datacenter: &str, name: &str) -> Result<bool> {
         let list = async {
-            let reply = self.whole::<CatalogListNodes>(datacenter).await?;
+            let reply = self.list_all::<CatalogListNodes>(datacenter).await?;
             Ok(reply.nodes.iter().map(|node| node.node.clone()).collect::<Vec<_>>())
         };
-        self.nodes.has(datacenter, name, list).await
+        self.nodes.contains(datacenter, name, list).await
     }
 
     async fn has_queries_below(&self, datacenter: &str, name: &str) -> Result<bool> {
         let list = async {
-            let reply = self.whole::<PreparedQueryList>(datacenter).await?;
+            let reply = self.list_all::<PreparedQueryList>(datacenter).await?;
             Ok(reply.queries.iter().map(|query| query.name.clone()).collect::<Vec<_>>())
         };
-        self.queries.has(datacenter, name, list).await
+        self.queries.contains(datacenter, name, list).await
     }
 
     async fn node_by_address(&self, address: IpAddr) -> Result<Option<Arc<Node>>> {
-        let reply = self.whole::<CatalogListNodes>("").await?;
+        let reply = self.list_all::<CatalogListNodes>("").await?;
         Ok(reply.nodes.iter().find(|node| node.address.parse() == Ok(address)).cloned())
     }
 
     async fn service_by_address(&self, address: IpAddr) -> Result<Option<(String, String)>> {
         let args = |query| ServiceRequest { service_address: address.to_string(), query, ..ServiceRequest::default() };
-        let reply = self.fresh_enough::<CatalogServiceNodes>(&self.settings(), args).await?;
+        let reply = self.read_with_max_stale::<CatalogServiceNodes>(&self.settings(), args).await?;
         let found = reply.service_nodes.iter().find(|row| row.service_address.parse() == Ok(address));
         Ok(found.map(|row| (row.service_name.clone(), row.datacenter.clone())))
     }

@@ -1,7 +1,7 @@
 //! Fuzz entry point that serves DNS packets from a stub catalog, used by `tribune_fuzzing`.
 
 use super::listen;
-use super::{Endpoints, Place, Settings, Source};
+use super::{Endpoints, LookupScope, Settings, Source};
 use futures::FutureExt;
 use hickory_server::net::xfer::Protocol;
 use std::net::{IpAddr, SocketAddr};
@@ -40,7 +40,7 @@ impl Source for Catalog {
 
     async fn service(
         &self,
-        _place: Place<'_>,
+        _scope: LookupScope<'_>,
         _name: &str,
         _tag: Option<&str>,
         _endpoints: Endpoints,
@@ -58,11 +58,11 @@ impl Source for Catalog {
         Ok(Some(found))
     }
 
-    async fn virtual_address(&self, _peer: &str, _name: &str) -> Result<Option<IpAddr>> {
+    async fn virtual_ip(&self, _peer: &str, _name: &str) -> Result<Option<IpAddr>> {
         Ok(Some(IpAddr::from([240, 0, 0, 1])))
     }
 
-    async fn node(&self, _place: Place<'_>, _name: &str) -> Result<Option<Arc<Node>>> {
+    async fn node(&self, _scope: LookupScope<'_>, _name: &str) -> Result<Option<Arc<Node>>> {
         Ok(Some(self.node.clone()))
     }
 
@@ -88,10 +88,10 @@ pub fn packet(data: &[u8]) {
     let Some((transport, packet)) = data.split_first() else { return };
     let protocol = if transport & 1 == 1 { Protocol::Tcp } else { Protocol::Udp };
     let client = SocketAddr::from(([127, 0, 0, 1], 5353));
-    let answered = listen::answer(&Catalog::new(), packet.to_vec(), client, protocol).now_or_never();
-    let answer = answered.expect("lookups complete immediately without recursors");
-    if let Some(answer) = answer {
-        assert!(answer.len() >= 12, "response has no header");
-        assert_eq!(answer[..2], packet[..2], "response ID does not match the query");
+    let polled = listen::respond(&Catalog::new(), packet.to_vec(), client, protocol).now_or_never();
+    let response = polled.expect("lookups complete immediately without recursors");
+    if let Some(response) = response {
+        assert!(response.len() >= 12, "response has no header");
+        assert_eq!(response[..2], packet[..2], "response ID does not match the query");
     }
 }

@@ -5,29 +5,29 @@ use super::name;
 use super::records;
 use super::recursor;
 use super::reply::{is_address, keep_first};
-use super::resolve::{Lookups, Outcome, Query};
+use super::resolve::{Outcome, Query, QueryContext};
 use super::source::Source;
 use hickory_proto::rr::{Name, Record, RecordType};
 
 /// Maximum length of a CNAME chain.
-const MAX_ALIASES: u8 = 3;
+const MAX_CNAME_DEPTH: u8 = 3;
 /// Maximum number of a host name's addresses in a response to a client without EDNS.
 const MAX_RESOLVED: usize = 5;
 
-impl<S: Source> Lookups<'_, S> {
+impl<S: Source> QueryContext<'_, S> {
     /// Returns a CNAME to `host`, followed by the records it resolves to.
-    pub(super) async fn host(&self, owner: &Name, ttl: u32, host: &str, overwrite: Option<u32>) -> Vec<Record> {
+    pub(super) async fn host(&self, owner: &Name, ttl: u32, host: &str, ttl_override: Option<u32>) -> Vec<Record> {
         let Some(target) = records::name(host) else { return Vec::new() };
         let mut answers = vec![records::cname(owner, ttl, target)];
-        answers.extend(self.resolved(host, overwrite).await);
+        answers.extend(self.resolve_host(host, ttl_override).await);
         answers
     }
 
     /// Resolves `host` to records of the queried type, preceded by any CNAMEs. Names in our domains
     /// come from the catalog and others from the recursors. SRV and ANY queries return both A and
     /// AAAA records.
-    pub(super) async fn resolved(&self, host: &str, overwrite: Option<u32>) -> Vec<Record> {
-        if self.depth >= MAX_ALIASES {
+    pub(super) async fn resolve_host(&self, host: &str, ttl_override: Option<u32>) -> Vec<Record> {
+        if self.depth >= MAX_CNAME_DEPTH {
             tracing::error!(
                 target: "agent.dns",
                 name = %host,
@@ -37,29 +37,29 @@ impl<S: Source> Lookups<'_, S> {
         }
         let text = host.trim_end_matches('.').to_owned();
         let Some(name) = records::name(&text) else { return Vec::new() };
-        let of_both = matches!(self.query.kind, RecordType::SRV | RecordType::ANY);
-        let kind = if of_both { RecordType::ANY } else { self.query.kind };
+        let both_families = matches!(self.query.kind, RecordType::SRV | RecordType::ANY);
+        let kind = if both_families { RecordType::ANY } else { self.query.kind };
         let domains = [self.settings.domain.as_str(), self.settings.alt_domain.as_str()];
         let mut found = match name::split_domain(&text, &domains) {
             Some((left, domain)) => {
                 let query = Query { name, text: text.clone(), kind, ..*self.query };
                 let inner =
-                    Lookups { source: self.source, settings: self.settings, query: &query, depth: self.depth + 1 };
+                    QueryContext { source: self.source, settings: self.settings, query: &query, depth: self.depth + 1 };
                 match Box::pin(inner.in_domain(left, domain)).await {
                     Outcome::Answer(reply) => reply.answers,
                     _ => Vec::new(),
                 }
             }
             None => {
-                let kinds = if of_both { &[RecordType::A, RecordType::AAAA][..] } else { &[kind] };
+                let kinds = if both_families { &[RecordType::A, RecordType::AAAA][..] } else { &[kind] };
                 recursor::resolve(self.settings, &name, kinds).await
             }
         };
-        found.retain(|record| match of_both {
+        found.retain(|record| match both_families {
             true => is_address(record),
             false => [kind, RecordType::CNAME].contains(&record.record_type()),
         });
-        if let Some(ttl) = overwrite {
+        if let Some(ttl) = ttl_override {
             found.iter_mut().for_each(|record| record.ttl = ttl);
             if !self.query.edns {
                 keep_first(&mut found, MAX_RESOLVED);

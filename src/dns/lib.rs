@@ -8,8 +8,8 @@
 
 #![recursion_limit = "256"]
 
-mod above;
 mod catalog;
+mod empty_non_terminals;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hosts;
@@ -28,6 +28,6 @@ mod tests;
 mod wire;
 
 pub use catalog::AgentSource;
-pub use listen::{answer_packet, open, serve};
+pub use listen::{handle_packet, open, serve};
 pub use settings::Settings;
-pub use source::{Endpoints, Place, Source};
+pub use source::{Endpoints, LookupScope, Source};

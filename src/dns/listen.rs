@@ -1,8 +1,8 @@
 //! UDP and TCP listeners, and DNS header validation (`spec/dns.md` 1).
 
 use super::catalog::AgentSource;
-use super::message::{self, HEADER, bare_header};
-use super::packets::{Asker, Packets};
+use super::message::{self, HEADER_BYTES, bare_header};
+use super::packets::{BatchSocket, UdpPeer};
 use super::reply::Reply;
 use super::resolve::{self, Outcome, Query};
 use super::source::Source;
@@ -19,11 +19,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, JoinSet};
-use tribune_agent::daemon::Opening;
+use tribune_agent::daemon::FrontendStartup;
 use tribune_agent::{Agent, sockets};
 use tribune_telemetry::limits;
 use tribune_types::address_slots::AddressSlots;
-use tribune_types::error::os_text;
+use tribune_types::error::os_message;
 use tribune_types::{Error, Result};
 
 /// Maximum number of UDP queries concurrently waiting on I/O, such as an RPC or a recursor. Excess
@@ -34,10 +34,10 @@ const MAX_CONNECTIONS: usize = 1024;
 /// Maximum number of open TCP connections per client IP.
 const MAX_CONNECTIONS_PER_CLIENT: usize = 128;
 /// Idle timeout for TCP connections.
-const TCP_IDLE: Duration = Duration::from_secs(8);
+const TCP_IDLE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Binds all DNS addresses of the agent and serves them until `stop` is set.
-pub fn open(agent: Agent, stop: watch::Receiver<bool>) -> Opening {
+pub fn open(agent: Agent, stop: watch::Receiver<bool>) -> FrontendStartup {
     Box::pin(async move {
         let addresses = agent.config().dns_addrs.clone();
         serve(AgentSource::new(agent), &addresses, stop).await
@@ -59,12 +59,12 @@ pub async fn serve<S: Source>(
     let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     for address in addresses {
         let failed = |network: &str, error: io::Error| {
-            let reason = os_text(&error);
+            let reason = os_message(&error);
             Error::new(format!("listen {network} {address}: bind: {reason}"))
         };
         let udp = sockets::udp(*address, addresses).map_err(|error| failed("udp", error))?;
         let bound = udp.local_addr()?;
-        let udp = Arc::new(Packets::new(udp)?);
+        let udp = Arc::new(BatchSocket::new(udp)?);
         let tcp = sockets::tcp(SocketAddr::new(address.ip(), bound.port()), addresses);
         let tcp = tcp.map_err(|error| failed("tcp", error))?;
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
@@ -83,17 +83,17 @@ async fn until_stopped(mut tasks: JoinSet<()>, mut stop: watch::Receiver<bool>) 
     tasks.shutdown().await;
 }
 
-async fn udp_loop<S: Source>(packets: Arc<Packets>, source: S, waiting: Arc<Semaphore>) {
-    let (mut room, mut questions, mut answers) = (Packets::room(), Vec::new(), Vec::new());
+async fn udp_loop<S: Source>(packets: Arc<BatchSocket>, source: S, waiting: Arc<Semaphore>) {
+    let (mut buffer, mut queries, mut responses) = (BatchSocket::new_buffer(), Vec::new(), Vec::new());
     // Every query clones this `Arc`. Each loop has its own, to avoid contention on the reference
     // count.
     let source = Arc::new(source);
-    while packets.receive(&mut room, &mut questions).await.is_ok() {
-        for (packet, asker) in questions.drain(..) {
+    while packets.receive(&mut buffer, &mut queries).await.is_ok() {
+        for (packet, peer) in queries.drain(..) {
             let source = source.clone();
-            let mut pending = Box::pin(async move { answer(&*source, packet, asker.client, Protocol::Udp).await });
+            let mut pending = Box::pin(async move { respond(&*source, packet, peer.client, Protocol::Udp).await });
             match futures::poll!(&mut pending) {
-                Poll::Ready(Some(bytes)) => answers.push((bytes, asker)),
+                Poll::Ready(Some(bytes)) => responses.push((bytes, peer)),
                 Poll::Ready(None) => {}
                 Poll::Pending => {
                     let Ok(permit) = waiting.clone().try_acquire_owned() else {
@@ -103,24 +103,24 @@ async fn udp_loop<S: Source>(packets: Arc<Packets>, source: S, waiting: Arc<Sema
                     let packets = packets.clone();
                     tokio::spawn(async move {
                         if let Some(bytes) = pending.await {
-                            send(&packets, &bytes, asker).await;
+                            send(&packets, &bytes, peer).await;
                         }
                         drop(permit);
                     });
                 }
             }
         }
-        let sent = packets.send_together(&answers);
-        for (bytes, asker) in answers.drain(..).skip(sent) {
-            send(&packets, &bytes, asker).await;
+        let sent = packets.send_batch(&responses);
+        for (bytes, peer) in responses.drain(..).skip(sent) {
+            send(&packets, &bytes, peer).await;
         }
         tokio::task::yield_now().await;
     }
 }
 
-async fn send(packets: &Packets, bytes: &[u8], asker: Asker) {
-    if let Err(error) = packets.send(bytes, asker).await {
-        tracing::warn!(target: "agent.dns", client = %asker.client, error = %error, "failed to respond");
+async fn send(packets: &BatchSocket, bytes: &[u8], peer: UdpPeer) {
+    if let Err(error) = packets.send(bytes, peer).await {
+        tracing::warn!(target: "agent.dns", client = %peer.client, error = %error, "failed to respond");
     }
 }
 
@@ -133,10 +133,10 @@ async fn tcp_loop<S: Source>(listener: TcpListener, source: S, connections: Arc<
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
         };
-        let client = sockets::plain(client);
-        let place =
+        let client = sockets::canonical(client);
+        let permits =
             connections.clone().try_acquire_owned().ok().zip(slots.take(client.ip(), MAX_CONNECTIONS_PER_CLIENT));
-        let Some(place) = place else {
+        let Some(permits) = permits else {
             limits::DNS_CONNECTIONS.exceeded();
             continue;
         };
@@ -145,7 +145,7 @@ async fn tcp_loop<S: Source>(listener: TcpListener, source: S, connections: Arc<
             if let Err(error) = tcp_client(stream, client, source).await {
                 tracing::trace!(target: "agent.dns", client = %client, error = %error, "connection ended");
             }
-            drop(place);
+            drop(permits);
         });
     }
 }
@@ -153,19 +153,19 @@ async fn tcp_loop<S: Source>(listener: TcpListener, source: S, connections: Arc<
 async fn tcp_client<S: Source>(mut stream: TcpStream, client: SocketAddr, source: S) -> io::Result<()> {
     stream.set_nodelay(true)?;
     loop {
-        let length = in_time(stream.read_u16()).await?;
+        let length = with_idle_timeout(stream.read_u16()).await?;
         let mut packet = vec![0; usize::from(length)];
-        in_time(stream.read_exact(&mut packet)).await?;
-        let Some(bytes) = answer(&source, packet, client, Protocol::Tcp).await else { return Ok(()) };
+        with_idle_timeout(stream.read_exact(&mut packet)).await?;
+        let Some(bytes) = respond(&source, packet, client, Protocol::Tcp).await else { return Ok(()) };
         let length = u16::try_from(bytes.len()).map_err(|_| io::ErrorKind::InvalidData)?;
         let framed = [&length.to_be_bytes()[..], &bytes].concat();
-        in_time(stream.write_all(&framed)).await?;
+        with_idle_timeout(stream.write_all(&framed)).await?;
     }
 }
 
 /// Applies the idle timeout to one TCP read or write.
-async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    match tokio::time::timeout(TCP_IDLE, step).await {
+async fn with_idle_timeout<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    match tokio::time::timeout(TCP_IDLE_TIMEOUT, step).await {
         Ok(done) => done,
         Err(_) => {
             limits::DNS_IDLE.exceeded();
@@ -175,22 +175,22 @@ async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> 
 }
 
 /// Handles a packet received outside these listeners. Returns `None` if it is not a query.
-pub async fn answer_packet<S: Source>(source: &S, packet: Vec<u8>, client: SocketAddr, udp: bool) -> Option<Vec<u8>> {
-    answer(source, packet, client, if udp { Protocol::Udp } else { Protocol::Tcp }).await
+pub async fn handle_packet<S: Source>(source: &S, packet: Vec<u8>, client: SocketAddr, udp: bool) -> Option<Vec<u8>> {
+    respond(source, packet, client, if udp { Protocol::Udp } else { Protocol::Tcp }).await
 }
 
 /// Returns the response to a packet, or `None` to drop it.
-pub(super) async fn answer<S: Source>(
+pub(super) async fn respond<S: Source>(
     source: &S,
     packet: Vec<u8>,
     client: SocketAddr,
     protocol: Protocol,
 ) -> Option<Vec<u8>> {
-    let (started, client) = (Instant::now(), sockets::plain(client));
-    if packet.len() < HEADER || packet[2] & 0x80 != 0 {
+    let (started, client) = (Instant::now(), sockets::canonical(client));
+    if packet.len() < HEADER_BYTES || packet[2] & 0x80 != 0 {
         return None;
     }
-    if let Some(code) = refuse_header(&packet) {
+    if let Some(code) = header_error(&packet) {
         return Some(bare_header(&packet, code));
     }
     let Ok(request) = Request::from_bytes(packet, client, protocol) else { return None };
@@ -198,12 +198,12 @@ pub(super) async fn answer<S: Source>(
         return Some(bare_header(request.as_slice(), ResponseCode::FormErr));
     };
     let name = question.original().name().clone();
-    let text = records::text(&name);
+    let text = records::name_to_string(&name);
     let client_ip = message::subnet(&request).map_or(client.ip(), |subnet| subnet.addr());
     let query = Query { name, text, kind: question.query_type(), edns: request.edns.is_some(), client: client_ip };
     let settings = source.settings();
     let udp = protocol == Protocol::Udp;
-    let outcome = resolve::answer(source, &settings, &query).await;
+    let outcome = resolve::resolve_query(source, &settings, &query).await;
     let bytes = match outcome {
         Outcome::Answer(reply) => message::encode(&request, &settings, reply, udp, true),
         Outcome::Refused => message::refused(&request, &settings),
@@ -232,7 +232,7 @@ pub(super) async fn answer<S: Source>(
 }
 
 /// Returns the error code for a header with an unsupported opcode or invalid section counts.
-fn refuse_header(packet: &[u8]) -> Option<ResponseCode> {
+fn header_error(packet: &[u8]) -> Option<ResponseCode> {
     let count = |at: usize| u16::from_be_bytes([packet[at], packet[at + 1]]);
     let opcode = packet[2] >> 3 & 15;
     if opcode != 0 && opcode != 4 {

@@ -10,7 +10,7 @@ use hickory_proto::rr::{Record, RecordType};
 use hickory_server::server::Request;
 
 /// Size of a DNS header in bytes.
-pub const HEADER: usize = 12;
+pub const HEADER_BYTES: usize = 12;
 /// Maximum number of answer records that Consul sends to a client limited to [`MIN_UDP_SIZE`].
 const MAX_UDP_ANSWERS: usize = 8;
 /// UDP payload size that every client accepts (RFC 1035, section 4.2.1).
@@ -25,7 +25,7 @@ const MAX_TCP_SRV_ANSWERS: usize = 1024;
 const TRUNCATED: u8 = 2;
 
 /// Encodes a response within a size limit.
-struct Draft<'a> {
+struct ResponseEncoder<'a> {
     request: &'a Request,
     settings: &'a Settings,
     metadata: Metadata,
@@ -50,26 +50,26 @@ pub fn encode(
     metadata.response_code = reply.code;
     let scoped = reply.for_subnet && reply.code == ResponseCode::NoError;
     let edns = request.edns.as_ref().map(|edns| echo(edns, scoped));
-    let draft = Draft { request, settings, metadata, edns, size };
+    let encoder = ResponseEncoder { request, settings, metadata, edns, size };
     let all = reply.answers.len();
-    let most = match (size, reply.answers.first().map(Record::record_type)) {
+    let max_answers = match (size, reply.answers.first().map(Record::record_type)) {
         (MIN_UDP_SIZE, _) => settings.dns.udp_answer_limit.min(MAX_UDP_ANSWERS),
         (u16::MAX, Some(RecordType::SRV)) => MAX_TCP_SRV_ANSWERS,
         (u16::MAX, _) => MAX_TCP_ANSWERS,
         _ => usize::MAX,
     };
     let had_data = has_data(&reply.answers);
-    if all > most {
-        keep_first(&mut reply.answers, most);
+    if all > max_answers {
+        keep_first(&mut reply.answers, max_answers);
     }
-    let whole = reply.answers.len() == all;
-    let additionals: Vec<&Record> = match whole {
+    let is_complete = reply.answers.len() == all;
+    let additionals: Vec<&Record> = match is_complete {
         true => reply.additionals.iter().collect(),
         false => reply.additionals_of(reply.answers.len()),
     };
-    let (mut bytes, kept) = match draft.emit(&reply.answers, &reply.authorities, &additionals) {
+    let (mut bytes, kept) = match encoder.emit(&reply.answers, &reply.authorities, &additionals) {
         Some(bytes) => (bytes, reply.answers.len()),
-        None => draft.cut(&reply)?,
+        None => encoder.truncate(&reply)?,
     };
     if kept < all {
         tracing::debug!(
@@ -93,12 +93,12 @@ pub fn encode(
 pub fn refused(request: &Request, settings: &Settings) -> Option<Vec<u8>> {
     let mut metadata = Metadata::response_from_request(&request.metadata);
     metadata.response_code = ResponseCode::Refused;
-    Draft { request, settings, metadata, edns: None, size: MIN_UDP_SIZE }.emit(&[], &[], &[])
+    ResponseEncoder { request, settings, metadata, edns: None, size: MIN_UDP_SIZE }.emit(&[], &[], &[])
 }
 
 /// Builds a header-only response that echoes the query's ID, opcode and RD flag.
 pub fn bare_header(packet: &[u8], code: ResponseCode) -> Vec<u8> {
-    let mut header = vec![0; HEADER];
+    let mut header = vec![0; HEADER_BYTES];
     header[..2].copy_from_slice(&packet[..2]);
     header[2] = 0x80 | packet[2] & 0x79;
     header[3] = code.low();
@@ -116,14 +116,14 @@ pub fn subnet(request: &Request) -> Option<&ClientSubnet> {
 /// Builds the response's OPT record, echoing the client's payload size and subnet. The ECS scope is
 /// the full source prefix if `scoped`, and 0 otherwise.
 fn echo(edns: &Edns, scoped: bool) -> Edns {
-    let mut answer = Edns::new();
-    answer.set_max_payload(edns.max_payload());
+    let mut response = Edns::new();
+    response.set_max_payload(edns.max_payload());
     if let Some(EdnsOption::Subnet(subnet)) = edns.option(EdnsCode::Subnet) {
         let scope = if scoped { subnet.source_prefix() } else { 0 };
         let subnet = ClientSubnet::new(subnet.addr(), subnet.source_prefix(), scope);
-        answer.options_mut().insert(EdnsOption::Subnet(subnet));
+        response.options_mut().insert(EdnsOption::Subnet(subnet));
     }
-    answer
+    response
 }
 
 /// Returns whether there is any record other than a CNAME.
@@ -131,20 +131,20 @@ fn has_data(answers: &[Record]) -> bool {
     answers.iter().any(|record| record.record_type() != RecordType::CNAME)
 }
 
-impl Draft<'_> {
+impl ResponseEncoder<'_> {
     /// Encodes the message with as many answer records as fit, and returns that count.
     ///
     /// The authority section is dropped first, along with additional records other than target
     /// addresses. If only one answer remains, its addresses are dropped before the answer itself.
-    fn cut(&self, reply: &Reply) -> Option<(Vec<u8>, usize)> {
+    fn truncate(&self, reply: &Reply) -> Option<(Vec<u8>, usize)> {
         let first = |count: usize| self.emit(&reply.answers[..count], &[], &reply.additionals_of(count));
-        let (mut fits, mut above) = (None, reply.answers.len() + 1);
-        let mut least = 1;
-        while least < above {
-            let middle = usize::midpoint(least, above);
+        let (mut fits, mut high) = (None, reply.answers.len() + 1);
+        let mut low = 1;
+        while low < high {
+            let middle = usize::midpoint(low, high);
             match first(middle) {
-                Some(bytes) => (fits, least) = (Some((bytes, middle)), middle + 1),
-                None => above = middle,
+                Some(bytes) => (fits, low) = (Some((bytes, middle)), middle + 1),
+                None => high = middle,
             }
         }
         let alone = |count: usize| Some((self.emit(reply.answers.get(..count)?, &[], &[])?, count));
@@ -237,7 +237,7 @@ mod tests {
         reply
     }
 
-    fn answered(request: &Request, settings: &Settings, reply: Reply, udp: bool) -> (Message, usize) {
+    fn round_trip(request: &Request, settings: &Settings, reply: Reply, udp: bool) -> (Message, usize) {
         let bytes = encode(request, settings, reply, udp, true).expect("a response");
         (Message::from_vec(&bytes).expect("a DNS message"), bytes.len())
     }
@@ -246,7 +246,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(400))]
 
         #[test]
-        fn an_answer_is_never_larger_than_announced_and_as_full_as_possible(
+        fn response_fits_size_limit_and_is_as_full_as_possible(
             labels in prop::collection::vec("[a-z0-9-]{1,40}", 1..4),
             kind in prop::sample::select(vec![RecordType::A, RecordType::AAAA, RecordType::TXT, RecordType::SRV]),
             count in prop_oneof![8 => 0usize..12, 20 => 12usize..400, 1 => 3000usize..5000],
@@ -258,7 +258,7 @@ mod tests {
             let owner = name(&format!("{}.service.consul", labels.join(".")));
             let aliases = if kind == RecordType::SRV { 0 } else { aliases };
             let (request, settings) = (request(&owner, kind, edns, udp), settings(uncompressed));
-            let (message, bytes) = answered(&request, &settings, reply(&owner, kind, count, aliases), udp);
+            let (message, bytes) = round_trip(&request, &settings, reply(&owner, kind, count, aliases), udp);
             let size = if udp { usize::from(edns.unwrap_or(0)).max(512) } else { 65_535 };
             prop_assert!(bytes <= size, "{bytes} bytes for {size}");
             prop_assert_eq!(message.edns.is_some(), edns.is_some());
@@ -269,18 +269,18 @@ mod tests {
                 (false, _) => 4096,
                 _ => usize::MAX,
             };
-            let wanted = count.min(allowed) + aliases;
-            prop_assert!(kept <= wanted);
+            let expected = count.min(allowed) + aliases;
+            prop_assert!(kept <= expected);
             if kind == RecordType::SRV {
                 prop_assert!(message.additionals.len() == kept || kept <= 1, "each target has its address");
             }
-            if kept < wanted {
+            if kept < expected {
                 // One more answer and its address must not have fit. This is an upper bound, since
                 // names may be compressed.
                 let next = &reply(&owner, kind, count, aliases).answers[kept];
                 let address = if kind == RecordType::SRV { 16 + name("node-4999.node.dc1.consul").len() } else { 0 };
                 let more = next.to_bytes().expect("a record").len() + address;
-                prop_assert!(bytes + more > size, "{kept} of {wanted} in {bytes} of {size} bytes");
+                prop_assert!(bytes + more > size, "{kept} of {expected} in {bytes} of {size} bytes");
             }
             if count > 0 && !message.answers.iter().any(|record| record.record_type() == kind) {
                 prop_assert!(message.metadata.truncation, "a client must not think that there are no records");
@@ -289,25 +289,25 @@ mod tests {
     }
 
     #[test]
-    fn a_resolver_gets_as_many_addresses_as_it_has_room_for() {
+    fn edns_client_gets_as_many_addresses_as_fit() {
         let owner = name("checkout-frontend-production.service.consul");
         for count in [72, 73, 74, 110] {
             let request = request(&owner, RecordType::A, Some(1232), true);
-            let (message, bytes) = answered(&request, &settings(false), reply(&owner, RecordType::A, count, 0), true);
+            let (message, bytes) = round_trip(&request, &settings(false), reply(&owner, RecordType::A, count, 0), true);
             assert!(bytes <= 1232 && message.answers.len() == count.min(72), "{count}: {bytes}");
         }
     }
 
     #[test]
-    fn without_edns_three_addresses_are_given_with_all_aliases_before_them() {
+    fn non_edns_client_gets_three_addresses_and_all_cnames() {
         let owner = name("web.service.consul");
         let request = request(&owner, RecordType::A, None, true);
-        let (message, _) = answered(&request, &settings(false), reply(&owner, RecordType::A, 12, 3), true);
+        let (message, _) = round_trip(&request, &settings(false), reply(&owner, RecordType::A, 12, 3), true);
         assert_eq!((message.answers.len(), message.metadata.truncation), (6, false));
     }
 
     #[test]
-    fn addresses_follow_their_targets_through_aliases() {
+    fn additional_records_follow_cname_chains() {
         let owner = name("_web._tcp.service.consul");
         let mut reply = reply(&owner, RecordType::SRV, 9, 0);
         let mut from = name("node-0.node.dc1.consul");
@@ -317,7 +317,7 @@ mod tests {
             from = name(text);
         }
         reply.additionals.push(Record::from_rdata(from, 0, RData::A(A::new(10, 0, 0, 1))));
-        let (message, _) = answered(&request(&owner, RecordType::SRV, None, true), &settings(false), reply, true);
+        let (message, _) = round_trip(&request(&owner, RecordType::SRV, None, true), &settings(false), reply, true);
         assert_eq!((message.answers.len(), message.additionals.len()), (3, 5));
     }
 }

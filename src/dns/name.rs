@@ -41,7 +41,7 @@ pub enum Lookup {
         hex: String,
     },
     /// An empty non-terminal, such as `service.consul`, which has subdomains but no records.
-    Branch,
+    NonTerminal,
 }
 
 /// A parsed name.
@@ -94,23 +94,23 @@ pub fn parse(left: &str) -> Option<QueryName> {
             // `_tcp.consul` is the parent of `_web._tcp.consul`.
             Some(0) => ("service", &labels[..0], &labels[1..]),
             Some(at) => ("service", &labels[..=at], &labels[at + 1..]),
-            None => return branch(&labels),
+            None => return non_terminal(&labels),
         },
     };
-    let lookup = if parts.is_empty() { Lookup::Branch } else { lookup(kind, parts)? };
+    let lookup = if parts.is_empty() { Lookup::NonTerminal } else { lookup(kind, parts)? };
     let (datacenter, peer) = locality(&lookup, suffixes)?;
     Some(QueryName { lookup, datacenter, peer })
 }
 
 /// Parses a name without a keyword: the domain itself, a datacenter, a peer, or the bare `dc` or
 /// `peer` label.
-fn branch(labels: &[&str]) -> Option<QueryName> {
+fn non_terminal(labels: &[&str]) -> Option<QueryName> {
     let datacenter = match labels {
         [] | ["dc" | "peer"] | [_, "peer"] => "",
         [datacenter] | [datacenter, "dc"] => datacenter,
         _ => return None,
     };
-    Some(QueryName { lookup: Lookup::Branch, datacenter: datacenter.to_owned(), peer: String::new() })
+    Some(QueryName { lookup: Lookup::NonTerminal, datacenter: datacenter.to_owned(), peer: String::new() })
 }
 
 fn lookup(kind: &str, parts: &[&str]) -> Option<Lookup> {
@@ -163,9 +163,10 @@ fn locality(lookup: &Lookup, suffixes: &[&str]) -> Option<(String, String)> {
         (_, [datacenter]) => Some(((*datacenter).to_owned(), none())),
         (Lookup::Query { .. }, _) => None,
         (_, [datacenter, "dc"]) => Some(((*datacenter).to_owned(), none())),
-        (Lookup::Service { .. } | Lookup::Node { .. } | Lookup::Virtual { .. } | Lookup::Branch, [peer, "peer"]) => {
-            Some((none(), (*peer).to_owned()))
-        }
+        (
+            Lookup::Service { .. } | Lookup::Node { .. } | Lookup::Virtual { .. } | Lookup::NonTerminal,
+            [peer, "peer"],
+        ) => Some((none(), (*peer).to_owned())),
         _ => None,
     }
 }
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_read_from_the_right() {
+    fn names_are_parsed_from_the_right() {
         let node = |name: &str| Lookup::Node { name: name.to_owned() };
         let cases = [
             ("web.service", Some((service("web", None), ""))),
@@ -198,16 +199,16 @@ mod tests {
             ("_q._tcp.query", Some((Lookup::Query { name: "q".into() }, ""))),
             ("q.query.dc1.extra", None),
             ("web.service.default.ns.dc1.dc", None),
-            ("service", Some((Lookup::Branch, ""))),
-            ("service.dc1.dc", Some((Lookup::Branch, "dc1"))),
-            ("query.dc1", Some((Lookup::Branch, "dc1"))),
-            ("addr.dc1", Some((Lookup::Branch, "dc1"))),
-            ("_tcp", Some((Lookup::Branch, ""))),
-            ("_tcp.dc1", Some((Lookup::Branch, "dc1"))),
-            ("dc1.dc", Some((Lookup::Branch, "dc1"))),
-            ("dc1", Some((Lookup::Branch, "dc1"))),
-            ("dc", Some((Lookup::Branch, ""))),
-            ("", Some((Lookup::Branch, ""))),
+            ("service", Some((Lookup::NonTerminal, ""))),
+            ("service.dc1.dc", Some((Lookup::NonTerminal, "dc1"))),
+            ("query.dc1", Some((Lookup::NonTerminal, "dc1"))),
+            ("addr.dc1", Some((Lookup::NonTerminal, "dc1"))),
+            ("_tcp", Some((Lookup::NonTerminal, ""))),
+            ("_tcp.dc1", Some((Lookup::NonTerminal, "dc1"))),
+            ("dc1.dc", Some((Lookup::NonTerminal, "dc1"))),
+            ("dc1", Some((Lookup::NonTerminal, "dc1"))),
+            ("dc", Some((Lookup::NonTerminal, ""))),
+            ("", Some((Lookup::NonTerminal, ""))),
             ("foo.bar", None),
         ];
         for (left, expected) in cases {
@@ -217,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longer_domain_wins_and_keeps_its_letters() {
+    fn longest_domain_wins_and_case_is_preserved() {
         let domains = ["consul", "my.consul"];
         assert_eq!(split_domain("web.service.Consul", &domains), Some(("web.service", "Consul")));
         assert_eq!(split_domain("web.service.my.consul", &domains), Some(("web.service", "my.consul")));

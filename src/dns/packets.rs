@@ -20,57 +20,57 @@ use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
 /// Maximum number of packets read per system call.
-pub const BATCH: usize = 16;
+pub const BATCH_SIZE: usize = 16;
 /// Maximum packet size.
-const LARGEST: usize = 65_535;
+const MAX_PACKET_BYTES: usize = 65_535;
 
 /// The client of a query and the local address it was sent to.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker {
+pub struct UdpPeer {
     /// The client's address, as reported by the socket.
     pub client: SocketAddr,
     /// The query's destination address. `None` if the socket is bound to a specific address.
-    asked: Option<IpAddr>,
+    local_ip: Option<IpAddr>,
 }
 
 /// A UDP socket with batched I/O.
-pub struct Packets {
+pub struct BatchSocket {
     socket: UdpSocket,
     /// Whether the socket is bound to a wildcard address.
-    has_many: bool,
+    is_wildcard: bool,
 }
 
-impl Packets {
+impl BatchSocket {
     /// Wraps a bound socket.
     ///
     /// # Errors
     /// Returns an error if packet info cannot be enabled on a wildcard socket.
-    pub fn new(socket: UdpSocket) -> io::Result<Packets> {
+    pub fn new(socket: UdpSocket) -> io::Result<BatchSocket> {
         let bound = socket.local_addr()?;
-        let has_many = bound.ip().is_unspecified();
+        let is_wildcard = bound.ip().is_unspecified();
         match bound {
-            _ if !has_many => {}
+            _ if !is_wildcard => {}
             SocketAddr::V4(_) => setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?,
             SocketAddr::V6(_) => setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?,
         }
-        Ok(Packets { socket, has_many })
+        Ok(BatchSocket { socket, is_wildcard })
     }
 
     /// Allocates the receive buffer for one batch. Pages that no packet touches use no memory.
-    pub fn room() -> Vec<u8> {
-        vec![0; BATCH * LARGEST]
+    pub fn new_buffer() -> Vec<u8> {
+        vec![0; BATCH_SIZE * MAX_PACKET_BYTES]
     }
 
     /// Waits for packets and reads a batch into `packets`.
     ///
     /// # Errors
     /// Returns an error if waiting for readiness fails.
-    pub async fn receive(&self, room: &mut [u8], packets: &mut Vec<(Vec<u8>, Asker)>) -> io::Result<()> {
+    pub async fn receive(&self, buffer: &mut [u8], packets: &mut Vec<(Vec<u8>, UdpPeer)>) -> io::Result<()> {
         while packets.is_empty() {
             self.socket.readable().await?;
             let taken = self.socket.try_io(Interest::READABLE, || {
-                match receive(self.socket.as_raw_fd(), self.has_many, room, packets)? {
-                    BATCH => Ok(()),
+                match receive(self.socket.as_raw_fd(), self.is_wildcard, buffer, packets)? {
+                    BATCH_SIZE => Ok(()),
                     // The queue is drained, so clear readiness to save a system call.
                     _ => Err(io::ErrorKind::WouldBlock.into()),
                 }
@@ -86,11 +86,11 @@ impl Packets {
     /// Sends a prefix of `responses` in one system call and returns how many were sent. Pass the
     /// rest to [`BatchSocket::send`], which waits for buffer space, reports errors and sets the
     /// source address.
-    pub fn send_together(&self, answers: &[(Vec<u8>, Asker)]) -> usize {
-        if self.has_many || answers.len() < 2 {
+    pub fn send_batch(&self, responses: &[(Vec<u8>, UdpPeer)]) -> usize {
+        if self.is_wildcard || responses.len() < 2 {
             return 0;
         }
-        let parts = answers
+        let parts = responses
             .iter()
             .map(|(bytes, to)| (SocketAddrAny::from(to.client), [IoSlice::new(bytes)], SendAncillaryBuffer::default()));
         let mut parts: Vec<_> = parts.collect();
@@ -102,9 +102,9 @@ impl Packets {
     ///
     /// # Errors
     /// Returns an error if the system call fails.
-    pub async fn send(&self, bytes: &[u8], to: Asker) -> io::Result<()> {
+    pub async fn send(&self, bytes: &[u8], to: UdpPeer) -> io::Result<()> {
         loop {
-            let sent = match to.asked {
+            let sent = match to.local_ip {
                 None => self.socket.try_send_to(bytes, to.client),
                 Some(from) => {
                     let send = || send(self.socket.as_raw_fd(), bytes, from, to.client);
@@ -120,32 +120,37 @@ impl Packets {
 }
 
 /// Reads up to [`BATCH_SIZE`] packets and returns how many there were.
-fn receive(socket: RawFd, tells: bool, room: &mut [u8], packets: &mut Vec<(Vec<u8>, Asker)>) -> io::Result<usize> {
+fn receive(
+    socket: RawFd,
+    with_packet_info: bool,
+    buffer: &mut [u8],
+    packets: &mut Vec<(Vec<u8>, UdpPeer)>,
+) -> io::Result<usize> {
     // Allocate new headers for each call, because the kernel overwrites their length fields.
-    let space = tells.then(|| nix::cmsg_space!(libc::in6_pktinfo));
-    let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(BATCH, space);
-    let mut rooms = room.chunks_exact_mut(LARGEST);
-    let mut parts: [_; BATCH] = std::array::from_fn(|_| [IoSliceMut::new(rooms.next().unwrap_or_default())]);
+    let space = with_packet_info.then(|| nix::cmsg_space!(libc::in6_pktinfo));
+    let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(BATCH_SIZE, space);
+    let mut slots = buffer.chunks_exact_mut(MAX_PACKET_BYTES);
+    let mut parts: [_; BATCH_SIZE] = std::array::from_fn(|_| [IoSliceMut::new(slots.next().unwrap_or_default())]);
     let mut taken = 0;
     for message in recvmmsg(socket, &mut headers, &mut parts, MsgFlags::MSG_DONTWAIT, None)? {
         let packet = message.iovs().next().unwrap_or_default().to_vec();
-        packets.extend(asker(&message).map(|asker| (packet, asker)));
+        packets.extend(peer_of(&message).map(|peer| (packet, peer)));
         taken += 1;
     }
     Ok(taken)
 }
 
-fn asker(message: &RecvMsg<SockaddrStorage>) -> Option<Asker> {
+fn peer_of(message: &RecvMsg<SockaddrStorage>) -> Option<UdpPeer> {
     let client = message.address.as_ref().and_then(|address| {
         let v4 = address.as_sockaddr_in().map(|address| SocketAddr::from(*address));
         v4.or_else(|| address.as_sockaddr_in6().map(|address| SocketAddr::from(*address)))
     });
-    let asked = message.cmsgs().ok()?.find_map(|part| match part {
+    let local_ip = message.cmsgs().ok()?.find_map(|part| match part {
         ControlMessageOwned::Ipv4PacketInfo(info) => Some(info.ipi_spec_dst.s_addr.to_ne_bytes().into()),
         ControlMessageOwned::Ipv6PacketInfo(info) => Some(info.ipi6_addr.s6_addr.into()),
         _ => None,
     });
-    Some(Asker { client: client?, asked })
+    Some(UdpPeer { client: client?, local_ip })
 }
 
 fn send(socket: RawFd, bytes: &[u8], from: IpAddr, to: SocketAddr) -> io::Result<usize> {
@@ -171,25 +176,25 @@ mod tests {
     use tribune_agent::sockets;
 
     #[tokio::test]
-    async fn the_asked_address_answers() {
+    async fn response_is_sent_from_queried_address() {
         // Listing an IPv6 listener as well restricts the wildcard socket to its own family.
         let other = SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], 0));
         for all in [&[][..], &[other]] {
             let socket = sockets::udp(SocketAddr::from(([0, 0, 0, 0], 0)), all).expect("a socket");
             let port = socket.local_addr().expect("bound").port();
-            let packets = Packets::new(socket).expect("packet info is enabled");
-            for asked in ["127.0.0.1", "127.7.7.7"] {
+            let packets = BatchSocket::new(socket).expect("packet info is enabled");
+            for local_ip in ["127.0.0.1", "127.7.7.7"] {
                 let client = UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
-                client.connect((asked, port)).await.expect("a route");
+                client.connect((local_ip, port)).await.expect("a route");
                 client.send(b"question").await.expect("send succeeds");
                 let mut received = Vec::new();
-                packets.receive(&mut Packets::room(), &mut received).await.expect("a packet");
-                let [(packet, asker)] = &received[..] else { panic!("{received:?}") };
+                packets.receive(&mut BatchSocket::new_buffer(), &mut received).await.expect("a packet");
+                let [(packet, peer)] = &received[..] else { panic!("{received:?}") };
                 assert_eq!(
-                    (&packet[..], sockets::plain(asker.client)),
+                    (&packet[..], sockets::canonical(peer.client)),
                     (&b"question"[..], client.local_addr().expect("bound"))
                 );
-                packets.send(b"answer", *asker).await.expect("send succeeds");
+                packets.send(b"answer", *peer).await.expect("send succeeds");
                 let mut buffer = [0; 64];
                 let received = tokio::time::timeout(std::time::Duration::from_secs(30), client.recv(&mut buffer));
                 assert_eq!(received.await.expect("a response from the queried address").expect("a packet"), 6);
@@ -198,24 +203,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_go_out_together_up_to_one_that_cannot() {
+    async fn batch_send_stops_at_first_failure() {
         let socket = sockets::udp(SocketAddr::from(([127, 0, 0, 1], 0)), &[]).expect("a socket");
-        let packets = Packets::new(socket).expect("an address");
+        let packets = BatchSocket::new(socket).expect("an address");
         let clients = [(); 2].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket"));
-        let to = |client: usize| Asker { client: clients[client].local_addr().expect("bound"), asked: None };
-        let answers = [(vec![0], to(0)), (vec![0; 2], to(1)), (vec![0; LARGEST], to(0)), (vec![0], to(1))];
-        assert_eq!(packets.send_together(&answers), 2);
+        let to = |client: usize| UdpPeer { client: clients[client].local_addr().expect("bound"), local_ip: None };
+        let responses = [(vec![0], to(0)), (vec![0; 2], to(1)), (vec![0; MAX_PACKET_BYTES], to(0)), (vec![0], to(1))];
+        assert_eq!(packets.send_batch(&responses), 2);
         assert_eq!(clients.each_ref().map(|client| client.recv(&mut [0; 9]).expect("a response")), [1, 2]);
     }
 
     #[tokio::test]
-    async fn what_waits_is_taken_together_and_what_comes_later_is_not_missed() {
+    async fn queued_packets_are_batched_and_later_ones_are_not_missed() {
         let socket = sockets::udp(SocketAddr::from(([127, 0, 0, 1], 0)), &[]).expect("a socket");
         let client = UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
         client.connect(socket.local_addr().expect("bound")).await.expect("a route");
-        let packets = Packets::new(socket).expect("an address");
-        let mut room = Packets::room();
-        for sizes in [&[BATCH, BATCH, 3][..], &[1], &[BATCH], &[2]] {
+        let packets = BatchSocket::new(socket).expect("an address");
+        let mut buffer = BatchSocket::new_buffer();
+        for sizes in [&[BATCH_SIZE, BATCH_SIZE, 3][..], &[1], &[BATCH_SIZE], &[2]] {
             let all: usize = sizes.iter().sum();
             for number in 0..all {
                 client.send(&[number as u8]).await.expect("send succeeds");
@@ -223,7 +228,7 @@ mod tests {
             let (mut taken, mut numbers) = (Vec::new(), Vec::new());
             while numbers.len() < all {
                 let mut received = Vec::new();
-                let more = packets.receive(&mut room, &mut received);
+                let more = packets.receive(&mut buffer, &mut received);
                 let more = tokio::time::timeout(std::time::Duration::from_secs(30), more).await;
                 more.expect("more packets").expect("the socket works");
                 taken.push(received.len());

@@ -35,7 +35,7 @@ pub fn name_of(parts: &[&str]) -> Option<Name> {
     // Go through the wire format, because `Name::from_labels` makes several allocations.
     let mut bytes = SmallVec::<[u8; 64]>::new();
     for part in parts {
-        for label in part.as_bytes().split(|letter| *letter == b'.').filter(|label| !label.is_empty()) {
+        for label in part.as_bytes().split(|byte| *byte == b'.').filter(|label| !label.is_empty()) {
             bytes.push(u8::try_from(label.len()).ok().filter(|length| *length <= MAX_LABEL)?);
             bytes.extend_from_slice(label);
         }
@@ -45,10 +45,10 @@ pub fn name_of(parts: &[&str]) -> Option<Name> {
 }
 
 /// Formats a name without the trailing dot.
-pub fn text(name: &Name) -> String {
+pub fn name_to_string(name: &Name) -> String {
     let mut text = String::with_capacity(name.len());
     for label in name {
-        let is_plain = |letter: &u8| letter.is_ascii_alphanumeric() || matches!(letter, b'-' | b'_');
+        let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
         if label.starts_with(b"-") || !label.iter().all(is_plain) {
             // The label needs escaping.
             return name.to_ascii().trim_end_matches('.').to_owned();
@@ -108,8 +108,8 @@ pub fn metadata(owner: &Name, ttl: u32, node: &Node) -> Vec<Record> {
         .map(|(key, value)| {
             let bare = key.get(..8).is_some_and(|prefix| prefix.eq_ignore_ascii_case("rfc1035-"));
             let text = if bare { value.clone() } else { format!("{}={}", rfc1464_key(key), value.replace('`', "``")) };
-            let pieces: Vec<&[u8]> = text.as_bytes().chunks(255).collect();
-            let data = if pieces.is_empty() { TXT::new(vec![String::new()]) } else { TXT::from_bytes(pieces) };
+            let chunks: Vec<&[u8]> = text.as_bytes().chunks(255).collect();
+            let data = if chunks.is_empty() { TXT::new(vec![String::new()]) } else { TXT::from_bytes(chunks) };
             Record::from_rdata(owner.clone(), ttl, RData::TXT(data))
         })
         .collect()
@@ -119,12 +119,12 @@ fn rfc1464_key(key: &str) -> String {
     let first = key.len() - key.trim_start_matches(' ').len();
     let last = key.trim_end_matches(' ').len();
     let mut quoted = String::with_capacity(key.len());
-    for (at, letter) in key.char_indices() {
-        let outer_space = letter == ' ' && (at < first || at >= last);
-        if outer_space || letter == '`' || letter == '=' {
+    for (at, c) in key.char_indices() {
+        let outer_space = c == ' ' && (at < first || at >= last);
+        if outer_space || c == '`' || c == '=' {
             quoted.push('`');
         }
-        quoted.push(letter);
+        quoted.push(c);
     }
     quoted
 }
@@ -167,8 +167,8 @@ pub fn translate(settings: &Settings, datacenter: &str) -> bool {
 pub fn node_address(node: &Node, kind: RecordType, wan: bool) -> &str {
     let (v4, v6) = if wan { WAN } else { LAN };
     let tagged = |key: &str| node.tagged_addresses.as_ref().and_then(|map| map.get(key)).map(String::as_str);
-    let far = wan::node_address(&node.tagged_addresses).filter(|_| wan);
-    pick(&node.address, far, tagged(v4), tagged(v6), kind)
+    let wan_address = wan::node_address(&node.tagged_addresses).filter(|_| wan);
+    pick(&node.address, wan_address, tagged(v4), tagged(v6), kind)
 }
 
 /// Returns the service's address for the query type, or an empty string if it has none.
@@ -177,8 +177,8 @@ fn service_address(service: &NodeService, kind: RecordType, wan: bool) -> &str {
     let tagged = |key: &str| {
         service.tagged_addresses.as_ref().and_then(|map| map.get(key)).map(|address| address.address.as_str())
     };
-    let far = wan::service_address(&service.tagged_addresses).filter(|_| wan);
-    pick(&service.address, far, tagged(v4), tagged(v6), kind)
+    let wan_address = wan::service_address(&service.tagged_addresses).filter(|_| wan);
+    pick(&service.address, wan_address, tagged(v4), tagged(v6), kind)
 }
 
 /// Returns the port for SRV records.
@@ -188,7 +188,7 @@ pub fn port(service: &NodeService, wan: bool) -> u16 {
 }
 
 /// Selects an instance's address as in `spec/dns.md` 4.1. Returns `None` if it has no address.
-pub fn endpoint<'a>(row: &'a CheckServiceNode, question: &str, kind: RecordType, wan: bool) -> Option<Endpoint<'a>> {
+pub fn endpoint<'a>(row: &'a CheckServiceNode, query_name: &str, kind: RecordType, wan: bool) -> Option<Endpoint<'a>> {
     let node = node_address(&row.node, kind, wan);
     let service = service_address(&row.service, kind, wan);
     let node_ip = node.parse::<IpAddr>().ok();
@@ -203,7 +203,7 @@ pub fn endpoint<'a>(row: &'a CheckServiceNode, question: &str, kind: RecordType,
     if let Ok(ip) = service.parse() {
         return Some(Endpoint::Ip(ip));
     }
-    if service.trim_end_matches('.').eq_ignore_ascii_case(question.trim_end_matches('.'))
+    if service.trim_end_matches('.').eq_ignore_ascii_case(query_name.trim_end_matches('.'))
         && let Some(ip) = node_ip
     {
         return Some(Endpoint::Node(ip));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_service_address_wins_over_the_nodes() {
+    fn service_address_takes_precedence_over_node_address() {
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
         let cases = [
             ("10.0.0.1", "", Some(Endpoint::Node(ip("10.0.0.1")))),
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn tagged_addresses_serve_their_family() {
+    fn tagged_addresses_are_selected_by_family() {
         let mut service = NodeService { address: "10.0.0.2".to_owned(), ..NodeService::default() };
         let address = ServiceAddress { address: "2001:db8::5".to_owned(), port: 80 };
         service.tagged_addresses = Some(BTreeMap::from([("lan_ipv6".to_owned(), address)]));
@@ -307,15 +307,15 @@ mod tests {
 
     /// Uses the tags that an agent stores for `Address = 10.0.0.2` plus a `wan` address.
     #[test]
-    fn other_datacenters_get_the_wan_address_of_each_family_and_its_port() {
+    fn other_datacenters_get_wan_address_and_port() {
         let tagged = |pairs: &[(&str, &str, i64)]| {
             let address = |address: &str, port| ServiceAddress { address: address.to_owned(), port };
             Some(
                 pairs.iter().map(|(key, ip, port)| ((*key).to_owned(), address(ip, *port))).collect::<BTreeMap<_, _>>(),
             )
         };
-        let own = [("lan_ipv4", "10.0.0.2", 80), ("wan_ipv4", "10.0.0.2", 80)];
-        let with = |more: &[(&str, &str, i64)]| tagged(&[&own, more].concat());
+        let defaults = [("lan_ipv4", "10.0.0.2", 80), ("wan_ipv4", "10.0.0.2", 80)];
+        let with = |more: &[(&str, &str, i64)]| tagged(&[&defaults, more].concat());
         let public = ("wan", "198.51.100.2", 8080);
         let cases = [
             (with(&[public]), RecordType::A, "198.51.100.2", 8080),
@@ -333,10 +333,10 @@ mod tests {
     }
 
     #[test]
-    fn names_have_their_bounds_and_read_as_hickory_shows_them() {
+    fn names_respect_length_limits_and_format_like_hickory() {
         for given in ["", "a", "_Web._tcp.dc-1.consul", "-a.b", "*.a b.ü", &"a".repeat(63)] {
             let name = name(given).expect("a name");
-            assert_eq!(text(&name), name.to_ascii().trim_end_matches('.'));
+            assert_eq!(name_to_string(&name), name.to_ascii().trim_end_matches('.'));
         }
         assert!(name(&"a.".repeat(127)).is_some());
         // A length of 192 would be read as a compression pointer.
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn hex_names_go_both_ways() {
+    fn hex_names_round_trip() {
         for text in ["10.1.2.3", "2001:db8::5"] {
             let ip: IpAddr = text.parse().expect("an address");
             let name = hex_name(ip, "dc1", "consul").expect("a name").to_ascii();
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_keys_are_quoted_as_rfc_1464_says() {
+    fn metadata_keys_are_quoted_per_rfc_1464() {
         assert_eq!(rfc1464_key("a=b"), "a`=b");
         assert_eq!(rfc1464_key(" a`b "), "` a``b` ");
     }

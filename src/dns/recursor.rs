@@ -1,6 +1,6 @@
 //! Forwards queries outside our domains to the configured recursors (`spec/dns.md` 8).
 
-use super::message::HEADER;
+use super::message::HEADER_BYTES;
 use super::settings::Settings;
 use futures::future::join_all;
 use hickory_proto::op::{Message, MessageType, OpCode, Query as ProtoQuery, ResponseCode};
@@ -19,10 +19,10 @@ pub async fn forward(settings: &Settings, packet: &[u8], udp: bool) -> Option<Ve
         return None;
     }
     for recursor in order(settings) {
-        match ask(settings, &recursor, packet, udp).await {
-            Ok(answer) if usable(&answer) => return Some(answer),
-            Ok(answer) => {
-                let code = answer.get(3).map_or(0, |flags| flags & 15);
+        match query_recursor(settings, &recursor, packet, udp).await {
+            Ok(response) if usable(&response) => return Some(response),
+            Ok(response) => {
+                let code = response.get(3).map_or(0, |flags| flags & 15);
                 tracing::debug!(target: "agent.dns", recursor = %recursor, rcode = code, "recurse failed for question");
             }
             Err(error) => tracing::error!(target: "agent.dns", recursor = %recursor, error = %error, "recurse failed"),
@@ -48,15 +48,15 @@ pub async fn resolve(settings: &Settings, name: &Name, kinds: &[RecordType]) -> 
 }
 
 async fn records_of(settings: &Settings, name: &Name, kind: RecordType) -> Vec<Record> {
-    let mut question = Message::new(rand::random(), MessageType::Query, OpCode::Query);
-    question.metadata.recursion_desired = true;
-    question.add_query(ProtoQuery::query(name.clone(), kind));
-    let Ok(packet) = question.to_vec() else { return Vec::new() };
+    let mut query = Message::new(rand::random(), MessageType::Query, OpCode::Query);
+    query.metadata.recursion_desired = true;
+    query.add_query(ProtoQuery::query(name.clone(), kind));
+    let Ok(packet) = query.to_vec() else { return Vec::new() };
     for udp in [true, false] {
-        let answer = forward(settings, &packet, udp).await.and_then(|answer| Message::from_vec(&answer).ok());
-        match answer {
-            Some(answer) if udp && answer.metadata.truncation => {}
-            Some(answer) => return answer.answers,
+        let response = forward(settings, &packet, udp).await.and_then(|response| Message::from_vec(&response).ok());
+        match response {
+            Some(response) if udp && response.metadata.truncation => {}
+            Some(response) => return response.answers,
             None => break,
         }
     }
@@ -73,13 +73,13 @@ fn order(settings: &Settings) -> Vec<String> {
 
 /// Returns whether a response is final: NOERROR, NXDOMAIN or truncated. Otherwise the next recursor
 /// is tried.
-fn usable(answer: &[u8]) -> bool {
-    let (Some(flags), true) = (answer.get(2..4), answer.len() >= HEADER) else { return false };
+fn usable(response: &[u8]) -> bool {
+    let (Some(flags), true) = (response.get(2..4), response.len() >= HEADER_BYTES) else { return false };
     let (truncated, code) = (flags[0] & 2 != 0, flags[1] & 15);
     truncated || [ResponseCode::NoError, ResponseCode::NXDomain].iter().any(|good| good.low() == code)
 }
 
-async fn ask(settings: &Settings, recursor: &str, packet: &[u8], udp: bool) -> io::Result<Vec<u8>> {
+async fn query_recursor(settings: &Settings, recursor: &str, packet: &[u8], udp: bool) -> io::Result<Vec<u8>> {
     let limit = match settings.dns.recursor_timeout.to_std() {
         Duration::ZERO => Duration::from_secs(2),
         limit => limit,
@@ -109,7 +109,7 @@ async fn over_tcp(recursor: &str, packet: &[u8]) -> io::Result<Vec<u8>> {
     let length = u16::try_from(packet.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
     stream.write_all(&[&length.to_be_bytes(), packet].concat()).await?;
     let length = stream.read_u16().await?;
-    let mut answer = vec![0; usize::from(length)];
-    stream.read_exact(&mut answer).await?;
-    Ok(answer)
+    let mut response = vec![0; usize::from(length)];
+    stream.read_exact(&mut response).await?;
+    Ok(response)
 }

@@ -28,12 +28,12 @@ impl Reply {
     /// Returns the additional records needed by the first `count` answers: the addresses of SRV
     /// targets, following CNAMEs.
     pub fn additionals_of(&self, count: usize) -> Vec<&Record> {
-        let mut wanted: HashSet<&Name> = self.answers[..count].iter().filter_map(target).collect();
+        let mut targets: HashSet<&Name> = self.answers[..count].iter().filter_map(target).collect();
         let mut found = Vec::new();
         for record in &self.additionals {
-            if is_address(record) && wanted.contains(&record.name) {
+            if is_address(record) && targets.contains(&record.name) {
                 // A CNAME's target records come later in the section.
-                wanted.extend(target(record));
+                targets.extend(target(record));
                 found.push(record);
             }
         }
@@ -48,12 +48,12 @@ pub fn is_address(record: &Record) -> bool {
 
 /// Keeps the first `limit` records plus all CNAMEs, which are needed to link the addresses to the
 /// query name.
-pub fn keep_first(records: &mut Vec<Record>, most: usize) {
-    let mut kept = 0;
+pub fn keep_first(records: &mut Vec<Record>, limit: usize) {
+    let mut count = 0;
     records.retain(|record| {
         let alias = record.record_type() == RecordType::CNAME;
-        kept += usize::from(!alias);
-        alias || kept <= most
+        count += usize::from(!alias);
+        alias || count <= limit
     });
 }
 

@@ -7,7 +7,7 @@ use super::name::{self, Lookup, QueryName};
 use super::records::{self, Endpoint};
 use super::reply::Reply;
 use super::settings::Settings;
-use super::source::{Endpoints, Place, Source, is_below};
+use super::source::{Endpoints, LookupScope, Source, is_subdomain};
 use foldhash::{HashSet, HashSetExt};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::{NS, PTR};
@@ -56,11 +56,11 @@ static PTR_QUERY: Sample = Sample::new("dns.ptr_query");
 /// Maximum number of NS records in a response.
 const MAX_NAME_SERVERS: usize = 3;
 /// The service that all servers register.
-const SERVERS: &str = "consul";
+const SERVER_SERVICE: &str = "consul";
 
 /// Resolves a query.
-pub async fn answer<S: Source>(source: &S, settings: &Arc<Settings>, query: &Query) -> Outcome {
-    let lookups = Lookups { source, settings, query, depth: 0 };
+pub async fn resolve_query<S: Source>(source: &S, settings: &Arc<Settings>, query: &Query) -> Outcome {
+    let lookups = QueryContext { source, settings, query, depth: 0 };
     let domains = [settings.domain.as_str(), settings.alt_domain.as_str()];
     let started = Instant::now();
     if let Some((left, domain)) = name::split_domain(&query.text, &domains) {
@@ -77,7 +77,7 @@ pub async fn answer<S: Source>(source: &S, settings: &Arc<Settings>, query: &Que
 }
 
 /// A query and the context needed to resolve it.
-pub(super) struct Lookups<'a, S> {
+pub(super) struct QueryContext<'a, S> {
     pub(super) source: &'a S,
     pub(super) settings: &'a Arc<Settings>,
     pub(super) query: &'a Query,
@@ -85,7 +85,7 @@ pub(super) struct Lookups<'a, S> {
     pub(super) depth: u8,
 }
 
-impl<S: Source> Lookups<'_, S> {
+impl<S: Source> QueryContext<'_, S> {
     /// Resolves a name in `domain`. A negative response always includes the SOA, so that resolvers
     /// treat it as final.
     pub(super) async fn in_domain(&self, left: &str, domain: &str) -> Outcome {
@@ -94,10 +94,10 @@ impl<S: Source> Lookups<'_, S> {
             RecordType::NS if left.is_empty() => Box::pin(self.name_servers(domain)).await,
             RecordType::AXFR => return Outcome::NotImplemented,
             _ => match name::parse(left) {
-                Some(question) => self.dispatch(question, domain).await,
+                Some(parsed) => self.dispatch(parsed, domain).await,
                 None => {
                     tracing::warn!(target: "agent.dns", qname = %self.query.text, "QName invalid");
-                    absent()
+                    nxdomain()
                 }
             },
         };
@@ -107,50 +107,50 @@ impl<S: Source> Lookups<'_, S> {
         Outcome::Answer(reply)
     }
 
-    async fn dispatch(&self, question: QueryName, domain: &str) -> Reply {
-        let datacenter = match question.datacenter.as_str() {
+    async fn dispatch(&self, parsed: QueryName, domain: &str) -> Reply {
+        let datacenter = match parsed.datacenter.as_str() {
             "" => self.settings.datacenter.as_str(),
             named => named,
         };
-        let place = match question.peer.as_str() {
-            "" => Place::from(datacenter),
-            peer => Place { datacenter: "", peer },
+        let scope = match parsed.peer.as_str() {
+            "" => LookupScope::from(datacenter),
+            peer => LookupScope { datacenter: "", peer },
         };
         let service = |name: String, tag: Option<String>, endpoints| async move {
-            self.service(place, &name, tag.as_deref(), endpoints, domain).await
+            self.service(scope, &name, tag.as_deref(), endpoints, domain).await
         };
-        match question.lookup {
+        match parsed.lookup {
             Lookup::Service { name, tag } => service(name, tag, Endpoints::Plain).await,
             Lookup::Connect { name } => service(name, None, Endpoints::Connect).await,
             Lookup::Ingress { name } => service(name, None, Endpoints::Ingress).await,
-            Lookup::Node { name } => Box::pin(self.node(place, &name)).await,
+            Lookup::Node { name } => Box::pin(self.node(scope, &name)).await,
             Lookup::Addr { hex } => self.hex_address(&hex, domain),
-            Lookup::Virtual { name } => Box::pin(self.virtual_address(&question.peer, &name)).await,
+            Lookup::Virtual { name } => Box::pin(self.virtual_ip(&parsed.peer, &name)).await,
             Lookup::Query { name } => Box::pin(self.prepared_query(datacenter, &name, domain)).await,
-            Lookup::Branch => self.branch(datacenter).await,
+            Lookup::NonTerminal => self.non_terminal(datacenter).await,
         }
     }
 
     /// Resolves an empty non-terminal, which exists if its datacenter does.
-    async fn branch(&self, datacenter: &str) -> Reply {
+    async fn non_terminal(&self, datacenter: &str) -> Reply {
         if datacenter.eq_ignore_ascii_case(&self.settings.datacenter) {
             return Reply::default();
         }
-        match self.source.service(datacenter.into(), SERVERS, None, Endpoints::Plain).await {
+        match self.source.service(datacenter.into(), SERVER_SERVICE, None, Endpoints::Plain).await {
             Ok(_) => Reply::default(),
-            Err(error) => failed(&error),
+            Err(error) => error_reply(&error),
         }
     }
 
     // --- nodes -------------------------------------------------------------------------------------------------
 
-    async fn node(&self, place: Place<'_>, name: &str) -> Reply {
+    async fn node(&self, scope: LookupScope<'_>, name: &str) -> Reply {
         use RecordType::{A, AAAA, ANY, TXT};
-        let node = match self.source.node(place, name).await {
+        let node = match self.source.node(scope, name).await {
             Ok(Some(node)) => node,
-            Ok(None) if !place.peer.is_empty() => return absent(),
-            Ok(None) => return absent_unless(self.source.has_nodes_below(place.datacenter, name).await),
-            Err(error) => return failed(&error),
+            Ok(None) if !scope.peer.is_empty() => return nxdomain(),
+            Ok(None) => return nxdomain_unless(self.source.has_nodes_below(scope.datacenter, name).await),
+            Err(error) => return error_reply(&error),
         };
         if !matches!(self.query.kind, A | AAAA | ANY | TXT) {
             return Reply::default();
@@ -177,11 +177,11 @@ impl<S: Source> Lookups<'_, S> {
     }
 
     fn hex_address(&self, hex: &str, domain: &str) -> Reply {
-        let Some(ip) = records::hex_address(hex) else { return absent() };
+        let Some(ip) = records::hex_address(hex) else { return nxdomain() };
         let left = &self.query.text[..self.query.text.len() - domain.len()].to_ascii_lowercase();
-        let Some(owner) = records::name(&format!("{left}{domain}")) else { return absent() };
+        let Some(owner) = records::name(&format!("{left}{domain}")) else { return nxdomain() };
         let Some(record) = records::address(&owner, self.settings.node_ttl(), ip, RecordType::ANY) else {
-            return absent();
+            return nxdomain();
         };
         let mut reply = Reply::default();
         let fits = self.query.kind == RecordType::ANY || self.query.kind == record.record_type();
@@ -195,11 +195,11 @@ impl<S: Source> Lookups<'_, S> {
 
     /// Resolves a service's virtual IP. A service without one gets NODATA instead of NXDOMAIN,
     /// since it may be assigned one at any time. An ACL denial also yields NODATA.
-    async fn virtual_address(&self, peer: &str, name: &str) -> Reply {
-        let address = match self.source.virtual_address(peer, name).await {
+    async fn virtual_ip(&self, peer: &str, name: &str) -> Reply {
+        let address = match self.source.virtual_ip(peer, name).await {
             Ok(address) => address,
             Err(error) if error.is_denial() => None,
-            Err(error) => return failed(&error),
+            Err(error) => return error_reply(&error),
         };
         let (owner, ttl, kind) = (&self.query.name, self.settings.node_ttl(), self.query.kind);
         let address = address.filter(|_| matches!(kind, RecordType::A | RecordType::AAAA | RecordType::ANY));
@@ -211,21 +211,21 @@ impl<S: Source> Lookups<'_, S> {
 
     async fn service(
         &self,
-        place: Place<'_>,
+        scope: LookupScope<'_>,
         name: &str,
         tag: Option<&str>,
         endpoints: Endpoints,
         domain: &str,
     ) -> Reply {
-        let rows = match self.source.service(place, name, tag, endpoints).await {
+        let rows = match self.source.service(scope, name, tag, endpoints).await {
             Ok(rows) => rows,
-            Err(error) => return failed(&error),
+            Err(error) => return error_reply(&error),
         };
         let only_passing = self.settings.dns.only_passing;
         let mut rows: Vec<&CheckServiceNode> =
             rows.nodes.iter().filter(|row| records::healthy(row, only_passing)).collect();
         if rows.is_empty() {
-            return absent_unless(self.has_tags_below(place, name, tag).await);
+            return nxdomain_unless(self.has_tags_below(scope, name, tag).await);
         }
         rows.shuffle(&mut rand::rng());
         self.instances(&rows, self.settings.dns.ttl_of(name), domain).await
@@ -234,11 +234,11 @@ impl<S: Source> Lookups<'_, S> {
     /// Returns whether a name without instances is an empty non-terminal. For example,
     /// `_tcp.service` is the parent of `_web._tcp.service`, and `2.web.service` is the parent of
     /// the tag lookup `v1.2.web.service`.
-    async fn has_tags_below(&self, place: Place<'_>, name: &str, tag: Option<&str>) -> Result<bool, Error> {
+    async fn has_tags_below(&self, scope: LookupScope<'_>, name: &str, tag: Option<&str>) -> Result<bool, Error> {
         let Some(tag) = tag else { return Ok(name.starts_with('_')) };
-        let rows = self.source.service(place, name, None, Endpoints::Plain).await?;
+        let rows = self.source.service(scope, name, None, Endpoints::Plain).await?;
         let mut healthy = rows.nodes.iter().filter(|row| records::healthy(row, self.settings.dns.only_passing));
-        Ok(healthy.any(|row| row.service.tags.iter().flatten().any(|own| is_below(own, tag))))
+        Ok(healthy.any(|row| row.service.tags.iter().flatten().any(|service_tag| is_subdomain(service_tag, tag))))
     }
 
     /// Builds the records for a non-empty list of instances, preserving their order.
@@ -254,16 +254,16 @@ impl<S: Source> Lookups<'_, S> {
         let found = match self.source.query(datacenter, name, self.query.client).await {
             Ok(Some(found)) if !found.nodes.is_empty() => found,
             Ok(_) if name.starts_with('_') => return Reply::default(),
-            Ok(_) => return absent_unless(self.source.has_queries_below(datacenter, name).await),
-            Err(error) => return failed(&error),
+            Ok(_) => return nxdomain_unless(self.source.has_queries_below(datacenter, name).await),
+            Err(error) => return error_reply(&error),
         };
         let ttl = match found.dns.ttl.as_str() {
             "" => self.settings.dns.ttl_of(&found.service),
-            text => text.parse::<GoDuration>().map(seconds).unwrap_or_else(|why| {
+            text => text.parse::<GoDuration>().map(seconds).unwrap_or_else(|reason| {
                 tracing::warn!(
                     target: "agent.dns",
                     ttl = %text,
-                    error = %why,
+                    error = %reason,
                     "Failed to parse TTL for prepared query, ignoring",
                 );
                 0
@@ -324,7 +324,7 @@ impl<S: Source> Lookups<'_, S> {
                 Endpoint::Node(ip) | Endpoint::Ip(ip) => {
                     reply.additionals.extend(records::address(&target, ttl, ip, RecordType::SRV));
                 }
-                Endpoint::Host(host) => reply.additionals.extend(Box::pin(self.resolved(host, Some(ttl))).await),
+                Endpoint::Host(host) => reply.additionals.extend(Box::pin(self.resolve_host(host, Some(ttl))).await),
             }
             if self.settings.dns.enable_additional_node_meta_txt
                 && row.node.meta.as_ref().is_some_and(|meta| !meta.is_empty())
@@ -357,7 +357,8 @@ impl<S: Source> Lookups<'_, S> {
     /// Returns NS records for up to three healthy servers, and their glue records.
     async fn servers(&self, domain: &str) -> (Vec<Record>, Vec<Record>) {
         let (mut names, mut glue) = (Vec::new(), Vec::new());
-        let rows = self.source.service((&*self.settings.datacenter).into(), SERVERS, None, Endpoints::Plain).await;
+        let rows =
+            self.source.service((&*self.settings.datacenter).into(), SERVER_SERVICE, None, Endpoints::Plain).await;
         let (Ok(rows), Some(owner)) = (rows, records::name(domain)) else { return (names, glue) };
         let mut rows: Vec<_> = rows.nodes.iter().filter(|row| records::healthy(row, false)).collect();
         rows.shuffle(&mut rand::rng());
@@ -366,7 +367,7 @@ impl<S: Source> Lookups<'_, S> {
             if names.len() == MAX_NAME_SERVERS {
                 break;
             }
-            let plain = row.node.node.bytes().all(|letter| letter.is_ascii_alphanumeric() || letter == b'-');
+            let plain = row.node.node.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
             let target = node_name(&row.node, domain).filter(|_| plain).map(|name| name.to_lowercase());
             let Some(target) = target else {
                 tracing::warn!(target: "agent.dns", node = %row.node.node, "Skipping invalid node for NS records");
@@ -401,8 +402,8 @@ impl<S: Source> Lookups<'_, S> {
             }
             Ok(None) if !self.settings.recursors.is_empty() => return Outcome::Recurse { exists },
             Ok(None) if exists => Reply::default(),
-            Ok(None) => absent(),
-            Err(error) => return Outcome::Answer(failed(&error)),
+            Ok(None) => nxdomain(),
+            Err(error) => return Outcome::Answer(error_reply(&error)),
         };
         if reply.answers.is_empty() {
             // `in-addr.arpa` or `ip6.arpa`
@@ -435,24 +436,24 @@ fn node_name(node: &Node, domain: &str) -> Option<Name> {
 }
 
 /// Returns an NXDOMAIN reply.
-fn absent() -> Reply {
+fn nxdomain() -> Reply {
     Reply::code(ResponseCode::NXDomain)
 }
 
 /// Returns NXDOMAIN unless the name has subdomains. Resolvers apply NXDOMAIN to the whole subtree
 /// (RFC 8020), and QNAME minimization makes them query each parent (RFC 9156).
-fn absent_unless(has_names_below: Result<bool, Error>) -> Reply {
+fn nxdomain_unless(has_names_below: Result<bool, Error>) -> Reply {
     match has_names_below {
         Ok(true) => Reply::default(),
-        Ok(false) => absent(),
-        Err(error) => failed(&error),
+        Ok(false) => nxdomain(),
+        Err(error) => error_reply(&error),
     }
 }
 
 /// Maps an error to a reply: NXDOMAIN for an unknown datacenter, otherwise SERVFAIL.
-fn failed(error: &Error) -> Reply {
+fn error_reply(error: &Error) -> Reply {
     if error.is(ErrorKind::UnknownDatacenter) {
-        return absent();
+        return nxdomain();
     }
     tracing::error!(target: "agent.dns", %error, "rpc error");
     Reply::code(ResponseCode::ServFail)

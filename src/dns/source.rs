@@ -21,16 +21,16 @@ pub enum Endpoints {
 
 /// The datacenter or cluster peer to look in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place<'a> {
+pub struct LookupScope<'a> {
     /// The datacenter. Ignored if `peer` is set.
     pub datacenter: &'a str,
     /// The cluster peer, or empty for the local cluster.
     pub peer: &'a str,
 }
 
-impl<'a> From<&'a str> for Place<'a> {
-    fn from(datacenter: &'a str) -> Place<'a> {
-        Place { datacenter, peer: "" }
+impl<'a> From<&'a str> for LookupScope<'a> {
+    fn from(datacenter: &'a str) -> LookupScope<'a> {
+        LookupScope { datacenter, peer: "" }
     }
 }
 
@@ -42,14 +42,14 @@ pub trait Source: Clone + Send + Sync + 'static {
     /// Returns all instances of a service with their checks, regardless of health.
     fn service(
         &self,
-        place: Place<'_>,
+        scope: LookupScope<'_>,
         name: &str,
         tag: Option<&str>,
         endpoints: Endpoints,
     ) -> impl Future<Output = Result<Arc<IndexedCheckServiceNodes>>> + Send;
 
     /// Returns a mesh service's virtual IP. `peer` is empty for a local service.
-    fn virtual_address(&self, peer: &str, name: &str) -> impl Future<Output = Result<Option<IpAddr>>> + Send;
+    fn virtual_ip(&self, peer: &str, name: &str) -> impl Future<Output = Result<Option<IpAddr>>> + Send;
 
     /// Executes a prepared query on behalf of `client`. Returns `None` if it does not exist.
     fn query(
@@ -60,7 +60,7 @@ pub trait Source: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Option<PreparedQueryExecuteResponse>>> + Send;
 
     /// Looks up a node by name.
-    fn node(&self, place: Place<'_>, name: &str) -> impl Future<Output = Result<Option<Arc<Node>>>> + Send;
+    fn node(&self, scope: LookupScope<'_>, name: &str) -> impl Future<Output = Result<Option<Arc<Node>>>> + Send;
 
     /// Returns whether any node name ends in `.<name>`.
     fn has_nodes_below(&self, datacenter: &str, name: &str) -> impl Future<Output = Result<bool>> + Send;
@@ -76,7 +76,7 @@ pub trait Source: Clone + Send + Sync + 'static {
 }
 
 /// Returns whether `name` is a proper subdomain of `parent`, ignoring case.
-pub fn is_below(name: &str, above: &str) -> bool {
-    let cut = name.len().checked_sub(above.len() + 1);
-    cut.and_then(|at| name.get(at..)?.strip_prefix('.')).is_some_and(|tail| tail.eq_ignore_ascii_case(above))
+pub fn is_subdomain(name: &str, parent: &str) -> bool {
+    let cut = name.len().checked_sub(parent.len() + 1);
+    cut.and_then(|at| name.get(at..)?.strip_prefix('.')).is_some_and(|tail| tail.eq_ignore_ascii_case(parent))
 }

@@ -1,8 +1,8 @@
 //! Tests of name resolution against an in-memory catalog.
 
-use super::resolve::{Outcome, Query, answer};
-use super::source::is_below;
-use super::{Endpoints, Place, Settings, Source, records};
+use super::resolve::{Outcome, Query, resolve_query};
+use super::source::is_subdomain;
+use super::{Endpoints, LookupScope, Settings, Source, records};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use std::collections::BTreeMap;
@@ -14,36 +14,36 @@ use tribune_types::{CheckServiceNode, Error, HealthCheck, Node, NodeService, Res
 
 /// An in-memory catalog.
 #[derive(Clone, Default)]
-struct Table {
+struct FakeCatalog {
     settings: Arc<Settings>,
     rows: Arc<Vec<CheckServiceNode>>,
 }
 
-impl Source for Table {
+impl Source for FakeCatalog {
     fn settings(&self) -> Arc<Settings> {
         self.settings.clone()
     }
 
     async fn service(
         &self,
-        place: Place<'_>,
+        scope: LookupScope<'_>,
         name: &str,
         tag: Option<&str>,
         _: Endpoints,
     ) -> Result<Arc<IndexedCheckServiceNodes>> {
-        if place.peer.is_empty() && place.datacenter != "dc1" {
+        if scope.peer.is_empty() && scope.datacenter != "dc1" {
             return Err(Error::unknown_datacenter());
         }
         let tagged = |row: &CheckServiceNode| {
             let tags = row.service.tags.iter().flatten();
-            tag.is_none_or(|tag| tags.map(|own| own.to_lowercase()).any(|own| own == tag))
+            tag.is_none_or(|tag| tags.map(|value| value.to_lowercase()).any(|value| value == tag))
         };
-        let wanted = |row: &&CheckServiceNode| row.service.service == name && row.service.peer_name == place.peer;
-        let nodes = self.rows.iter().filter(|row| wanted(row) && tagged(row)).cloned().collect();
+        let is_match = |row: &&CheckServiceNode| row.service.service == name && row.service.peer_name == scope.peer;
+        let nodes = self.rows.iter().filter(|row| is_match(row) && tagged(row)).cloned().collect();
         Ok(Arc::new(IndexedCheckServiceNodes { nodes, ..Default::default() }))
     }
 
-    async fn virtual_address(&self, _: &str, name: &str) -> Result<Option<IpAddr>> {
+    async fn virtual_ip(&self, _: &str, name: &str) -> Result<Option<IpAddr>> {
         match name {
             "secret" => Err(Error::denied("")),
             name => Ok((name == "web").then(|| IpAddr::from([240, 0, 0, 1]))),
@@ -67,17 +67,17 @@ impl Source for Table {
         Ok(Some(PreparedQueryExecuteResponse { nodes: found.nodes.clone(), dns, ..Default::default() }))
     }
 
-    async fn node(&self, place: Place<'_>, name: &str) -> Result<Option<Arc<Node>>> {
-        let mut nodes = self.rows.iter().map(|row| &row.node).filter(|node| node.peer_name == place.peer);
+    async fn node(&self, scope: LookupScope<'_>, name: &str) -> Result<Option<Arc<Node>>> {
+        let mut nodes = self.rows.iter().map(|row| &row.node).filter(|node| node.peer_name == scope.peer);
         Ok(nodes.find(|node| node.node.eq_ignore_ascii_case(name)).cloned())
     }
 
     async fn has_nodes_below(&self, _: &str, name: &str) -> Result<bool> {
-        Ok(self.rows.iter().any(|row| is_below(&row.node.node, name)))
+        Ok(self.rows.iter().any(|row| is_subdomain(&row.node.node, name)))
     }
 
     async fn has_queries_below(&self, _: &str, name: &str) -> Result<bool> {
-        Ok(is_below("my.pq", name))
+        Ok(is_subdomain("my.pq", name))
     }
 
     async fn node_by_address(&self, address: IpAddr) -> Result<Option<Arc<Node>>> {
@@ -110,8 +110,8 @@ const ROWS: &[Row] = &[
     ("name.with.dots", "10.0.0.9", "dotted", "", 80, "", "passing"),
 ];
 
-fn table() -> Table {
-    let rows = ROWS.iter().enumerate().map(|(number, (node, address, name, own, port, tag, status))| {
+fn table() -> FakeCatalog {
+    let rows = ROWS.iter().enumerate().map(|(number, (node, address, name, service_address, port, tag, status))| {
         let node = Node {
             node: (*node).into(),
             address: (*address).into(),
@@ -122,7 +122,7 @@ fn table() -> Table {
         let service = NodeService {
             id: format!("{name}-{number}"),
             service: (*name).into(),
-            address: (*own).into(),
+            address: (*service_address).into(),
             port: *port,
             tags: Some(vec![(*tag).into()]),
             ..NodeService::default()
@@ -132,15 +132,15 @@ fn table() -> Table {
     });
     let mut settings = Settings { domain: "consul".into(), datacenter: "dc1".into(), ..Settings::default() };
     settings.dns.enable_additional_node_meta_txt = true;
-    Table { settings: Arc::new(settings), rows: Arc::new(rows.collect()) }
+    FakeCatalog { settings: Arc::new(settings), rows: Arc::new(rows.collect()) }
 }
 
 /// Returns the response code, the sorted answers, and the authority and additional record counts.
-async fn ask(source: &Table, text: &str, kind: RecordType) -> (ResponseCode, Vec<String>, usize, usize) {
+async fn lookup(source: &FakeCatalog, text: &str, kind: RecordType) -> (ResponseCode, Vec<String>, usize, usize) {
     let name = records::name(text).expect("a name");
     let client = IpAddr::from([10, 7, 7, 0]);
     let query = Query { name, text: text.to_owned(), kind, edns: true, client };
-    match answer(source, &source.settings(), &query).await {
+    match resolve_query(source, &source.settings(), &query).await {
         Outcome::Answer(reply) => {
             let mut answers: Vec<String> = reply.answers.iter().map(|record| record.data.to_string()).collect();
             answers.sort();
@@ -153,7 +153,7 @@ async fn ask(source: &Table, text: &str, kind: RecordType) -> (ResponseCode, Vec
 }
 
 #[tokio::test]
-async fn every_form_of_name_gets_its_answer() {
+async fn every_name_form_resolves() {
     use RecordType::{A, AAAA, ANY, AXFR, MX, NS, PTR, SOA, SRV, TXT};
     let (ok, nx) = (ResponseCode::NoError, ResponseCode::NXDomain);
     let cases: &[Case] = &[
@@ -203,22 +203,23 @@ async fn every_form_of_name_gets_its_answer() {
     ];
     let source = table();
     for (name, kind, code, answers, authorities, additionals) in cases {
-        let got = ask(&source, name, *kind).await;
+        let got = lookup(&source, name, *kind).await;
         let answers: Vec<String> = answers.iter().map(|text| (*text).to_owned()).collect();
         assert_eq!(got, (*code, answers, *authorities, *additionals), "{name} {kind}");
     }
-    let (code, answers, servers, glue) = ask(&source, "consul", SOA).await;
+    let (code, answers, servers, glue) = lookup(&source, "consul", SOA).await;
     assert_eq!((code, answers.len(), servers, glue), (ok, 1, 1, 1));
 }
 
 #[tokio::test]
-async fn services_of_a_peer_have_names_of_their_own() {
+async fn peered_services_resolve_under_peer_names() {
     use RecordType::{A, SRV};
     let mut source = table();
     let mut row = source.rows[0].clone();
-    let own = |text: &str| text.to_owned();
-    (Arc::make_mut(&mut row.node).peer_name, Arc::make_mut(&mut row.service).peer_name) = (own("west"), own("west"));
-    Arc::make_mut(&mut row.node).address = own("10.2.0.1");
+    let owned = |text: &str| text.to_owned();
+    (Arc::make_mut(&mut row.node).peer_name, Arc::make_mut(&mut row.service).peer_name) =
+        (owned("west"), owned("west"));
+    Arc::make_mut(&mut row.node).address = owned("10.2.0.1");
     source.rows = Arc::new(source.rows.iter().cloned().chain([row]).collect());
     let (ok, nx) = (ResponseCode::NoError, ResponseCode::NXDomain);
     let cases: &[Case] = &[
@@ -234,15 +235,15 @@ async fn services_of_a_peer_have_names_of_their_own() {
         ("web.service.consul", A, ok, &["10.1.2.3", "127.0.0.1"], 0, 0),
     ];
     for (name, kind, code, answers, authorities, additionals) in cases {
-        let answers: Vec<String> = answers.iter().map(|text| own(text)).collect();
-        assert_eq!(ask(&source, name, *kind).await, (*code, answers, *authorities, *additionals), "{name} {kind}");
+        let answers: Vec<String> = answers.iter().map(|text| owned(text)).collect();
+        assert_eq!(lookup(&source, name, *kind).await, (*code, answers, *authorities, *additionals), "{name} {kind}");
     }
 }
 
 /// Resolvers that use QNAME minimization query each parent name with various types (RFC 9156), and
 /// apply NXDOMAIN to the whole subtree (RFC 8020).
 #[tokio::test]
-async fn no_name_above_another_is_said_not_to_exist() {
+async fn empty_non_terminals_are_not_nxdomain() {
     use RecordType::{A, AAAA, DS, NS, SOA, TXT};
     let mut source = table();
     let mut rows = source.rows.to_vec();
@@ -266,15 +267,15 @@ async fn no_name_above_another_is_said_not_to_exist() {
     ];
     for name in existing {
         for (at, _) in name.match_indices('.').chain([(name.len(), "")]) {
-            let above = if at == name.len() { name } else { &name[at + 1..] };
+            let parent = if at == name.len() { name } else { &name[at + 1..] };
             for kind in [A, AAAA, NS, DS, SOA, TXT] {
-                let (code, answers, authorities, _) = ask(&source, above, kind).await;
-                assert_eq!(code, ResponseCode::NoError, "{above} {kind}");
-                assert!(!answers.is_empty() || authorities == 1, "{above} {kind}: an empty answer without SOA");
+                let (code, answers, authorities, _) = lookup(&source, parent, kind).await;
+                assert_eq!(code, ResponseCode::NoError, "{parent} {kind}");
+                assert!(!answers.is_empty() || authorities == 1, "{parent} {kind}: an empty answer without SOA");
             }
         }
     }
-    assert_eq!(ask(&source, "pq.query.consul", A).await.0, ResponseCode::NoError);
+    assert_eq!(lookup(&source, "pq.query.consul", A).await.0, ResponseCode::NoError);
     let missing = [
         "nosuch.service.consul",
         "v1.web.service.consul",
@@ -289,15 +290,15 @@ async fn no_name_above_another_is_said_not_to_exist() {
     ];
     for name in missing {
         for kind in [A, NS, DS, SOA] {
-            let (code, _, authorities, _) = ask(&source, name, kind).await;
+            let (code, _, authorities, _) = lookup(&source, name, kind).await;
             assert_eq!((code, authorities), (ResponseCode::NXDomain, 1), "{name} {kind}");
         }
     }
 }
 
 #[tokio::test]
-async fn aliases_in_a_circle_end() {
-    let (code, answers, ..) = ask(&table(), "loop.service.consul", RecordType::A).await;
+async fn cname_loops_terminate() {
+    let (code, answers, ..) = lookup(&table(), "loop.service.consul", RecordType::A).await;
     assert_eq!(code, ResponseCode::NoError);
     assert!(answers.len() <= 4, "{answers:?}");
 }
@@ -306,6 +307,6 @@ async fn aliases_in_a_circle_end() {
 async fn only_passing_drops_instances_in_warning() {
     let mut source = table();
     Arc::make_mut(&mut source.settings).dns.only_passing = true;
-    let (code, ..) = ask(&source, "warm.service.consul", RecordType::A).await;
+    let (code, ..) = lookup(&source, "warm.service.consul", RecordType::A).await;
     assert_eq!(code, ResponseCode::NXDomain);
 }

@@ -14,7 +14,7 @@ const POINTER: u16 = 0xc000;
 const LAST_OFFSET: usize = 0x3fff;
 
 /// Maximum number of labels tracked as compression targets. They are searched linearly.
-const KNOWN: usize = 128;
+const MAX_TRACKED_LABELS: usize = 128;
 
 /// Sentinel offset for the root name. Offset 0 is the header, so no label can be there.
 const ROOT: u16 = 0;
@@ -32,13 +32,13 @@ pub struct Writer {
     /// The bytes written so far.
     pub bytes: Vec<u8>,
     compressed: bool,
-    known: SmallVec<[Label; 16]>,
+    labels: SmallVec<[Label; 16]>,
 }
 
 impl Writer {
     /// Creates an empty writer. Write the header first, with [`Writer::part`].
     pub fn new(compressed: bool) -> Writer {
-        Writer { bytes: Vec::with_capacity(512), compressed, known: SmallVec::new() }
+        Writer { bytes: Vec::with_capacity(512), compressed, labels: SmallVec::new() }
     }
 
     /// Appends a value using hickory's encoder, without compression.
@@ -97,31 +97,32 @@ impl Writer {
         self.bytes.extend_from_slice(numbers.map(u16::to_be_bytes).as_flattened());
     }
 
-    fn name(&mut self, name: &Name, may_point: bool) {
-        let (mut ending, mut new) = (ROOT, name.iter().len());
+    fn name(&mut self, name: &Name, compress: bool) {
+        let (mut suffix, mut new) = (ROOT, name.iter().len());
         for label in name.iter().rev() {
-            let Some(offset) = self.find(label, ending) else { break };
-            (ending, new) = (offset, new - 1);
+            let Some(offset) = self.find(label, suffix) else { break };
+            (suffix, new) = (offset, new - 1);
         }
-        let points = may_point && ending != ROOT;
-        let reachable = self.bytes.len() + Name::MAX_LENGTH <= LAST_OFFSET && self.known.len() + new <= KNOWN;
-        for (place, label) in name.iter().enumerate().take(if points { new } else { usize::MAX }) {
+        let points = compress && suffix != ROOT;
+        let reachable =
+            self.bytes.len() + Name::MAX_LENGTH <= LAST_OFFSET && self.labels.len() + new <= MAX_TRACKED_LABELS;
+        for (index, label) in name.iter().enumerate().take(if points { new } else { usize::MAX }) {
             let offset = self.bytes.len() as u16;
             self.bytes.push(label.len() as u8);
             self.bytes.extend_from_slice(label);
-            if reachable && place < new {
-                let parent = if place + 1 == new { ending } else { self.bytes.len() as u16 };
-                self.known.push(Label { offset, parent });
+            if reachable && index < new {
+                let parent = if index + 1 == new { suffix } else { self.bytes.len() as u16 };
+                self.labels.push(Label { offset, parent });
             }
         }
-        if points { self.numbers([POINTER | ending]) } else { self.bytes.push(0) }
+        if points { self.numbers([POINTER | suffix]) } else { self.bytes.push(0) }
     }
 
     /// Returns the offset of `label` followed by `parent`. The comparison is case-sensitive, to
     /// preserve each name's case.
     fn find(&self, label: &[u8], parent: u16) -> Option<u16> {
         let text = |offset: usize| &self.bytes[offset + 1..][..usize::from(self.bytes[offset])];
-        let found = self.known.iter().find(|known| known.parent == parent && text(known.offset.into()) == label);
+        let found = self.labels.iter().find(|known| known.parent == parent && text(known.offset.into()) == label);
         found.map(|known| known.offset)
     }
 }
@@ -157,13 +158,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hickory_reads_what_was_written(
-            asked in names(),
+        fn hickory_decodes_encoded_messages(
+            query_name in names(),
             answers in prop::collection::vec((names(), names(), 0..9_usize, 0..1_u32 << 31).prop_map(record), 0..70),
             compressed: bool,
         ) {
             prop_assume!(answers.iter().filter(|record| record.record_type() == RecordType::TXT).count() < 14);
-            let question = Query::query(asked, RecordType::ANY);
+            let question = Query::query(query_name, RecordType::ANY);
             let metadata = Message::new(7, MessageType::Response, OpCode::Query).metadata;
             let counts = HeaderCounts { queries: 1, answers: answers.len() as u16, authorities: 0, additionals: 0 };
             let mut writer = Writer::new(compressed);
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_is_written_in_full_and_its_address_points_to_it() {
+    fn srv_target_is_uncompressed_and_later_names_point_to_it() {
         let [owner, target] = ["w.c", "n.c"].map(|text| records::name(text).expect("a name"));
         let mut writer = Writer::new(true);
         writer.bytes.resize(12, 0);

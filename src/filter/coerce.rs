@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_numbers_get_gos_words() {
+    fn invalid_numbers_return_go_error_messages() {
         for (text, reason) in [
             ("", INVALID),
             ("x", INVALID),

@@ -167,10 +167,10 @@ impl Comparison {
 impl Test {
     fn run(&self, value: Value<'_>) -> bool {
         match (self, value) {
-            (Test::SameStr(wanted), Value::Str(text)) => wanted == text,
-            (Test::SameBool(wanted), Value::Bool(value)) => *wanted == value,
-            (Test::SameInt(wanted), Value::Int(value)) => *wanted == value,
-            (Test::SameUint(wanted), Value::Uint(value)) => *wanted == value,
+            (Test::SameStr(expected), Value::Str(text)) => expected == text,
+            (Test::SameBool(expected), Value::Bool(value)) => *expected == value,
+            (Test::SameInt(expected), Value::Int(value)) => *expected == value,
+            (Test::SameUint(expected), Value::Uint(value)) => *expected == value,
             (Test::Has(part), Value::Str(text)) => text.contains(part.as_str()),
             (Test::Has(item), Value::Strs(items)) => items.contains(item),
             (Test::Has(key), Value::Map(map)) => map.is_some_and(|map| map.get(key).is_some()),

@@ -10,12 +10,12 @@ pub fn expression(row: &str, text: &[u8]) {
     let Ok(text) = std::str::from_utf8(text) else { return };
     let _ = check_syntax(text);
     match row {
-        "node" => on::<Node>(text),
-        "check" => on::<HealthCheck>(text),
-        "service" => on::<NodeService>(text),
-        "service-node" => on::<ServiceNode>(text),
-        "health" => on::<CheckServiceNode>(text),
-        "info" => on::<NodeInfo>(text),
+        "node" => evaluate_on::<Node>(text),
+        "check" => evaluate_on::<HealthCheck>(text),
+        "service" => evaluate_on::<NodeService>(text),
+        "service-node" => evaluate_on::<ServiceNode>(text),
+        "health" => evaluate_on::<CheckServiceNode>(text),
+        "info" => evaluate_on::<NodeInfo>(text),
         "regexp" => {
             let _ = go_regex::compile(text).map(|regexp| regexp.is_match("a name of_some-length.7"));
         }
@@ -23,7 +23,7 @@ pub fn expression(row: &str, text: &[u8]) {
     }
 }
 
-fn on<T: Filterable + Default>(text: &str) {
+fn evaluate_on<T: Filterable + Default>(text: &str) {
     if let Ok(filter) = Filter::<T>::parse(text) {
         filter.matches(&T::default());
     }

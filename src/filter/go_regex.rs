@@ -472,7 +472,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bad_patterns_get_gos_words() {
+    fn invalid_patterns_return_go_error_messages() {
         for (pattern, error) in [
             ("(", "missing closing ): `(`"),
             ("a)", "unexpected ): `a)`"),
@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_texts_match_and_only_patterns_do() {
+    fn compile_whole_anchors_and_rejects_unbalanced_groups() {
         let whole = compile_whole("a|bc", true).expect("a pattern");
         assert_eq!(["a", "BC", "ac"].map(|text| whole.is_match(text)), [true, true, false]);
         assert!(compile_whole("a|bc", false).is_ok_and(|whole| !whole.is_match("BC")));
@@ -504,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_mean_what_they_mean_in_go() {
+    fn patterns_match_as_in_go() {
         for (pattern, text, matches) in [
             ("e", "web", true),
             ("^w.b$", "web", true),

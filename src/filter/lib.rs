@@ -4,13 +4,13 @@
 //! with a table of its selectable [`Field`]s. Parsing resolves every selector against that table,
 //! so evaluation only follows indexes and borrows values, and never allocates.
 
+mod cache;
 mod coerce;
 mod evaluate;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod go_regex;
 mod parse;
-mod recent;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -40,7 +40,7 @@ const MAX_PATTERNS: usize = 32;
 /// Time limit for filtering a set of rows.
 const MAX_TIME: Duration = Duration::from_secs(5);
 /// Number of rows between deadline checks, for expressions without regular expressions.
-const LOOK_AT_CLOCK: usize = 64;
+const DEADLINE_CHECK_ROWS: usize = 64;
 
 /// A parsed expression over rows of type `T`.
 pub struct Filter<T> {
@@ -57,8 +57,8 @@ impl<T: Filterable> Filter<T> {
     /// Errors have status 500 and match Consul's messages, including the prefix (`spec/http-api.md`
     /// 1.15).
     pub fn parse(text: &str) -> Result<Filter<T>, Error> {
-        let known = recent::get(type_name::<T>(), text);
-        let program = match known {
+        let cached = cache::get(type_name::<T>(), text);
+        let program = match cached {
             Some(program) => Some(program),
             None => syntax(text)?.map(|syntax| compile::<T>(text, &syntax)).transpose()?,
         };
@@ -85,20 +85,20 @@ impl<T: Filterable> Filter<T> {
     ///
     /// # Errors
     /// Returns an error if evaluation exceeds the time limit.
-    pub fn keep<R: Borrow<T>>(&self, rows: &mut Vec<R>) -> Result<(), Error> {
-        self.keep_within(MAX_TIME, rows)
+    pub fn retain<R: Borrow<T>>(&self, rows: &mut Vec<R>) -> Result<(), Error> {
+        self.retain_with_timeout(MAX_TIME, rows)
     }
 
-    fn keep_within<R: Borrow<T>>(&self, time: Duration, rows: &mut Vec<R>) -> Result<(), Error> {
+    fn retain_with_timeout<R: Borrow<T>>(&self, time: Duration, rows: &mut Vec<R>) -> Result<(), Error> {
         let Some(program) = &self.program else { return Ok(()) };
-        let every = if program.size().patterns > 0 { 1 } else { LOOK_AT_CLOCK };
-        let (start, mut seen, mut late) = (Instant::now(), 0, false);
+        let every = if program.size().patterns > 0 { 1 } else { DEADLINE_CHECK_ROWS };
+        let (start, mut seen, mut timed_out) = (Instant::now(), 0, false);
         rows.retain(|row| {
-            late = late || (seen % every == 0 && start.elapsed() > time);
+            timed_out = timed_out || (seen % every == 0 && start.elapsed() > time);
             seen += 1;
-            !late && program.run(Value::Object(row.borrow()))
+            !timed_out && program.run(Value::Object(row.borrow()))
         });
-        if late {
+        if timed_out {
             limits::FILTER_TIME.exceeded();
             let text = format!("Evaluating the filter takes longer than {} s", time.as_secs());
             return Err(Error::with_status(500, text));
@@ -121,11 +121,11 @@ pub fn pattern_count(text: &str) -> usize {
 /// Returns whether compiling or evaluating the expression could take long enough to stall other
 /// requests.
 pub fn is_costly(text: &str) -> bool {
-    const LONG: usize = 1 << 10;
-    text.len() > LONG || text.contains("matches")
+    const COSTLY_BYTES: usize = 1 << 10;
+    text.len() > COSTLY_BYTES || text.contains("matches")
 }
 
-fn failed(reason: String) -> Error {
+fn parse_error(reason: String) -> Error {
     Error::with_status(500, format!("{ERROR_PREFIX}{reason}"))
 }
 
@@ -134,23 +134,23 @@ fn syntax(text: &str) -> Result<Option<parse::Syntax>, Error> {
     if text.is_empty() {
         return Ok(None);
     }
-    let too_large = |size: usize, what: &str, most: usize| {
+    let too_large = |size: usize, what: &str, max: usize| {
         limits::FILTER_SIZE.exceeded();
-        Err(failed(format!("the expression has {size} {what}, at most {most} are allowed")))
+        Err(parse_error(format!("the expression has {size} {what}, at most {max} are allowed")))
     };
     if text.len() > MAX_BYTES {
         return too_large(text.len(), "bytes", MAX_BYTES);
     }
-    let syntax = parse::parse(text).map_err(failed)?;
+    let syntax = parse::parse(text).map_err(parse_error)?;
     let size = syntax.size();
     if size.comparisons > MAX_COMPARISONS {
         return too_large(size.comparisons, "comparisons", MAX_COMPARISONS);
     }
     if size.patterns > MAX_PATTERNS || size.pattern_bytes > go_regex::MAX_BYTES {
         limits::FILTER_PATTERNS.exceeded();
-        let most = format!("at most {MAX_PATTERNS} with {} bytes are allowed", go_regex::MAX_BYTES);
-        return Err(failed(format!(
-            "the expression has {} patterns with {} bytes, {most}",
+        let limit_message = format!("at most {MAX_PATTERNS} with {} bytes are allowed", go_regex::MAX_BYTES);
+        return Err(parse_error(format!(
+            "the expression has {} patterns with {} bytes, {limit_message}",
             size.patterns, size.pattern_bytes
         )));
     }
@@ -158,7 +158,7 @@ fn syntax(text: &str) -> Result<Option<parse::Syntax>, Error> {
 }
 
 fn compile<T: Filterable>(text: &str, syntax: &parse::Syntax) -> Result<Arc<Program>, Error> {
-    let program = Arc::new(evaluate::compile(syntax, &TableOf::<T>::TABLE).map_err(failed)?);
-    recent::put(type_name::<T>(), text, &program);
+    let program = Arc::new(evaluate::compile(syntax, &TableOf::<T>::TABLE).map_err(parse_error)?);
+    cache::put(type_name::<T>(), text, &program);
     Ok(program)
 }

@@ -121,12 +121,12 @@ pub fn parse(text: &str) -> Result<Syntax, String> {
         farthest: 0,
         expected: BTreeSet::new(),
         errors: Vec::new(),
-        known: HashMap::new(),
+        memo: HashMap::new(),
     };
     let parsed = parser.input();
     match parsed {
         Some(syntax) if parser.errors.is_empty() => Ok(syntax),
-        _ => Err(parser.error_text()),
+        _ => Err(parser.error_message()),
     }
 }
 
@@ -143,7 +143,7 @@ struct Parser<'t> {
     /// Errors reported explicitly by rules.
     errors: Vec<String>,
     /// Memoized results of `or` by start offset: the expression and its end offset.
-    known: HashMap<usize, Option<(Syntax, usize)>>,
+    memo: HashMap<usize, Option<(Syntax, usize)>>,
 }
 
 impl Parser<'_> {
@@ -171,13 +171,13 @@ impl Parser<'_> {
 
     fn or(&mut self) -> Option<Syntax> {
         let start = self.at;
-        if let Some(known) = self.known.get(&start) {
-            let (syntax, end) = known.clone()?;
+        if let Some(memoized) = self.memo.get(&start) {
+            let (syntax, end) = memoized.clone()?;
             self.at = end;
             return Some(syntax);
         }
         let result = self.chain("or", |p| p.chain("and", Self::not, Syntax::All), Syntax::Any);
-        self.known.insert(start, result.clone().map(|syntax| (syntax, self.at)));
+        self.memo.insert(start, result.clone().map(|syntax| (syntax, self.at)));
         result
     }
 
@@ -251,20 +251,20 @@ impl Parser<'_> {
     fn comparison(&mut self) -> Option<Syntax> {
         self.attempt(|p| {
             let path = p.selector()?;
-            let op = WITH_VALUE.iter().find(|(words, _)| p.operator(words, true))?.1;
+            let op = WITH_VALUE.iter().find(|(tokens, _)| p.operator(tokens, true))?.1;
             Some(Syntax::Match(path, op, p.value()?))
         })
         .or_else(|| {
             self.attempt(|p| {
                 let path = p.selector()?;
-                let op = WITHOUT_VALUE.iter().find(|(words, _)| p.operator(words, false))?.1;
+                let op = WITHOUT_VALUE.iter().find(|(tokens, _)| p.operator(tokens, false))?.1;
                 Some(Syntax::Match(path, op, String::new()))
             })
         })
         .or_else(|| {
             self.attempt(|p| {
                 let value = p.value()?;
-                let op = BEFORE_SELECTOR.iter().find(|(words, _)| p.operator(words, true))?.1;
+                let op = BEFORE_SELECTOR.iter().find(|(tokens, _)| p.operator(tokens, true))?.1;
                 let after = p.at;
                 if let Some(path) = p.selector() {
                     return Some(Syntax::Match(path, op, value));
@@ -279,10 +279,10 @@ impl Parser<'_> {
     }
 
     /// Matches an operator. Keywords require surrounding whitespace and symbols do not.
-    fn operator(&mut self, words: &[&str], space_after: bool) -> bool {
-        let symbol = !words[0].starts_with(|c: char| c.is_ascii_alphabetic());
+    fn operator(&mut self, tokens: &[&str], space_after: bool) -> bool {
+        let symbol = !tokens[0].starts_with(|c: char| c.is_ascii_alphabetic());
         self.attempt(|p| {
-            for word in words {
+            for word in tokens {
                 if !(p.space() || symbol) || !p.literal(word) {
                     return None;
                 }
@@ -454,7 +454,7 @@ impl Parser<'_> {
         result
     }
 
-    fn record(&mut self, matched: bool, wanted: impl FnOnce() -> String) {
+    fn record(&mut self, matched: bool, describe: impl FnOnce() -> String) {
         if matched != self.inverted || self.at < self.farthest {
             return;
         }
@@ -463,7 +463,7 @@ impl Parser<'_> {
             self.expected.clear();
         }
         let sign = if self.inverted { "!" } else { "" };
-        self.expected.insert(format!("{sign}{}", wanted()));
+        self.expected.insert(format!("{sign}{}", describe()));
     }
 
     fn report(&mut self, at: usize, rule: &str, reason: &str) {
@@ -488,7 +488,7 @@ impl Parser<'_> {
         format!("{line}:{column} ({at})")
     }
 
-    fn error_text(mut self) -> String {
+    fn error_message(mut self) -> String {
         if !self.errors.is_empty() {
             return self.errors.join("\n");
         }

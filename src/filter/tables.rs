@@ -194,14 +194,14 @@ impl Filterable for Json {
     const FIELDS: &'static [Field<Self>] = &[
         json_bool("Enabled", |json| is_true(json, "Enabled")),
         json_bool("DisableListenerLogs", |json| is_true(json, "DisableListenerLogs")),
-        json_str("Type", |json| text(json, "Type")),
-        json_str("Path", |json| text(json, "Path")),
-        json_str("JSONFormat", |json| text(json, "JSONFormat")),
-        json_str("TextFormat", |json| text(json, "TextFormat")),
-        json_str("Name", |json| text(json, "Name")),
+        json_str("Type", |json| string_field(json, "Type")),
+        json_str("Path", |json| string_field(json, "Path")),
+        json_str("JSONFormat", |json| string_field(json, "JSONFormat")),
+        json_str("TextFormat", |json| string_field(json, "TextFormat")),
+        json_str("Name", |json| string_field(json, "Name")),
         json_bool("Required", |json| is_true(json, "Required")),
-        json_str("ConsulVersion", |json| text(json, "ConsulVersion")),
-        json_str("EnvoyVersion", |json| text(json, "EnvoyVersion")),
+        json_str("ConsulVersion", |json| string_field(json, "ConsulVersion")),
+        json_str("EnvoyVersion", |json| string_field(json, "EnvoyVersion")),
     ];
 }
 
@@ -217,21 +217,22 @@ fn is_true<'a>(json: &'a Json, key: &str) -> Value<'a> {
     Value::Bool(json.get(key).and_then(Json::as_bool).unwrap_or_default())
 }
 
-fn text<'a>(json: &'a Json, key: &str) -> Value<'a> {
+fn string_field<'a>(json: &'a Json, key: &str) -> Value<'a> {
     Value::Str(json.get(key).and_then(Json::as_str).unwrap_or_default())
 }
 
 /// The subset of the JSON fields that one kind of object has.
-struct Only(&'static [&'static str]);
+struct JsonFieldSubset(&'static [&'static str]);
 
-impl Table for Only {
+impl Table for JsonFieldSubset {
     fn find(&self, name: &str) -> Option<(usize, FieldKind)> {
         self.0.contains(&name).then(|| TableOf::<Json>::TABLE.find(name)).flatten()
     }
 }
 
-const ACCESS_LOGS: Only = Only(&["Enabled", "DisableListenerLogs", "Type", "Path", "JSONFormat", "TextFormat"]);
-const ENVOY_EXTENSION: Only = Only(&["Name", "Required", "ConsulVersion", "EnvoyVersion"]);
+const ACCESS_LOGS: JsonFieldSubset =
+    JsonFieldSubset(&["Enabled", "DisableListenerLogs", "Type", "Path", "JSONFormat", "TextFormat"]);
+const ENVOY_EXTENSION: JsonFieldSubset = JsonFieldSubset(&["Name", "Required", "ConsulVersion", "EnvoyVersion"]);
 const NO_JSON: Json = Json::Null;
 
 impl Typed for Option<Box<Json>> {

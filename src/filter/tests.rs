@@ -480,26 +480,26 @@ fn service_node() -> ServiceNode {
 }
 
 fn assert_cases<T: Filterable>(cases: &[Case], rows: &[&T]) {
-    for (text, wanted) in cases {
-        let answer = Filter::<T>::parse(text).map(|filter| rows.iter().any(|row| filter.matches(row)));
-        let wanted = wanted.map_err(|reason| format!("{ERROR_PREFIX}{reason}"));
-        assert_eq!(answer.map_err(|error| error.text), wanted, "{text}");
+    for (text, expected) in cases {
+        let result = Filter::<T>::parse(text).map(|filter| rows.iter().any(|row| filter.matches(row)));
+        let expected = expected.map_err(|reason| format!("{ERROR_PREFIX}{reason}"));
+        assert_eq!(result.map_err(|error| error.message), expected, "{text}");
     }
 }
 
 #[test]
-fn service_nodes_are_filtered_as_by_the_reference() {
+fn service_node_filters_match_consul() {
     assert_cases(SERVICE_NODE, &[&service_node()]);
 }
 
 #[test]
-fn health_entries_are_filtered_as_by_the_reference() {
+fn health_entry_filters_match_consul() {
     let row = CheckServiceNode { node: Arc::new(node()), service: Arc::new(service()), checks: checks() };
     assert_cases(CHECK_SERVICE_NODE, &[&row]);
 }
 
 #[test]
-fn nodes_checks_and_instances_are_filtered_as_by_the_reference() {
+fn node_check_and_service_filters_match_consul() {
     assert_cases(NODE, &[&node()]);
     let checks = checks();
     assert_cases(CHECKS, &checks.iter().map(Arc::as_ref).collect::<Vec<_>>());
@@ -507,14 +507,14 @@ fn nodes_checks_and_instances_are_filtered_as_by_the_reference() {
 }
 
 #[test]
-fn nesting_is_bounded_and_costs_no_more_than_its_length() {
+fn nesting_is_bounded_and_parses_in_linear_time() {
     let nested = |depth: usize, end: &str| format!("{}Node == ext{end}", "(".repeat(depth));
     let closed = nested(99, &")".repeat(99));
     assert!(Filter::<Node>::parse(&closed).expect("99 levels").matches(&node()));
     let unclosed = Filter::<Node>::parse(&nested(99, "")).map(|_| ()).expect_err("unclosed");
-    assert_eq!(unclosed.text, format!("{ERROR_PREFIX}1:111 (110): rule \"grouping\": Unmatched parentheses"));
+    assert_eq!(unclosed.message, format!("{ERROR_PREFIX}1:111 (110): rule \"grouping\": Unmatched parentheses"));
     let deep = Filter::<Node>::parse(&nested(50_000, "")).map(|_| ()).expect_err("too deep");
-    assert!(deep.text.contains("rule \"grouping\": Too many nested parentheses"), "{}", deep.text);
+    assert!(deep.message.contains("rule \"grouping\": Too many nested parentheses"), "{}", deep.message);
 }
 
 #[test]
@@ -527,21 +527,21 @@ fn long_chains_do_not_recurse() {
 }
 
 #[test]
-fn what_an_expression_may_ask_for_is_bounded() {
-    let refusal = |text: &str| {
-        let error = Filter::<Node>::parse(text).map(|_| ()).expect_err("an error").text;
+fn expression_complexity_is_limited() {
+    let error_for = |text: &str| {
+        let error = Filter::<Node>::parse(text).map(|_| ()).expect_err("an error").message;
         error.strip_prefix(ERROR_PREFIX).expect("the standard prefix").to_owned()
     };
     let matching = |pattern: &str, times: usize| vec![format!("Node matches `{pattern}`"); times].join(" or ");
-    assert_eq!(refusal(&" ".repeat(MAX_BYTES + 1)), "the expression has 65537 bytes, at most 65536 are allowed");
+    assert_eq!(error_for(&" ".repeat(MAX_BYTES + 1)), "the expression has 65537 bytes, at most 65536 are allowed");
     let many = vec!["Node==a"; MAX_COMPARISONS + 1].join(" or ");
-    assert_eq!(refusal(&many), "the expression has 1025 comparisons, at most 1024 are allowed");
+    assert_eq!(error_for(&many), "the expression has 1025 comparisons, at most 1024 are allowed");
     let patterns = "the expression has 33 patterns with 33 bytes, at most 32 with 4096 bytes are allowed";
-    assert_eq!(refusal(&matching("a", 33)), patterns);
-    assert!(refusal(&matching(&"a".repeat(2049), 2)).starts_with("the expression has 2 patterns with 4098 bytes"));
+    assert_eq!(error_for(&matching("a", 33)), patterns);
+    assert!(error_for(&matching(&"a".repeat(2049), 2)).starts_with("the expression has 2 patterns with 4098 bytes"));
     for pattern in [r"\pL{200}", r"(\pL{100}){100}", "((a{100}){100}){100}"] {
         let start = Instant::now();
-        assert!(refusal(&matching(pattern, 30)).contains("error parsing regexp: expression too large"), "{pattern}");
+        assert!(error_for(&matching(pattern, 30)).contains("error parsing regexp: expression too large"), "{pattern}");
         assert!(start.elapsed() < Duration::from_secs(5), "{pattern}: {:?}", start.elapsed());
     }
     let ordinary = r"^(ext|db|cache|[a-z]+-prod)(\.(eu|us)-[0-9]{1,3})?$";
@@ -553,22 +553,22 @@ fn what_an_expression_may_ask_for_is_bounded() {
 }
 
 #[test]
-fn going_through_rows_has_its_time() {
+fn evaluation_has_time_limit() {
     let filter = Filter::<Node>::parse("Node matches ext").expect("valid");
     let rows = || vec![node(); 1000];
-    let mut kept = rows();
-    filter.keep(&mut kept).expect("quick");
-    assert_eq!(kept.len(), 1000);
-    let late = filter.keep_within(Duration::ZERO, &mut rows()).expect_err("no time");
-    assert_eq!((late.text.as_str(), late.status), ("Evaluating the filter takes longer than 0 s", Some(500)));
+    let mut retained = rows();
+    filter.retain(&mut retained).expect("quick");
+    assert_eq!(retained.len(), 1000);
+    let late = filter.retain_with_timeout(Duration::ZERO, &mut rows()).expect_err("no time");
+    assert_eq!((late.message.as_str(), late.status), ("Evaluating the filter takes longer than 0 s", Some(500)));
 }
 
 #[test]
-fn json_kept_objects_show_only_their_own_fields() {
+fn json_objects_expose_only_their_own_fields() {
     let mut row = service();
     row.proxy.access_logs = Some(Box::new(serde_json::json!({"Enabled": true, "Type": "file"})));
     row.proxy.envoy_extensions = vec![serde_json::json!({"Name": "builtin/lua", "Required": true})];
-    for (text, wanted) in [
+    for (text, expected) in [
         ("Proxy.AccessLogs.Enabled == true", Ok(true)),
         ("Proxy.AccessLogs.Type == file", Ok(true)),
         ("Proxy.AccessLogs.Name == x", Err("Selector \"Proxy.AccessLogs.Name\" is not valid")),
@@ -576,51 +576,51 @@ fn json_kept_objects_show_only_their_own_fields() {
         ("Proxy.EnvoyExtensions.Enabled == true", Err("Selector \"Proxy.EnvoyExtensions.Enabled\" is not valid")),
         ("Proxy.EnvoyExtensions is not empty", Ok(true)),
     ] {
-        assert_cases(&[(text, wanted)], &[&row]);
+        assert_cases(&[(text, expected)], &[&row]);
     }
 }
 
 /// A generated expression, which can be printed for the parser or evaluated directly.
 #[derive(Clone, Debug)]
-enum Law {
-    Or(Box<Law>, Box<Law>),
-    And(Box<Law>, Box<Law>),
-    Not(Box<Law>),
+enum Expr {
+    Or(Box<Expr>, Box<Expr>),
+    And(Box<Expr>, Box<Expr>),
+    Not(Box<Expr>),
     Leaf { path: &'static str, op: &'static str, value: &'static str },
 }
 
-impl Law {
+impl Expr {
     /// Prints the expression with only the parentheses that precedence requires.
-    fn print(&self, tightness: u8) -> String {
-        let (own, text) = match self {
-            Law::Or(a, b) => (0, format!("{} or {}", a.print(1), b.print(0))),
-            Law::And(a, b) => (1, format!("{} and {}", a.print(2), b.print(1))),
-            Law::Not(a) => (2, format!("not {}", a.print(2))),
-            Law::Leaf { path, op, value: "" } => (3, format!("{path} {op}")),
-            Law::Leaf { path, op, value } if op.ends_with("in") => (3, format!("\"{value}\" {op} {path}")),
-            Law::Leaf { path, op, value } => (3, format!("{path} {op} \"{value}\"")),
+    fn print(&self, min_precedence: u8) -> String {
+        let (precedence, text) = match self {
+            Expr::Or(a, b) => (0, format!("{} or {}", a.print(1), b.print(0))),
+            Expr::And(a, b) => (1, format!("{} and {}", a.print(2), b.print(1))),
+            Expr::Not(a) => (2, format!("not {}", a.print(2))),
+            Expr::Leaf { path, op, value: "" } => (3, format!("{path} {op}")),
+            Expr::Leaf { path, op, value } if op.ends_with("in") => (3, format!("\"{value}\" {op} {path}")),
+            Expr::Leaf { path, op, value } => (3, format!("{path} {op} \"{value}\"")),
         };
-        if own < tightness { format!("({text})") } else { text }
+        if precedence < min_precedence { format!("({text})") } else { text }
     }
 
     /// Evaluates the expression naively on the row's JSON.
-    fn holds(&self, row: &serde_json::Value) -> bool {
+    fn evaluate(&self, row: &serde_json::Value) -> bool {
         match self {
-            Law::Or(a, b) => a.holds(row) | b.holds(row),
-            Law::And(a, b) => a.holds(row) & b.holds(row),
-            Law::Not(a) => !a.holds(row),
-            Law::Leaf { path, op, value } => leaf_holds(row, &path.split('.').collect::<Vec<_>>(), op, value),
+            Expr::Or(a, b) => a.evaluate(row) | b.evaluate(row),
+            Expr::And(a, b) => a.evaluate(row) & b.evaluate(row),
+            Expr::Not(a) => !a.evaluate(row),
+            Expr::Leaf { path, op, value } => evaluate_leaf(row, &path.split('.').collect::<Vec<_>>(), op, value),
         }
     }
 }
 
-fn leaf_holds(at: &serde_json::Value, path: &[&str], op: &str, value: &str) -> bool {
+fn evaluate_leaf(at: &serde_json::Value, path: &[&str], op: &str, value: &str) -> bool {
     use serde_json::Value as Json;
     let negated = op.contains("not") || op == "!=";
     let plain = match (at, path.split_first()) {
-        (Json::Array(rows), Some(_)) => return rows.iter().any(|row| leaf_holds(row, path, op, value)),
+        (Json::Array(rows), Some(_)) => return rows.iter().any(|row| evaluate_leaf(row, path, op, value)),
         (Json::Object(map), Some((part, rest))) => match map.get(*part) {
-            Some(next) => return leaf_holds(next, rest, op, value),
+            Some(next) => return evaluate_leaf(next, rest, op, value),
             None => return !matches!(op, "==" | "in" | "is not empty"),
         },
         (Json::String(text), None) if op.ends_with("in") => text.contains(value),
@@ -635,10 +635,10 @@ fn leaf_holds(at: &serde_json::Value, path: &[&str], op: &str, value: &str) -> b
     plain != negated
 }
 
-fn law() -> impl Strategy<Value = Law> {
+fn arbitrary_expr() -> impl Strategy<Value = Expr> {
     let pick = |paths: &'static [&'static str], ops: &'static [&'static str], values: &'static [&'static str]| {
         (prop::sample::select(paths), prop::sample::select(ops), prop::sample::select(values))
-            .prop_map(|(path, op, value)| Law::Leaf { path, op, value })
+            .prop_map(|(path, op, value)| Expr::Leaf { path, op, value })
     };
     let leaf = prop_oneof![
         pick(
@@ -657,30 +657,30 @@ fn law() -> impl Strategy<Value = Law> {
     leaf.prop_recursive(5, 40, 2, |inner| {
         let pair = (inner.clone().prop_map(Box::new), inner.clone().prop_map(Box::new));
         prop_oneof![
-            pair.clone().prop_map(|(a, b)| Law::Or(a, b)),
-            pair.prop_map(|(a, b)| Law::And(a, b)),
-            inner.prop_map(|a| Law::Not(Box::new(a))),
+            pair.clone().prop_map(|(a, b)| Expr::Or(a, b)),
+            pair.prop_map(|(a, b)| Expr::And(a, b)),
+            inner.prop_map(|a| Expr::Not(Box::new(a))),
         ]
     })
 }
 
 proptest! {
     #[test]
-    fn programs_agree_with_a_plain_evaluation(law in law()) {
+    fn programs_agree_with_naive_evaluation(expr in arbitrary_expr()) {
         let row = CheckServiceNode { node: Arc::new(node()), service: Arc::new(service()), checks: checks() };
-        let text = law.print(0);
-        let filter = Filter::<CheckServiceNode>::parse(&text).map_err(|error| TestCaseError::fail(error.text))?;
+        let text = expr.print(0);
+        let filter = Filter::<CheckServiceNode>::parse(&text).map_err(|error| TestCaseError::fail(error.message))?;
         let json = serde_json::to_value(&row).expect("rows are JSON");
-        prop_assert_eq!(filter.matches(&row), law.holds(&json), "{}", text);
+        prop_assert_eq!(filter.matches(&row), expr.evaluate(&json), "{}", text);
     }
 
     #[test]
-    fn any_text_is_answered(text in "[ -~]{0,40}|([a-zA-Z.\"()]|==|!=| |not |and |or |is empty|in ){0,30}") {
+    fn parser_never_panics(text in "[ -~]{0,40}|([a-zA-Z.\"()]|==|!=| |not |and |or |is empty|in ){0,30}") {
         let _ = Filter::<CheckServiceNode>::parse(&text);
     }
 
     #[test]
-    fn any_pattern_is_answered_and_what_is_accepted_compiles(pattern in "[ -~]{0,12}|[\\[\\]()*+?{}\\\\a-z0-9,:^|.-]{0,12}") {
+    fn every_translated_pattern_compiles(pattern in "[ -~]{0,12}|[\\[\\]()*+?{}\\\\a-z0-9,:^|.-]{0,12}") {
         if let Err(error) = go_regex::compile(&pattern) {
             prop_assert!(!error.contains("unsupported syntax"), "{}", error);
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tribune_types::rare::{Absent, Rare};
+use tribune_types::sparse_box::{Absent, SparseBox};
 
 /// A type whose rows can be filtered.
 pub trait Filterable: Sized + Send + Sync + 'static {
@@ -177,7 +177,7 @@ impl<T: Filterable> Typed for Arc<T> {
     }
 }
 
-impl<T: Filterable + Absent> Typed for Rare<T> {
+impl<T: Filterable + Absent> Typed for SparseBox<T> {
     const KIND: FieldKind = T::KIND;
     fn value(&self) -> Value<'_> {
         Value::Object(&**self)

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-fn folder(parts: &[&str]) -> PathBuf {
+fn fuzz_path(parts: &[&str]) -> PathBuf {
     parts.iter().fold(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz"), |path, part| path.join(part))
 }
 
@@ -17,14 +17,14 @@ fn names(path: &Path) -> BTreeSet<String> {
 }
 
 fn corpus(decoder: &Decoder) -> Vec<Vec<u8>> {
-    let path = folder(&["corpus", decoder.name]);
+    let path = fuzz_path(&["corpus", decoder.name]);
     names(&path).iter().map(|name| fs::read(path.join(name)).expect("an input")).collect()
 }
 
 #[test]
 fn every_decoder_has_a_target_and_a_corpus() {
     let expected: BTreeSet<String> = DECODERS.iter().map(|decoder| decoder.name.to_owned()).collect();
-    let manifest = fs::read_to_string(folder(&["Cargo.toml"])).expect("fuzz/Cargo.toml");
+    let manifest = fs::read_to_string(fuzz_path(&["Cargo.toml"])).expect("fuzz/Cargo.toml");
     // `any` runs the decoder selected by an environment variable.
     let targets: BTreeSet<String> = expected.iter().cloned().chain(["any".to_owned()]).collect();
     let binaries: BTreeSet<String> = manifest
@@ -33,23 +33,23 @@ fn every_decoder_has_a_target_and_a_corpus() {
         .map(str::to_owned)
         .collect();
     assert_eq!(binaries, targets, "the binaries of fuzz/Cargo.toml");
-    assert_eq!(names(&folder(&["corpus"])), expected, "the directories in fuzz/corpus");
+    assert_eq!(names(&fuzz_path(&["corpus"])), expected, "the directories in fuzz/corpus");
     let files: BTreeSet<String> = targets.iter().map(|name| format!("{name}.rs")).collect();
-    assert_eq!(names(&folder(&["fuzz_targets"])), files);
+    assert_eq!(names(&fuzz_path(&["fuzz_targets"])), files);
     for name in &expected {
-        let text = fs::read_to_string(folder(&["fuzz_targets", &format!("{name}.rs")])).expect("a target");
+        let text = fs::read_to_string(fuzz_path(&["fuzz_targets", &format!("{name}.rs")])).expect("a target");
         assert!(
             text.contains(&format!("tribune_fuzzing::decode(\"{name}\", data)")),
             "{name}.rs feeds another decoder"
         );
-        assert!(!names(&folder(&["corpus", name])).is_empty(), "{name} has no corpus");
+        assert!(!names(&fuzz_path(&["corpus", name])).is_empty(), "{name} has no corpus");
     }
 }
 
 /// A deterministic pseudorandom number generator (LCG).
-struct Numbers(u64);
+struct Lcg(u64);
 
-impl Numbers {
+impl Lcg {
     fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % end.max(1)
@@ -57,35 +57,35 @@ impl Numbers {
 }
 
 #[test]
-fn every_input_of_the_corpus_is_taken_whole_cut_and_damaged() {
-    let mut numbers = Numbers(5);
+fn corpus_replays_intact_truncated_and_corrupted() {
+    let mut rng = Lcg(5);
     for decoder in DECODERS {
         for input in corpus(decoder) {
             decode(decoder.name, &input);
-            decode(decoder.name, &input[..numbers.below(input.len())]);
-            let mut damaged = input.clone();
-            if let Some(place) = input.len().checked_sub(1).map(|last| numbers.below(last)) {
-                damaged[place] ^= 1 << numbers.below(8);
-                decode(decoder.name, &damaged);
+            decode(decoder.name, &input[..rng.below(input.len())]);
+            let mut corrupted = input.clone();
+            if let Some(position) = input.len().checked_sub(1).map(|last| rng.below(last)) {
+                corrupted[position] ^= 1 << rng.below(8);
+                decode(decoder.name, &corrupted);
             }
         }
     }
 }
 
 /// Applies one random mutation to `input`.
-fn mutate(input: &mut Vec<u8>, other: &[u8], numbers: &mut Numbers) {
-    let at = numbers.below(input.len());
-    let odd = [0, 1, 0x7f, 0x80, 0xc1, 0xdb, 0xdf, 0xff, b'"', b'{', b'[', b'\n'];
-    match numbers.below(6) {
-        0 if !input.is_empty() => input[at] ^= 1 << numbers.below(8),
-        1 if !input.is_empty() => input[at] = odd[numbers.below(odd.len())],
-        2 => input.insert(at, odd[numbers.below(odd.len())]),
+fn mutate(input: &mut Vec<u8>, other: &[u8], rng: &mut Lcg) {
+    let at = rng.below(input.len());
+    let special = [0, 1, 0x7f, 0x80, 0xc1, 0xdb, 0xdf, 0xff, b'"', b'{', b'[', b'\n'];
+    match rng.below(6) {
+        0 if !input.is_empty() => input[at] ^= 1 << rng.below(8),
+        1 if !input.is_empty() => input[at] = special[rng.below(special.len())],
+        2 => input.insert(at, special[rng.below(special.len())]),
         3 if !input.is_empty() => {
-            input.drain(at..(at + 1 + numbers.below(8)).min(input.len()));
+            input.drain(at..(at + 1 + rng.below(8)).min(input.len()));
         }
         4 => {
-            let from = numbers.below(other.len());
-            let piece = &other[from..(from + numbers.below(64)).min(other.len())];
+            let from = rng.below(other.len());
+            let piece = &other[from..(from + rng.below(64)).min(other.len())];
             input.splice(at..at, piece.iter().copied());
         }
         _ => input.truncate(at),
@@ -97,19 +97,19 @@ fn mutate(input: &mut Vec<u8>, other: &[u8], numbers: &mut Numbers) {
 /// in `fuzz/artifacts/NAME/`.
 #[test]
 #[ignore = "long-running; see FUZZ_SECONDS"]
-fn mutated_inputs_are_taken_for_a_while() {
+fn mutated_inputs_do_not_panic() {
     let seconds = std::env::var("FUZZ_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(10);
     let only = std::env::var("FUZZ_DECODER").unwrap_or_default();
-    let mut numbers = Numbers(std::process::id().into());
+    let mut rng = Lcg(std::process::id().into());
     for decoder in DECODERS.iter().filter(|decoder| only.is_empty() || decoder.name == only) {
         let inputs = corpus(decoder);
-        let artifacts = folder(&["artifacts", decoder.name]);
+        let artifacts = fuzz_path(&["artifacts", decoder.name]);
         fs::create_dir_all(&artifacts).expect("a directory");
         let (start, mut count) = (std::time::Instant::now(), 0_u64);
         while start.elapsed().as_secs() < seconds {
-            let mut input = inputs[numbers.below(inputs.len())].clone();
-            let other = &inputs[numbers.below(inputs.len())];
-            (0..=numbers.below(6)).for_each(|_| mutate(&mut input, other, &mut numbers));
+            let mut input = inputs[rng.below(inputs.len())].clone();
+            let other = &inputs[rng.below(inputs.len())];
+            (0..=rng.below(6)).for_each(|_| mutate(&mut input, other, &mut rng));
             if std::panic::catch_unwind(|| decode(decoder.name, &input)).is_err() {
                 fs::write(artifacts.join(format!("panic-{count}")), &input).expect("written");
             }
@@ -117,7 +117,7 @@ fn mutated_inputs_are_taken_for_a_while() {
         }
         println!("{}: {count} inputs in {seconds} s", decoder.name);
     }
-    let found = DECODERS.iter().map(|decoder| folder(&["artifacts", decoder.name]));
+    let found = DECODERS.iter().map(|decoder| fuzz_path(&["artifacts", decoder.name]));
     let found = found.filter(|path| path.exists() && names(path).iter().any(|name| name.starts_with("panic-")));
     assert_eq!(found.collect::<Vec<_>>(), Vec::<PathBuf>::new(), "panics");
 }
@@ -126,11 +126,11 @@ fn mutated_inputs_are_taken_for_a_while() {
 /// recordings: `cargo test -p tribune-fuzzing write_seeds -- --ignored`.
 #[test]
 #[ignore = "writes to fuzz/corpus"]
-fn the_seeds_are_written() {
+fn write_seeds() {
     for decoder in DECODERS {
-        let path = folder(&["corpus", decoder.name]);
+        let path = fuzz_path(&["corpus", decoder.name]);
         fs::create_dir_all(&path).expect("a directory");
-        for (number, seed) in seeds::of(decoder.name).iter().enumerate() {
+        for (number, seed) in seeds::for_decoder(decoder.name).iter().enumerate() {
             fs::write(path.join(format!("seed-{number:03}")), seed).expect("written");
         }
     }

@@ -49,34 +49,30 @@ pub static DECODERS: &[Decoder] = &[
     row("config_json", "A configuration file in JSON.", |data| config::fuzzing::file(data, config::Format::Json)),
     row("http_request", "Path and query string, then header values, one per line.", http::fuzzing::request),
     row("http_body", "Body type, newline, request body.", |data| {
-        named(data, http::fuzzing::body);
+        run_named(data, http::fuzzing::body);
     }),
-    row("filter", "Row type, newline, filter expression.", |data| named(data, filter::fuzzing::expression)),
+    row("filter", "Row type, newline, filter expression.", |data| run_named(data, filter::fuzzing::expression)),
     row("acl_rules", "Rules of one or two policies, separated by an empty line.", acl::fuzzing::rules),
-    row(
-        "jwt",
-        "Kind (token, keys, pem, discovery), newline, then a JWT, JWKS, key or discovery document.",
-        |data| {
-            named(data, auth::jwt::fuzzing::read);
-        },
-    ),
+    row("jwt", "Kind (token, keys, pem, discovery), newline, then a JWT, JWKS, key or discovery document.", |data| {
+        run_named(data, auth::jwt::fuzzing::read);
+    }),
     row("auth_response", "Provider (kubernetes, aws), newline, provider response.", |data| {
-        named(data, auth::fuzzing::answer);
+        run_named(data, auth::fuzzing::parse_response);
     }),
     row("csr", "Kind (pem, der, certificate), newline, CSR or certificate.", |data| {
-        named(data, tls::fuzzing::read);
+        run_named(data, tls::fuzzing::read);
     }),
     row("config_entry", "A config entry in JSON.", mesh::fuzzing::entry),
     row("query_template", "Name, regular expression and template, one per line.", state::fuzzing::template),
     row("dns_packet", "Transport (odd: TCP), then a packet.", dns::fuzzing::packet),
     row("gossip_packets", "Length-prefixed packets for an unencrypted pool.", |data| {
-        gossip::fuzzing::packets(&pieces(data));
+        gossip::fuzzing::packets(&split_chunks(data));
     }),
     row("gossip_encrypted", "A packet or stream for an encrypted pool.", gossip::fuzzing::encrypted),
     row("gossip_stream", "Chunk size, then a stream.", gossip::fuzzing::stream),
     row("gossip_lzw", "A compressed message.", gossip::fuzzing::compressed),
     row("serf_messages", "Length-prefixed Serf messages and push/pull states.", |data| {
-        gossip::fuzzing::messages(&pieces(data));
+        gossip::fuzzing::messages(&split_chunks(data));
     }),
     row("user_event", "The payload of a user event.", agent::events::fuzz),
     row("msgpack", "A value.", |data| {
@@ -85,7 +81,7 @@ pub static DECODERS: &[Decoder] = &[
     }),
     row("yamux", "Session steps: incoming frames and local operations.", rpc::fuzzing::yamux),
     row("rpc_calls", "A stream of RPC requests, for any method.", rpc::fuzzing::calls),
-    row("rpc_reply", "Method name, newline, reply body.", |data| named(data, rpc::fuzzing::reply)),
+    row("rpc_reply", "Method name, newline, reply body.", |data| run_named(data, rpc::fuzzing::reply)),
     row("rpc_snapshot", "A snapshot save or restore request.", rpc::fuzzing::snapshot),
     row("rpc_subscribe", "A request for an event stream.", rpc::fuzzing::subscribe),
     row("peer_message", "A replication message from a cluster peer.", |data| {
@@ -97,12 +93,12 @@ pub static DECODERS: &[Decoder] = &[
         let _ = std::str::from_utf8(data).map(PeeringToken::decode);
     }),
     row("auto_config", "Kind (request, response, kept), newline, message or its on-disk form.", |data| {
-        named(data, rpc::fuzzing::auto_config);
+        run_named(data, rpc::fuzzing::auto_config);
     }),
     row("raft_link", "The handshake of a Raft connection and the data after it.", rpc::fuzzing::link),
     row("raft_message", "A Raft request (even first byte) or response (odd).", raft::fuzzing::message),
     row("state_commands", "Length-prefixed Raft log entries, applied to a store.", |data| {
-        state::fuzzing::commands(&pieces(data));
+        state::fuzzing::commands(&split_chunks(data));
     }),
     row("snapshot_archive", "A snapshot file.", raft::fuzzing::archive),
     row("snapshot_state", "The records in a snapshot, restored to a store.", raft::fuzzing::records),
@@ -118,7 +114,7 @@ pub fn decode(name: &str, data: &[u8]) {
 }
 
 /// Splits off the first line as a selector and passes it to `run` with the remaining bytes.
-fn named(data: &[u8], run: fn(&str, &[u8])) {
+fn run_named(data: &[u8], run: fn(&str, &[u8])) {
     let end = data.iter().position(|byte| *byte == b'\n').unwrap_or(data.len());
     if let Ok(name) = std::str::from_utf8(&data[..end]) {
         run(name, data.get(end + 1..).unwrap_or_default());
@@ -126,11 +122,11 @@ fn named(data: &[u8], run: fn(&str, &[u8])) {
 }
 
 /// Splits the input into length-prefixed (big-endian u16) chunks. The last one may be truncated.
-fn pieces(mut data: &[u8]) -> Vec<&[u8]> {
-    const MOST: usize = 64;
+fn split_chunks(mut data: &[u8]) -> Vec<&[u8]> {
+    const MAX_CHUNKS: usize = 64;
     let mut pieces = Vec::new();
     while let Some((length, rest)) = data.split_first_chunk::<2>() {
-        if pieces.len() == MOST {
+        if pieces.len() == MAX_CHUNKS {
             break;
         }
         let length = usize::from(u16::from_be_bytes(*length)).min(rest.len());

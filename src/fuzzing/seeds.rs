@@ -7,7 +7,7 @@ use tribune_types::msgpack;
 const PEERING_TOKEN: &str = "eyJDQSI6WyJwZW0iXSwiTWFudWFsU2VydmVyQWRkcmVzc2VzIjpudWxsLCJTZXJ2ZXJBZGRyZXNzZXMiOlsiMTAuMC4wLjE6ODUwMyJdLCJTZXJ2ZXJOYW1lIjoic2VydmVyLmRjMS5wZWVyaW5nLnguY29uc3VsIiwiUGVlcklEIjoicCIsIkVzdGFibGlzaG1lbnRTZWNyZXQiOiJzIiwiUmVtb3RlIjp7IlBhcnRpdGlvbiI6IiIsIkRhdGFjZW50ZXIiOiJkYzEiLCJMb2NhbGl0eSI6bnVsbH19";
 
 /// Returns the seeds for a decoder.
-pub fn of(name: &str) -> Vec<Vec<u8>> {
+pub fn for_decoder(name: &str) -> Vec<Vec<u8>> {
     match name {
         "config_hcl" => texts(include_str!("seeds/config.hcl"), "# ----\n"),
         "config_json" => texts(include_str!("seeds/config.json"), "----\n"),
@@ -57,23 +57,23 @@ fn csr() -> Vec<Vec<u8>> {
         let (_, der) = rustls::pki_types::pem::from_buf(&mut &text[4..]).expect("PEM").expect("a block");
         [b"der\n", &der[..]].concat()
     };
-    let kept: Json = serde_json::from_str(KEPT).expect("recorded");
-    let root = kept["CARoots"]["Roots"][0]["RootCert"].as_str().expect("text");
+    let persisted: Json = serde_json::from_str(PERSISTED_AUTO_CONFIG).expect("recorded");
+    let root = persisted["CARoots"]["Roots"][0]["RootCert"].as_str().expect("text");
     let root = tribune_tls::pem::certificates(root.as_bytes()).expect("a certificate").swap_remove(0);
-    let authority = [b"certificate\n", &root[..]].concat();
-    texts.iter().map(der).chain([authority]).chain(texts.clone()).collect()
+    let ca = [b"certificate\n", &root[..]].concat();
+    texts.iter().map(der).chain([ca]).chain(texts.clone()).collect()
 }
 
 fn auto_config() -> Vec<Vec<u8>> {
     vec![
         b"request\n\x0a\x03dc1\x12\x05web-1\x2a\x05a.b.c\x3a\x03csr".to_vec(),
-        [b"response\n", &tribune_rpc::fuzzing::response_of(KEPT)[..]].concat(),
-        format!("kept\n{KEPT}").into_bytes(),
+        [b"response\n", &tribune_rpc::fuzzing::response_of(PERSISTED_AUTO_CONFIG)[..]].concat(),
+        format!("kept\n{PERSISTED_AUTO_CONFIG}").into_bytes(),
     ]
 }
 
 /// The file that a Consul agent with `auto_config` persists.
-const KEPT: &str = include_str!("../../tests/vectors/auto-config.json");
+const PERSISTED_AUTO_CONFIG: &str = include_str!("../../tests/vectors/auto-config.json");
 
 const SNAPSHOTS: [&[u8]; 2] = [
     include_bytes!("../../tests/vectors/snapshot-acl.snap"),

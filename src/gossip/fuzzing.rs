@@ -17,25 +17,25 @@ fn address(last: u8) -> SocketAddr {
 }
 
 /// A pool member with both the SWIM and Serf layers.
-struct Own {
+struct LocalMember {
     swim: Swim,
     serf: Serf,
     now: Duration,
 }
 
-impl Own {
-    fn new(keyring: Option<Arc<Keyring>>) -> Own {
+impl LocalMember {
+    fn new(keyring: Option<Arc<Keyring>>) -> LocalMember {
         let mut config = Config::new("srv1", address(1), Timing::lan());
         config.keyring = keyring;
         let now = Duration::from_secs(100);
         let settings = serf::Settings::new("srv1", address(1));
         let mut serf = Serf::new(settings, Clocks::default(), now, 7).expect("empty tags fit");
         let swim = Swim::new(config, now, 7, &mut serf);
-        Own { swim, serf, now }
+        LocalMember { swim, serf, now }
     }
 
     /// Advances the clock and discards all outputs.
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         self.now += time;
         self.swim.tick(self.now, &mut self.serf);
         self.serf.tick(self.now);
@@ -45,23 +45,23 @@ impl Own {
 
     fn packet(&mut self, datagram: &[u8]) {
         self.swim.packet(self.now, address(2), datagram, &mut self.serf);
-        self.pass(Duration::from_millis(300));
+        self.advance(Duration::from_millis(300));
     }
 
     fn stream(&mut self, message: Result<StreamMessage, wire::Error>) {
-        let answer = self.swim.accept_stream(self.now, address(3), message, &mut self.serf);
-        if let Some(state) = answer.merge {
+        let response = self.swim.accept_stream(self.now, address(3), message, &mut self.serf);
+        if let Some(state) = response.merge {
             let _ = self.swim.merge(self.now, address(3), *state, &mut self.serf);
         }
-        self.pass(Duration::from_millis(300));
+        self.advance(Duration::from_millis(300));
     }
 }
 
 /// Delivers packets to a member, then advances time so that it gossips.
 pub fn packets(packets: &[&[u8]]) {
-    let mut own = Own::new(None);
-    packets.iter().for_each(|packet| own.packet(packet));
-    (0..4).for_each(|_| own.pass(Duration::from_secs(5)));
+    let mut local = LocalMember::new(None);
+    packets.iter().for_each(|packet| local.packet(packet));
+    (0..4).for_each(|_| local.advance(Duration::from_secs(5)));
 }
 
 fn keyring() -> Arc<Keyring> {
@@ -71,7 +71,7 @@ fn keyring() -> Arc<Keyring> {
 /// Delivers the input to a member of an encrypted pool as a packet and as a stream, both raw and
 /// correctly encrypted.
 pub fn encrypted(data: &[u8]) {
-    let mut own = Own::new(Some(keyring()));
+    let mut local = LocalMember::new(Some(keyring()));
     let layers = Layers {
         keyring: Some(keyring()),
         verify_incoming: true,
@@ -79,15 +79,15 @@ pub fn encrypted(data: &[u8]) {
         compression: data.len().is_multiple_of(2),
         label: "".into(),
     };
-    own.packet(data);
+    local.packet(data);
     let sealed = layers.seal_packet(data, true);
     let opened = layers.open_packet(&sealed).expect("a sealed packet opens");
     assert!(layers.compression || opened.ends_with(data), "packet changed in a round trip");
-    own.packet(&sealed);
+    local.packet(&sealed);
     for bytes in [data, &layers.seal_stream(data, false)] {
         let message = layers.stream_reader(false).read(bytes);
         if let Some(message) = message.transpose() {
-            own.stream(message);
+            local.stream(message);
         }
     }
 }
@@ -108,9 +108,9 @@ pub fn stream(data: &[u8]) {
     }
     assert_eq!(whole, pieced, "result depends on the chunk size");
     if let Some(message) = whole.transpose() {
-        let mut own = Own::new(None);
-        own.stream(message);
-        own.pass(Duration::from_secs(5));
+        let mut local = LocalMember::new(None);
+        local.stream(message);
+        local.advance(Duration::from_secs(5));
     }
 }
 
@@ -128,7 +128,7 @@ pub fn compressed(data: &[u8]) {
 /// Delivers user messages and push/pull states to the Serf layer. The first byte of each selects
 /// the handler.
 pub fn messages(messages: &[&[u8]]) {
-    let mut own = Own::new(None);
+    let mut local = LocalMember::new(None);
     let others = [("n2", 2), ("n3", 3)].map(|(name, last)| Node {
         name: name.into(),
         address: address(last),
@@ -136,27 +136,27 @@ pub fn messages(messages: &[&[u8]]) {
         versions: [1, 5, 2, 2, 5, 4],
         incarnation: 1,
         state: State::Alive,
-        since: own.now,
+        since: local.now,
     });
-    others.iter().for_each(|node| own.serf.joined(own.now, node));
+    others.iter().for_each(|node| local.serf.joined(local.now, node));
     for message in messages {
         let Some((choice, body)) = message.split_first() else { continue };
         match choice {
-            0 => own.serf.merge_state(own.now, body, false),
-            1 => own.serf.merge_state(own.now, body, true),
-            2 => own.serf.ping_done(own.now, &others[0], Duration::from_millis(2), body),
+            0 => local.serf.merge_state(local.now, body, false),
+            1 => local.serf.merge_state(local.now, body, true),
+            2 => local.serf.ping_done(local.now, &others[0], Duration::from_millis(2), body),
             3 => {
                 tags::decode(body);
                 let node = Node { meta: body.to_vec().into(), ..others[0].clone() };
-                own.serf.updated(own.now, &node);
+                local.serf.updated(local.now, &node);
             }
             4 => {
                 coordinate::decode_payload(body);
             }
-            _ => own.serf.user_message(own.now, body),
+            _ => local.serf.user_message(local.now, body),
         }
-        own.pass(Duration::from_millis(300));
+        local.advance(Duration::from_millis(300));
     }
-    own.serf.local_state(true);
-    (0..3).for_each(|_| own.pass(Duration::from_secs(20)));
+    local.serf.local_state(true);
+    (0..3).for_each(|_| local.advance(Duration::from_secs(20)));
 }

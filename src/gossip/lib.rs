@@ -26,7 +26,9 @@ pub mod serf;
 pub mod swim;
 pub mod wire;
 
-pub use pool::{AnyStream, Carried, Detour, JoinAddress, KeyReply, Pool, PoolConfig, PoolState, QueryResponses};
+pub use pool::{
+    AnyStream, GatewayTransport, JoinAddress, KeyReply, Pool, PoolConfig, PoolState, QueryResponses, TrafficKind,
+};
 pub use serf::{
     Event, IncomingQuery, Logger, Member, MemberStatus, MergeCheck, QueryReply, QueryRequest, Tags, UserEvent,
 };

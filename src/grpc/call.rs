@@ -1,7 +1,7 @@
 //! Shared plumbing for unary and server-streaming calls: tokens, authorization and error mapping.
 
 use crate::codec::Messages;
-use crate::services::{Answer, Port};
+use crate::services::{ResponseFuture, ServiceContext};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 use hyper::Request;
@@ -27,12 +27,12 @@ pub fn token<T>(request: &tonic::Request<T>) -> String {
 
 /// Converts an error to a gRPC status.
 pub fn status(error: &Error) -> Status {
-    let message = status_message(&error.text);
+    let message = status_message(&error.message);
     match error.kind {
         Some(ErrorKind::PermissionDenied) => Status::permission_denied(message),
         Some(kind) if kind.is_denial() => Status::unauthenticated(format!("unauthenticated: {message}")),
         Some(ErrorKind::BadRequest) => Status::invalid_argument(message),
-        Some(kind) if kind.passes() || kind.passes_elsewhere() || kind == ErrorKind::Unavailable => {
+        Some(kind) if kind.is_retryable() || kind.is_retryable_elsewhere() || kind == ErrorKind::Unavailable => {
             Status::unavailable(message)
         }
         _ => Status::internal(message),
@@ -46,13 +46,13 @@ pub async fn require_service_write(agent: &Agent, token: &str) -> Result<(), Err
 
 /// Waits until a token is deleted, expires or fails `is_allowed`, and returns the status that ends its stream.
 pub async fn revoked(agent: &Agent, token: &str, is_allowed: impl Fn(&Authorizer) -> bool) -> Status {
-    agent.until_refused(token, |who| !is_allowed(who)).await;
+    agent.wait_until_denied(token, |authorizer| !is_allowed(authorizer)).await;
     Status::permission_denied("Permission denied: the token may no longer write the service")
 }
 
 /// Returns whether a token has `service:write` on at least one service.
-pub fn writes_some_service(who: &Authorizer) -> bool {
-    who.allows_any(Resource::Service, Access::Write)
+pub fn writes_some_service(authorizer: &Authorizer) -> bool {
+    authorizer.allows_any(Resource::Service, Access::Write)
 }
 
 /// A decoded request with the caller's token and the agent that serves it.
@@ -60,7 +60,7 @@ pub struct Call<In> {
     /// The agent that serves the call.
     pub agent: Agent,
     /// The data source for DNS queries.
-    pub names: AgentSource,
+    pub dns: AgentSource,
     /// The caller's ACL token.
     pub token: String,
     /// The request message.
@@ -69,7 +69,7 @@ pub struct Call<In> {
 
 impl<In> Call<In> {
     /// Makes an RPC through the agent and converts its error to a gRPC status.
-    pub async fn ask<M: Endpoint>(&self, args: M::Args) -> Result<M::Reply, Status> {
+    pub async fn rpc<M: Endpoint>(&self, args: M::Args) -> Result<M::Reply, Status> {
         self.agent.call::<M>(args).await.map_err(|error| status(&error))
     }
 
@@ -84,15 +84,15 @@ pub type Replies<Out> = BoxStream<'static, Result<Out, Status>>;
 
 /// Adapts a handler function to tonic's service traits.
 struct Handler<In, Out, F> {
-    port: Port,
-    answer: fn(Call<In>) -> F,
+    port: ServiceContext,
+    handle: fn(Call<In>) -> F,
     types: PhantomData<fn() -> Out>,
 }
 
 impl<In, Out, F> Handler<In, Out, F> {
     fn call(&self, request: tonic::Request<In>) -> F {
-        let Port { agent, names } = self.port.clone();
-        (self.answer)(Call { agent, names, token: token(&request), message: request.into_inner() })
+        let ServiceContext { agent, dns } = self.port.clone();
+        (self.handle)(Call { agent, dns, token: token(&request), message: request.into_inner() })
     }
 }
 
@@ -104,8 +104,8 @@ where
     type Future = BoxFuture<'static, Result<Response<Out>, Status>>;
 
     fn call(&mut self, request: tonic::Request<In>) -> Self::Future {
-        let answer = Handler::call(self, request);
-        Box::pin(async move { answer.await.map(Response::new) })
+        let response = Handler::call(self, request);
+        Box::pin(async move { response.await.map(Response::new) })
     }
 }
 
@@ -141,13 +141,13 @@ fn server<Out: Message + 'static, In: Message + Default + 'static>() -> tonic::s
 }
 
 /// Serves a unary call.
-pub fn unary<In, Out, F>(port: Port, request: Request<Incoming>, answer: fn(Call<In>) -> F) -> Answer
+pub fn unary<In, Out, F>(port: ServiceContext, request: Request<Incoming>, handle: fn(Call<In>) -> F) -> ResponseFuture
 where
     In: Message + Default + 'static,
     Out: Message + 'static,
     F: Future<Output = Result<Out, Status>> + Send + 'static,
 {
-    let handler = Handler { port, answer, types: PhantomData };
+    let handler = Handler { port, handle, types: PhantomData };
     Box::pin(async move {
         match read_request(request, MAX_REQUEST_BYTES).await {
             Ok(request) => server().unary(handler, request).await,
@@ -157,13 +157,17 @@ where
 }
 
 /// Serves a server-streaming call. It requires `service:write` on some service, and ends when the token loses that.
-pub fn streaming<In, Out, F>(port: Port, request: Request<Incoming>, answer: fn(Call<In>) -> F) -> Answer
+pub fn streaming<In, Out, F>(
+    port: ServiceContext,
+    request: Request<Incoming>,
+    handle: fn(Call<In>) -> F,
+) -> ResponseFuture
 where
     In: Message + Default + 'static,
     Out: Message + 'static,
     F: Future<Output = Result<Replies<Out>, Status>> + Send + 'static,
 {
-    let handler = Handler { port, answer, types: PhantomData };
+    let handler = Handler { port, handle, types: PhantomData };
     Box::pin(async move {
         match read_request(request, MAX_REQUEST_BYTES).await {
             Ok(request) => server().server_streaming(handler, request).await,

@@ -17,7 +17,7 @@ use tribune_types::{GoDuration, QueryOptions};
 
 /// A message with no fields, or whose fields are all ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Nothing {}
+pub struct Empty {}
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Features {
@@ -38,7 +38,7 @@ pub struct Feature {
 const FEATURES: [(i32, bool); 4] = [(1, true), (2, true), (3, true), (4, false)];
 
 /// `DataplaneService/GetSupportedDataplaneFeatures`.
-pub async fn features(call: Call<Nothing>) -> Result<Features, Status> {
+pub async fn features(call: Call<Empty>) -> Result<Features, Status> {
     call.may_write_some_service().await?;
     let features = FEATURES.map(|(name, supported)| Feature { name, supported });
     Ok(Features { features: features.to_vec() })
@@ -88,7 +88,7 @@ pub async fn bootstrap(call: Call<BootstrapRequest>) -> Result<BootstrapReply, S
     }
     let query = QueryOptions { token: call.token.clone(), ..QueryOptions::default() };
     let args = NodeRequest { node: node.clone(), merge_central_config: true, query, ..NodeRequest::default() };
-    let found = call.ask::<CatalogNodeServices>(args).await?.node_services;
+    let found = call.rpc::<CatalogNodeServices>(args).await?.node_services;
     let node = found.as_ref().and_then(|found| found.node.as_ref());
     let service = found.as_ref().and_then(|found| found.services.as_ref()?.get(id));
     let (Some(node), Some(service)) = (node, service) else {
@@ -203,10 +203,10 @@ pub struct Root {
 }
 
 /// Wait time of the blocking query for CA roots.
-const WAIT: GoDuration = GoDuration::secs(300);
+const BLOCKING_QUERY_TIME: GoDuration = GoDuration::secs(300);
 
 /// `ConnectCAService/WatchRoots`: streams the current CA roots and every change.
-pub async fn watch_roots(call: Call<Nothing>) -> Result<Replies<Roots>, Status> {
+pub async fn watch_roots(call: Call<Empty>) -> Result<Replies<Roots>, Status> {
     let start = Some((call, 0, None::<Roots>));
     let all = futures::stream::unfold(start, |state| async move {
         let (call, index, last) = state?;
@@ -220,16 +220,16 @@ pub async fn watch_roots(call: Call<Nothing>) -> Result<Replies<Roots>, Status> 
 }
 
 /// Runs blocking queries until the roots differ from `last`.
-async fn next_roots(call: &Call<Nothing>, mut index: u64, last: Option<&Roots>) -> Result<(Roots, u64), Status> {
+async fn next_roots(call: &Call<Empty>, mut index: u64, last: Option<&Roots>) -> Result<(Roots, u64), Status> {
     loop {
         call.may_write_some_service().await?;
         let query = QueryOptions {
             token: call.token.clone(),
             min_query_index: index,
-            max_query_time: WAIT,
+            max_query_time: BLOCKING_QUERY_TIME,
             ..QueryOptions::default()
         };
-        let found = call.ask::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
+        let found = call.rpc::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
         index = found.meta.index;
         let root = |root: &Arc<CaRoot>| Root {
             id: root.id.clone(),
@@ -266,7 +266,7 @@ pub struct SignReply {
 /// `ConnectCAService/Sign`.
 pub async fn sign(call: Call<SignRequest>) -> Result<SignReply, Status> {
     let args = CaSignRequest { csr: call.message.csr.clone(), token: call.token.clone(), ..CaSignRequest::default() };
-    Ok(SignReply { cert_pem: call.ask::<ConnectCaSign>(args).await?.cert_pem })
+    Ok(SignReply { cert_pem: call.rpc::<ConnectCaSign>(args).await?.cert_pem })
 }
 
 #[derive(Clone, PartialEq, Message, derive_more::Debug)]
@@ -304,7 +304,7 @@ pub async fn login(call: Call<LoginRequest>) -> Result<LoginReply, Status> {
     let LoginRequest { auth_method, bearer_token, meta, datacenter } = call.message.clone();
     let auth = AclLoginParams { auth_method, bearer_token, meta: Some(meta.into_iter().collect()) };
     let args = AclLoginRequest { datacenter, auth: Some(auth), ..AclLoginRequest::default() };
-    let token = call.ask::<AclLogin>(args).await?;
+    let token = call.rpc::<AclLogin>(args).await?;
     let token = LoginToken { accessor_id: token.accessor_id.clone(), secret_id: token.secret_id.clone() };
     Ok(LoginReply { token: Some(token) })
 }
@@ -320,11 +320,11 @@ pub struct LogoutRequest {
 }
 
 /// `ACLService/Logout`.
-pub async fn logout(call: Call<LogoutRequest>) -> Result<Nothing, Status> {
+pub async fn logout(call: Call<LogoutRequest>) -> Result<Empty, Status> {
     let LogoutRequest { token, datacenter } = call.message.clone();
     if token.is_empty() {
         return Err(Status::invalid_argument("token is required"));
     }
-    call.ask::<AclLogout>(AclLogoutRequest { datacenter, token }).await?;
-    Ok(Nothing {})
+    call.rpc::<AclLogout>(AclLogoutRequest { datacenter, token }).await?;
+    Ok(Empty {})
 }

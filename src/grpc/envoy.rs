@@ -3,7 +3,7 @@
 
 use crate::call;
 use crate::codec::Messages;
-use crate::services::Answer;
+use crate::services::ResponseFuture;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use hyper::Request;
@@ -14,11 +14,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Response, Status, Streaming};
 use tribune_acl::{Access, Authorizer, Resource};
-use tribune_agent::{Agent, ENVOY_MINORS, OtherProxy};
+use tribune_agent::{Agent, ENVOY_MINORS, ExternalProxy};
 use tribune_rpc::grpc_limits::{ValueLimit, first_message};
 use tribune_types::{Error, NodeService};
 use tribune_xds::messages::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Node};
-use tribune_xds::{Exchange, Translator};
+use tribune_xds::{DeltaSession, Translator};
 
 /// Maximum request size. Envoy's node description takes 60 KB, and this leaves space for 100,000
 /// resource names.
@@ -32,26 +32,26 @@ const MAX_WAITING_REQUEST_BYTES: usize = 64 << 10;
 const LARGE_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of responses buffered per stream before backpressure applies.
-const UNREAD: usize = 8;
+const RESPONSE_BUFFER: usize = 8;
 
 /// Rejects state-of-the-world xDS, which Envoy uses unless it is configured for delta xDS.
-pub fn state_of_the_world(_agent: Agent, _request: Request<Incoming>) -> Answer {
+pub fn state_of_the_world(_agent: Agent, _request: Request<Incoming>) -> ResponseFuture {
     Box::pin(async { Status::unimplemented("not implemented").into_http() })
 }
 
 /// Serves a delta xDS stream until Envoy disconnects.
-pub fn delta(agent: Agent, request: Request<Incoming>) -> Answer {
+pub fn delta(agent: Agent, request: Request<Incoming>) -> ResponseFuture {
     Box::pin(async move {
         let mut grpc = tonic::server::Grpc::new(Messages::new(REQUEST_VALUES)).max_decoding_message_size(REQUEST_LIMIT);
-        grpc.streaming(Told(agent), request).await
+        grpc.streaming(DeltaAdsService(agent), request).await
     })
 }
 
-struct Told(Agent);
+struct DeltaAdsService(Agent);
 
 type Responses = BoxStream<'static, Result<DeltaDiscoveryResponse, Status>>;
 
-impl tonic::server::StreamingService<DeltaDiscoveryRequest> for Told {
+impl tonic::server::StreamingService<DeltaDiscoveryRequest> for DeltaAdsService {
     type Response = DeltaDiscoveryResponse;
     type ResponseStream = Responses;
     type Future = BoxFuture<'static, Result<Response<Responses>, Status>>;
@@ -61,19 +61,23 @@ impl tonic::server::StreamingService<DeltaDiscoveryRequest> for Told {
         let token = call::token(&request);
         let requests = request.into_inner();
         Box::pin(async move {
-            let (tell, told) = mpsc::channel(UNREAD);
+            let (sender, receiver) = mpsc::channel(RESPONSE_BUFFER);
             tokio::spawn(async move {
                 // When the stream ends, Envoy keeps its current configuration and reconnects after
                 // a backoff.
                 let end = tokio::select! {
-                    end = serve(&agent, &token, requests, &tell) => end.err(),
-                    () = tell.closed() => None,
+                    end = serve(&agent, &token, requests, &sender) => end.err(),
+                    () = sender.closed() => None,
                 };
                 if let Some(status) = end {
-                    let _ = tell.send(Err(status)).await;
+                    let _ = sender.send(Err(status)).await;
                 }
             });
-            let responses = futures::stream::unfold(told, |mut told| async move { Some((told.recv().await?, told)) });
+            let responses =
+                futures::stream::unfold(
+                    receiver,
+                    |mut receiver| async move { Some((receiver.recv().await?, receiver)) },
+                );
             Ok(Response::new(responses.boxed()))
         })
     }
@@ -87,20 +91,22 @@ fn service(registration: &NodeService) -> &str {
     }
 }
 
-fn is_allowed(who: &Authorizer, service: &str) -> bool {
-    who.allows(Resource::Service, Access::Write, service)
+fn is_allowed(authorizer: &Authorizer, service: &str) -> bool {
+    authorizer.allows(Resource::Service, Access::Write, service)
 }
 
 /// Rejects Envoy versions that are too old, and warns about versions that are too new.
-fn look_at(node: &Node) -> Result<(), Status> {
+fn check_envoy_version(node: &Node) -> Result<(), Status> {
     let version = node.user_agent_build_version.as_ref().and_then(|build| build.version);
     let Some(version) = version.filter(|_| node.user_agent_name == "envoy") else { return Ok(()) };
-    let text = format!("{}.{}.{}", version.major, version.minor, version.patch);
+    let version_string = format!("{}.{}.{}", version.major, version.minor, version.patch);
     if (version.major, version.minor) < (1, *ENVOY_MINORS.start()) {
-        return Err(Status::invalid_argument(format!("Envoy {text} is too old and is not supported by Consul")));
+        return Err(Status::invalid_argument(format!(
+            "Envoy {version_string} is too old and is not supported by Consul"
+        )));
     }
     if (version.major, version.minor) > (1, *ENVOY_MINORS.end()) {
-        tracing::warn!(target: "agent.envoy", proxy = node.id, version = text, "this Envoy version is newer than any tested version");
+        tracing::warn!(target: "agent.envoy", proxy = node.id, version = version_string, "this Envoy version is newer than any tested version");
     }
     Ok(())
 }
@@ -114,7 +120,7 @@ fn node_name(node: &Node) -> Option<&str> {
 type ResponseSender = mpsc::Sender<Result<DeltaDiscoveryResponse, Status>>;
 
 /// Waits for the registration of a proxy, which may come after its Envoy.
-async fn await_registration(proxy: &OtherProxy, first: &DeltaDiscoveryRequest) -> Result<Arc<NodeService>, Status> {
+async fn await_registration(proxy: &ExternalProxy, first: &DeltaDiscoveryRequest) -> Result<Arc<NodeService>, Status> {
     if first.encoded_len() <= MAX_WAITING_REQUEST_BYTES {
         return Ok(proxy.registered().await);
     }
@@ -127,18 +133,17 @@ async fn serve(
     agent: &Agent,
     token: &str,
     mut requests: Streaming<DeltaDiscoveryRequest>,
-    tell: &ResponseSender,
+    sender: &ResponseSender,
 ) -> Result<(), Status> {
     let denied = |proxy: Option<&str>, error: Error| {
-        tracing::warn!(target: "agent.envoy", proxy, error = error.text, "denied an xDS stream");
+        tracing::warn!(target: "agent.envoy", proxy, error = error.message, "denied an xDS stream");
         call::status(&error)
     };
     call::require_service_write(agent, token).await.map_err(|error| denied(None, error))?;
     let Some(first) = first_message(requests.message()).await? else { return Ok(()) };
     let node = first.node.as_ref().filter(|node| !node.id.is_empty());
-    let node =
-        node.ok_or_else(|| Status::invalid_argument("the first request of a stream must set node.id"))?;
-    look_at(node)?;
+    let node = node.ok_or_else(|| Status::invalid_argument("the first request of a stream must set node.id"))?;
+    check_envoy_version(node)?;
     let proxy = agent.proxy(&node.id, node_name(node), token);
     let registration = tokio::select! {
         registration = await_registration(&proxy, &first) => registration?,
@@ -146,40 +151,41 @@ async fn serve(
     };
     let (id, service) = (&registration.id, service(&registration));
     // Resolve the token again, because the wait may have been long.
-    let allowed = agent.resolve(token).await.and_then(|who| who.check(Resource::Service, Access::Write, service));
+    let allowed =
+        agent.resolve(token).await.and_then(|authorizer| authorizer.check(Resource::Service, Access::Write, service));
     allowed.map_err(|error| denied(Some(id), error))?;
     tracing::debug!(target: "agent.envoy", proxy = id, "Envoy connected");
     tokio::select! {
-        end = push_updates(agent, &proxy, id, first, requests, tell) => end,
-        status = call::revoked(agent, token, |who| is_allowed(who, service)) => Err(status),
+        end = push_updates(agent, &proxy, id, first, requests, sender) => end,
+        status = call::revoked(agent, token, |authorizer| is_allowed(authorizer, service)) => Err(status),
     }
 }
 
 /// Runs the delta xDS protocol on an authorized stream.
 async fn push_updates(
     agent: &Agent,
-    proxy: &OtherProxy,
+    proxy: &ExternalProxy,
     id: &str,
     first: DeltaDiscoveryRequest,
     mut requests: Streaming<DeltaDiscoveryRequest>,
-    tell: &ResponseSender,
+    sender: &ResponseSender,
 ) -> Result<(), Status> {
     let follower = proxy.follow();
     let mut states = follower.state();
-    let (mut exchange, mut translator) = (Exchange::default(), Translator::new(&agent.config().datacenter));
+    let (mut exchange, mut translator) = (DeltaSession::default(), Translator::new(&agent.config().datacenter));
     let mut request = Some(first);
     loop {
         if let Some(request) = request.take() {
             if request.type_url.is_empty() {
                 return Err(Status::invalid_argument("type URL is required for ADS"));
             }
-            if let Err(refusal) = exchange.take(request) {
-                let (kind, why) = (refusal.kind, refusal.why);
+            if let Err(nack) = exchange.handle_request(request) {
+                let (kind, why) = (nack.kind, nack.reason);
                 tracing::error!(target: "agent.envoy", proxy = id, ?kind, why, "Envoy rejected a configuration update (NACK)");
             }
         }
         while let Some(response) = exchange.respond() {
-            if tell.send(Ok(response)).await.is_err() {
+            if sender.send(Ok(response)).await.is_err() {
                 return Ok(());
             }
         }

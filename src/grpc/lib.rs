@@ -7,10 +7,10 @@
 mod call;
 mod codec;
 mod dataplane;
+mod dns;
 mod envoy;
 mod health;
 mod listen;
-mod names;
 mod services;
 
 pub use services::method_paths;
@@ -18,4 +18,4 @@ pub use services::method_paths;
 use tribune_agent::daemon::Frontend;
 
 /// The gRPC server as an agent frontend.
-pub const DOOR: Frontend = Frontend { name: "gRPC", open: |agent, stop| Box::pin(listen::serve(agent, stop)) };
+pub const FRONTEND: Frontend = Frontend { name: "gRPC", open: |agent, stop| Box::pin(listen::serve(agent, stop)) };

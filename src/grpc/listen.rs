@@ -1,6 +1,6 @@
 //! The gRPC listeners: connection limits, TLS and HTTP/2 settings.
 
-use crate::services::{self, Port, Transport};
+use crate::services::{self, ServiceContext, Transport};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::convert::Infallible;
@@ -22,14 +22,14 @@ use tribune_types::address_slots::{AddressSlots, Slot};
 
 /// Maximum concurrent connections, in total and per client IP. Each proxy and each cluster peer
 /// uses one.
-const CONNECTIONS: usize = 10_000;
-const OF_ADDRESS: usize = 1000;
+const MAX_CONNECTIONS: usize = 10_000;
+const MAX_CONNECTIONS_PER_IP: usize = 1000;
 
 /// Maximum concurrent streams per connection.
-const STREAMS: u32 = 100;
+const MAX_STREAMS: u32 = 100;
 
 /// Timeout for the TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Idle time before an HTTP/2 keepalive ping, and the timeout for its ack.
 const PING_AFTER: Duration = Duration::from_secs(30);
@@ -43,7 +43,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Result<JoinHandle<()>> {
     let config = agent.config();
     let mut listeners = JoinSet::new();
-    let places = Places::new(CONNECTIONS, OF_ADDRESS);
+    let limiter = ConnectionLimiter::new(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_IP);
     for (addresses, protocol) in [(&config.grpc_addrs, "grpc"), (&config.grpc_tls_addrs, "grpc_tls")] {
         let is_tls = protocol == "grpc_tls";
         for address in addresses {
@@ -58,7 +58,7 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Result<Join
                 Err(error) => return Err(error),
             };
             let agent = agent.clone();
-            listeners.spawn(accept(socket, places.clone(), move |stream| connection(agent.clone(), stream, is_tls)));
+            listeners.spawn(accept(socket, limiter.clone(), move |stream| connection(agent.clone(), stream, is_tls)));
         }
     }
     Ok(tokio::spawn(async move {
@@ -70,20 +70,20 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Result<Join
 
 /// Limits concurrent connections, in total and per client IP.
 #[derive(Clone)]
-struct Places {
+struct ConnectionLimiter {
     all: Arc<Semaphore>,
     slots: AddressSlots,
-    of_address: usize,
+    per_ip: usize,
 }
 
-impl Places {
-    fn new(all: usize, of_address: usize) -> Places {
-        Places { all: Arc::new(Semaphore::new(all)), slots: AddressSlots::default(), of_address }
+impl ConnectionLimiter {
+    fn new(all: usize, per_ip: usize) -> ConnectionLimiter {
+        ConnectionLimiter { all: Arc::new(Semaphore::new(all)), slots: AddressSlots::default(), per_ip }
     }
 
     fn take(&self, stream: &Stream) -> Option<(OwnedSemaphorePermit, Option<Slot>)> {
         let slot = match stream {
-            Stream::Tcp(_, client) => Some(self.slots.take(client.ip(), self.of_address)?),
+            Stream::Tcp(_, client) => Some(self.slots.take(client.ip(), self.per_ip)?),
             Stream::Unix(_) => None,
         };
         Some((self.all.clone().try_acquire_owned().ok()?, slot))
@@ -91,7 +91,7 @@ impl Places {
 }
 
 /// Runs the accept loop, closing connections that exceed the limits.
-async fn accept<F>(socket: Socket, places: Places, serve: impl Fn(Stream) -> F)
+async fn accept<F>(socket: Socket, limiter: ConnectionLimiter, serve: impl Fn(Stream) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -101,30 +101,30 @@ where
             stream = socket.accept() => stream,
             Some(_) = connections.join_next() => continue,
         };
-        let Some(place) = places.take(&stream) else {
+        let Some(permit) = limiter.take(&stream) else {
             limits::GRPC_CONNECTIONS.exceeded();
             continue;
         };
         let served = serve(stream);
         connections.spawn(async move {
             served.await;
-            drop(place);
+            drop(permit);
         });
     }
 }
 
 async fn connection(agent: Agent, stream: Stream, tls: bool) {
     match stream {
-        Stream::Tcp(stream, _) => secured(agent, stream, tls).await,
-        Stream::Unix(stream) => secured(agent, stream, tls).await,
+        Stream::Tcp(stream, _) => serve_with_tls(agent, stream, tls).await,
+        Stream::Unix(stream) => serve_with_tls(agent, stream, tls).await,
     }
 }
 
-async fn secured(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, tls: bool) {
+async fn serve_with_tls(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, tls: bool) {
     if !tls {
         return http(agent, stream, Transport::Plain).await;
     }
-    let shaken = async {
+    let handshake = async {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         // Cluster peers use a mesh SNI name. For other clients, look up the config each time
         // because a reload may add a certificate.
@@ -132,11 +132,10 @@ async fn secured(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Sen
             Some(config) => (Some(config), Transport::PeeringTls),
             None => (agent.tls().grpc().tls, Transport::Tls),
         };
-        let config =
-            config.ok_or_else(|| io::Error::other("no certificate for the requested server name"))?;
+        let config = config.ok_or_else(|| io::Error::other("no certificate for the requested server name"))?;
         hello.into_stream(config).await.map(|stream| (stream, transport))
     };
-    match tokio::time::timeout(HANDSHAKE, shaken).await {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok((stream, transport))) => http(agent, stream, transport).await,
         Ok(Err(error)) => tracing::debug!(target: "agent.grpc", %error, "TLS handshake error"),
         Err(_) => tracing::debug!(target: "agent.grpc", "TLS handshake timeout"),
@@ -153,11 +152,11 @@ async fn http(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Send +
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_AFTER)
         .keep_alive_timeout(PING_TIMEOUT)
-        .max_concurrent_streams(STREAMS);
-    let port = Port { names: AgentSource::new(agent.clone()), agent };
+        .max_concurrent_streams(MAX_STREAMS);
+    let port = ServiceContext { dns: AgentSource::new(agent.clone()), agent };
     let service = service_fn(move |request| {
-        let answer = services::answer(port.clone(), request, transport);
-        async move { Ok::<_, Infallible>(answer.await) }
+        let response = services::route(port.clone(), request, transport);
+        async move { Ok::<_, Infallible>(response.await) }
     });
     if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {
         tracing::debug!(target: "agent.grpc", %error, "connection ended");
@@ -171,26 +170,26 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     #[tokio::test]
-    async fn the_grpc_ports_have_so_many_places() {
+    async fn connection_limits_are_enforced() {
         // The total limit and the per-IP limit.
-        for (all, of_address) in [(1, 9), (9, 1)] {
+        for (all, per_ip) in [(1, 9), (9, 1)] {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
             let address = listener.local_addr().expect("an address");
-            let places = Places::new(all, of_address);
+            let limiter = ConnectionLimiter::new(all, per_ip);
             // Keep each connection open until the client closes it.
             let serve = |stream: Stream| async move {
                 let Stream::Tcp(mut stream, _) = stream else { return };
                 let _ = stream.read(&mut [0; 1]).await;
             };
-            let task = tokio::spawn(accept(Socket::Tcp(listener), places.clone(), serve));
+            let task = tokio::spawn(accept(Socket::Tcp(listener), limiter.clone(), serve));
             let first = TcpStream::connect(address).await.expect("it listens");
-            while places.all.available_permits() == all {
+            while limiter.all.available_permits() == all {
                 tokio::task::yield_now().await;
             }
             let mut second = TcpStream::connect(address).await.expect("it listens");
             assert_eq!(second.read(&mut [0; 1]).await.expect("it is closed"), 0);
             drop(first);
-            while places.all.available_permits() < all {
+            while limiter.all.available_permits() < all {
                 tokio::task::yield_now().await;
             }
             task.abort();

@@ -1,7 +1,7 @@
 //! Routes gRPC requests to their methods.
 
 use crate::call::{streaming, unary};
-use crate::{dataplane, envoy, health, names};
+use crate::{dataplane, dns, envoy, health};
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
@@ -14,15 +14,15 @@ use tribune_dns::AgentSource;
 use tribune_rpc::peerstream::{self, PeerStreams};
 
 /// A pending gRPC response.
-pub type Answer = BoxFuture<'static, Response<Body>>;
+pub type ResponseFuture = BoxFuture<'static, Response<Body>>;
 
 /// The state shared by all method handlers.
 #[derive(Clone)]
-pub struct Port {
+pub struct ServiceContext {
     /// The agent.
     pub agent: Agent,
     /// The data source for DNS queries.
-    pub names: AgentSource,
+    pub dns: AgentSource,
 }
 
 /// How a connection is secured.
@@ -36,28 +36,28 @@ pub enum Transport {
     PeeringTls,
 }
 
-type Method = fn(Port, Request<Incoming>) -> Answer;
+type Method = fn(ServiceContext, Request<Incoming>) -> ResponseFuture;
 
 const DISCOVERY: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
 const DATAPLANE: &str = "hashicorp.consul.dataplane.DataplaneService";
-const AUTHORITY: &str = "hashicorp.consul.connectca.ConnectCAService";
-const ACCESS: &str = "hashicorp.consul.acl.ACLService";
-const NAMES: &str = "hashicorp.consul.dns.DNSService";
+const CONNECT_CA: &str = "hashicorp.consul.connectca.ConnectCAService";
+const ACL: &str = "hashicorp.consul.acl.ACLService";
+const DNS: &str = "hashicorp.consul.dns.DNSService";
 const SERVERS: &str = "hashicorp.consul.serverdiscovery.ServerDiscoveryService";
 
 /// The routing table: service, method and handler.
 const METHODS: [(&str, &str, Method); 11] = [
-    (DISCOVERY, "DeltaAggregatedResources", |port, request| envoy::delta(port.agent, request)),
-    (DISCOVERY, "StreamAggregatedResources", |port, request| envoy::state_of_the_world(port.agent, request)),
-    (DATAPLANE, "GetSupportedDataplaneFeatures", |port, request| unary(port, request, dataplane::features)),
-    (DATAPLANE, "GetEnvoyBootstrapParams", |port, request| unary(port, request, dataplane::bootstrap)),
-    (AUTHORITY, "WatchRoots", |port, request| streaming(port, request, dataplane::watch_roots)),
-    (AUTHORITY, "Sign", |port, request| unary(port, request, dataplane::sign)),
-    (ACCESS, "Login", |port, request| unary(port, request, dataplane::login)),
-    (ACCESS, "Logout", |port, request| unary(port, request, dataplane::logout)),
-    (SERVERS, "WatchServers", |port, request| streaming(port, request, dataplane::watch_servers)),
-    (NAMES, "Query", |port, request| unary(port, request, names::query)),
-    ("grpc.health.v1.Health", "Check", |port, request| unary(port, request, health::check)),
+    (DISCOVERY, "DeltaAggregatedResources", |context, request| envoy::delta(context.agent, request)),
+    (DISCOVERY, "StreamAggregatedResources", |context, request| envoy::state_of_the_world(context.agent, request)),
+    (DATAPLANE, "GetSupportedDataplaneFeatures", |context, request| unary(context, request, dataplane::features)),
+    (DATAPLANE, "GetEnvoyBootstrapParams", |context, request| unary(context, request, dataplane::bootstrap)),
+    (CONNECT_CA, "WatchRoots", |context, request| streaming(context, request, dataplane::watch_roots)),
+    (CONNECT_CA, "Sign", |context, request| unary(context, request, dataplane::sign)),
+    (ACL, "Login", |context, request| unary(context, request, dataplane::login)),
+    (ACL, "Logout", |context, request| unary(context, request, dataplane::logout)),
+    (SERVERS, "WatchServers", |context, request| streaming(context, request, dataplane::watch_servers)),
+    (DNS, "Query", |context, request| unary(context, request, dns::query)),
+    ("grpc.health.v1.Health", "Check", |context, request| unary(context, request, health::check)),
 ];
 
 /// The paths of all methods, except those of the peer stream service.
@@ -72,22 +72,22 @@ pub fn serves(service: &str) -> bool {
 
 /// Routes a request by its path. The peer stream service is only served over TLS, because peers
 /// send secrets.
-pub async fn answer(port: Port, request: Request<Incoming>, transport: Transport) -> Response<Body> {
+pub async fn route(context: ServiceContext, request: Request<Incoming>, transport: Transport) -> Response<Body> {
     let (service, method) = request.uri().path().trim_start_matches('/').split_once('/').unwrap_or_default();
     if service == peerstream::NAME
         && transport != Transport::Plain
-        && port.agent.config().peering_enabled
-        && let Delegate::Server(server) = port.agent.delegate()
+        && context.agent.config().peering_enabled
+        && let Delegate::Server(server) = context.agent.delegate()
     {
-        let Ok(answer) = PeerStreams::new(Arc::new(server.clone())).call(request.map(Body::new)).await;
-        return answer;
+        let Ok(response) = PeerStreams::new(Arc::new(server.clone())).call(request.map(Body::new)).await;
+        return response;
     }
     if transport == Transport::PeeringTls && service != peerstream::NAME {
         return Status::permission_denied("the peering server name gives access only to the peer stream service")
             .into_http();
     }
-    match METHODS.iter().find(|(name, of_it, _)| (*name, *of_it) == (service, method)) {
-        Some((.., answer)) => answer(port, request).await,
+    match METHODS.iter().find(|(name, method_name, _)| (*name, *method_name) == (service, method)) {
+        Some((.., handler)) => handler(context, request).await,
         None if serves(service) => {
             Status::unimplemented(format!("unknown method {method} for service {service}")).into_http()
         }

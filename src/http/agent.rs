@@ -1,11 +1,11 @@
 //! `/v1/agent` endpoints that operate on the agent itself (`spec/http-api.md` 3.2).
 
-use super::answer::{Answer, TEXT};
 use super::call::{Call, REASON};
 use super::decode::bodies::AGENT_TOKEN;
 use super::decode::shape::FieldType;
 use super::json::{self, Style};
 use super::params::parse_bool;
+use super::response::{ApiResponse, TEXT};
 use super::routes::{FILTER, PARTITION, READ, routes};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -44,33 +44,33 @@ async fn on_agent(call: &Call<'_>, access: Access) -> Result<()> {
 }
 
 /// Streams a response for as long as the caller has `agent:read`.
-async fn stream_while_permitted<S>(call: &Call<'_>, content_type: HeaderValue, pieces: S) -> Result<Answer>
+async fn stream_while_permitted<S>(call: &Call<'_>, content_type: HeaderValue, chunks: S) -> Result<ApiResponse>
 where
     S: Stream<Item = Bytes> + Send + 'static,
 {
     on_agent(call, Access::Read).await?;
     let (agent, token, node) = (call.agent.clone(), call.token(), call.settings.node_name.clone());
-    let refused = async move {
-        agent.until_refused(&token, |who| !who.allows(Resource::Agent, Access::Read, &node)).await;
+    let denied = async move {
+        agent.wait_until_denied(&token, |authorizer| !authorizer.allows(Resource::Agent, Access::Read, &node)).await;
     };
-    Ok(Answer::stream(content_type, Box::pin(pieces.take_until(Box::pin(refused)))))
+    Ok(ApiResponse::stream(content_type, Box::pin(chunks.take_until(Box::pin(denied)))))
 }
 
-async fn own(call: &mut Call<'_>) -> Result<Answer> {
+async fn own(call: &mut Call<'_>) -> Result<ApiResponse> {
     on_agent(call, Access::Read).await?;
     call.json(&call.agent.self_info())
 }
 
-async fn host(call: &mut Call<'_>) -> Result<Answer> {
+async fn host(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.require(Resource::Operator, Access::Read, "").await?;
     call.json(&call.agent.host_info())
 }
 
-async fn version(call: &mut Call<'_>) -> Result<Answer> {
+async fn version(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.json(&call.agent.version_info())
 }
 
-async fn members(call: &mut Call<'_>) -> Result<Answer> {
+async fn members(call: &mut Call<'_>) -> Result<ApiResponse> {
     let wan = !call.params.text("wan").is_empty();
     match (wan, call.params.text("segment")) {
         (_, "" | "_all") => {}
@@ -80,18 +80,18 @@ async fn members(call: &mut Call<'_>) -> Result<Answer> {
     if wan && !call.config().server {
         return call.json(&serde_json::Value::Null);
     }
-    let who = call.authorizer().await?;
+    let authorizer = call.authorizer().await?;
     let mut members: Vec<Member> = if wan { call.agent.members_wan() } else { call.agent.members() };
-    members.retain(|member| who.allows(Resource::Node, Access::Read, &member.name));
-    call.set_filtered(!who.allows_all(Resource::Node, Access::Read));
+    members.retain(|member| authorizer.allows(Resource::Node, Access::Read, &member.name));
+    call.set_filtered(!authorizer.allows_all(Resource::Node, Access::Read));
     call.filter::<Member, _>(&mut members).await?;
     call.json(&members)
 }
 
-async fn reload(call: &mut Call<'_>) -> Result<Answer> {
+async fn reload(call: &mut Call<'_>) -> Result<ApiResponse> {
     on_agent(call, Access::Write).await?;
     call.agent.reload().await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
 /// Parses the required `?enable=` parameter.
@@ -103,11 +103,11 @@ pub fn enable(call: &Call<'_>) -> Result<bool> {
     parse_bool(text).ok_or_else(|| Error::bad_request(format!("Invalid value for enable: {text:?}")))
 }
 
-async fn maintenance(call: &mut Call<'_>) -> Result<Answer> {
+async fn maintenance(call: &mut Call<'_>) -> Result<ApiResponse> {
     let enable = enable(call)?;
     call.require(Resource::Node, Access::Write, &call.settings.node_name).await?;
     call.agent.set_node_maintenance(enable, call.params.text("reason"), &call.token()).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
 fn wants_prometheus(call: &Call<'_>) -> bool {
@@ -117,13 +117,13 @@ fn wants_prometheus(call: &Call<'_>) -> bool {
         || accept.replace(' ', "").contains("text/plain;version=0.4.0")
 }
 
-async fn show_metrics(call: &mut Call<'_>) -> Result<Answer> {
+async fn show_metrics(call: &mut Call<'_>) -> Result<ApiResponse> {
     on_agent(call, Access::Read).await?;
     if !wants_prometheus(call) {
         return call.json(&*metrics::summary());
     }
     match metrics::prometheus_text() {
-        Some(text) => Ok(Answer { content_type: Some(PROMETHEUS), ..Answer::encoded(Bytes::from(text)) }),
+        Some(text) => Ok(ApiResponse { content_type: Some(PROMETHEUS), ..ApiResponse::encoded(Bytes::from(text)) }),
         None => {
             call.set_header(&REASON, NO_PROMETHEUS);
             Err(Error::with_status(415, NO_PROMETHEUS))
@@ -131,31 +131,31 @@ async fn show_metrics(call: &mut Call<'_>) -> Result<Answer> {
     }
 }
 
-async fn stream_metrics(call: &mut Call<'_>) -> Result<Answer> {
-    let pieces = futures::stream::unfold(metrics::subscribe(), |mut intervals| async move {
+async fn stream_metrics(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let chunks = futures::stream::unfold(metrics::subscribe(), |mut intervals| async move {
         intervals.changed().await.ok()?;
         let summary = intervals.borrow_and_update().clone();
         let document = json::to_bytes(&*summary, Style::Pretty).ok()?;
         Some((document, intervals))
     });
-    stream_while_permitted(call, super::answer::JSON, pieces).await
+    stream_while_permitted(call, super::response::JSON, chunks).await
 }
 
-async fn monitor(call: &mut Call<'_>) -> Result<Answer> {
+async fn monitor(call: &mut Call<'_>) -> Result<ApiResponse> {
     on_agent(call, Access::Read).await?;
     let level = match call.params.text("loglevel") {
         "" => tracing::Level::INFO,
         text => logging::parse_level(text).ok_or_else(|| Error::bad_request(format!("Unknown log level: {text}")))?,
     };
     let view = call.agent.monitor(level, call.params.has("logjson"));
-    let pieces = futures::stream::unfold(view, |mut view| async move {
+    let chunks = futures::stream::unfold(view, |mut view| async move {
         let line = view.next().await?;
         Some((Bytes::from(line), view))
     });
-    stream_while_permitted(call, TEXT, pieces).await
+    stream_while_permitted(call, TEXT, chunks).await
 }
 
-async fn join(call: &mut Call<'_>) -> Result<Answer> {
+async fn join(call: &mut Call<'_>) -> Result<ApiResponse> {
     on_agent(call, Access::Write).await?;
     let addresses = [call.rest.to_owned()];
     match call.params.text("wan") {
@@ -165,27 +165,27 @@ async fn join(call: &mut Call<'_>) -> Result<Answer> {
         }
         _ => call.agent.join_wan(&addresses).await?,
     };
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
-async fn leave(call: &mut Call<'_>) -> Result<Answer> {
+async fn leave(call: &mut Call<'_>) -> Result<ApiResponse> {
     on_agent(call, Access::Write).await?;
     call.agent.leave().await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
-async fn force_leave(call: &mut Call<'_>) -> Result<Answer> {
+async fn force_leave(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.require(Resource::Operator, Access::Write, "").await?;
     let prune = call.params.has("prune");
     match call.params.has("wan") {
         true => call.agent.force_leave_wan(call.rest, prune).await?,
         false => call.agent.force_leave(call.rest, prune).await?,
     }
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
 /// Sets one of the agent's own tokens. Requires ACLs to be enabled.
-async fn token(call: &mut Call<'_>) -> Result<Answer> {
+async fn token(call: &mut Call<'_>) -> Result<ApiResponse> {
     if !call.settings.acl_enabled {
         return Err(Error { status: Some(401), ..Error::acl_disabled() });
     }
@@ -194,7 +194,7 @@ async fn token(call: &mut Call<'_>) -> Result<Answer> {
     let purpose = TokenUse::parse(call.rest)
         .ok_or_else(|| Error::not_found(format!("Token {} is unknown", go_quote(call.rest))))?;
     call.agent.set_token(purpose, &body.token).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
 /// A body of `token`.

@@ -1,9 +1,9 @@
 //! `/v1/agent/check*` (`spec/http-api.md` 3.3).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::decode::bodies::{CHECK_REGISTER, CHECK_UPDATE};
 use super::decode::shape::FieldType;
+use super::response::ApiResponse;
 use super::routes::{FILTER, NS, READ, VERBATIM, routes};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -45,12 +45,12 @@ pub(super) struct Update {
     output: String,
 }
 
-async fn checks(call: &mut Call<'_>) -> Result<Answer> {
-    let who = call.authorizer().await?;
+async fn checks(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let authorizer = call.authorizer().await?;
     let mut checks: Vec<Arc<HealthCheck>> = call.agent.local().checks().into_values().collect();
-    checks.retain(|check| call.agent.may_see_check(&who, check));
-    let node = who.allows(Resource::Node, Access::Read, &call.settings.node_name);
-    call.set_filtered(!(node && who.allows_all(Resource::Service, Access::Read)));
+    checks.retain(|check| call.agent.may_see_check(&authorizer, check));
+    let node = authorizer.allows(Resource::Node, Access::Read, &call.settings.node_name);
+    call.set_filtered(!(node && authorizer.allows_all(Resource::Service, Access::Read)));
     if checks.is_empty() {
         // Selectors are validated only if there are rows to filter.
         let expression = &call.options.filter;
@@ -65,16 +65,16 @@ async fn checks(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&shown)
 }
 
-async fn register(call: &mut Call<'_>) -> Result<Answer> {
-    let wanted: Registration = call.decode(&FieldType::Object(&CHECK_REGISTER)).await?;
-    let mut definition = wanted.check;
+async fn register(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let body: Registration = call.decode(&FieldType::Object(&CHECK_REGISTER)).await?;
+    let mut definition = body.check;
     if definition.name.is_empty() {
         return Err(Error::bad_request("Missing check name"));
     }
     if !definition.status.is_empty() && CheckStatus::parse(&definition.status).is_none() {
         return Err(Error::bad_request("Bad check status"));
     }
-    definition.check_id = if wanted.id.is_empty() { definition.name.clone() } else { wanted.id };
+    definition.check_id = if body.id.is_empty() { definition.name.clone() } else { body.id };
     complete(&mut definition);
     validate(&definition).map_err(|reason| Error::bad_request(format!("Invalid check: {reason}")))?;
     let mut check = HealthCheck {
@@ -88,18 +88,18 @@ async fn register(call: &mut Call<'_>) -> Result<Answer> {
         timeout: definition.timeout.to_string(),
         ..HealthCheck::default()
     };
-    if !wanted.service_id.is_empty() {
-        let service = call.agent.local().service(&wanted.service_id);
-        let missing = || Error::not_found(format!("ServiceID {:?} does not exist", wanted.service_id));
+    if !body.service_id.is_empty() {
+        let service = call.agent.local().service(&body.service_id);
+        let missing = || Error::not_found(format!("ServiceID {:?} does not exist", body.service_id));
         let service = service.ok_or_else(missing)?;
         check.service_name.clone_from(&service.service);
         check.service_tags = service.tags.clone().unwrap_or_default();
         check.service_id.clone_from(&service.id);
     }
     call.agent.check_check_register(&call.authorizer().await?, &check)?;
-    let token = if wanted.token.is_empty() { call.token() } else { wanted.token };
+    let token = if body.token.is_empty() { call.token() } else { body.token };
     call.agent.register_check(check, definition, &token, Source::Remote).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
 /// Normalizes settings that depend on others.
@@ -108,10 +108,10 @@ pub fn complete(definition: &mut CheckType) {
     definition.h2ping_use_tls &= !definition.h2ping.is_empty();
 }
 
-async fn deregister(call: &mut Call<'_>) -> Result<Answer> {
+async fn deregister(call: &mut Call<'_>) -> Result<ApiResponse> {
     may_change(call).await?;
     call.agent.deregister_check(call.rest).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
 /// Requires permission to modify the check named in the path.
@@ -119,29 +119,29 @@ async fn may_change(call: &Call<'_>) -> Result<()> {
     call.agent.check_check_update(&call.authorizer().await?, call.rest)
 }
 
-async fn set(call: &Call<'_>, status: CheckStatus) -> Result<Answer> {
+async fn set(call: &Call<'_>, status: CheckStatus) -> Result<ApiResponse> {
     may_change(call).await?;
     call.agent.update_ttl_check(call.rest, status, call.params.text("note"))?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
-async fn pass(call: &mut Call<'_>) -> Result<Answer> {
+async fn pass(call: &mut Call<'_>) -> Result<ApiResponse> {
     set(call, CheckStatus::Passing).await
 }
 
-async fn warn(call: &mut Call<'_>) -> Result<Answer> {
+async fn warn(call: &mut Call<'_>) -> Result<ApiResponse> {
     set(call, CheckStatus::Warning).await
 }
 
-async fn fail(call: &mut Call<'_>) -> Result<Answer> {
+async fn fail(call: &mut Call<'_>) -> Result<ApiResponse> {
     set(call, CheckStatus::Critical).await
 }
 
-async fn update(call: &mut Call<'_>) -> Result<Answer> {
+async fn update(call: &mut Call<'_>) -> Result<ApiResponse> {
     let update: Update = call.decode(&FieldType::Object(&CHECK_UPDATE)).await?;
     let invalid = || Error::bad_request(format!("Invalid check status: '{}'", update.status));
     let status = CheckStatus::parse(&update.status).ok_or_else(invalid)?;
     may_change(call).await?;
     call.agent.update_ttl_check(call.rest, status, &update.output)?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }

@@ -1,11 +1,11 @@
 //! `/v1/agent/connect`: leaf certificates and connection authorization for proxies and mesh-native
 //! applications (`spec/mesh.md` 7).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::decode::bodies::CONNECT_AUTHORIZE;
 use super::decode::shape::FieldType;
-use super::routes::{MAKES, NS, READ, routes};
+use super::response::ApiResponse;
+use super::routes::{NS, READ, SIDE_EFFECTS, routes};
 use hyper::header::HeaderName;
 use serde::{Deserialize, Serialize};
 use tribune_acl::{Access, Resource};
@@ -14,7 +14,7 @@ use tribune_types::spiffe::{SpiffeId, Subject};
 use tribune_types::{Error, Index, Result, Timestamp};
 
 routes! {
-    "/v1/agent/connect/ca/leaf/" "GET" leaf, READ | NS | MAKES;
+    "/v1/agent/connect/ca/leaf/" "GET" leaf, READ | NS | SIDE_EFFECTS;
     "/v1/agent/connect/authorize" "POST" authorize, NS;
 }
 
@@ -57,7 +57,7 @@ impl<'a> LeafView<'a> {
 
 /// Returns a service's leaf certificate, whose key this agent generates and which the servers sign.
 /// With `?ingress`, it also covers the ingress DNS names and each `host=`.
-async fn leaf(call: &mut Call<'_>) -> Result<Answer> {
+async fn leaf(call: &mut Call<'_>) -> Result<ApiResponse> {
     let service = call.argument("Missing service name")?;
     if !call.datacenter().is_empty() {
         return Err(Error::bad_request("Leaf certificates are only available for the agent's own datacenter"));
@@ -90,18 +90,18 @@ struct Decision {
 
 /// Authorizes a connection by the client's SPIFFE ID. The proxy has already verified its
 /// certificate.
-async fn authorize(call: &mut Call<'_>) -> Result<Answer> {
-    let wanted: Connection = call.decode(&FieldType::Object(&CONNECT_AUTHORIZE)).await?;
-    if wanted.target.is_empty() {
+async fn authorize(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let connection: Connection = call.decode(&FieldType::Object(&CONNECT_AUTHORIZE)).await?;
+    if connection.target.is_empty() {
         return Err(Error::bad_request("Target service must be specified"));
     }
-    let id = SpiffeId::parse(&wanted.client_cert_uri)
+    let id = SpiffeId::parse(&connection.client_cert_uri)
         .map_err(|_| Error::bad_request("ClientCertURI not a valid Connect identifier"))?;
     let Subject::Service(source) = id.subject else {
         return Err(Error::bad_request("ClientCertURI not a valid Service identifier"));
     };
-    call.require(Resource::Service, Access::Write, &wanted.target).await?;
-    let (authorized, reason) = call.agent.may_connect(&id.host, &source, &wanted.target, call.token()).await?;
+    call.require(Resource::Service, Access::Write, &connection.target).await?;
+    let (authorized, reason) = call.agent.may_connect(&id.host, &source, &connection.target, call.token()).await?;
     // Proxies need the default policy itself: a decision about local clients does not apply to
     // peered ones.
     let policy = if call.agent.is_open_by_default().0 { "allow" } else { "deny" };

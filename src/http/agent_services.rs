@@ -5,10 +5,10 @@ mod view;
 use self::view::{HealthView, ServiceView};
 use super::agent::enable;
 use super::agent_checks::complete;
-use super::answer::{Answer, PLAIN};
 use super::call::{Call, REASON};
 use super::decode::bodies::SERVICE_REGISTER;
 use super::decode::shape::FieldType;
+use super::response::{ApiResponse, PLAIN};
 use super::routes::{FILTER, NS, READ, VERBATIM, routes};
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -45,15 +45,15 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 /// The wait gets up to 1/16 of jitter, so that many watchers do not all return together.
 const JITTER_FRACTION: u32 = 16;
 
-fn may_read(who: &Authorizer, service: &str) -> bool {
-    who.allows(Resource::Service, Access::Read, service)
+fn may_read(authorizer: &Authorizer, service: &str) -> bool {
+    authorizer.allows(Resource::Service, Access::Read, service)
 }
 
-async fn services(call: &mut Call<'_>) -> Result<Answer> {
-    let who = call.authorizer().await?;
+async fn services(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let authorizer = call.authorizer().await?;
     let mut services: Vec<Arc<NodeService>> = call.agent.local().services().into_values().collect();
-    services.retain(|service| may_read(&who, &service.service));
-    call.set_filtered(!who.allows_all(Resource::Service, Access::Read));
+    services.retain(|service| may_read(&authorizer, &service.service));
+    call.set_filtered(!authorizer.allows_all(Resource::Service, Access::Read));
     call.filter::<NodeService, _>(&mut services).await?;
     let datacenter = call.settings.datacenter.as_str();
     let shown: BTreeMap<&str, ServiceView<'_>> =
@@ -61,7 +61,7 @@ async fn services(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&shown)
 }
 
-async fn service(call: &mut Call<'_>) -> Result<Answer> {
+async fn service(call: &mut Call<'_>) -> Result<ApiResponse> {
     let (agent, local, token) = (call.agent, call.agent.local(), call.token());
     let known = call.params.text("hash");
     let given = call.options.max_query_time;
@@ -70,10 +70,10 @@ async fn service(call: &mut Call<'_>) -> Result<Answer> {
     let mut late = false;
     loop {
         changes.borrow_and_update();
-        let who = call.authorizer().await?;
+        let authorizer = call.authorizer().await?;
         let unknown = || Error::not_found(format!("unknown service ID: {}", call.rest));
         let service = agent.registration(call.rest).ok_or_else(unknown)?;
-        who.check(Resource::Service, Access::Read, &service.service)?;
+        authorizer.check(Resource::Service, Access::Read, &service.service)?;
         let hash = content_hash(&service);
         let Some(deadline) = deadline.filter(|_| hash == known && !late) else {
             call.set_header(&CONTENT_HASH, &hash);
@@ -81,7 +81,7 @@ async fn service(call: &mut Call<'_>) -> Result<Answer> {
         };
         tokio::select! {
             changed = tokio::time::timeout_at(deadline, changes.changed()) => late = changed.is_err(),
-            () = agent.until_refused(&token, |who| !may_read(who, &service.service)) => {}
+            () = agent.wait_until_denied(&token, |authorizer| !may_read(authorizer, &service.service)) => {}
         }
     }
 }
@@ -146,7 +146,7 @@ impl Definition {
     }
 }
 
-async fn register(call: &mut Call<'_>) -> Result<Answer> {
+async fn register(call: &mut Call<'_>) -> Result<ApiResponse> {
     let definition = call.decode(&FieldType::Object(&SERVICE_REGISTER)).await?;
     let (service, checks, token) = checked(definition)?;
     let replace = call.params.get("replace-existing-checks");
@@ -159,47 +159,47 @@ async fn register(call: &mut Call<'_>) -> Result<Answer> {
     };
     call.agent.check_service_register(&call.authorizer().await?, &registration)?;
     call.agent.register_service(registration).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
 /// Validates a definition and splits it into the service, its checks and its token.
 pub(super) fn checked(definition: Definition) -> Result<(NodeService, Vec<CheckType>, String)> {
     let (service, mut checks, token) = definition.split();
-    refuse_invalid(&service)?;
+    validate_service(&service)?;
     validate::checks_length(&service, checks.len())?;
     for check in &mut checks {
         complete(check);
     }
-    refuse_invalid_checks(&checks, "check")?;
-    refuse_invalid_sidecar(&service)?;
+    validate_checks(&checks, "check")?;
+    validate_sidecar(&service)?;
     Ok((service, checks, token))
 }
 
 /// Validates a service in the same order as Consul.
-fn refuse_invalid(service: &NodeService) -> Result<()> {
-    let refuse = |text: String| Err(Error::bad_request(text));
+fn validate_service(service: &NodeService) -> Result<()> {
+    let reject = |text: String| Err(Error::bad_request(text));
     if service.service.is_empty() {
-        return refuse("Missing service name".into());
+        return reject("Missing service name".into());
     }
     if validate::is_any_address(&service.address) {
-        return refuse("Invalid service address".into());
+        return reject("Invalid service address".into());
     }
     if let Some(reason) = service.weights.as_ref().and_then(validate::weights_error) {
-        return refuse(format!("Invalid Weights: {reason}"));
+        return reject(format!("Invalid Weights: {reason}"));
     }
     let empty = BTreeMap::new();
     let meta = service.meta.as_ref().unwrap_or(&empty);
     if let Some(reason) = validate::service_meta_error(&service.kind, meta) {
-        return refuse(format!("Invalid Service Meta: {reason}"));
+        return reject(format!("Invalid Service Meta: {reason}"));
     }
     match validate::error_list(&validate::service_errors(service)) {
-        Some(list) => refuse(format!("Validation failed: {list}")),
+        Some(list) => reject(format!("Validation failed: {list}")),
         None => Ok(()),
     }
 }
 
 /// Validates checks. `what` names them in the error message.
-fn refuse_invalid_checks(definitions: &[CheckType], what: &str) -> Result<()> {
+fn validate_checks(definitions: &[CheckType], what: &str) -> Result<()> {
     for definition in definitions {
         let invalid = |reason| Error::bad_request(format!("Invalid {what}: {reason}"));
         tribune_checks::validate(definition).map_err(invalid)?;
@@ -212,7 +212,7 @@ fn refuse_invalid_checks(definitions: &[CheckType], what: &str) -> Result<()> {
 }
 
 /// Validates the nested sidecar definition. Decoding has already checked its schema.
-fn refuse_invalid_sidecar(service: &NodeService) -> Result<()> {
+fn validate_sidecar(service: &NodeService) -> Result<()> {
     let Some(nested) = &service.connect.sidecar_service else { return Ok(()) };
     let invalid = |reason: String| Error::bad_request(format!("Invalid SidecarService: {reason}"));
     let sidecar: Definition = serde_json::from_value((**nested).clone()).map_err(|error| invalid(error.to_string()))?;
@@ -220,21 +220,21 @@ fn refuse_invalid_sidecar(service: &NodeService) -> Result<()> {
     if let Some(reason) = service.weights.as_ref().and_then(validate::weights_error) {
         return Err(invalid(format!("Invalid Weights: {reason}")));
     }
-    refuse_invalid_checks(&checks, "check in sidecar_service")
+    validate_checks(&checks, "check in sidecar_service")
 }
 
-async fn deregister(call: &mut Call<'_>) -> Result<Answer> {
+async fn deregister(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.agent.check_service_update(&call.authorizer().await?, call.rest)?;
     call.agent.deregister_service(call.rest).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
-async fn maintenance(call: &mut Call<'_>) -> Result<Answer> {
+async fn maintenance(call: &mut Call<'_>) -> Result<ApiResponse> {
     let id = call.argument("Missing service ID")?;
     let enable = enable(call)?;
     call.agent.check_service_update(&call.authorizer().await?, id)?;
     call.agent.set_service_maintenance(id, enable, call.params.text("reason"), &call.token()).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
 /// Health of a service over all its checks.
@@ -281,39 +281,39 @@ fn wants_text(call: &Call<'_>) -> bool {
 }
 
 /// Responds with `text` or JSON, as the client prefers, and sets `text` as the reason header.
-fn health_answer<T: serde::Serialize>(
+fn health_response<T: serde::Serialize>(
     call: &mut Call<'_>,
     status: StatusCode,
     text: &str,
     document: &T,
-) -> Result<Answer> {
+) -> Result<ApiResponse> {
     call.set_header(&REASON, text);
     if wants_text(call) {
         let body = Bytes::copy_from_slice(text.as_bytes());
-        return Ok(Answer { content_type: Some(PLAIN), ..Answer::encoded(body) }.with_status(status));
+        return Ok(ApiResponse { content_type: Some(PLAIN), ..ApiResponse::encoded(body) }.with_status(status));
     }
     Ok(call.json(document)?.with_status(status))
 }
 
-async fn health_by_id(call: &mut Call<'_>) -> Result<Answer> {
+async fn health_by_id(call: &mut Call<'_>) -> Result<ApiResponse> {
     if call.rest.is_empty() {
         return Err(Error::new("Missing serviceID"));
     }
-    let who = call.authorizer().await?;
+    let authorizer = call.authorizer().await?;
     let local = call.agent.local();
     let Some(service) = local.service(call.rest) else {
         let text = format!("ServiceId {} not found", call.rest);
-        return health_answer(call, StatusCode::NOT_FOUND, &text, &HealthView::unknown());
+        return health_response(call, StatusCode::NOT_FOUND, &text, &HealthView::unknown());
     };
-    who.check(Resource::Service, Access::Read, &service.service)?;
+    authorizer.check(Resource::Service, Access::Read, &service.service)?;
     let checks = local.health_of(call.rest);
     let health = Health::of(&checks);
     let datacenter = &call.settings.datacenter;
     let document = HealthView::new(health.as_str(), ServiceView::new(&service, datacenter, ""), &checks);
-    health_answer(call, health.status(), health.as_str(), &document)
+    health_response(call, health.status(), health.as_str(), &document)
 }
 
-async fn health_by_name(call: &mut Call<'_>) -> Result<Answer> {
+async fn health_by_name(call: &mut Call<'_>) -> Result<ApiResponse> {
     if call.rest.is_empty() {
         return Err(Error::new("Missing service Name"));
     }
@@ -327,7 +327,7 @@ async fn health_by_name(call: &mut Call<'_>) -> Result<Answer> {
         .collect();
     let Some(worst) = rows.iter().map(|(_, checks)| Health::of(checks)).max() else {
         let text = format!("ServiceName {} Not Found", call.rest);
-        return health_answer(call, StatusCode::NOT_FOUND, &text, &[(); 0]);
+        return health_response(call, StatusCode::NOT_FOUND, &text, &[(); 0]);
     };
     let datacenter = &call.settings.datacenter;
     let documents: Vec<HealthView<'_>> = rows
@@ -336,7 +336,7 @@ async fn health_by_name(call: &mut Call<'_>) -> Result<Answer> {
             HealthView::new(Health::of(checks).as_str(), ServiceView::new(service, datacenter, ""), checks)
         })
         .collect();
-    health_answer(call, worst.status(), worst.as_str(), &documents)
+    health_response(call, worst.status(), worst.as_str(), &documents)
 }
 
 #[cfg(test)]
@@ -364,18 +364,18 @@ mod tests {
     }
 
     #[test]
-    fn definitions_are_refused_in_the_references_order() {
+    fn definitions_are_validated_in_consul_order() {
         let service = |change: fn(&mut NodeService)| {
             let mut service = NodeService { service: "web".into(), ..NodeService::default() };
             change(&mut service);
-            refuse_invalid(&service).map_err(|error| error.text)
+            validate_service(&service).map_err(|error| error.message)
         };
         assert_eq!(service(|_| {}), Ok(()));
         assert_eq!(service(|service| service.service.clear()), Err("Missing service name".into()));
         assert_eq!(service(|service| service.address = "0.0.0.0".into()), Err("Invalid service address".into()));
         let weights = Some(Weights { passing: 0, warning: 1 });
         let mut bad = NodeService { service: "web".into(), weights, ..NodeService::default() };
-        let text = |service: &NodeService| refuse_invalid(service).expect_err("invalid").text;
+        let text = |service: &NodeService| validate_service(service).expect_err("invalid").message;
         assert_eq!(text(&bad), "Invalid Weights: Passing must be greater than 0");
         bad.weights = None;
         bad.kind = "connect-proxy".into();

@@ -3,10 +3,10 @@
 //! Layers are listed outermost first: requests pass down the list and responses back up.
 
 use super::clients::Origin;
-use super::connection_times::Requests;
-use super::layers::{self, Answers, Counted};
+use super::layers::{self, Counted, InfallibleService};
 use super::repeats::{self, Repeats};
-use super::{Settings, audit, dispatch, other_sites, pages, routes, upload};
+use super::timeouts::RequestTracker;
+use super::{Settings, audit, csrf, dispatch, pages, routes, upload};
 use axum::{Extension, Router};
 use hyper::body::Incoming;
 use hyper::header::ACCESS_CONTROL_ALLOW_ORIGIN;
@@ -17,32 +17,32 @@ use tower::{ServiceBuilder, service_fn};
 pub fn of_connection(
     router: Router,
     origin: &Arc<Origin>,
-    requests: &Arc<Requests>,
-) -> impl Answers<Incoming, Counted> {
+    requests: &Arc<RequestTracker>,
+) -> impl InfallibleService<Incoming, Counted> {
     ServiceBuilder::new()
-        .layer_fn(|inner| upload::bodies_read_on(inner, requests.clone()))
-        .layer_fn(|inner| layers::requests_limited(inner, origin.clone(), requests.clone()))
+        .layer_fn(|inner| upload::drain_bodies(inner, requests.clone()))
+        .layer_fn(|inner| layers::limit_requests(inner, origin.clone(), requests.clone()))
         .layer_fn(|inner| layers::configured_headers(inner, origin.clone()))
-        .layer_fn(|inner| pages::served(inner, origin.clone()))
-        .layer_fn(|inner| layers::paths_checked(inner, origin.clone()))
+        .layer_fn(|inner| pages::serve_ui(inner, origin.clone()))
+        .layer_fn(|inner| layers::check_paths(inner, origin.clone()))
         .layer_fn(|inner| repeats::repeated(inner, origin.clone()))
         .layer(Extension(origin.clone()))
         .service(router)
 }
 
 /// Builds the router, with the shared middleware around each endpoint.
-pub fn router(settings: &Settings, kept: &Arc<Repeats>) -> Router {
-    let welcome = settings.response_headers.get(ACCESS_CONTROL_ALLOW_ORIGIN);
+pub fn router(settings: &Settings, stored: &Arc<Repeats>) -> Router {
+    let allowed_origin = settings.response_headers.get(ACCESS_CONTROL_ALLOW_ORIGIN);
     let endpoint = |route| {
         ServiceBuilder::new()
-            .layer_fn(|inner| repeats::kept(inner, kept.clone()))
-            .layer_fn(|inner| layers::measured(inner, route))
+            .layer_fn(|inner| repeats::kept(inner, stored.clone()))
+            .layer_fn(|inner| layers::measure_latency(inner, route))
             .layer_fn(|inner| layers::endpoint_headers(inner, settings))
-            .layer_fn(layers::unread_limited)
-            .layer_fn(layers::compressed)
-            .layer_fn(|inner| audit::written(inner, route))
-            .layer_fn(|inner| other_sites::refused(inner, route, welcome.cloned()))
+            .layer_fn(layers::limit_unread_responses)
+            .layer_fn(layers::compress_responses)
+            .layer_fn(|inner| audit::log_requests(inner, route))
+            .layer_fn(|inner| csrf::reject_cross_site(inner, route, allowed_origin.cloned()))
             .service(service_fn(move |request| dispatch::endpoint(route, request)))
     };
-    routes::router(endpoint, service_fn(dispatch::elsewhere))
+    routes::router(endpoint, service_fn(dispatch::fallback))
 }

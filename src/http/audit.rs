@@ -1,10 +1,10 @@
 //! Audit logging of HTTP requests (`docs/audit.md`). Writes are logged from their start, and denied
 //! requests when they complete.
 
-use super::answer::{Payload, TEXT};
 use super::call::{Call, without_secrets};
 use super::clients::Origin;
 use super::layers::{Inner, Request, Response};
+use super::response::{Payload, TEXT};
 use super::routes::Route;
 use futures::future::Either;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderName, USER_AGENT};
@@ -13,17 +13,17 @@ use hyper::{Method, StatusCode};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use tribune_telemetry::audit::{self, Auditor, EventType, Trail};
+use tribune_telemetry::audit::{self, AuditedOperation, Auditor, EventType};
 
 /// Middleware that records requests and their outcomes if audit logging is enabled.
-pub fn written(mut inner: impl Inner, route: &'static Route) -> impl Inner {
+pub fn log_requests(mut inner: impl Inner, route: &'static Route) -> impl Inner {
     tower::service_fn(move |request: Request| match audit::current() {
         None => Either::Left(inner.call(request)),
-        Some(auditor) => Either::Right(Box::pin(follow(inner.clone(), route, request, auditor))),
+        Some(auditor) => Either::Right(Box::pin(call_audited(inner.clone(), route, request, auditor))),
     })
 }
 
-async fn follow(
+async fn call_audited(
     mut inner: impl Inner,
     route: &'static Route,
     request: Request,
@@ -31,27 +31,27 @@ async fn follow(
 ) -> Result<Response, Infallible> {
     let (parts, body) = request.into_parts();
     let write = !matches!(parts.method, Method::GET | Method::HEAD | Method::OPTIONS);
-    let begun = match auditor.follows(EventType::Http, write) {
-        true => trail(route, &parts, auditor.clone()).await.map(Trail::begin),
+    let begun = match auditor.logs_start(EventType::Http, write) {
+        true => trail(route, &parts, auditor.clone()).await.map(AuditedOperation::begin),
         false => None,
     };
-    let Ok(answer) = inner.call(Request::from_parts(parts.clone(), body)).await;
-    let denied = matches!(answer.status(), StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED);
+    let Ok(response) = inner.call(Request::from_parts(parts.clone(), body)).await;
+    let denied = matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED);
     let trail = match begun {
         None if denied => trail(route, &parts, auditor).await,
         begun => begun,
     };
     if let Some(trail) = trail {
-        trail.end(answer.status().as_str(), &without_secrets(&parts, &refusal(&answer)));
+        trail.end(response.status().as_str(), &without_secrets(&parts, &error_message(&response)));
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Returns the message of an error response, or an empty string for other responses.
-fn refusal(answer: &Response) -> String {
-    let refused = answer.status().is_client_error() || answer.status().is_server_error();
-    match answer.body() {
-        Payload::Whole(text) if refused && answer.headers().get(CONTENT_TYPE) == Some(&TEXT) => {
+fn error_message(response: &Response) -> String {
+    let is_error = response.status().is_client_error() || response.status().is_server_error();
+    match response.body() {
+        Payload::Whole(text) if is_error && response.headers().get(CONTENT_TYPE) == Some(&TEXT) => {
             String::from_utf8_lossy(text).into_owned()
         }
         _ => String::new(),
@@ -59,7 +59,7 @@ fn refusal(answer: &Response) -> String {
 }
 
 /// Starts an audit trail for a request, or returns `None` if its parameters are malformed.
-async fn trail(route: &'static Route, parts: &Parts, auditor: Arc<Auditor>) -> Option<Trail> {
+async fn trail(route: &'static Route, parts: &Parts, auditor: Arc<Auditor>) -> Option<AuditedOperation> {
     let argument = route.argument(parts.uri.path());
     let call = Call::new(Origin::of(&parts.extensions), route, parts, &argument)?;
     let header = |name: HeaderName| {
@@ -78,5 +78,5 @@ async fn trail(route: &'static Route, parts: &Parts, auditor: Arc<Auditor>) -> O
         host: header(HOST),
         query_params,
     };
-    Some(Trail::new(auditor, EventType::Http, call.agent.accessor(&call.token()).await, request))
+    Some(AuditedOperation::new(auditor, EventType::Http, call.agent.accessor(&call.token()).await, request))
 }

@@ -2,7 +2,6 @@
 //! headers.
 
 use super::Settings;
-use super::answer::Answer;
 use super::clients::Origin;
 use super::decode::{self, shape::FieldType};
 use super::encodings::Encodings;
@@ -10,6 +9,7 @@ use super::json::Style;
 use super::layers::accepts_gzip;
 use super::params::{self, Params, unescape};
 use super::repeats::{self, Grounds};
+use super::response::ApiResponse;
 use super::routes::{self, Route};
 use super::translate::translate;
 use super::upload::{BODY_LIMIT, SMALL, Upload};
@@ -30,10 +30,10 @@ use tribune_config::RuntimeConfig;
 use tribune_filter::{Filter, Filterable};
 use tribune_rpc::{Method, Share};
 use tribune_server::{
-    Answer as ServerResponse, AnyRead, Body, Encoded, Encoding, ReadEndpoint, Shared, any_read, with_filter,
+    AnyRead, Body, Encoded, Encoding, ReadEndpoint, ReadResponse as ServerResponse, Shared, any_read, with_filter,
 };
 use tribune_telemetry::limits;
-use tribune_types::requests::{ReadRequest, Request, shown_index};
+use tribune_types::requests::{ReadRequest, Request, reported_index};
 use tribune_types::{Error, QueryMeta, QueryOptions, QuerySource, Result};
 
 /// The ACL token header.
@@ -53,7 +53,7 @@ static CACHE: HeaderName = HeaderName::from_static("x-cache");
 static AGE: HeaderName = HeaderName::from_static("age");
 
 /// Typical number of headers in the response to a read.
-const ANSWER_HEADERS: usize = 12;
+const RESPONSE_HEADER_CAPACITY: usize = 12;
 
 /// Maximum length of the path and query of a `?cached` request, in bytes. The cache holds on to the arguments of each entry.
 const MAX_CACHED_TARGET_BYTES: usize = 4 << 10;
@@ -61,7 +61,7 @@ const MAX_CACHED_TARGET_BYTES: usize = 4 << 10;
 const TOO_MANY_BODIES: &str = "Too many request bodies in flight, please try again later";
 
 /// A pending read that resolves to a response.
-pub type Reading<'c> = MapOk<BoxFuture<'c, Result<Encoded>>, fn(Encoded) -> Answer>;
+pub type ReadFuture<'c> = MapOk<BoxFuture<'c, Result<Encoded>>, fn(Encoded) -> ApiResponse>;
 
 /// Returns the name of a read's consistency mode, as response headers report it.
 pub fn consistency(options: &QueryOptions) -> &'static str {
@@ -155,9 +155,9 @@ impl<'a> Call<'a> {
     pub(crate) fn own_token(&self) -> Option<&str> {
         let header = |name: &HeaderName| self.parts.headers.get(name).and_then(|value| value.to_str().ok());
         let bearer = || {
-            let mut words = header(&hyper::header::AUTHORIZATION)?.split_whitespace();
-            words.next().filter(|scheme| scheme.eq_ignore_ascii_case("bearer"))?;
-            words.next()
+            let mut fields = header(&hyper::header::AUTHORIZATION)?.split_whitespace();
+            fields.next().filter(|scheme| scheme.eq_ignore_ascii_case("bearer"))?;
+            fields.next()
         };
         let given = self.params.get("token").filter(|token| !token.is_empty());
         given.or_else(|| header(&TOKEN).filter(|token| !token.is_empty())).or_else(bearer)
@@ -227,8 +227,8 @@ impl<'a> Call<'a> {
     /// Sets the query metadata headers.
     pub fn set_meta(&mut self, meta: &QueryMeta) {
         // Allocate only now, so that a blocked query does not hold the memory.
-        self.headers.reserve(ANSWER_HEADERS);
-        self.headers.insert(INDEX.clone(), HeaderValue::from(shown_index(meta.index)));
+        self.headers.reserve(RESPONSE_HEADER_CAPACITY);
+        self.headers.insert(INDEX.clone(), HeaderValue::from(reported_index(meta.index)));
         self.set_contact(meta);
         self.headers.insert(QUERY_BACKEND.clone(), HeaderValue::from_static("blocking-query"));
         if meta.results_filtered_by_acls {
@@ -260,11 +260,11 @@ impl<'a> Call<'a> {
     /// Returns 400 `Invalid Cache-Control header.` if the header is malformed.
     pub fn cache_options(&self, options: &mut QueryOptions) -> Result<()> {
         let control = self.parts.headers.get(hyper::header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
-        let wanted = params::cache_control(control.unwrap_or_default())?;
+        let directives = params::cache_control(control.unwrap_or_default())?;
         let target_bytes = self.parts.uri.path_and_query().map_or(0, |target| target.as_str().len());
         if self.params.has("cached") && self.settings.use_cache && target_bytes <= MAX_CACHED_TARGET_BYTES {
             options.use_cache = true;
-            (options.max_age, options.must_revalidate, options.stale_if_error) = wanted;
+            (options.max_age, options.must_revalidate, options.stale_if_error) = directives;
         }
         Ok(())
     }
@@ -301,32 +301,33 @@ impl<'a> Call<'a> {
         if M::CACHED && options.use_cache {
             return Box::pin(async move {
                 let result = self.cached::<M>(args, form).await;
-                self.describe(result, mode)
+                self.set_result_headers(result, mode)
             });
         }
         if self.translates(args.datacenter()) {
             let read = any_read::typed::<M>(args);
             return Box::pin(async move {
-                let result = self.ask(read).await.and_then(|answer| translated(answer.map(Body::into_reply), form));
-                self.describe(result, mode)
+                let result =
+                    self.query(read).await.and_then(|response| translated(response.map(Body::into_reply), form));
+                self.set_result_headers(result, mode)
             });
         }
         self.fetch_encoded(any_read::encoded::<M>(args, form), mode)
     }
 
     fn fetch_encoded(&mut self, read: Box<dyn AnyRead>, mode: Option<&'static str>) -> BoxFuture<'_, Result<Encoded>> {
-        if let Some((answer, grounds)) = repeats::answer(self, &*read) {
+        if let Some((response, grounds)) = repeats::answer(self, &*read) {
             self.grounds = Some(grounds);
-            return Box::pin(std::future::ready(self.describe(Ok(answer), mode)));
+            return Box::pin(std::future::ready(self.set_result_headers(Ok(response), mode)));
         }
         Box::pin(async move {
-            let result = self.ask(read).await.map(|answer| answer.map(Body::into_bytes));
-            self.describe(result, mode)
+            let result = self.query(read).await.map(|response| response.map(Body::into_bytes));
+            self.set_result_headers(result, mode)
         })
     }
 
     /// Sets the response headers for the result of a read.
-    fn describe(&mut self, result: Result<Encoded>, mode: Option<&'static str>) -> Result<Encoded> {
+    fn set_result_headers(&mut self, result: Result<Encoded>, mode: Option<&'static str>) -> Result<Encoded> {
         match &result {
             Ok(encoded) => {
                 self.set_meta(&encoded.meta);
@@ -341,17 +342,17 @@ impl<'a> Call<'a> {
     }
 
     /// Executes a read, and repeats it without `stale` if the result exceeds the maximum staleness.
-    async fn ask(&self, read: Box<dyn AnyRead>) -> Result<ServerResponse<Body>> {
+    async fn query(&self, read: Box<dyn AnyRead>) -> Result<ServerResponse<Body>> {
         let options = read.options();
         let bound = if options.allow_stale { options.max_stale_duration.0 } else { 0 };
         let again = (bound > 0).then(|| read.clone());
-        let answer = self.agent.ask(read).await?;
+        let response = self.agent.query(read).await?;
         match again {
-            Some(mut again) if answer.meta.last_contact.0 > bound => {
+            Some(mut again) if response.meta.last_contact.0 > bound => {
                 again.options_mut().allow_stale = false;
-                self.agent.ask(again).await
+                self.agent.query(again).await
             }
-            _ => Ok(answer),
+            _ => Ok(response),
         }
     }
 
@@ -376,15 +377,19 @@ impl<'a> Call<'a> {
     ///
     /// # Errors
     /// Returns the same errors as [`Call::fetch`].
-    pub fn read<'c, M>(&'c mut self, args: M::Args, encodings: &'c Encodings<M::Reply>) -> Reading<'c>
+    pub fn read<'c, M>(&'c mut self, args: M::Args, encodings: &'c Encodings<M::Reply>) -> ReadFuture<'c>
     where
         M: ReadEndpoint,
         <M as Method>::Args: ReadRequest,
     {
-        let shown = |encoded: Encoded| {
-            if encoded.not_found { Answer::empty(StatusCode::NOT_FOUND) } else { Answer::encoded(encoded.body) }
+        let to_response = |encoded: Encoded| {
+            if encoded.not_found {
+                ApiResponse::empty(StatusCode::NOT_FOUND)
+            } else {
+                ApiResponse::encoded(encoded.body)
+            }
         };
-        self.fetch::<M>(args, encodings).map_ok(shown)
+        self.fetch::<M>(args, encodings).map_ok(to_response)
     }
 
     /// Retains the rows that match `?filter=`.
@@ -393,15 +398,15 @@ impl<'a> Call<'a> {
     /// Returns an error if the expression is invalid.
     pub async fn filter<T: Filterable, R: Borrow<T> + Send>(&self, rows: &mut Vec<R>) -> Result<()> {
         let expression = &self.options.filter;
-        with_filter(expression, || Filter::<T>::parse(expression)?.keep(rows)).await
+        with_filter(expression, || Filter::<T>::parse(expression)?.retain(rows)).await
     }
 
     /// Responds with `value` as JSON in the requested layout.
     ///
     /// # Errors
     /// Returns the same errors as [`super::json::to_bytes`].
-    pub fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Answer> {
-        Answer::json(value, self.style)
+    pub fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<ApiResponse> {
+        ApiResponse::json(value, self.style)
     }
 
     /// Returns the request's `Content-Length`.
@@ -430,8 +435,8 @@ impl<'a> Call<'a> {
     }
 
     /// Rejects unknown tokens, unless the request may target another datacenter.
-    async fn refuse_strangers(&self) -> Result<()> {
-        if self.datacenter().is_empty() && !self.route.has(routes::ELSEWHERE) {
+    async fn reject_unknown_token(&self) -> Result<()> {
+        if self.datacenter().is_empty() && !self.route.has(routes::CROSS_DC) {
             self.authorizer().await?;
         }
         Ok(())
@@ -447,7 +452,7 @@ impl<'a> Call<'a> {
             return Err(too_large());
         }
         if announced > SMALL as u64 {
-            self.refuse_strangers().await?;
+            self.reject_unknown_token().await?;
         }
         let mut first = Bytes::new();
         let mut rest = BytesMut::new();
@@ -458,7 +463,7 @@ impl<'a> Call<'a> {
                 return Err(too_large());
             }
             if before <= SMALL && received > SMALL && announced <= SMALL as u64 {
-                self.refuse_strangers().await?;
+                self.reject_unknown_token().await?;
             }
             let share = self.share.get_or_insert_with(|| Share::of(&self.origin.client.bodies));
             if !share.resize(received) {
@@ -484,7 +489,7 @@ impl<'a> Call<'a> {
     pub async fn decode<T: DeserializeOwned + Default>(&mut self, kind: &FieldType) -> Result<T> {
         let body = self.bytes(BODY_LIMIT).await?;
         let decoded = decode::decode(&body, kind);
-        decoded.map_err(|reason| Error::bad_request(format!("Request decode failed: {}", noted(reason))))
+        decoded.map_err(|reason| Error::bad_request(format!("Request decode failed: {}", record_decode_limit(reason))))
     }
 
     /// Rejects Enterprise-only parameters and headers according to the route's flags
@@ -492,7 +497,7 @@ impl<'a> Call<'a> {
     ///
     /// # Errors
     /// Returns 400 if one is present.
-    pub fn refuse_enterprise(&self) -> Result<()> {
+    pub fn reject_enterprise(&self) -> Result<()> {
         static CASES: [(u16, &str, HeaderName, &str, &str); 2] = [
             (routes::NS, "ns", HeaderName::from_static("x-consul-namespace"), "X-Consul-Namespace", "Namespaces"),
             (
@@ -507,14 +512,14 @@ impl<'a> Call<'a> {
             if !self.route.has(*flags) {
                 continue;
             }
-            let refuse = |what: String| {
+            let reject = |what: String| {
                 Err(Error::bad_request(format!("Invalid {what} - {plural} are a Consul Enterprise feature")))
             };
             if !self.params.text(param).is_empty() {
-                return refuse(format!("query parameter: \"{param}\""));
+                return reject(format!("query parameter: \"{param}\""));
             }
             if self.parts.headers.get(header).is_some_and(|value| !value.is_empty()) {
-                return refuse(format!("header: \"{shown}\""));
+                return reject(format!("header: \"{shown}\""));
             }
         }
         Ok(())
@@ -532,16 +537,16 @@ pub(crate) fn contact_headers(headers: &mut HeaderMap, meta: &QueryMeta) {
 }
 
 /// Translates the addresses in a reply and encodes it.
-fn translated<R: Clone + 'static>(answer: Shared<R>, form: &Encoding<R>) -> Result<Encoded> {
-    let mut reply = R::clone(&answer.body);
+fn translated<R: Clone + 'static>(response: Shared<R>, form: &Encoding<R>) -> Result<Encoded> {
+    let mut reply = R::clone(&response.body);
     translate(&mut reply);
     let body = (form.encode)(&reply)?;
-    Ok(answer.map(|_| body))
+    Ok(response.map(|_| body))
 }
 
 /// Records a limit metric if the decode error is excessive depth or too many values. Returns
 /// `reason` unchanged.
-pub fn noted(reason: String) -> String {
+pub fn record_decode_limit(reason: String) -> String {
     match reason.as_str() {
         decode::TOO_DEEP => limits::HTTP_JSON_DEPTH.exceeded(),
         decode::TOO_MANY => limits::HTTP_JSON_VALUES.exceeded(),

@@ -1,12 +1,12 @@
 //! `/v1/catalog` (`spec/http-api.md` 3.5).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::decode::bodies::{CATALOG_DEREGISTER, CATALOG_REGISTER};
 use super::decode::shape::FieldType;
 use super::encodings::encodings;
-use super::health::shown_service;
-use super::routes::{DISCOVERY, EFFECTIVE, ELSEWHERE, FILTER, META, NS, PARTITION, READ, REPEATS, routes};
+use super::health::with_non_null_tags;
+use super::response::ApiResponse;
+use super::routes::{CROSS_DC, DISCOVERY, EFFECTIVE, FILTER, META, NS, PARTITION, READ, REPEATS, routes};
 use serde::Serialize;
 use std::sync::Arc;
 use tribune_rpc::method::{
@@ -24,8 +24,8 @@ use tribune_types::{DeregisterRequest, Error, Node, QueryOptions, RegisterReques
 const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META | REPEATS;
 
 routes! {
-    "/v1/catalog/register" "PUT" register, NS | ELSEWHERE;
-    "/v1/catalog/deregister" "PUT" deregister, NS | ELSEWHERE;
+    "/v1/catalog/register" "PUT" register, NS | CROSS_DC;
+    "/v1/catalog/deregister" "PUT" deregister, NS | CROSS_DC;
     "/v1/catalog/datacenters" "GET" datacenters;
     "/v1/catalog/nodes" "GET" nodes, LIST | PARTITION;
     "/v1/catalog/services" "GET" services, LIST | NS;
@@ -57,7 +57,7 @@ fn node_view(reply: &IndexedNodeServices) -> impl Serialize {
     reply.node_services.as_ref().map(|found| NodeView {
         node: found.node.clone(),
         services: found.services.as_ref().map(|services| {
-            let shown = services.iter().map(|(id, service)| (id.clone(), shown_service(service)));
+            let shown = services.iter().map(|(id, service)| (id.clone(), with_non_null_tags(service)));
             shown.collect::<std::collections::BTreeMap<_, _>>()
         }),
     })
@@ -66,19 +66,24 @@ fn node_view(reply: &IndexedNodeServices) -> impl Serialize {
 fn list_view(found: &NodeServiceList) -> impl Serialize {
     NodeView {
         node: found.node.clone(),
-        services: found.services.as_ref().map(|services| services.iter().map(shown_service).collect::<Vec<_>>()),
+        services: found.services.as_ref().map(|services| services.iter().map(with_non_null_tags).collect::<Vec<_>>()),
     }
 }
 
 /// Adds a hint to a decode error if the unknown field is the Enterprise-only `Namespace`.
-fn reword(error: Error) -> Error {
-    let hint =
-        error.text.ends_with("unknown field \"Namespace\"") || error.text.ends_with("unknown field \"namespace\"");
-    if hint { Error { text: error.text + " - Namespaces are a Consul Enterprise feature", ..error } } else { error }
+fn add_namespace_hint(error: Error) -> Error {
+    let hint = error.message.ends_with("unknown field \"Namespace\"")
+        || error.message.ends_with("unknown field \"namespace\"");
+    if hint {
+        Error { message: error.message + " - Namespaces are a Consul Enterprise feature", ..error }
+    } else {
+        error
+    }
 }
 
-async fn register(call: &mut Call<'_>) -> Result<Answer> {
-    let mut request: RegisterRequest = call.decode(&FieldType::Object(&CATALOG_REGISTER)).await.map_err(reword)?;
+async fn register(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let mut request: RegisterRequest =
+        call.decode(&FieldType::Object(&CATALOG_REGISTER)).await.map_err(add_namespace_hint)?;
     (request.create_index, request.modify_index) = (0, 0);
     if request.datacenter.is_empty() {
         request.datacenter = call.settings.datacenter.clone();
@@ -88,8 +93,9 @@ async fn register(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&true)
 }
 
-async fn deregister(call: &mut Call<'_>) -> Result<Answer> {
-    let mut request: DeregisterRequest = call.decode(&FieldType::Object(&CATALOG_DEREGISTER)).await.map_err(reword)?;
+async fn deregister(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let mut request: DeregisterRequest =
+        call.decode(&FieldType::Object(&CATALOG_DEREGISTER)).await.map_err(add_namespace_hint)?;
     if request.datacenter.is_empty() {
         request.datacenter = call.settings.datacenter.clone();
     }
@@ -100,16 +106,16 @@ async fn deregister(call: &mut Call<'_>) -> Result<Answer> {
 
 /// Lists datacenters, without blocking or query metadata. If the query options are invalid, the
 /// error message precedes the list (`spec/http-api.md` 4).
-async fn datacenters(call: &mut Call<'_>) -> Result<Answer> {
+async fn datacenters(call: &mut Call<'_>) -> Result<ApiResponse> {
     let options = call.params.options(call.settings.discovery_max_stale).and_then(|mut options| {
         call.cache_options(&mut options)?;
         Ok(options)
     });
-    let (query, complaint) = match options {
+    let (query, error) = match options {
         Ok(options) => (options, None),
-        Err(complaint) => (QueryOptions::default(), Some(complaint)),
+        Err(error) => (QueryOptions::default(), Some(error)),
     };
-    let answer = if query.use_cache {
+    let response = if query.use_cache {
         let query = QueryOptions { token: call.token(), ..query };
         let request = DcRequest { query, ..DcRequest::default() };
         let (value, hit) = call.agent.cached_call::<CatalogListDatacenters>(request).await?;
@@ -118,14 +124,14 @@ async fn datacenters(call: &mut Call<'_>) -> Result<Answer> {
     } else {
         call.json(&call.agent.call::<CatalogListDatacenters>(DcRequest::default()).await?)?
     };
-    let (Some(complaint), super::answer::Payload::Whole(list)) = (complaint, &answer.payload) else {
-        return Ok(answer);
+    let (Some(error), super::response::Payload::Whole(list)) = (error, &response.payload) else {
+        return Ok(response);
     };
-    let text = complaint.text + &String::from_utf8_lossy(list);
-    Ok(Answer::text(hyper::StatusCode::BAD_REQUEST, text))
+    let text = error.message + &String::from_utf8_lossy(list);
+    Ok(ApiResponse::text(hyper::StatusCode::BAD_REQUEST, text))
 }
 
-async fn nodes(call: &mut Call<'_>) -> Result<Answer> {
+async fn nodes(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = DcRequest {
         datacenter: call.datacenter(),
         node_meta_filters: call.params.node_meta(),
@@ -136,7 +142,7 @@ async fn nodes(call: &mut Call<'_>) -> Result<Answer> {
     call.read::<CatalogListNodes>(request, &NODES).await
 }
 
-async fn services(call: &mut Call<'_>) -> Result<Answer> {
+async fn services(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = DcRequest {
         datacenter: call.datacenter(),
         node_meta_filters: call.params.node_meta(),
@@ -168,12 +174,12 @@ pub fn service_request(call: &Call<'_>, connect: bool) -> Result<ServiceRequest>
     })
 }
 
-async fn service(call: &mut Call<'_>) -> Result<Answer> {
+async fn service(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = service_request(call, false)?;
     call.read::<CatalogServiceNodes>(request, &SERVICE_NODES).await
 }
 
-async fn connect(call: &mut Call<'_>) -> Result<Answer> {
+async fn connect(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = service_request(call, true)?;
     call.read::<CatalogServiceNodes>(request, &SERVICE_NODES).await
 }
@@ -188,20 +194,20 @@ fn node_request(call: &Call<'_>) -> Result<NodeRequest> {
     })
 }
 
-async fn node(call: &mut Call<'_>) -> Result<Answer> {
+async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = node_request(call)?;
     let found = call.fetch::<CatalogNodeServices>(request, &NODE_SERVICES).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn node_services(call: &mut Call<'_>) -> Result<Answer> {
+async fn node_services(call: &mut Call<'_>) -> Result<ApiResponse> {
     let merge_central_config = call.params.has("merge-central-config");
     let request = NodeRequest { merge_central_config, ..node_request(call)? };
     let found = call.fetch::<CatalogNodeServiceList>(request, &NODE_SERVICE_LIST).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn gateway_services(call: &mut Call<'_>) -> Result<Answer> {
+async fn gateway_services(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = ServiceRequest {
         datacenter: call.datacenter(),
         service_name: call.argument("Missing gateway name")?.to_owned(),

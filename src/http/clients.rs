@@ -2,7 +2,7 @@
 //! (`docs/limits.md`).
 
 use super::repeats::Repeats;
-use super::unread::Unread;
+use super::response_budget::ResponseBudget;
 use super::{Settings, upload};
 use hyper::http::Extensions;
 use parking_lot::Mutex;
@@ -25,11 +25,11 @@ pub struct Client {
     /// The memory budget for its request bodies.
     pub bodies: Arc<Budget>,
     /// The memory budget for responses that it has not read yet.
-    pub unread: Arc<Unread>,
+    pub unread: Arc<ResponseBudget>,
 }
 
 impl Client {
-    fn new(bodies: Arc<Budget>, unread: Arc<Unread>) -> Arc<Client> {
+    fn new(bodies: Arc<Budget>, unread: Arc<ResponseBudget>) -> Arc<Client> {
         Arc::new(Client { connections: AtomicUsize::new(0), requests: AtomicUsize::new(0), bodies, unread })
     }
 }
@@ -44,7 +44,7 @@ pub struct Clients {
 impl Clients {
     /// Creates an empty registry.
     pub fn new() -> Clients {
-        Clients { by_address: Mutex::default(), local: Client::new(upload::budget(), Unread::of_all()) }
+        Clients { by_address: Mutex::default(), local: Client::new(upload::budget(), ResponseBudget::of_all()) }
     }
 }
 
@@ -63,7 +63,7 @@ impl<'a> ConnectionSlot<'a> {
         let mut by_address = clients.by_address.lock();
         let new = || {
             let all = &clients.local;
-            Client::new(upload::budget_of_client(&all.bodies), Unread::of_client(&all.unread))
+            Client::new(upload::budget_of_client(&all.bodies), ResponseBudget::of_client(&all.unread))
         };
         let client = by_address.entry(address).or_insert_with(new).clone();
         if limit > 0 && client.connections.load(Relaxed) >= limit {
@@ -115,24 +115,24 @@ impl fmt::Display for Origin {
 }
 
 /// A permit for one in-flight request of a client IP.
-pub struct Turn(Arc<Origin>);
+pub struct RequestPermit(Arc<Origin>);
 
-impl Turn {
+impl RequestPermit {
     /// Acquires a permit, or returns `None` if the client is at its limit. Unix sockets have no
     /// limit.
-    pub fn take(origin: &Arc<Origin>) -> Option<Turn> {
-        let turn = Turn(origin.clone());
+    pub fn take(origin: &Arc<Origin>) -> Option<RequestPermit> {
+        let permit = RequestPermit(origin.clone());
         let before = origin.client.requests.fetch_add(1, Relaxed);
         let fits = || {
-            let most = origin.agent.config().limits.http_max_conns_per_client * REQUESTS_PER_CONNECTION;
-            before < most || most == 0
+            let limit = origin.agent.config().limits.http_max_conns_per_client * REQUESTS_PER_CONNECTION;
+            before < limit || limit == 0
         };
         // Fast path: one connection's worth is always allowed, without loading the configuration.
-        (origin.address.is_none() || before < REQUESTS_PER_CONNECTION || fits()).then_some(turn)
+        (origin.address.is_none() || before < REQUESTS_PER_CONNECTION || fits()).then_some(permit)
     }
 }
 
-impl Drop for Turn {
+impl Drop for RequestPermit {
     fn drop(&mut self) {
         self.0.client.requests.fetch_sub(1, Relaxed);
     }

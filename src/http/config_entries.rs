@@ -1,11 +1,11 @@
 //! `/v1/config` (`spec/mesh.md` 1).
 
-use super::answer::Answer;
-use super::call::{Call, noted};
+use super::call::{Call, record_decode_limit};
 use super::decode::decode;
 use super::decode::shape::FieldType;
 use super::encodings::encodings;
 use super::params::parse_uint;
+use super::response::ApiResponse;
 use super::routes::{FILTER, NS, READ, routes};
 use super::upload::BODY_LIMIT;
 use serde_json::{Map, Value, json};
@@ -14,7 +14,7 @@ use tribune_mesh::{ConfigEntry, Kind};
 use tribune_rpc::method::{
     ConfigEntryApply, ConfigEntryDelete, ConfigEntryGet, ConfigEntryList, ConfigEntryResolvedExports,
 };
-use tribune_server::{beside_others, check_entry_write};
+use tribune_server::{check_entry_write, run_offloaded};
 use tribune_types::mesh::{ConfigEntryQuery, ResolvedExports};
 use tribune_types::requests::DcRequest;
 use tribune_types::{Error, Result, go_quote};
@@ -57,15 +57,15 @@ async fn authorize(call: &Call<'_>, entry: &ConfigEntry) -> Result<()> {
     check_entry_write(&call.authorizer().await?, entry)
 }
 
-async fn write(call: &mut Call<'_>) -> Result<Answer> {
+async fn write(call: &mut Call<'_>) -> Result<ApiResponse> {
     let body = call.bytes(BODY_LIMIT).await?;
     let invalid = |why: String| Error::bad_request(format!("Request decoding failed: {why}"));
-    let raw: Map<String, Value> = decode(&body, &FieldType::AnyMap).map_err(noted).map_err(invalid)?;
+    let raw: Map<String, Value> = decode(&body, &FieldType::AnyMap).map_err(record_decode_limit).map_err(invalid)?;
     let entry = if body.len() > LARGE_BODY_BYTES {
         let is_identity = |key: &str| key.eq_ignore_ascii_case("kind") || key.eq_ignore_ascii_case("name");
         let identity = raw.iter().filter(|(key, _)| is_identity(key)).map(|(key, value)| (key.clone(), value.clone()));
         authorize(call, &ConfigEntry::read(Value::Object(identity.collect())).map_err(invalid)?).await?;
-        beside_others(|| ConfigEntry::read(Value::Object(raw))).await
+        run_offloaded(|| ConfigEntry::read(Value::Object(raw))).await
     } else {
         ConfigEntry::read(Value::Object(raw))
     };
@@ -75,7 +75,7 @@ async fn write(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&done)
 }
 
-async fn entries(call: &mut Call<'_>) -> Result<Answer> {
+async fn entries(call: &mut Call<'_>) -> Result<ApiResponse> {
     match (call.method(), call.rest.split_once('/')) {
         ("GET", Some((kind, name))) => read(call, kind, name).await,
         ("GET", None) => list(call).await,
@@ -93,21 +93,21 @@ fn query(call: &Call<'_>, kind: &str, name: &str) -> ConfigEntryQuery {
     }
 }
 
-async fn read(call: &mut Call<'_>, kind: &str, name: &str) -> Result<Answer> {
+async fn read(call: &mut Call<'_>, kind: &str, name: &str) -> Result<ApiResponse> {
     let found = call.fetch::<ConfigEntryGet>(query(call, kind, name), &ENTRY).await?;
     if found.not_found {
         let (kind, name) = (go_quote(kind), go_quote(name));
         return Err(Error::not_found(format!("Config entry not found for {kind} / {name}")));
     }
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn list(call: &mut Call<'_>) -> Result<Answer> {
+async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     let found = call.fetch::<ConfigEntryList>(query(call, call.rest, ""), &ENTRIES).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn delete(call: &Call<'_>, kind: &str, name: &str) -> Result<Answer> {
+async fn delete(call: &Call<'_>, kind: &str, name: &str) -> Result<ApiResponse> {
     let mut entry = Kind::parse(kind).map_err(Error::bad_request)?.empty();
     entry.set_name(name);
     let (request, is_cas) = request(call, entry, [ConfigEntryOp::Delete, ConfigEntryOp::DeleteCas])?;
@@ -117,8 +117,8 @@ async fn delete(call: &Call<'_>, kind: &str, name: &str) -> Result<Answer> {
 }
 
 /// Lists the services exported to other clusters.
-async fn exports(call: &mut Call<'_>) -> Result<Answer> {
+async fn exports(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     let found = call.fetch::<ConfigEntryResolvedExports>(request, &EXPORTS).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }

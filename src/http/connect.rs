@@ -1,11 +1,11 @@
 //! `/v1/connect/ca` and the agent's view of it (`spec/mesh.md` 6, 7).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::decode::bodies::CA_CONFIGURATION;
 use super::decode::shape::FieldType;
 use super::encodings::encodings;
 use super::params::parse_bool;
+use super::response::ApiResponse;
 use super::routes::{READ, routes};
 use bytes::Bytes;
 use hyper::header::HeaderValue;
@@ -112,7 +112,7 @@ fn chain(reply: &IndexedCaRoots) -> String {
     reply.roots.iter().map(|root| root.root_cert.clone() + &below(root)).collect()
 }
 
-async fn roots(call: &mut Call<'_>) -> Result<Answer> {
+async fn roots(call: &mut Call<'_>) -> Result<ApiResponse> {
     let pem = match call.params.get("pem") {
         None => false,
         Some(text) => {
@@ -121,22 +121,22 @@ async fn roots(call: &mut Call<'_>) -> Result<Answer> {
     };
     if pem {
         let reply = call.agent.call::<ConnectCaRoots>(request(call)).await?;
-        return Ok(Answer { content_type: Some(PEM), ..Answer::encoded(Bytes::from(chain(&reply))) });
+        return Ok(ApiResponse { content_type: Some(PEM), ..ApiResponse::encoded(Bytes::from(chain(&reply))) });
     }
     let found = call.fetch::<ConnectCaRoots>(request(call), &ROOTS).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
 /// Returns the CA roots, always from the agent cache.
-async fn agent_roots(call: &mut Call<'_>) -> Result<Answer> {
+async fn agent_roots(call: &mut Call<'_>) -> Result<ApiResponse> {
     let (value, hit) = call.agent.cached::<ConnectCaRoots>(request(call)).await?;
     call.set_cache(hit);
     let encoded = value.encoded(ROOTS.form(call.style, call.gzip))?;
     call.set_meta(&encoded.meta);
-    Ok(Answer::encoded(encoded.body))
+    Ok(ApiResponse::encoded(encoded.body))
 }
 
-async fn configuration(call: &mut Call<'_>) -> Result<Answer> {
+async fn configuration(call: &mut Call<'_>) -> Result<ApiResponse> {
     if call.method() == "GET" {
         let config = call.agent.call::<ConnectCaConfigurationGet>(request(call)).await?;
         return call.json(&ConfigurationView {
@@ -157,5 +157,5 @@ async fn configuration(call: &mut Call<'_>) -> Result<Answer> {
         ..CaRequest::default()
     };
     call.agent.call::<ConnectCaConfigurationSet>(request).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }

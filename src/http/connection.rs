@@ -9,8 +9,8 @@
 //! To send the response, a new hyper connection is created and fed a short synthetic request. It is
 //! torn down again once the response is written, so all responses reuse the same few buffers.
 
-use super::connection_times::{Requests, Watched};
-use super::layers::Answers;
+use super::layers::InfallibleService;
+use super::timeouts::{RequestTracker, TimeoutStream};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, poll_fn};
@@ -53,15 +53,15 @@ pub struct Protocols {
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Synthetic requests that make hyper send a parked response, with and without keep-alive.
-const AGAIN: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
-const AGAIN_AND_CLOSE: &[u8] = b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n";
+const RESUME_REQUEST: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
+const RESUME_AND_CLOSE_REQUEST: &[u8] = b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n";
 
 /// Size of the stack buffer for the first read. Most requests fit.
-const USUAL_REQUEST: usize = 512;
+const TYPICAL_REQUEST_BYTES: usize = 512;
 
 /// Writes up to this size are copied into one buffer, because `writev` takes the kernel's slower
 /// file path.
-const SHORT_ANSWER: usize = 4096;
+const MAX_COALESCED_BYTES: usize = 4096;
 
 /// Serves a connection until it ends or the listeners close. This is not an `async fn`, whose
 /// future would store the arguments twice.
@@ -70,8 +70,8 @@ const SHORT_ANSWER: usize = 4096;
 /// Returns an error if the client violates the protocol or disconnects.
 pub fn serve<'a, S, B>(
     protocols: &'a Protocols,
-    stream: Watched<S>,
-    api: impl Answers<Incoming, B>,
+    stream: TimeoutStream<S>,
+    api: impl InfallibleService<Incoming, B>,
     mut phase: watch::Receiver<Phase>,
 ) -> BoxFuture<'a, hyper::Result<()>>
 where
@@ -92,20 +92,20 @@ where
             Ok(false) => {}
             Err(_) => return Ok(()),
         }
-        let awaited = Mutex::new(Awaited::Nothing);
-        let answered = || poll_fn(|cx| awaited.lock().poll(cx));
-        let written = || answered().map(|(answer, _)| Ok::<_, Infallible>(answer));
+        let parked = Mutex::new(ParkState::Idle);
+        let ready = || poll_fn(|cx| parked.lock().poll(cx));
+        let written = || ready().map(|(response, _)| Ok::<_, Infallible>(response));
         let service = |request: Request<Incoming>| {
-            if matches!(*awaited.lock(), Awaited::Here(_)) {
+            if matches!(*parked.lock(), ParkState::Ready(_)) {
                 return Either::Left(written());
             }
-            if !may_wait(&request) {
-                *awaited.lock() = Awaited::Nothing;
+            if !can_park(&request) {
+                *parked.lock() = ParkState::Idle;
                 return Either::Right(api.lock().call(request));
             }
-            let closes = request.headers().get_all(CONNECTION).iter().any(says_close);
-            let answer = api.lock().call(detached(request)).map(|Ok(answer)| answer).boxed();
-            *awaited.lock() = Awaited::Coming { answer, closes };
+            let closes = request.headers().get_all(CONNECTION).iter().any(has_close_option);
+            let response = api.lock().call(detached(request)).map(|Ok(response)| response).boxed();
+            *parked.lock() = ParkState::Pending { response, closes };
             Either::Left(written())
         };
         let mut now = Phase::Open;
@@ -116,7 +116,7 @@ where
                 loop {
                     let ended_or_waiting = poll_fn(|cx| match connection.poll_unpin(cx) {
                         Poll::Ready(ended) => Poll::Ready(Some(ended)),
-                        Poll::Pending if awaited.lock().needs_no_buffers(&requests) => Poll::Ready(None),
+                        Poll::Pending if parked.lock().needs_no_buffers(&requests) => Poll::Ready(None),
                         Poll::Pending => Poll::Pending,
                     });
                     tokio::select! {
@@ -135,26 +135,26 @@ where
                         },
                     }
                 }
-                taken_back(*connection)
+                into_stream(*connection)
             };
-            if matches!(*awaited.lock(), Awaited::Given) {
-                *awaited.lock() = Awaited::Nothing;
-                let goes_on = tokio::select! {
+            if matches!(*parked.lock(), ParkState::Sent) {
+                *parked.lock() = ParkState::Idle;
+                let keep_alive = tokio::select! {
                     biased;
-                    heard = stream.hear() => heard,
+                    readable = stream.wait_readable() => readable,
                     _ = phase.wait_for(|phase| *phase != Phase::Open) => false,
                 };
-                if goes_on && now == Phase::Open {
+                if keep_alive && now == Phase::Open {
                     continue;
                 }
                 // The client may already have disconnected.
                 let _ = stream.shutdown().await;
                 return Ok(());
             }
-            let (answer, closes) = loop {
+            let (response, closes) = loop {
                 tokio::select! {
                     biased;
-                    answered = answered() => break answered,
+                    result = ready() => break result,
                     () = stream.closed() => return Ok(()),
                     changed = phase.wait_for(|phase| *phase != now) => match changed.map(|phase| *phase) {
                         Ok(Phase::Closing) => now = Phase::Closing,
@@ -162,16 +162,20 @@ where
                     },
                 }
             };
-            *awaited.lock() = Awaited::Here(answer);
-            stream.put_back(if closes || *phase.borrow() != Phase::Open { AGAIN_AND_CLOSE } else { AGAIN });
+            *parked.lock() = ParkState::Ready(response);
+            stream.put_back(if closes || *phase.borrow() != Phase::Open {
+                RESUME_AND_CLOSE_REQUEST
+            } else {
+                RESUME_REQUEST
+            });
         }
     })
 }
 
 async fn serve_http2<S, B>(
     protocols: &Protocols,
-    stream: Rewound<Watched<S>>,
-    api: Mutex<impl Answers<Incoming, B>>,
+    stream: Rewound<TimeoutStream<S>>,
+    api: Mutex<impl InfallibleService<Incoming, B>>,
     mut phase: watch::Receiver<Phase>,
 ) -> hyper::Result<()>
 where
@@ -192,7 +196,7 @@ where
 
 /// Tears down a flushed connection and returns its stream, with any bytes hyper read ahead put
 /// back.
-fn taken_back<S, A, B>(connection: http1::Connection<TokioIo<Rewound<S>>, A>) -> Rewound<S>
+fn into_stream<S, A, B>(connection: http1::Connection<TokioIo<Rewound<S>>, A>) -> Rewound<S>
 where
     S: AsyncRead + AsyncWrite + Unpin,
     A: HttpService<Incoming, ResBody = B, Error: Into<Box<dyn Error + Send + Sync>>>,
@@ -205,17 +209,18 @@ where
 }
 
 /// Returns whether a request can be parked: an HTTP/1.1 blocking query without a body.
-fn may_wait(request: &Request<Incoming>) -> bool {
-    let asks = |query: &str| query.split('&').any(|pair| pair.starts_with("index=") || pair.starts_with("hash="));
+fn can_park(request: &Request<Incoming>) -> bool {
+    let is_blocking =
+        |query: &str| query.split('&').any(|pair| pair.starts_with("index=") || pair.starts_with("hash="));
     request.method() == Method::GET
         && request.version() == Version::HTTP_11
         && request.body().is_end_stream()
-        && request.uri().query().is_some_and(asks)
+        && request.uri().query().is_some_and(is_blocking)
 }
 
 /// Returns whether a `Connection` header contains the `close` option (RFC 9110 7.6.1).
-fn says_close(value: &HeaderValue) -> bool {
-    value.to_str().is_ok_and(|words| words.split(',').any(|word| word.trim().eq_ignore_ascii_case("close")))
+fn has_close_option(value: &HeaderValue) -> bool {
+    value.to_str().is_ok_and(|options| options.split(',').any(|option| option.trim().eq_ignore_ascii_case("close")))
 }
 
 /// Copies the URI and header values, which would otherwise keep hyper's whole read buffer alive.
@@ -233,38 +238,38 @@ fn detached(mut request: Request<Incoming>) -> Request<Incoming> {
 
 /// The state of a connection's blocking query.
 #[derive(Default)]
-enum Awaited<B> {
+enum ParkState<B> {
     #[default]
-    Nothing,
+    Idle,
     /// The handler is running. `closes` is set if the connection must close after the response.
-    Coming { answer: BoxFuture<'static, Response<B>>, closes: bool },
+    Pending { response: BoxFuture<'static, Response<B>>, closes: bool },
     /// The response is ready to be written.
-    Here(Response<B>),
+    Ready(Response<B>),
     /// The response was handed to hyper, and no request has arrived since.
-    Given,
+    Sent,
 }
 
-impl<B> Awaited<B> {
+impl<B> ParkState<B> {
     /// Returns whether hyper is idle until the response or the next request arrives.
-    fn needs_no_buffers(&self, requests: &Requests) -> bool {
+    fn needs_no_buffers(&self, requests: &RequestTracker) -> bool {
         match self {
-            Awaited::Coming { .. } => !requests.is_sending(),
-            Awaited::Given => requests.is_idle(),
-            Awaited::Nothing | Awaited::Here(_) => false,
+            ParkState::Pending { .. } => !requests.is_sending(),
+            ParkState::Sent => requests.is_idle(),
+            ParkState::Idle | ParkState::Ready(_) => false,
         }
     }
 
     /// Polls for the response and whether the connection closes after it.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<(Response<B>, bool)> {
-        if let Awaited::Coming { answer, closes } = self {
-            let answered = (ready!(answer.as_mut().poll(cx)), *closes);
-            *self = Awaited::Nothing;
-            return Poll::Ready(answered);
+        if let ParkState::Pending { response, closes } = self {
+            let result = (ready!(response.as_mut().poll(cx)), *closes);
+            *self = ParkState::Idle;
+            return Poll::Ready(result);
         }
         match std::mem::take(self) {
-            Awaited::Here(answer) => {
-                *self = Awaited::Given;
-                Poll::Ready((answer, false))
+            ParkState::Ready(response) => {
+                *self = ParkState::Sent;
+                Poll::Ready((response, false))
             }
             _ => Poll::Pending,
         }
@@ -285,11 +290,11 @@ impl<S: AsyncRead + Unpin> Rewound<S> {
     }
 
     /// Waits for data without holding a heap buffer. Returns false on EOF or error.
-    fn hear(&mut self) -> impl Future<Output = bool> {
+    fn wait_readable(&mut self) -> impl Future<Output = bool> {
         poll_fn(|cx| {
             if self.before.is_empty() {
-                let mut room = [0; USUAL_REQUEST];
-                let mut read = ReadBuf::new(&mut room);
+                let mut buffer = [0; TYPICAL_REQUEST_BYTES];
+                let mut read = ReadBuf::new(&mut buffer);
                 if ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read)).is_ok() {
                     self.put_back(read.filled());
                 }
@@ -313,7 +318,7 @@ impl<S: AsyncRead + Unpin> Rewound<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> Rewound<Watched<S>> {
+impl<S: AsyncRead + Unpin> Rewound<TimeoutStream<S>> {
     /// Completes when the client disconnects. If it sends data instead, that is buffered and a
     /// disconnect is no longer detected.
     async fn closed(&mut self) {
@@ -353,10 +358,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Rewound<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if slices.iter().map(|slice| slice.len()).sum::<usize>() > SHORT_ANSWER {
+        if slices.iter().map(|slice| slice.len()).sum::<usize>() > MAX_COALESCED_BYTES {
             return Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
         }
-        let mut whole = SmallVec::<[u8; SHORT_ANSWER]>::new();
+        let mut whole = SmallVec::<[u8; MAX_COALESCED_BYTES]>::new();
         slices.iter().for_each(|slice| whole.extend_from_slice(slice));
         self.poll_write(cx, &whole)
     }
@@ -376,7 +381,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Rewound<S> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::connection_times::ConnectionTimes;
+    use super::super::timeouts::ConnectionTimeouts;
     use super::*;
     use http_body_util::Full;
     use std::sync::Arc;
@@ -396,22 +401,22 @@ mod tests {
     impl Served {
         fn new() -> Served {
             let (client, stream) = duplex(1000);
-            let (told, requests) = mpsc::unbounded_channel();
+            let (seen_tx, requests) = mpsc::unbounded_channel();
             let (phase, phases) = watch::channel(Phase::Open);
             let api = service_fn(move |request: Request<Incoming>| {
-                let (answer, mut answers) = mpsc::channel(1);
+                let (response, mut responses) = mpsc::channel(1);
                 let headers = request.headers().iter().map(|(name, value)| format!(" {name}={value:?}"));
                 let seen = format!("{}{}", request.uri(), headers.collect::<String>());
-                told.send((seen, answer)).expect("the test listens");
+                seen_tx.send((seen, response)).expect("the test listens");
                 async move {
-                    let text: &str = answers.recv().await.expect("the test responds");
+                    let text: &str = responses.recv().await.expect("the test responds");
                     Ok::<_, Infallible>(Response::new(Full::new(Bytes::from_static(text.as_bytes()))))
                 }
             });
             let ended = tokio::spawn(async move {
                 let protocols =
                     Protocols { http1: http1::Builder::new(), http2: http2::Builder::new(TokioExecutor::new()) };
-                let stream = Watched::new(stream, ConnectionTimes::default(), Arc::default());
+                let stream = TimeoutStream::new(stream, ConnectionTimeouts::default(), Arc::default());
                 serve(&protocols, stream, api, phases).await
             });
             Served { client, requests, phase, ended }
@@ -428,47 +433,47 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_that_were_waited_for_keep_their_order_and_their_connection() {
+    async fn parked_responses_keep_their_order_and_connection() {
         let mut served = Served::new();
         let both = b"GET /a?index=1 HTTP/1.1\r\nx: y\r\n\r\nGET /b?index=2 HTTP/1.1\r\n\r\n";
         served.client.write_all(both).await.expect("sent");
         for (path, text) in [("/a?index=1 x=\"y\"", "one"), ("/b?index=2", "two")] {
-            let (seen, answer) = served.requests.recv().await.expect("a request");
+            let (seen, response) = served.requests.recv().await.expect("a request");
             assert_eq!(seen, path);
             tokio::task::yield_now().await;
-            answer.send(text).await.expect("it waits");
+            response.send(text).await.expect("it waits");
             served.reads(&format!("\r\n\r\n{text}")).await;
         }
         served.client.write_all(b"GET /c?hash=3 HTTP/1.1\r\nconnection: close\r\n\r\n").await.expect("sent");
-        let (_, answer) = served.requests.recv().await.expect("a request");
-        answer.send("three").await.expect("it waits");
+        let (_, response) = served.requests.recv().await.expect("a request");
+        response.send("three").await.expect("it waits");
         served.reads("\r\nconnection: close\r\n").await;
         served.ended.await.expect("a task").expect("a clean end");
     }
 
     #[tokio::test]
-    async fn after_an_answer_that_was_waited_for_any_request_may_follow_in_any_pieces() {
+    async fn request_after_a_parked_response_may_be_split_anywhere() {
         let mut served = Served::new();
-        let next = format!("GET /{} HTTP/1.1\r\n\r\n", "b".repeat(USUAL_REQUEST));
+        let next = format!("GET /{} HTTP/1.1\r\n\r\n", "b".repeat(TYPICAL_REQUEST_BYTES));
         // Larger than the connection's buffer.
         let long = &*format!("{}end", "x".repeat(3000)).leak();
         for cut in [0, 1, 100, next.len() - 1, next.len()] {
             let (early, late) = next.as_bytes().split_at(cut);
             served.client.write_all(b"GET /a?index=1 HTTP/1.1\r\n\r\n").await.expect("sent");
-            let (_, answer) = served.requests.recv().await.expect("a request");
+            let (_, response) = served.requests.recv().await.expect("a request");
             served.client.write_all(early).await.expect("sent");
-            answer.send(long).await.expect("it waits");
+            response.send(long).await.expect("it waits");
             served.reads(long).await;
             served.client.write_all(late).await.expect("sent");
-            let (seen, answer) = served.requests.recv().await.expect("a request");
-            assert_eq!(seen.len(), 1 + USUAL_REQUEST);
-            answer.send("next").await.expect("it waits");
+            let (seen, response) = served.requests.recv().await.expect("a request");
+            assert_eq!(seen.len(), 1 + TYPICAL_REQUEST_BYTES);
+            response.send("next").await.expect("it waits");
             served.reads("next").await;
         }
     }
 
     #[tokio::test]
-    async fn a_connection_that_rests_after_its_answer_ends_at_a_stop() {
+    async fn idle_parked_connection_closes_on_shutdown() {
         let mut served = Served::new();
         served.client.write_all(b"GET /?index=1 HTTP/1.1\r\n\r\n").await.expect("sent");
         served.requests.recv().await.expect("a request").1.send("last").await.expect("it waits");
@@ -478,33 +483,33 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn close_is_one_word_of_several() {
+    async fn close_is_found_among_several_connection_options() {
         let mut served = Served::new();
         served.client.write_all(b"GET /?index=1 HTTP/1.1\r\nconnection: TE, Close\r\n\r\n").await.expect("sent");
-        let (_, answer) = served.requests.recv().await.expect("a request");
-        answer.send("last").await.expect("it waits");
+        let (_, response) = served.requests.recv().await.expect("a request");
+        response.send("last").await.expect("it waits");
         served.reads("last").await;
         served.ended.await.expect("a task").expect("a clean end");
     }
 
     #[tokio::test]
-    async fn a_client_that_goes_away_is_not_waited_for() {
+    async fn disconnect_cancels_the_parked_query() {
         let mut served = Served::new();
         served.client.write_all(b"GET /?index=1 HTTP/1.1\r\n\r\n").await.expect("sent");
-        let (_, answer) = served.requests.recv().await.expect("a request");
+        let (_, response) = served.requests.recv().await.expect("a request");
         drop(served.client);
-        answer.closed().await;
+        response.closed().await;
         let _ = served.ended.await.expect("a task");
     }
 
     #[tokio::test]
-    async fn what_waits_at_a_stop_is_answered_and_then_the_connection_ends() {
+    async fn shutdown_completes_the_parked_query_then_closes() {
         let mut served = Served::new();
         served.client.write_all(b"GET /?index=1 HTTP/1.1\r\n\r\n").await.expect("sent");
-        let (_, answer) = served.requests.recv().await.expect("a request");
+        let (_, response) = served.requests.recv().await.expect("a request");
         served.phase.send_replace(Phase::Closing);
         tokio::task::yield_now().await;
-        answer.send("last").await.expect("it waits");
+        response.send("last").await.expect("it waits");
         served.reads("last").await;
         served.ended.await.expect("a task").expect("a clean end");
     }

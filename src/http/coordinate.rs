@@ -1,10 +1,10 @@
 //! `/v1/coordinate` (`spec/http-api.md` 3.11).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::decode::bodies::COORDINATE_UPDATE;
 use super::decode::shape::FieldType;
 use super::encodings::encodings;
+use super::response::ApiResponse;
 use super::routes::{META, NS, PARTITION, READ, routes};
 use hyper::StatusCode;
 use tribune_rpc::method::{CoordinateListDatacenters, CoordinateListNodes, CoordinateNode, CoordinateUpdate};
@@ -30,21 +30,21 @@ fn segment(reply: &IndexedCoordinates, default: bool) -> Vec<&NodeCoordinate> {
     reply.coordinates.iter().filter(|row| row.segment.is_empty() == default).collect()
 }
 
-fn refuse_disabled(call: &Call<'_>) -> Result<()> {
+fn require_enabled(call: &Call<'_>) -> Result<()> {
     if call.config().disable_coordinates {
         return Err(Error::with_status(401, "Coordinate support disabled"));
     }
     Ok(())
 }
 
-async fn datacenters(call: &mut Call<'_>) -> Result<Answer> {
-    refuse_disabled(call)?;
+async fn datacenters(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_enabled(call)?;
     let maps = call.agent.call::<CoordinateListDatacenters>(DcRequest::default()).await?;
     call.json(&maps)
 }
 
-async fn nodes(call: &mut Call<'_>) -> Result<Answer> {
-    refuse_disabled(call)?;
+async fn nodes(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_enabled(call)?;
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     let encodings = match call.params.get("segment") {
         None => &ALL,
@@ -52,31 +52,31 @@ async fn nodes(call: &mut Call<'_>) -> Result<Answer> {
         Some(_) => &OTHER_SEGMENT,
     };
     let found = call.fetch::<CoordinateListNodes>(request, encodings).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn node(call: &mut Call<'_>) -> Result<Answer> {
-    refuse_disabled(call)?;
+async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_enabled(call)?;
     let request = NodeRequest {
         datacenter: call.datacenter(),
         node: call.argument("Missing node name")?.to_owned(),
         query: call.read_options(),
         ..NodeRequest::default()
     };
-    let answer = call.read::<CoordinateNode>(request, &ALL).await?;
-    if answer.status == StatusCode::NOT_FOUND {
+    let response = call.read::<CoordinateNode>(request, &ALL).await?;
+    if response.status == StatusCode::NOT_FOUND {
         call.clear_meta();
     }
-    Ok(answer)
+    Ok(response)
 }
 
-async fn update(call: &mut Call<'_>) -> Result<Answer> {
-    refuse_disabled(call)?;
+async fn update(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_enabled(call)?;
     let mut request: CoordinateUpdateRequest = call.decode(&FieldType::Object(&COORDINATE_UPDATE)).await?;
     if !call.params.datacenter().is_empty() {
         request.datacenter = call.datacenter();
     }
     request.token = call.token();
     call.agent.call::<CoordinateUpdate>(request).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }

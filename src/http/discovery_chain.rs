@@ -1,10 +1,10 @@
 //! `/v1/discovery-chain` (`spec/mesh.md` 10).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::decode::decode;
 use super::decode::shape::FieldType;
 use super::encodings::encodings;
+use super::response::ApiResponse;
 use super::routes::{EFFECTIVE, META, NS, READ, routes};
 use super::upload::BODY_LIMIT;
 use serde::Serialize;
@@ -39,7 +39,7 @@ async fn overrides(call: &mut Call<'_>) -> Result<Overrides> {
     }
 }
 
-async fn chain(call: &mut Call<'_>) -> Result<Answer> {
+async fn chain(call: &mut Call<'_>) -> Result<ApiResponse> {
     let name = call.rest.to_owned();
     if name.is_empty() {
         return Err(Error::bad_request("Missing chain name"));
@@ -56,5 +56,5 @@ async fn chain(call: &mut Call<'_>) -> Result<Answer> {
         ..DiscoveryChainRequest::default()
     };
     let found = call.fetch::<DiscoveryChainGet>(request, &CHAIN).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }

@@ -2,13 +2,13 @@
 //! result to a response (`spec/http-api.md` 1.2 to 1.5).
 
 use super::Settings;
-use super::answer::{self, Answer, Payload};
 use super::call::{Call, redact, without_secrets};
 use super::clients::Origin;
 use super::errors;
 use super::layers::{Request, Response};
 use super::pages;
 use super::params::unescape;
+use super::response::{self, ApiResponse, Payload};
 use super::routes::{self, Route};
 use super::upload::Upload;
 use futures::future::BoxFuture;
@@ -33,15 +33,15 @@ pub fn endpoint(route: &'static Route, request: Request) -> BoxFuture<'static, R
     Box::pin(async move {
         let argument = route.argument(parts.uri.path());
         let Some(mut call) = Call::new(&origin, route, &parts, &argument) else {
-            return Ok(finish(Answer::empty(StatusCode::INTERNAL_SERVER_ERROR), HeaderMap::new()));
+            return Ok(finish(ApiResponse::empty(StatusCode::INTERNAL_SERVER_ERROR), HeaderMap::new()));
         };
         call.body = body;
-        let answer = respond(&mut call).await.unwrap_or_else(|error| {
+        let reply = respond(&mut call).await.unwrap_or_else(|error| {
             let status = errors::status(&error);
             log_error(&call, status, &error);
-            Answer::text(status, error.text)
+            ApiResponse::text(status, error.message)
         });
-        let mut response = finish(answer, std::mem::take(&mut call.headers));
+        let mut response = finish(reply, std::mem::take(&mut call.headers));
         if let Some(grounds) = call.grounds.take() {
             response.extensions_mut().insert(grounds);
         }
@@ -50,13 +50,13 @@ pub fn endpoint(route: &'static Route, request: Request) -> BoxFuture<'static, R
 }
 
 /// Handles a request that matches no endpoint.
-pub async fn elsewhere(request: Request) -> Result<Response, Infallible> {
+pub async fn fallback(request: Request) -> Result<Response, Infallible> {
     let (parts, _) = request.into_parts();
     let settings = &Origin::of(&parts.extensions).settings;
     let path = unescape(parts.uri.path());
-    Ok(match settings.refuse_unprintable && has_unprintable(&path) {
-        true => finish(Answer::empty(StatusCode::BAD_REQUEST), HeaderMap::new()),
-        false => pages::answer(settings, &parts, &path),
+    Ok(match settings.reject_unprintable && has_unprintable(&path) {
+        true => finish(ApiResponse::empty(StatusCode::BAD_REQUEST), HeaderMap::new()),
+        false => pages::respond_unrouted(settings, &parts, &path),
     })
 }
 
@@ -73,45 +73,45 @@ pub fn redirect(parts: &Parts, path: &str) -> Response {
     }
     let reads = matches!(parts.method.as_str(), "GET" | "HEAD");
     let status = if reads { StatusCode::MOVED_PERMANENTLY } else { StatusCode::TEMPORARY_REDIRECT };
-    let mut answer = Answer::empty(status);
+    let mut reply = ApiResponse::empty(status);
     if reads {
-        let shown = target
+        let escaped = target
             .replace('&', "&amp;")
             .replace('<', "&lt;")
             .replace('>', "&gt;")
             .replace('"', "&#34;")
             .replace('\'', "&#39;");
-        answer = Answer::text(answer.status, format!("<a href=\"{shown}\">Moved Permanently</a>.\n\n"));
-        answer.content_type = Some(answer::HTML);
+        reply = ApiResponse::text(reply.status, format!("<a href=\"{escaped}\">Moved Permanently</a>.\n\n"));
+        reply.content_type = Some(response::HTML);
     }
-    finish(answer, headers)
+    finish(reply, headers)
 }
 
 /// Runs the common checks and then the handler.
-async fn respond(call: &mut Call<'_>) -> Result<Answer> {
+async fn respond(call: &mut Call<'_>) -> Result<ApiResponse> {
     let (settings, route, parts) = (call.settings, call.route, call.parts);
     if is_blocked(settings, route.path, call.rest) {
         limits::BLOCKED_ENDPOINTS.exceeded();
-        return Ok(Answer::text(StatusCode::FORBIDDEN, "Endpoint is blocked by agent configuration"));
+        return Ok(ApiResponse::text(StatusCode::FORBIDDEN, "Endpoint is blocked by agent configuration"));
     }
     let method = parts.method.as_str();
     if !route.has(routes::OWN_METHODS) && (method == "OPTIONS" || !route.allows(method)) {
         let allow = format!("OPTIONS,{}", route.methods);
         call.headers.insert(header::ALLOW, HeaderValue::from_str(&allow).expect("methods are header text"));
         return Ok(match method {
-            "OPTIONS" => Answer::empty(StatusCode::OK),
-            method => Answer::text(StatusCode::METHOD_NOT_ALLOWED, format!("method {method} not allowed")),
+            "OPTIONS" => ApiResponse::empty(StatusCode::OK),
+            method => ApiResponse::text(StatusCode::METHOD_NOT_ALLOWED, format!("method {method} not allowed")),
         });
     }
     if method != "GET" && !may_write(settings, call.origin.address) {
         limits::WRITE_NETWORKS.exceeded();
-        return Ok(Answer::text(StatusCode::FORBIDDEN, "Access is restricted"));
+        return Ok(ApiResponse::text(StatusCode::FORBIDDEN, "Access is restricted"));
     }
     if method == "GET" && call.body.is_some() {
         let url = redact(&parts.uri);
         tracing::warn!(target: "agent.http", %url, "GET request has a non-empty body that will be ignored");
     }
-    call.refuse_enterprise()?;
+    call.reject_enterprise()?;
     if route.has(routes::READ) {
         let bound = if route.has(routes::DISCOVERY) { settings.discovery_max_stale } else { Default::default() };
         let mut options = call.params.options(bound)?;
@@ -121,13 +121,13 @@ async fn respond(call: &mut Call<'_>) -> Result<Answer> {
             call.options.filter = call.params.text("filter").to_owned();
         }
     }
-    let mut answer = (route.handler)(call).await?;
-    let bare = matches!(&answer.payload, Payload::Whole(body) if body.is_empty());
-    if bare && answer.status == StatusCode::OK && answer.content_type.is_some() && matches!(method, "GET" | "DELETE") {
+    let mut reply = (route.handler)(call).await?;
+    let bare = matches!(&reply.payload, Payload::Whole(body) if body.is_empty());
+    if bare && reply.status == StatusCode::OK && reply.content_type.is_some() && matches!(method, "GET" | "DELETE") {
         // An empty response to a GET or DELETE echoes the request's content type.
-        answer.content_type = parts.headers.get(header::CONTENT_TYPE).cloned().or(answer.content_type);
+        reply.content_type = parts.headers.get(header::CONTENT_TYPE).cloned().or(reply.content_type);
     }
-    Ok(answer)
+    Ok(reply)
 }
 
 /// Returns whether the decoded path starts with a blocked prefix.
@@ -144,15 +144,15 @@ fn may_write(settings: &Settings, client: Option<SocketAddr>) -> bool {
 }
 
 /// Converts a handler's response to a hyper response with the given headers.
-pub fn finish(answer: Answer, mut headers: HeaderMap) -> Response {
-    if let Some(content_type) = answer.content_type {
+pub fn finish(reply: ApiResponse, mut headers: HeaderMap) -> Response {
+    if let Some(content_type) = reply.content_type {
         headers.insert(header::CONTENT_TYPE, content_type);
     }
-    if answer.gzipped {
+    if reply.gzipped {
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
-    let mut response = Response::new(answer.payload);
-    *response.status_mut() = answer.status;
+    let mut response = Response::new(reply.payload);
+    *response.status_mut() = reply.status;
     *response.headers_mut() = headers;
     response
 }
@@ -166,7 +166,7 @@ fn log_error(call: &Call<'_>, status: StatusCode, error: &Error) {
         method = %call.parts.method,
         url = %redact(&call.parts.uri),
         from = %call.origin,
-        error = %without_secrets(call.parts, &error.text),
+        error = %without_secrets(call.parts, &error.message),
         "Request error",
     );
 }

@@ -67,5 +67,5 @@ pub(super) use encodings;
 /// Returns the same errors as [`super::json::to_bytes`].
 pub fn encode<T: serde::Serialize>(view: T, style: Style, gzip: bool) -> tribune_types::Result<bytes::Bytes> {
     let body = super::json::to_bytes(&view, style)?;
-    Ok(if gzip && body.len() >= super::answer::GZIP_FROM { super::answer::gzip(&body) } else { body })
+    Ok(if gzip && body.len() >= super::response::MIN_GZIP_BYTES { super::response::gzip(&body) } else { body })
 }

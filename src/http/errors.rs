@@ -19,18 +19,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kind_decides_then_the_explicit_status_and_the_rest_is_500() {
+    fn status_comes_from_kind_then_explicit_status_then_500() {
         let cases = [
-            (Error::from_text("rpc error making call: Permission denied: token"), 403),
+            (Error::from_message("rpc error making call: Permission denied: token"), 403),
             (Error::unknown_token(), 403),
             (Error::acl_not_found("token does not exist"), 403),
-            (Error::from_text("rpc error making call: Rate limit reached, try again later"), 429),
+            (Error::from_message("rpc error making call: Rate limit reached, try again later"), 429),
             (Error::server_busy(), 429),
             (Error::leader_busy(), 503),
             (Error::not_found("unknown service ID: x"), 404),
             (Error::bad_request("Permission denied"), 400),
-            (Error::from_text("rpc error making call: Request cannot be stored: nested deeper than 128"), 400),
-            (Error::from_text("rpc error making call: invalid session \"Permission denied\""), 500),
+            (Error::from_message("rpc error making call: Request cannot be stored: nested deeper than 128"), 400),
+            (Error::from_message("rpc error making call: invalid session \"Permission denied\""), 500),
             (Error::no_leader(), 500),
         ];
         for (error, expected) in cases {

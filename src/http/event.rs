@@ -1,15 +1,15 @@
 //! `/v1/event` (`spec/http-api.md` 3.10): fires user events and lists those that this agent has
 //! received.
 
-use super::answer::Answer;
 use super::call::{Call, INDEX};
+use super::response::ApiResponse;
 use super::routes::{NAMES, READ, routes};
 use hyper::header::HeaderValue;
 use std::time::Duration;
 use tribune_acl::{Access, Resource};
 use tribune_agent::events::{self, Event};
 use tribune_rpc::method::InternalEventFire;
-use tribune_server::beside_others;
+use tribune_server::run_offloaded;
 use tribune_types::cluster::EventFireRequest;
 use tribune_types::{Blob, GoDuration, QueryOptions, Result};
 
@@ -21,7 +21,7 @@ routes! {
 /// Maximum and default wait time of a blocking list.
 const MAX_WAIT: Duration = Duration::from_secs(600);
 
-async fn fire(call: &mut Call<'_>) -> Result<Answer> {
+async fn fire(call: &mut Call<'_>) -> Result<ApiResponse> {
     let name = call.argument("Missing name")?.to_owned();
     let mut event = Event {
         id: uuid::Uuid::new_v4().to_string(),
@@ -38,7 +38,7 @@ async fn fire(call: &mut Call<'_>) -> Result<Answer> {
     }
     event.payload = Blob(call.bytes(super::upload::BODY_LIMIT).await?);
     if [&event.node_filter, &event.service_filter, &event.tag_filter].iter().any(|filter| !filter.is_empty()) {
-        beside_others(|| event.validate()).await?;
+        run_offloaded(|| event.validate()).await?;
     }
     let request = EventFireRequest {
         datacenter: call.datacenter(),
@@ -50,7 +50,7 @@ async fn fire(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&event)
 }
 
-async fn list(call: &mut Call<'_>) -> Result<Answer> {
+async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     let name = call.params.text("name");
     let known = call.options.min_query_index;
     let given: GoDuration = call.options.max_query_time;
@@ -59,23 +59,23 @@ async fn list(call: &mut Call<'_>) -> Result<Answer> {
     let token = call.token();
     let mut changes = call.agent.events().changes();
     let mut late = known == 0;
-    let (who, index, events) = loop {
+    let (authorizer, index, events) = loop {
         changes.borrow_and_update();
-        let who = call.authorizer().await?;
-        let may_see = |name: &str| who.allows(Resource::Event, Access::Read, name);
+        let authorizer = call.authorizer().await?;
+        let may_see = |name: &str| authorizer.allows(Resource::Event, Access::Read, name);
         let (index, events) = call.agent.events().named(name, may_see);
         if late || index != known {
-            break (who, index, events);
+            break (authorizer, index, events);
         }
         tokio::select! {
             changed = tokio::time::timeout_at(deadline, changes.changed()) => late = changed.is_err(),
-            () = call.agent.until_refused(&token, |_| false) => {}
+            () = call.agent.wait_until_denied(&token, |_| false) => {}
         }
     };
     let all = if name.is_empty() {
-        who.allows_all(Resource::Event, Access::Read)
+        authorizer.allows_all(Resource::Event, Access::Read)
     } else {
-        who.allows(Resource::Event, Access::Read, name)
+        authorizer.allows(Resource::Event, Access::Read, name)
     };
     call.set_filtered(!all);
     call.headers.insert(INDEX.clone(), HeaderValue::from(index));

@@ -1,8 +1,8 @@
 //! `/v1/internal/federation-state*`: the mesh gateways of each datacenter (`spec/mesh.md` 14).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::encodings::encodings;
+use super::response::ApiResponse;
 use super::routes::{META, READ, routes};
 use hyper::StatusCode;
 use tribune_rpc::method::{FederationStateGet, FederationStateList, FederationStateListMeshGateways};
@@ -25,15 +25,15 @@ fn request(call: &Call<'_>) -> DcRequest {
     DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() }
 }
 
-async fn states(call: &mut Call<'_>) -> Result<Answer> {
+async fn states(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.read::<FederationStateList>(request(call), &STATES).await
 }
 
-async fn gateways(call: &mut Call<'_>) -> Result<Answer> {
+async fn gateways(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.read::<FederationStateListMeshGateways>(request(call), &GATEWAYS).await
 }
 
-async fn state(call: &mut Call<'_>) -> Result<Answer> {
+async fn state(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = FederationStateQuery {
         datacenter: call.datacenter(),
         about: call.argument("Missing datacenter name")?.to_owned(),
@@ -41,14 +41,14 @@ async fn state(call: &mut Call<'_>) -> Result<Answer> {
     };
     let found = match call.agent.call::<FederationStateGet>(request).await {
         Ok(found) => found,
-        Err(refusal) => {
+        Err(error) => {
             // Send zeroed metadata on errors, as other reads do.
             call.set_meta(&QueryMeta::default());
-            return Err(refusal);
+            return Err(error);
         }
     };
     if found.state.is_none() {
-        return Ok(Answer::empty(StatusCode::NOT_FOUND));
+        return Ok(ApiResponse::empty(StatusCode::NOT_FOUND));
     }
     call.set_meta(&found.meta);
     // This is the only response that also has the query metadata in its body.

@@ -1,11 +1,11 @@
 //! Fuzz entry points for request targets and write bodies, used by `tribune_fuzzing`.
 
-use super::answer::Payload;
 use super::decode::bodies::*;
 use super::decode::decode;
 use super::decode::shape::FieldType;
 use super::layers::{Request, Response};
 use super::params::{self, Params, unescape};
+use super::response::Payload;
 use super::routes::{self, Route};
 use super::{acl, agent_checks, agent_services, keyring, session, txn};
 use axum::Router;
@@ -33,8 +33,8 @@ pub(super) type Body = (&'static str, fn(&[u8]));
 /// All write bodies except the ACL ones.
 const BODIES: &[Body] = &[
     ("check_register", |body| {
-        if let Some(wanted) = object::<agent_checks::Registration>(body, &CHECK_REGISTER) {
-            let mut check = wanted.check;
+        if let Some(registration) = object::<agent_checks::Registration>(body, &CHECK_REGISTER) {
+            let mut check = registration.check;
             agent_checks::complete(&mut check);
             if validate(&check).is_ok() {
                 CheckKind::reported(&check);
@@ -47,15 +47,17 @@ const BODIES: &[Body] = &[
             let _ = agent_services::checked(definition);
         }
     }),
-    ("catalog_register", |body| sent(object::<RegisterRequest>(body, &CATALOG_REGISTER))),
-    ("catalog_deregister", |body| sent(object::<DeregisterRequest>(body, &CATALOG_DEREGISTER))),
+    ("catalog_register", |body| assert_round_trip(object::<RegisterRequest>(body, &CATALOG_REGISTER))),
+    ("catalog_deregister", |body| assert_round_trip(object::<DeregisterRequest>(body, &CATALOG_DEREGISTER))),
     ("session_create", |body| {
-        sent(object::<session::Wanted>(body, &SESSION_CREATE).map(|wanted| wanted.into_session("n1")));
+        assert_round_trip(
+            object::<session::SessionDefinition>(body, &SESSION_CREATE).map(|definition| definition.into_session("n1")),
+        );
     }),
-    ("prepared_query", |body| sent(object::<PreparedQuery>(body, &PREPARED_QUERY))),
-    ("coordinate_update", |body| sent(object::<CoordinateUpdateRequest>(body, &COORDINATE_UPDATE))),
-    ("autopilot", |body| sent(object::<AutopilotConfig>(body, &AUTOPILOT))),
-    ("ca_configuration", |body| sent(object::<CaConfiguration>(body, &CA_CONFIGURATION))),
+    ("prepared_query", |body| assert_round_trip(object::<PreparedQuery>(body, &PREPARED_QUERY))),
+    ("coordinate_update", |body| assert_round_trip(object::<CoordinateUpdateRequest>(body, &COORDINATE_UPDATE))),
+    ("autopilot", |body| assert_round_trip(object::<AutopilotConfig>(body, &AUTOPILOT))),
+    ("ca_configuration", |body| assert_round_trip(object::<CaConfiguration>(body, &CA_CONFIGURATION))),
     ("keyring", |body| drop(object::<keyring::Body>(body, &KEYRING))),
     ("txn", |body| {
         let Ok(ops) = decode::<Vec<txn::Op>>(body, &TXN) else { return };
@@ -63,7 +65,7 @@ const BODIES: &[Body] = &[
         for op in ops {
             let _ = plan.add(op, 1024);
         }
-        sent(Some(plan.ops));
+        assert_round_trip(Some(plan.ops));
     }),
 ];
 
@@ -72,7 +74,7 @@ fn object<T: DeserializeOwned + Default>(body: &[u8], shape: &'static super::dec
 }
 
 /// Asserts that a request survives the RPC encoding unchanged.
-pub(super) fn sent<T: Serialize + DeserializeOwned>(request: Option<T>) {
+pub(super) fn assert_round_trip<T: Serialize + DeserializeOwned>(request: Option<T>) {
     let Some(request) = request else { return };
     let bytes = msgpack::to_vec(&request).expect("requests can be encoded");
     let again: T = msgpack::from_slice(&bytes).expect("encoded request decodes");
@@ -89,31 +91,32 @@ pub fn body(name: &str, body: &[u8]) {
 
 /// The matched route and its path argument.
 #[derive(Clone)]
-struct Lead(&'static str, String);
+struct RouteMatch(&'static str, String);
 
-async fn met(route: &'static Route, request: Request) -> Result<Response, Infallible> {
-    let mut answer = Response::new(Payload::Whole(Bytes::new()));
-    answer.extensions_mut().insert(Lead(route.path, route.argument(request.uri().path()).into_owned()));
-    Ok(answer)
+async fn record_match(route: &'static Route, request: Request) -> Result<Response, Infallible> {
+    let mut response = Response::new(Payload::Whole(Bytes::new()));
+    response.extensions_mut().insert(RouteMatch(route.path, route.argument(request.uri().path()).into_owned()));
+    Ok(response)
 }
 
-async fn nowhere(_: Request) -> Result<Response, Infallible> {
+async fn no_match(_: Request) -> Result<Response, Infallible> {
     Ok(Response::new(Payload::Whole(Bytes::new())))
 }
 
 /// Routes a path and returns the route and its argument, or `redirect` and the new path.
-pub(super) fn lead(path: &str) -> Option<(&'static str, String)> {
-    static TABLE: LazyLock<Router> =
-        LazyLock::new(|| routes::router(|route| service_fn(move |request| met(route, request)), service_fn(nowhere)));
+pub(super) fn route_path(path: &str) -> Option<(&'static str, String)> {
+    static TABLE: LazyLock<Router> = LazyLock::new(|| {
+        routes::router(|route| service_fn(move |request| record_match(route, request)), service_fn(no_match))
+    });
     let uri = Uri::from(PathAndQuery::try_from(path).ok().filter(|uri| uri.path() == path)?);
     let mut request = Request::new(Empty::empty());
     *request.uri_mut() = uri;
-    let answer = TABLE.clone().call(request).now_or_never().expect("routing is synchronous");
-    let Ok(mut answer) = answer;
-    if let Some(Lead(row, argument)) = answer.extensions_mut().remove() {
+    let response = TABLE.clone().call(request).now_or_never().expect("routing is synchronous");
+    let Ok(mut response) = response;
+    if let Some(RouteMatch(row, argument)) = response.extensions_mut().remove() {
         return Some((row, argument));
     }
-    Some(("redirect", answer.headers().get(LOCATION)?.to_str().ok()?.to_owned()))
+    Some(("redirect", response.headers().get(LOCATION)?.to_str().ok()?.to_owned()))
 }
 
 /// Parses a path and query from the first line, and a header value from each further line.
@@ -127,7 +130,7 @@ pub fn request(data: &[u8]) {
     }
     has_unprintable(&unescape(path));
     if params::escapes_are_valid(path)
-        && let Some((row, argument)) = lead(path)
+        && let Some((row, argument)) = route_path(path)
         && row != "redirect"
     {
         assert_eq!(unescape(path), format!("{row}{argument}"), "an argument is the end of its path");

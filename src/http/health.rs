@@ -1,10 +1,10 @@
 //! `/v1/health` (`spec/http-api.md` 3.6).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::catalog::service_request;
 use super::encodings::{Encodings, encodings};
 use super::params::parse_bool;
+use super::response::ApiResponse;
 use super::routes::{DISCOVERY, EFFECTIVE, FILTER, META, NS, READ, REPEATS, routes};
 use serde::Serialize;
 use serde::ser::{SerializeSeq, SerializeStruct, Serializer};
@@ -35,7 +35,7 @@ encodings! {
 
 /// Returns the service with null tags replaced by an empty list, as health and catalog responses
 /// show it.
-pub fn shown_service(service: &Arc<NodeService>) -> Arc<NodeService> {
+pub fn with_non_null_tags(service: &Arc<NodeService>) -> Arc<NodeService> {
     if service.tags.is_some() {
         return service.clone();
     }
@@ -71,13 +71,13 @@ impl Serialize for Instance<'_> {
         }
         let mut object = serializer.serialize_struct("CheckServiceNode", 3)?;
         object.serialize_field("Node", &row.node)?;
-        object.serialize_field("Service", &shown_service(&row.service))?;
+        object.serialize_field("Service", &with_non_null_tags(&row.service))?;
         object.serialize_field("Checks", &row.checks)?;
         object.end()
     }
 }
 
-async fn node(call: &mut Call<'_>) -> Result<Answer> {
+async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = NodeRequest {
         datacenter: call.datacenter(),
         node: call.argument("Missing node name")?.to_owned(),
@@ -88,7 +88,7 @@ async fn node(call: &mut Call<'_>) -> Result<Answer> {
     call.read::<HealthNodeChecks>(request, &CHECKS).await
 }
 
-async fn checks(call: &mut Call<'_>) -> Result<Answer> {
+async fn checks(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = ServiceRequest {
         datacenter: call.datacenter(),
         node_meta_filters: call.params.node_meta(),
@@ -101,7 +101,7 @@ async fn checks(call: &mut Call<'_>) -> Result<Answer> {
     call.read::<HealthServiceChecks>(request, &CHECKS).await
 }
 
-async fn state(call: &mut Call<'_>) -> Result<Answer> {
+async fn state(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = StateRequest {
         datacenter: call.datacenter(),
         node_meta_filters: call.params.node_meta(),
@@ -115,28 +115,28 @@ async fn state(call: &mut Call<'_>) -> Result<Answer> {
 
 /// How the caller wants to reach the service.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Through {
-    Itself,
+enum ConnectMode {
+    Direct,
     Mesh,
     Ingress,
 }
 
-async fn service(call: &mut Call<'_>) -> Result<Answer> {
-    instances(call, Through::Itself).await
+async fn service(call: &mut Call<'_>) -> Result<ApiResponse> {
+    instances(call, ConnectMode::Direct).await
 }
 
-async fn connect(call: &mut Call<'_>) -> Result<Answer> {
-    instances(call, Through::Mesh).await
+async fn connect(call: &mut Call<'_>) -> Result<ApiResponse> {
+    instances(call, ConnectMode::Mesh).await
 }
 
-async fn ingress(call: &mut Call<'_>) -> Result<Answer> {
-    instances(call, Through::Ingress).await
+async fn ingress(call: &mut Call<'_>) -> Result<ApiResponse> {
+    instances(call, ConnectMode::Ingress).await
 }
 
-async fn instances(call: &mut Call<'_>, through: Through) -> Result<Answer> {
-    refuse_sameness_groups(call)?;
-    let mut request = service_request(call, through == Through::Mesh)?;
-    request.ingress = through == Through::Ingress;
+async fn instances(call: &mut Call<'_>, mode: ConnectMode) -> Result<ApiResponse> {
+    reject_sameness_groups(call)?;
+    let mut request = service_request(call, mode == ConnectMode::Mesh)?;
+    request.ingress = mode == ConnectMode::Ingress;
     let encodings: &'static Encodings<IndexedCheckServiceNodes> = match call.params.get("passing") {
         None => &INSTANCES,
         Some("") => &PASSING,
@@ -147,11 +147,11 @@ async fn instances(call: &mut Call<'_>, through: Through) -> Result<Answer> {
         },
     };
     let streams = is_streamed(call, &request);
-    let answer = call.read::<HealthServiceNodes>(request, encodings).await?;
+    let response = call.read::<HealthServiceNodes>(request, encodings).await?;
     if streams {
         call.set_streaming();
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Returns whether Consul would serve this read from its streaming backend (`spec/semantics.md`
@@ -165,7 +165,7 @@ fn is_streamed(call: &Call<'_>, request: &ServiceRequest) -> bool {
     }
 }
 
-fn refuse_sameness_groups(call: &Call<'_>) -> Result<()> {
+fn reject_sameness_groups(call: &Call<'_>) -> Result<()> {
     let group = ["sg", "sameness-group"].iter().any(|name| !call.params.text(name).is_empty());
     match (group, call.params.text("peer").is_empty()) {
         (false, _) => Ok(()),

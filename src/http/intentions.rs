@@ -1,11 +1,11 @@
 //! `/v1/connect/intentions` (`spec/mesh.md` 8.4).
 
-use super::answer::Answer;
 use super::call::{Call, consistency};
 use super::decode::bodies::INTENTION;
 use super::decode::decode;
 use super::decode::shape::FieldType;
 use super::encodings::encodings;
+use super::response::ApiResponse;
 use super::routes::{EFFECTIVE, FILTER, META, NS, READ, routes};
 use super::upload::BODY_LIMIT;
 use serde_json::json;
@@ -29,14 +29,14 @@ encodings! {
     ONE: IndexedIntentions, reply => reply.intentions.first();
 }
 
-async fn intentions(call: &mut Call<'_>) -> Result<Answer> {
+async fn intentions(call: &mut Call<'_>) -> Result<ApiResponse> {
     if call.method() == "POST" {
         return create(call).await;
     }
     let request =
         IntentionListRequest { datacenter: call.datacenter(), query: call.read_options(), ..Default::default() };
     let found = call.fetch::<IntentionList>(request, &ALL).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
 /// Decodes the intention in the request body.
@@ -48,9 +48,9 @@ async fn body(call: &mut Call<'_>) -> Result<Result<Intention, String>> {
 /// Rejects non-default partitions and namespaces, which are Enterprise features.
 fn check_edition(intention: &Intention) -> Result<()> {
     let is_default = |name: &str| name.is_empty() || name.eq_ignore_ascii_case("default");
-    for (name, place) in [(&intention.destination_partition, "destination"), (&intention.source_partition, "source")] {
+    for (name, side) in [(&intention.destination_partition, "destination"), (&intention.source_partition, "source")] {
         if !matches!(name.as_str(), "" | "default") {
-            return Err(Error::bad_request(format!("Cannot specify a {place} partition with this endpoint")));
+            return Err(Error::bad_request(format!("Cannot specify a {side} partition with this endpoint")));
         }
     }
     for (name, field) in [(&intention.source_ns, "SourceNS"), (&intention.destination_ns, "DestinationNS")] {
@@ -69,7 +69,7 @@ async fn apply(call: &Call<'_>, op: IntentionOp, intention: Intention) -> Result
     call.agent.call::<IntentionApply>(request).await
 }
 
-async fn create(call: &mut Call<'_>) -> Result<Answer> {
+async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
     let intention = body(call).await?;
     let intention = intention.map_err(|why| Error::new(format!("Failed to decode request body: {why}")))?;
     check_edition(&intention)?;
@@ -78,16 +78,16 @@ async fn create(call: &mut Call<'_>) -> Result<Answer> {
 }
 
 /// Responds with one intention. A malformed ID yields 400.
-async fn get(call: &mut Call<'_>, request: IntentionQueryRequest) -> Result<Answer> {
+async fn get(call: &mut Call<'_>, request: IntentionQueryRequest) -> Result<ApiResponse> {
     let found = call.fetch::<IntentionGet>(request, &ONE).await.map_err(|error| match error {
-        error if error.is(ErrorKind::NotFound) => Error::not_found(error.text),
-        error if error.text.contains("UUID") => Error::bad_request(error.text),
+        error if error.is(ErrorKind::NotFound) => Error::not_found(error.message),
+        error if error.message.contains("UUID") => Error::bad_request(error.message),
         error => error,
     })?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn with_id(call: &mut Call<'_>) -> Result<Answer> {
+async fn with_id(call: &mut Call<'_>) -> Result<ApiResponse> {
     let id = call.rest.to_owned();
     match call.method() {
         "GET" => {
@@ -114,19 +114,19 @@ fn query(call: &Call<'_>) -> IntentionQueryRequest {
 
 /// A service name in a parameter: `[[partition/]namespace/]name`, or `peer:<peer>/[namespace/]name`
 /// where peers are allowed.
-struct Named {
+struct QualifiedName {
     peer: String,
     name: String,
 }
 
-impl Named {
-    fn parse(text: &str, peers: bool) -> Result<Named, &'static str> {
+impl QualifiedName {
+    fn parse(text: &str, peers: bool) -> Result<QualifiedName, &'static str> {
         // A peer takes the position of the partition.
         let (peer, rest) = match text.strip_prefix("peer:").filter(|_| peers) {
             None => ("", text),
             Some(rest) => rest.split_once('/').ok_or("need to specify the service name as well")?,
         };
-        Ok(Named { peer: peer.to_owned(), name: plain_name(rest)?.to_owned() })
+        Ok(QualifiedName { peer: peer.to_owned(), name: plain_name(rest)?.to_owned() })
     }
 }
 
@@ -140,12 +140,12 @@ fn required<'c>(call: &'c Call<'_>, name: &'c str) -> Result<&'c str> {
 }
 
 /// Parses the service name in a required parameter.
-fn named(call: &Call<'_>, param: &str, peers: bool) -> Result<Named> {
+fn named(call: &Call<'_>, param: &str, peers: bool) -> Result<QualifiedName> {
     let text = required(call, param)?;
-    Named::parse(text, peers).map_err(|why| Error::new(format!("{param} {} is invalid: {why}", go_quote(text))))
+    QualifiedName::parse(text, peers).map_err(|why| Error::new(format!("{param} {} is invalid: {why}", go_quote(text))))
 }
 
-async fn exact(call: &mut Call<'_>) -> Result<Answer> {
+async fn exact(call: &mut Call<'_>) -> Result<ApiResponse> {
     let reads = call.method() == "GET";
     for param in ["source", "destination"] {
         if required(call, param)?.is_empty() && !reads {
@@ -184,7 +184,7 @@ fn namespace() -> String {
     "default".to_owned()
 }
 
-async fn matching(call: &mut Call<'_>) -> Result<Answer> {
+async fn matching(call: &mut Call<'_>) -> Result<ApiResponse> {
     let side = required(call, "by")?;
     if !matches!(side, "source" | "destination") {
         return Err(Error::new("'by' parameter must be one of 'source' or 'destination'"));
@@ -193,18 +193,18 @@ async fn matching(call: &mut Call<'_>) -> Result<Answer> {
     if names.is_empty() {
         return Err(Error::new("required query parameter 'name' not set"));
     }
-    let plain = |name: &String| match Named::parse(name, false) {
+    let plain = |name: &String| match QualifiedName::parse(name, false) {
         Ok(named) => Ok(named.name),
         Err(why) => Err(Error::new(format!("name {} is invalid: {why}", go_quote(name)))),
     };
     let plain = names.iter().map(plain).collect::<Result<Vec<String>>>()?;
-    let matching = Some(IntentionQueryMatch::about(side, plain));
+    let matching = Some(IntentionQueryMatch::new(side, plain));
     let request = IntentionQueryRequest { matching, ..query(call) };
     let options = request.query.clone();
     let matches = if options.use_cache {
-        let (kept, hit) = call.agent.cached::<IntentionMatch>(request).await?;
+        let (cached, hit) = call.agent.cached::<IntentionMatch>(request).await?;
         call.set_cache(hit);
-        let found = kept.shared();
+        let found = cached.shared();
         call.set_meta(&found.meta);
         found.body.matches.clone()
     } else {
@@ -216,7 +216,7 @@ async fn matching(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&names.into_iter().zip(matches).collect::<BTreeMap<_, _>>())
 }
 
-async fn check(call: &mut Call<'_>) -> Result<Answer> {
+async fn check(call: &mut Call<'_>) -> Result<ApiResponse> {
     let source_type = call.params.get("source-type").unwrap_or(CONSUL).to_owned();
     // Sources of other types have their own name formats.
     let source_name = match source_type == CONSUL {
@@ -242,8 +242,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn services_are_named_with_and_without_what_other_editions_put_in_front() {
-        for (text, wanted) in [
+    fn names_parse_with_optional_partition_namespace_or_peer() {
+        for (text, expected) in [
             ("web", Ok(("", "web"))),
             ("default/web", Ok(("", "web"))),
             ("default/default/web", Ok(("", "web"))),
@@ -256,12 +256,12 @@ mod tests {
             ("peer:east/b/web", Err("Namespaces is a Consul Enterprise feature")),
             ("peer:east", Err("need to specify the service name as well")),
         ] {
-            let named = Named::parse(text, true);
+            let named = QualifiedName::parse(text, true);
             assert_eq!(
                 named.as_ref().map(|named| (named.peer.as_str(), named.name.as_str())).map_err(|why| *why),
-                wanted
+                expected
             );
         }
-        assert_eq!(Named::parse("peer:east/web", false).err(), Some("cannot specify a peer here"));
+        assert_eq!(QualifiedName::parse("peer:east/web", false).err(), Some("cannot specify a peer here"));
     }
 }

@@ -1,10 +1,10 @@
 //! `/v1/operator/keyring` (`spec/http-api.md` 3.14): the gossip keys of all pools.
 
-use super::answer::Answer;
 use super::call::Call;
 use super::decode::bodies::KEYRING;
 use super::decode::shape::{FieldType, go_quote};
 use super::params::parse_bool;
+use super::response::ApiResponse;
 use super::routes::routes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ pub(super) struct Body {
 /// The API representation of one pool's response.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Shown<'a> {
+struct KeyringView<'a> {
     #[serde(rename = "WAN")]
     wan: bool,
     datacenter: &'a str,
@@ -51,8 +51,8 @@ fn is_empty(messages: &&StringMap) -> bool {
     messages.as_ref().is_none_or(BTreeMap::is_empty)
 }
 
-fn shown(response: &KeyringResponse) -> Shown<'_> {
-    Shown {
+fn to_view(response: &KeyringResponse) -> KeyringView<'_> {
+    KeyringView {
         wan: response.wan,
         datacenter: &response.datacenter,
         segment: &response.segment,
@@ -118,7 +118,7 @@ fn local_only(text: &str, is_list: bool) -> Result<bool> {
     Ok(local)
 }
 
-async fn keyring(call: &mut Call<'_>) -> Result<Answer> {
+async fn keyring(call: &mut Call<'_>) -> Result<ApiResponse> {
     let operation = match call.method() {
         "POST" => "install",
         "PUT" => "use",
@@ -141,7 +141,7 @@ async fn keyring(call: &mut Call<'_>) -> Result<Answer> {
     };
     let reply = call.agent.call::<InternalKeyringOperation>(request).await?;
     failures(&reply.responses)?;
-    if is_list { call.json(&reply.responses.iter().map(shown).collect::<Vec<_>>()) } else { Ok(Answer::done()) }
+    if is_list { call.json(&reply.responses.iter().map(to_view).collect::<Vec<_>>()) } else { Ok(ApiResponse::done()) }
 }
 
 #[cfg(test)]
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_are_checked_in_the_references_words() {
+    fn parameter_errors_match_consul() {
         for (text, expected) in [
             ("", Ok(3)),
             ("5", Ok(5)),

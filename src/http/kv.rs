@@ -1,10 +1,10 @@
 //! `/v1/kv` (`spec/http-api.md` 3.7).
 
-use super::answer::{Answer, PLAIN};
 use super::call::Call;
 use super::encodings::{Encodings, encodings};
 use super::json::Style;
 use super::params::parse_uint;
+use super::response::{ApiResponse, PLAIN};
 use super::routes::{NAMES, NS, READ, REPEATS, VERBATIM, routes};
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -38,7 +38,7 @@ fn raw(reply: &IndexedDirEntries) -> Result<Bytes> {
     Ok(entry.map(|entry| entry.value.0.clone()).unwrap_or_default())
 }
 
-async fn kv(call: &mut Call<'_>) -> Result<Answer> {
+async fn kv(call: &mut Call<'_>) -> Result<ApiResponse> {
     // Keys are strings. Invalid UTF-8 would collapse to U+FFFD, making distinct keys overwrite each
     // other.
     if percent_decode_str(call.parts.uri.path()).decode_utf8().is_err() {
@@ -63,7 +63,7 @@ fn key(call: &Call<'_>) -> Result<String> {
     call.argument("Missing key name").map(str::to_owned)
 }
 
-async fn get(call: &mut Call<'_>) -> Result<Answer> {
+async fn get(call: &mut Call<'_>) -> Result<ApiResponse> {
     let recurse = call.params.has("recurse");
     let raw = !recurse && call.params.has("raw");
     let key = if recurse { call.rest.to_owned() } else { key(call)? };
@@ -72,16 +72,16 @@ async fn get(call: &mut Call<'_>) -> Result<Answer> {
         return call.read::<KvsList>(request, &ENTRIES).await;
     }
     let encodings = if raw { &RAW } else { &ENTRIES };
-    let mut answer = call.read::<KvsGet>(request, encodings).await?;
-    if raw && answer.status == StatusCode::OK {
-        answer.content_type = Some(PLAIN);
+    let mut response = call.read::<KvsGet>(request, encodings).await?;
+    if raw && response.status == StatusCode::OK {
+        response.content_type = Some(PLAIN);
         call.headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         call.headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     }
-    Ok(answer)
+    Ok(response)
 }
 
-async fn keys(call: &mut Call<'_>) -> Result<Answer> {
+async fn keys(call: &mut Call<'_>) -> Result<ApiResponse> {
     let separator = call.params.get("separator").or_else(|| call.params.get("seperator"));
     let separator = separator.unwrap_or("").to_owned();
     let (datacenter, prefix, query) = (call.datacenter(), call.rest.to_owned(), call.read_options());
@@ -89,7 +89,7 @@ async fn keys(call: &mut Call<'_>) -> Result<Answer> {
         Some(contains) => {
             let request = KeySearchRequest { datacenter, prefix, contains: contains.to_owned(), separator, query };
             // Servers validate this too, but their errors carry no HTTP status.
-            request.words()?;
+            request.terms()?;
             call.fetch::<KvsSearchKeys>(request, &KEYS).await?
         }
         None => {
@@ -98,13 +98,13 @@ async fn keys(call: &mut Call<'_>) -> Result<Answer> {
         }
     };
     if found.not_found && !call.rest.is_empty() {
-        return Ok(Answer::empty(StatusCode::NOT_FOUND));
+        return Ok(ApiResponse::empty(StatusCode::NOT_FOUND));
     }
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
 /// Lists a KV directory for the web UI from key names alone, without lock information.
-pub(super) async fn folder(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn list_directory(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = KeyListRequest {
         datacenter: call.datacenter(),
         prefix: call.rest.to_owned(),
@@ -117,13 +117,13 @@ pub(super) async fn folder(call: &mut Call<'_>) -> Result<Answer> {
         call.agent.call::<KvsListKeys>(request).await?
     };
     call.set_meta(&reply.meta);
-    let is_folder = |key: &str| key.ends_with('/') && key != call.rest;
-    let known = |key: &String| serde_json::json!({ "Key": key, "Count": usize::from(is_folder(key)) });
+    let is_directory = |key: &str| key.ends_with('/') && key != call.rest;
+    let known = |key: &String| serde_json::json!({ "Key": key, "Count": usize::from(is_directory(key)) });
     call.json(&reply.keys.iter().map(known).collect::<Vec<_>>())
 }
 
 /// Rejects a request that has more than one of these parameters.
-fn refuse_conflict(call: &Call<'_>, flags: &[&str]) -> Result<()> {
+fn reject_conflict(call: &Call<'_>, flags: &[&str]) -> Result<()> {
     if flags.iter().filter(|flag| call.params.has(flag)).count() <= 1 {
         return Ok(());
     }
@@ -147,9 +147,9 @@ pub fn too_large(length: Option<u64>, limit: u64, setting: &str) -> Error {
     )
 }
 
-async fn put(call: &mut Call<'_>) -> Result<Answer> {
+async fn put(call: &mut Call<'_>) -> Result<ApiResponse> {
     let key = key(call)?;
-    refuse_conflict(call, &["cas", "acquire", "release"])?;
+    reject_conflict(call, &["cas", "acquire", "release"])?;
     let mut entry = DirEntry { key, ..DirEntry::default() };
     let mut op = KvOp::Set;
     if let Some(flags) = call.params.get("flags") {
@@ -183,8 +183,8 @@ async fn put(call: &mut Call<'_>) -> Result<Answer> {
     boolean(call, op == KvOp::Set || done)
 }
 
-async fn delete(call: &mut Call<'_>) -> Result<Answer> {
-    refuse_conflict(call, &["recurse", "cas"])?;
+async fn delete(call: &mut Call<'_>) -> Result<ApiResponse> {
+    reject_conflict(call, &["recurse", "cas"])?;
     let recurse = call.params.has("recurse");
     let key = if recurse { call.rest.to_owned() } else { key(call)? };
     let mut entry = DirEntry { key, ..DirEntry::default() };
@@ -203,14 +203,14 @@ async fn apply(call: &Call<'_>, op: KvOp, dir_ent: DirEntry) -> Result<bool> {
 }
 
 /// Responds with `true` or `false` without running the JSON encoder.
-fn boolean(call: &Call<'_>, value: bool) -> Result<Answer> {
+fn boolean(call: &Call<'_>, value: bool) -> Result<ApiResponse> {
     let text: &'static str = match (value, call.style) {
         (true, Style::Pretty) => "true\n",
         (false, Style::Pretty) => "false\n",
         (true, _) => "true",
         (false, _) => "false",
     };
-    Ok(Answer::encoded(Bytes::from_static(text.as_bytes())))
+    Ok(ApiResponse::encoded(Bytes::from_static(text.as_bytes())))
 }
 
 #[cfg(test)]
@@ -229,14 +229,16 @@ mod tests {
     }
 
     #[test]
-    fn bodies_that_are_too_large_are_told_the_limit_and_the_setting() {
+    fn too_large_error_names_the_limit_and_the_setting() {
         let error = too_large(Some(600_000), 524_288, "kv_max_value_size");
         assert_eq!(error.status, Some(413));
         assert_eq!(
-            error.text,
+            error.message,
             "Request body(600000 bytes) too large, max size: 524288 bytes. \
              See https://developer.hashicorp.com/docs/agent/config/config-files#kv_max_value_size."
         );
-        assert!(too_large(None, 1, "txn_max_req_len").text.starts_with("Request body too large, max size: 1 bytes."));
+        assert!(
+            too_large(None, 1, "txn_max_req_len").message.starts_with("Request body too large, max size: 1 bytes.")
+        );
     }
 }

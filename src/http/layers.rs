@@ -4,14 +4,14 @@
 //! router and the endpoint allocate per request.
 
 use super::Settings;
-use super::answer::{self, Answer, GZIP_FROM, Payload};
 use super::call::redact;
-use super::clients::{Origin, Turn};
-use super::connection_times::{Requests, UnderWay};
+use super::clients::{Origin, RequestPermit};
 use super::dispatch::{finish, redirect};
 use super::errors;
 use super::params::escapes_are_valid;
+use super::response::{self, ApiResponse, MIN_GZIP_BYTES, Payload};
 use super::routes::{self, Route};
+use super::timeouts::{InFlightGuard, RequestTracker};
 use axum::body::Body;
 use bytes::Bytes;
 use futures::TryFutureExt;
@@ -34,24 +34,28 @@ pub use axum::extract::Request;
 pub type Response = hyper::Response<Payload>;
 
 /// An infallible service, generic over its request and response body types.
-pub trait Answers<ReqBody, ResBody>:
+pub trait InfallibleService<ReqBody, ResBody>:
     Service<hyper::Request<ReqBody>, Response = hyper::Response<ResBody>, Error = Infallible, Future: Send + 'static>
     + Send
     + 'static
 {
 }
 
-impl<S, ReqBody, ResBody> Answers<ReqBody, ResBody> for S where
-    S: Service<hyper::Request<ReqBody>, Response = hyper::Response<ResBody>, Error = Infallible, Future: Send + 'static>
-        + Send
+impl<S, ReqBody, ResBody> InfallibleService<ReqBody, ResBody> for S where
+    S: Service<
+            hyper::Request<ReqBody>,
+            Response = hyper::Response<ResBody>,
+            Error = Infallible,
+            Future: Send + 'static,
+        > + Send
         + 'static
 {
 }
 
 /// A service behind the router, which clones it for each request.
-pub trait Inner: Answers<Body, Payload> + Clone + Sync {}
+pub trait Inner: InfallibleService<Body, Payload> + Clone + Sync {}
 
-impl<S: Answers<Body, Payload> + Clone + Sync> Inner for S {}
+impl<S: InfallibleService<Body, Payload> + Clone + Sync> Inner for S {}
 
 static DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 static TRANSLATE: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
@@ -62,8 +66,8 @@ const TOO_MANY_REQUESTS: &str = "Your IP has too many requests in flight, please
 /// A response body that holds the request's permits until it is sent or dropped.
 pub struct Counted {
     body: Body,
-    _turn: Option<Turn>,
-    _under_way: UnderWay,
+    _permit: Option<RequestPermit>,
+    _in_flight: InFlightGuard,
 }
 
 impl hyper::body::Body for Counted {
@@ -84,56 +88,62 @@ impl hyper::body::Body for Counted {
 }
 
 /// Limits the in-flight requests per client. A request counts until its response has been sent.
-pub fn requests_limited(
-    mut inner: impl Answers<Body, Body>,
+pub fn limit_requests(
+    mut inner: impl InfallibleService<Body, Body>,
     origin: Arc<Origin>,
-    requests: Arc<Requests>,
-) -> impl Answers<Body, Counted> {
+    requests: Arc<RequestTracker>,
+) -> impl InfallibleService<Body, Counted> {
     service_fn(move |request| {
-        let (under_way, turn) = (requests.begin(), Turn::take(&origin));
-        let answered = match turn {
+        let (in_flight, permit) = (requests.begin(), RequestPermit::take(&origin));
+        let future = match permit {
             Some(_) => Either::Left(inner.call(request)),
             None => {
                 limits::HTTP_REQUESTS.exceeded();
-                let answer = Answer::text(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_REQUESTS);
-                Either::Right(ready(Ok(finish(answer, HeaderMap::new()).map(Body::new))))
+                let response = ApiResponse::text(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_REQUESTS);
+                Either::Right(ready(Ok(finish(response, HeaderMap::new()).map(Body::new))))
             }
         };
-        answered.map_ok(|answer| answer.map(|body| Counted { body, _turn: turn, _under_way: under_way }))
+        future.map_ok(|response| response.map(|body| Counted { body, _permit: permit, _in_flight: in_flight }))
     })
 }
 
 /// Adds `http_config.response_headers` without overriding the API's own headers.
-pub fn configured_headers(inner: impl Answers<Body, Body>, origin: Arc<Origin>) -> impl Answers<Body, Body> {
-    inner.map_response(move |mut answer: hyper::Response<Body>| {
+pub fn configured_headers(
+    inner: impl InfallibleService<Body, Body>,
+    origin: Arc<Origin>,
+) -> impl InfallibleService<Body, Body> {
+    inner.map_response(move |mut response: hyper::Response<Body>| {
         for (name, value) in &origin.settings.response_headers {
-            if !answer.headers().contains_key(name) {
-                answer.headers_mut().insert(name.clone(), value.clone());
+            if !response.headers().contains_key(name) {
+                response.headers_mut().insert(name.clone(), value.clone());
             }
         }
-        answer
+        response
     })
 }
 
 /// Rejects paths with invalid escapes or unprintable characters, and redirects non-canonical ones.
-pub fn paths_checked(mut inner: impl Answers<Body, Body>, origin: Arc<Origin>) -> impl Answers<Body, Body> {
+pub fn check_paths(
+    mut inner: impl InfallibleService<Body, Body>,
+    origin: Arc<Origin>,
+) -> impl InfallibleService<Body, Body> {
     service_fn(move |request: Request| {
         let path = request.uri().path();
-        let answer = if !escapes_are_valid(path) {
-            finish(Answer::text(StatusCode::BAD_REQUEST, "400 Bad Request"), HeaderMap::new())
+        let response = if !escapes_are_valid(path) {
+            finish(ApiResponse::text(StatusCode::BAD_REQUEST, "400 Bad Request"), HeaderMap::new())
         } else if let Some(clean) = routes::cleaned(path) {
             redirect(&request.into_parts().0, &clean)
-        } else if origin.settings.refuse_unprintable && routes::names_unprintable(request.method(), path) {
-            finish(Answer::empty(StatusCode::BAD_REQUEST), HeaderMap::new())
+        } else if origin.settings.reject_unprintable && routes::names_unprintable(request.method(), path) {
+            finish(ApiResponse::empty(StatusCode::BAD_REQUEST), HeaderMap::new())
         } else {
             return Either::Left(inner.call(request));
         };
-        Either::Right(ready(Ok(answer.map(Body::new))))
+        Either::Right(ready(Ok(response.map(Body::new))))
     })
 }
 
 /// Records request latency and logs each request at DEBUG.
-pub fn measured(mut inner: impl Inner, route: &'static Route) -> impl Inner {
+pub fn measure_latency(mut inner: impl Inner, route: &'static Route) -> impl Inner {
     service_fn(move |request: Request| {
         let timing = Timing::begin(route, &request, Origin::of(request.extensions()));
         inner.call(request).inspect_ok(move |_| timing.end())
@@ -168,35 +178,35 @@ impl Timing {
 /// Adds the headers that every endpoint sends.
 pub fn endpoint_headers(inner: impl Inner, settings: &Settings) -> impl Inner {
     let (policy, translates) = (settings.default_policy.clone(), settings.translate_wan_addrs);
-    inner.map_response(move |mut answer: Response| {
-        let headers = answer.headers_mut();
+    inner.map_response(move |mut response: Response| {
+        let headers = response.headers_mut();
         headers.insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
         headers.insert(DEFAULT_POLICY.clone(), policy.clone());
         if translates {
             headers.insert(TRANSLATE.clone(), HeaderValue::from_static("true"));
         }
-        answer
+        response
     })
 }
 
 /// Charges responses to the client's budget. Only GET responses can be rejected, because a write
 /// has already taken effect.
-pub fn unread_limited(mut inner: impl Inner) -> impl Inner {
+pub fn limit_unread_responses(mut inner: impl Inner) -> impl Inner {
     service_fn(move |request: Request| {
         let origin = Origin::of(request.extensions()).clone();
-        let can_wait = request.method() == Method::GET;
-        inner.call(request).map_ok(move |mut answer| {
-            let Payload::Whole(body) = answer.body_mut() else { return answer };
-            match origin.client.unread.count(std::mem::take(body), can_wait) {
+        let can_retry = request.method() == Method::GET;
+        inner.call(request).map_ok(move |mut response| {
+            let Payload::Whole(body) = response.body_mut() else { return response };
+            match origin.client.unread.count(std::mem::take(body), can_retry) {
                 Ok(counted) => *body = counted,
                 Err(error) => {
-                    tracing::error!(target: "agent.http", from = %origin, error = %error.text, "Request error");
-                    let mut headers = std::mem::take(answer.headers_mut());
+                    tracing::error!(target: "agent.http", from = %origin, error = %error.message, "Request error");
+                    let mut headers = std::mem::take(response.headers_mut());
                     headers.remove(header::CONTENT_ENCODING);
-                    answer = finish(Answer::text(errors::status(&error), error.text), headers);
+                    response = finish(ApiResponse::text(errors::status(&error), error.message), headers);
                 }
             }
-            answer
+            response
         })
     })
 }
@@ -206,35 +216,36 @@ pub fn accepts_gzip(headers: &HeaderMap) -> bool {
     headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok()).any(|value| {
         value.split(',').any(|coding| {
             let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
-            let refused = weight.trim().strip_prefix("q=").is_some_and(|q| q.trim().parse() == Ok(0.0));
-            matches!(name.trim(), "gzip" | "*") && !refused
+            let rejected = weight.trim().strip_prefix("q=").is_some_and(|q| q.trim().parse() == Ok(0.0));
+            matches!(name.trim(), "gzip" | "*") && !rejected
         })
     })
 }
 
 /// Compresses responses for clients that accept gzip, unless a shared encoding already did.
-pub fn compressed(mut inner: impl Inner) -> impl Inner {
+pub fn compress_responses(mut inner: impl Inner) -> impl Inner {
     service_fn(move |request: Request| {
         let gzip = accepts_gzip(request.headers());
-        inner.call(request).map_ok(move |answer| if gzip { compress(answer) } else { answer })
+        inner.call(request).map_ok(move |response| if gzip { compress(response) } else { response })
     })
 }
 
-fn compress(mut answer: Response) -> Response {
-    let content_type = answer.headers().get(header::CONTENT_TYPE);
-    let (is_json, is_archive) = (content_type == Some(&answer::JSON), content_type == Some(&super::snapshot::ARCHIVE));
-    match answer.body_mut() {
-        _ if is_archive => return answer,
-        Payload::Whole(body) if is_json && answer::is_gzip(body) => {}
-        Payload::Whole(body) if body.len() >= GZIP_FROM => *body = answer::gzip(body),
-        Payload::Whole(_) => return answer,
-        Payload::Stream(pieces) => {
-            let plain = std::mem::replace(pieces, Box::pin(futures::stream::empty()));
-            *pieces = answer::gzip_stream(plain);
+fn compress(mut response: Response) -> Response {
+    let content_type = response.headers().get(header::CONTENT_TYPE);
+    let (is_json, is_archive) =
+        (content_type == Some(&response::JSON), content_type == Some(&super::snapshot::ARCHIVE));
+    match response.body_mut() {
+        _ if is_archive => return response,
+        Payload::Whole(body) if is_json && response::is_gzip(body) => {}
+        Payload::Whole(body) if body.len() >= MIN_GZIP_BYTES => *body = response::gzip(body),
+        Payload::Whole(_) => return response,
+        Payload::Stream(chunks) => {
+            let plain = std::mem::replace(chunks, Box::pin(futures::stream::empty()));
+            *chunks = response::gzip_stream(plain);
         }
     }
-    answer.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-    answer
+    response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    response
 }
 
 #[cfg(test)]
@@ -242,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gzip_is_used_when_listed_and_not_refused() {
+    fn gzip_is_used_when_accepted_with_nonzero_weight() {
         let accepts =
             |value| accepts_gzip(&HeaderMap::from_iter([(header::ACCEPT_ENCODING, HeaderValue::from_static(value))]));
         for value in ["gzip", "deflate, gzip;q=0.5", "*", "br , gzip"] {

@@ -5,7 +5,6 @@
 //! [`response::ApiResponse`] back. Reads are evaluated and encoded by the server crate, so
 //! identical reads share that work. This crate does not depend on the state store or Raft.
 
-pub mod answer;
 pub mod call;
 pub mod decode;
 pub mod encodings;
@@ -15,6 +14,7 @@ pub mod fuzzing;
 pub mod json;
 pub mod params;
 mod peering;
+pub mod response;
 pub mod routes;
 
 mod acl;
@@ -29,8 +29,8 @@ mod clients;
 mod config_entries;
 mod connect;
 mod connection;
-mod connection_times;
 mod coordinate;
+mod csrf;
 mod discovery_chain;
 mod dispatch;
 mod event;
@@ -43,18 +43,18 @@ mod layers;
 mod listen;
 mod metrics_proxy;
 mod operator;
-mod other_sites;
 mod pages;
 mod query;
 mod repeats;
+mod response_budget;
 mod session;
 mod snapshot;
 mod status;
 mod summaries;
+mod timeouts;
 mod translate;
 mod txn;
 mod ui;
-mod unread;
 mod upload;
 mod virtual_ip;
 
@@ -69,7 +69,7 @@ use tribune_types::Cidr;
 use tribune_types::{GoDuration, Result};
 
 /// The HTTP API as a frontend of an agent.
-pub const DOOR: Frontend = Frontend { name: "HTTP", open: serve };
+pub const FRONTEND: Frontend = Frontend { name: "HTTP", open: serve };
 
 /// Binds the listeners of `addresses.http` and serves them until `stop` becomes true.
 ///
@@ -100,7 +100,7 @@ pub struct Settings {
     /// Whether to translate the addresses of other datacenters to their WAN form.
     pub translate_wan_addrs: bool,
     /// Whether to reject paths with unprintable characters.
-    pub refuse_unprintable: bool,
+    pub reject_unprintable: bool,
     /// The web UI; none when it is off.
     pub(crate) ui: Option<pages::Ui>,
     /// `?cached` is honoured.
@@ -127,7 +127,7 @@ impl Settings {
             block_endpoints: config.http_config.block_endpoints.clone(),
             allow_write_http_from: config.http_config.allow_write_http_from.clone(),
             translate_wan_addrs: config.translate_wan_addrs,
-            refuse_unprintable: !config.disable_http_unprintable_char_filter,
+            reject_unprintable: !config.disable_http_unprintable_char_filter,
             ui: pages::Ui::new(config),
             use_cache: config.http_config.use_cache,
             discovery_max_stale: config.discovery_max_stale,

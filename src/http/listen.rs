@@ -3,8 +3,8 @@
 
 use super::clients::{Client, Clients, ConnectionSlot, Origin};
 use super::connection::{Phase, Protocols, serve as serve_connection};
-use super::connection_times::{ConnectionTimes, Requests, Watched};
 use super::repeats::Repeats;
+use super::timeouts::{ConnectionTimeouts, RequestTracker, TimeoutStream};
 use super::{Settings, api};
 use axum::Router;
 use futures::FutureExt;
@@ -22,14 +22,14 @@ use tribune_agent::Agent;
 use tribune_agent::listener::{Socket, Stream};
 use tribune_telemetry::limits;
 use tribune_telemetry::metrics::Counter;
-use tribune_tls::text::{error_text, tls_error};
+use tribune_tls::go_errors::{error_message, tls_error};
 use tribune_types::Result as Outcome;
 
 /// The header size limit if `max_header_bytes` is 0.
 const DEFAULT_HEADER_BYTES: u32 = 1 << 20;
 
 /// Lower bound for the header size limit, which is also the read buffer limit.
-const LEAST_HEADER_BYTES: u32 = 8 << 10;
+const MIN_HEADER_BYTES: u32 = 8 << 10;
 
 /// Maximum concurrent streams per HTTP/2 connection.
 const MAX_STREAMS: u32 = 250;
@@ -39,7 +39,7 @@ const PING_AFTER: Duration = Duration::from_secs(60);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long in-flight requests may drain at shutdown.
-const GRACE: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 const NO_CERTIFICATE: &str = "HTTPS has no certificate (tls.https.cert_file, tls.https.key_file) and rejects every \
     connection until one is loaded by a reload";
@@ -48,7 +48,7 @@ const NO_CERTIFICATE: &str = "HTTPS has no certificate (tls.https.cert_file, tls
 const TOO_MANY: &str = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n\
     Your IP is issuing too many concurrent connections, please rate limit your calls\n";
 
-static REFUSED: Counter = Counter::new("http.tls.refused");
+static TLS_HANDSHAKE_FAILURES: Counter = Counter::new("http.tls.refused");
 
 /// State shared by all connections.
 struct ConnectionContext {
@@ -94,7 +94,7 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Outcome<Joi
         // A closed channel also means stop.
         let _ = stop.wait_for(|stop| *stop).await;
         phase.send_replace(Phase::Closing);
-        if tokio::time::timeout(GRACE, finished.recv()).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, finished.recv()).await.is_err() {
             phase.send_replace(Phase::Closed);
             finished.recv().await;
         }
@@ -103,7 +103,7 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Outcome<Joi
 
 fn protocols(max_header_bytes: u32) -> Protocols {
     let limit = if max_header_bytes == 0 { DEFAULT_HEADER_BYTES } else { max_header_bytes };
-    let limit = limit.max(LEAST_HEADER_BYTES);
+    let limit = limit.max(MIN_HEADER_BYTES);
     // hyper's header timeout is off because the stream enforces its own. See the `timeouts` module.
     let mut http1 = http1::Builder::new();
     http1.timer(TokioTimer::new()).header_read_timeout(None).title_case_headers(true).max_buf_size(limit as usize);
@@ -136,7 +136,7 @@ async fn accept(
             }),
             Stream::Unix(stream) => tokio::spawn(async move {
                 match tls {
-                    true => secured(&context, stream, None, phase).await,
+                    true => serve_tls(&context, stream, None, phase).await,
                     false => connection(&context, stream, None, phase).await,
                 }
                 drop(alive);
@@ -159,10 +159,10 @@ async fn tcp(
             // Sending a 429 would cost the TLS handshake that the limit is meant to save.
             return;
         }
-        let requests = Arc::new(Requests::default());
+        let requests = Arc::new(RequestTracker::default());
         requests.leave_unread();
-        let short = ConnectionTimes { idle: GRACE, last: GRACE, ..ConnectionTimes::default() };
-        let mut stream = Watched::new(stream, short, requests);
+        let short = ConnectionTimeouts { idle: DRAIN_TIMEOUT, linger: DRAIN_TIMEOUT, ..ConnectionTimeouts::default() };
+        let mut stream = TimeoutStream::new(stream, short, requests);
         // Wait for the request: many clients treat an earlier response as a broken connection and
         // hide it.
         let _ = stream.read(&mut [0; 1]).await;
@@ -173,14 +173,14 @@ async fn tcp(
     let client = Some((client, slot.client.clone()));
     match tls {
         // Boxed so that TLS state does not enlarge the future of plaintext connections.
-        true => Box::pin(secured(&context, stream, client, phase)).await,
+        true => Box::pin(serve_tls(&context, stream, client, phase)).await,
         false => connection(&context, stream, client, phase).await,
     }
 }
 
 /// Performs the TLS handshake with the current certificate, then serves the connection. Drops
 /// clients that are too slow, do not speak TLS, or lack the certificate that mTLS requires.
-async fn secured<S>(
+async fn serve_tls<S>(
     context: &Arc<ConnectionContext>,
     stream: S,
     client: Option<(SocketAddr, Arc<Client>)>,
@@ -190,24 +190,24 @@ async fn secured<S>(
 {
     let Some(tls) = context.agent.tls().https().tls else { return };
     let handshake = match context.agent.config().limits.https_handshake_timeout.to_std() {
-        Duration::ZERO => ConnectionTimes::default().idle,
+        Duration::ZERO => ConnectionTimeouts::default().idle,
         time => time,
     };
-    let shaken = tokio::select! {
+    let result = tokio::select! {
         _ = phase.wait_for(|phase| *phase != Phase::Open) => return,
-        shaken = tokio::time::timeout(handshake, TlsAcceptor::from(tls).accept(stream)) => shaken,
+        result = tokio::time::timeout(handshake, TlsAcceptor::from(tls).accept(stream)) => result,
     };
     let from = client.as_ref().map(|(client, _)| client.to_string()).unwrap_or_default();
-    let error = match shaken {
+    let error = match result {
         Ok(Ok(stream)) => return connection(context, stream, client, phase).await,
-        Ok(Err(error)) => tls_error(&error).map_or_else(|| error.to_string(), |error| error_text(error, "")),
+        Ok(Err(error)) => tls_error(&error).map_or_else(|| error.to_string(), |error| error_message(error, "")),
         Err(_) => {
             limits::HTTPS_HANDSHAKE_TIME.exceeded();
             "i/o timeout".to_owned()
         }
     };
     tracing::debug!(target: "agent.http", from, error, "TLS handshake error");
-    REFUSED.add(1);
+    TLS_HANDSHAKE_FAILURES.add(1);
 }
 
 /// Serves a connection. All of its state lives in a single allocation.
@@ -220,8 +220,8 @@ fn connection<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let requests = Arc::new(Requests::default());
-    let stream = Watched::new(stream, ConnectionTimes::default(), requests.clone());
+    let requests = Arc::new(RequestTracker::default());
+    let stream = TimeoutStream::new(stream, ConnectionTimeouts::default(), requests.clone());
     let (address, client) =
         client.map_or_else(|| (None, context.clients.local.clone()), |(address, client)| (Some(address), client));
     let origin = Origin {

@@ -1,8 +1,8 @@
 //! `/v1/internal/ui/metrics-proxy`, which proxies the web UI's queries to the metrics provider
 //! (`spec/http-api.md` 3.15, `docs/ui.md`).
 
-use super::answer::Answer;
 use super::call::Call;
+use super::response::ApiResponse;
 use super::routes::{VERBATIM, routes};
 use hyper::StatusCode;
 use hyper::header::{HeaderValue, X_CONTENT_TYPE_OPTIONS};
@@ -26,8 +26,8 @@ const PROMETHEUS: &str = "prometheus";
 const QUERIES: [&str; 2] = ["/api/v1/query", "/api/v1/query_range"];
 
 /// Limits concurrent requests to the provider. Others wait for a permit until the timeout.
-static TURNS: Semaphore = Semaphore::const_new(16);
-const PATIENCE: Duration = Duration::from_secs(10);
+static PERMITS: Semaphore = Semaphore::const_new(16);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Characters to percent-encode in a path.
 const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -50,14 +50,14 @@ fn clean(path: &str) -> Option<String> {
 }
 
 /// Returns whether the allowlist permits a path. Entries may include the base URL's path.
-fn is_open(ui: &UiConfig, path: &str) -> bool {
+fn is_allowed(ui: &UiConfig, path: &str) -> bool {
     let proxy = &ui.metrics_proxy;
     if proxy.path_allowlist.is_empty() {
         return ui.metrics_provider != PROMETHEUS || QUERIES.contains(&path);
     }
-    proxy.path_allowlist.iter().any(|open| {
-        open == path
-            || open
+    proxy.path_allowlist.iter().any(|allowed| {
+        allowed == path
+            || allowed
                 .strip_suffix(path)
                 .is_some_and(|base| !base.is_empty() && proxy.base_url.trim_end_matches('/').ends_with(base))
     })
@@ -66,15 +66,15 @@ fn is_open(ui: &UiConfig, path: &str) -> bool {
 /// Builds the provider URL, dropping the parameters that are meant for the agent.
 fn target(base: &str, path: &str, query: Option<&str>) -> String {
     let path = utf8_percent_encode(path, PATH);
-    let is_ours = |pair: &&str| matches!(pair.split('=').next(), Some("token" | "dc" | "ns" | "partition"));
-    let query: Vec<&str> = query.unwrap_or_default().split('&').filter(|pair| !is_ours(pair)).collect();
+    let is_agent_param = |pair: &&str| matches!(pair.split('=').next(), Some("token" | "dc" | "ns" | "partition"));
+    let query: Vec<&str> = query.unwrap_or_default().split('&').filter(|pair| !is_agent_param(pair)).collect();
     format!("{}{path}?{}", base.trim_end_matches('/'), query.join("&"))
 }
 
-async fn forward(call: &mut Call<'_>) -> Result<Answer> {
-    let who = call.authorizer().await?;
-    who.check_all(Resource::Node, Access::Read)?;
-    who.check_all(Resource::Service, Access::Read)?;
+async fn forward(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let authorizer = call.authorizer().await?;
+    authorizer.check_all(Resource::Node, Access::Read)?;
+    authorizer.check_all(Resource::Service, Access::Read)?;
     if call.settings.ui.is_none() {
         return Err(Error::not_found("UI is not enabled"));
     }
@@ -85,27 +85,27 @@ async fn forward(call: &mut Call<'_>) -> Result<Answer> {
         return Err(Error::not_found("Metrics proxy is not enabled"));
     }
     let path = clean(call.rest).ok_or_else(|| Error::bad_request("Invalid path."))?;
-    if !is_open(ui, &path) {
+    if !is_allowed(ui, &path) {
         return Err(Error::with_status(403, format!("{path} is not in ui_config.metrics_proxy.path_allowlist")));
     }
-    let turn = tokio::time::timeout(PATIENCE, TURNS.acquire()).await;
-    let Ok(Ok(_turn)) = turn else {
+    let acquired = tokio::time::timeout(PERMIT_TIMEOUT, PERMITS.acquire()).await;
+    let Ok(Ok(_permit)) = acquired else {
         return Err(Error::with_status(503, "Too many requests for metrics, please try again later"));
     };
     let url = target(&proxy.base_url, &path, call.parts.uri.query());
     let (status, body) = match fetch::get(&url, &proxy.add_headers).await {
-        Ok((status @ 300..400, _)) => return Err(unusable(&format!("provider responded with status {status}"))),
-        Ok(answer) => answer,
-        Err(reason) => return Err(unusable(&reason)),
+        Ok((status @ 300..400, _)) => return Err(bad_gateway(&format!("provider responded with status {status}"))),
+        Ok(response) => response,
+        Err(reason) => return Err(bad_gateway(&reason)),
     };
     // Keep browsers from treating the body as a page of the agent's origin.
     call.headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
-    Ok(Answer { status, ..Answer::encoded(body.into()) })
+    Ok(ApiResponse { status, ..ApiResponse::encoded(body.into()) })
 }
 
 /// Logs the reason and returns a generic 502, because the reason may contain configured secrets.
-fn unusable(reason: &str) -> Error {
+fn bad_gateway(reason: &str) -> Error {
     tracing::warn!(target: "agent.http", %reason, "failed to fetch metrics from the provider");
     Error::with_status(502, "failed to fetch metrics from ui_config.metrics_proxy.base_url; see the agent's log")
 }
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_cleaned_and_lead_nowhere_else() {
+    fn paths_are_normalized_and_traversal_is_rejected() {
         let cases = [
             ("api/v1/query", Some("/api/v1/query")),
             ("//api/./v1//query/", Some("/api/v1/query")),
@@ -131,11 +131,11 @@ mod tests {
     }
 
     #[test]
-    fn only_opened_paths_are_asked_for() {
-        let ui = |provider: &str, open: &[&str]| {
+    fn only_allowlisted_paths_are_proxied() {
+        let ui = |provider: &str, allowed: &[&str]| {
             let mut ui = UiConfig { metrics_provider: provider.to_owned(), ..UiConfig::default() };
             ui.metrics_proxy.base_url = "http://p:9090/prom/".to_owned();
-            ui.metrics_proxy.path_allowlist = open.iter().map(|path| (*path).to_owned()).collect();
+            ui.metrics_proxy.path_allowlist = allowed.iter().map(|path| (*path).to_owned()).collect();
             ui
         };
         // Provider, list, path.
@@ -148,8 +148,8 @@ mod tests {
             ("prometheus", &["/other/api/v1/query"], "/api/v1/query", false),
             ("other", &[], "/anything", true),
         ];
-        for (provider, open, path, expected) in cases {
-            assert_eq!(is_open(&ui(provider, open), path), *expected, "{provider} {open:?} {path}");
+        for (provider, allowed, path, expected) in cases {
+            assert_eq!(is_allowed(&ui(provider, allowed), path), *expected, "{provider} {allowed:?} {path}");
         }
     }
 }

@@ -1,10 +1,10 @@
 //! `/v1/operator` (`spec/http-api.md` 3.14).
 
-use super::answer::Answer;
 use super::call::{Call, consistency};
 use super::decode::bodies::AUTOPILOT;
 use super::decode::{self, shape::FieldType};
 use super::params::parse_uint;
+use super::response::ApiResponse;
 use super::routes::{EFFECTIVE, PARTITION, READ, routes};
 use super::upload::BODY_LIMIT;
 use hyper::StatusCode;
@@ -38,12 +38,12 @@ fn request(call: &Call<'_>) -> DcRequest {
     DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() }
 }
 
-async fn raft_configuration(call: &mut Call<'_>) -> Result<Answer> {
+async fn raft_configuration(call: &mut Call<'_>) -> Result<ApiResponse> {
     let configuration = call.agent.call::<OperatorRaftGetConfiguration>(request(call)).await?;
     call.json(&configuration)
 }
 
-async fn raft_peer(call: &mut Call<'_>) -> Result<Answer> {
+async fn raft_peer(call: &mut Call<'_>) -> Result<ApiResponse> {
     let (id, address) = (call.params.has("id"), call.params.has("address"));
     if !id && !address {
         let text = "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove";
@@ -59,11 +59,11 @@ async fn raft_peer(call: &mut Call<'_>) -> Result<Answer> {
         token: call.token(),
     };
     call.agent.call::<OperatorRaftRemovePeer>(request).await?;
-    Ok(Answer::done())
+    Ok(ApiResponse::done())
 }
 
 /// GET returns the plan of an outage recovery; PUT also writes `peers.json`. Never forwarded to another server.
-async fn raft_recovery(call: &mut Call<'_>) -> Result<Answer> {
+async fn raft_recovery(call: &mut Call<'_>) -> Result<ApiResponse> {
     let Some(server) = call.agent.server().filter(|_| call.datacenter().is_empty()) else {
         call.require(Resource::Operator, Access::Write, "").await?;
         return Err(Error::bad_request("recovery must be requested directly from a surviving server"));
@@ -73,27 +73,27 @@ async fn raft_recovery(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&plan)
 }
 
-async fn transfer_leader(call: &mut Call<'_>) -> Result<Answer> {
+async fn transfer_leader(call: &mut Call<'_>) -> Result<ApiResponse> {
     let id = call.params.text("id").to_owned();
     let request = TransferLeaderRequest { datacenter: call.datacenter(), id, token: call.token() };
     call.agent.call::<OperatorRaftTransferLeader>(request).await?;
     call.json(&json!({ "Success": true }))
 }
 
-async fn verify_replicas(call: &mut Call<'_>) -> Result<Answer> {
+async fn verify_replicas(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = ReplicaCheckRequest { datacenter: call.datacenter(), token: call.token() };
     let report = call.agent.call::<OperatorRaftVerify>(request).await?;
     call.json(&report)
 }
 
-async fn resume_replication(call: &mut Call<'_>) -> Result<Answer> {
+async fn resume_replication(call: &mut Call<'_>) -> Result<ApiResponse> {
     let query = QueryOptions { token: call.token(), ..QueryOptions::default() };
     let request = DcRequest { datacenter: call.datacenter(), query, ..DcRequest::default() };
     let resumed = call.agent.call::<OperatorResumeReplication>(request).await?;
     call.json(&json!({ "Resumed": resumed }))
 }
 
-async fn autopilot_configuration(call: &mut Call<'_>) -> Result<Answer> {
+async fn autopilot_configuration(call: &mut Call<'_>) -> Result<ApiResponse> {
     if call.method() == "GET" {
         let config = call.agent.call::<OperatorAutopilotGetConfiguration>(request(call)).await?;
         return call.json(&config);
@@ -112,7 +112,7 @@ async fn autopilot_configuration(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&(done || !cas))
 }
 
-async fn autopilot_health(call: &mut Call<'_>) -> Result<Answer> {
+async fn autopilot_health(call: &mut Call<'_>) -> Result<ApiResponse> {
     let health = call.agent.call::<OperatorServerHealth>(request(call)).await?;
     if health.servers.is_empty() {
         let none = json!({ "Healthy": false, "FailureTolerance": 0, "Servers": null });
@@ -122,7 +122,7 @@ async fn autopilot_health(call: &mut Call<'_>) -> Result<Answer> {
     Ok(call.json(&health)?.with_status(status))
 }
 
-async fn autopilot_state(call: &mut Call<'_>) -> Result<Answer> {
+async fn autopilot_state(call: &mut Call<'_>) -> Result<ApiResponse> {
     let health = call.agent.call::<OperatorServerHealth>(request(call)).await?;
     let meta = node_meta(call).await?;
     let servers: BTreeMap<&str, Value> =
@@ -171,7 +171,7 @@ fn server_state(server: &ServerHealth, meta: &BTreeMap<String, StringMap>) -> Va
     })
 }
 
-async fn usage(call: &mut Call<'_>) -> Result<Answer> {
+async fn usage(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = request(call);
     let options = request.query.clone();
     let mut report = call.agent.call::<OperatorUsage>(request.clone()).await?;
@@ -187,12 +187,12 @@ async fn usage(call: &mut Call<'_>) -> Result<Answer> {
 async fn add_other_datacenters(call: &Call<'_>, request: &DcRequest, report: &mut UsageReport) -> Result<()> {
     let datacenters = call.agent.call::<CatalogListDatacenters>(DcRequest::default()).await?;
     let others = datacenters.into_iter().filter(|datacenter| !report.usage.contains_key(datacenter));
-    let asked = others.map(|datacenter| {
+    let calls = others.map(|datacenter| {
         let query = QueryOptions { min_query_index: 0, ..request.query.clone() };
         call.agent.call::<OperatorUsage>(DcRequest { datacenter, query, ..DcRequest::default() })
     });
-    for answer in futures::future::join_all(asked).await.into_iter().flatten() {
-        report.usage.extend(answer.usage);
+    for response in futures::future::join_all(calls).await.into_iter().flatten() {
+        report.usage.extend(response.usage);
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! Serves paths outside the API: the index, the web UI, `robots.txt` and 404s.
 
-use super::answer::{Answer, Payload, TEXT};
 use super::clients::Origin;
 use super::dispatch::{finish, redirect};
-use super::layers::{Answers, Request, Response, accepts_gzip};
+use super::layers::{InfallibleService, Request, Response, accepts_gzip};
 use super::params::{escapes_are_valid, unescape};
+use super::response::{ApiResponse, Payload, TEXT};
 use super::{Settings, errors, metrics_proxy, routes};
 use axum::body::Body;
 use bytes::Bytes;
@@ -38,7 +38,7 @@ impl Ui {
         let files = match config.ui_config.dir.as_str() {
             "" if config.ui_config.enabled => Files::Embedded,
             "" => return None,
-            folder => Files::Folder(folder.into()),
+            directory => Files::Directory(directory.into()),
         };
         let path = match config.ui_config.content_path.as_str() {
             "" => "/ui/",
@@ -56,9 +56,9 @@ impl Ui {
 
     /// Returns the part of a raw path below the UI. It must not be normalized, since it can contain
     /// KV keys verbatim.
-    pub fn place<'a>(&self, raw: &'a str) -> Option<&'a str> {
-        let place = raw.strip_prefix(self.path.as_str())?;
-        (self.path != "/" || !(place.starts_with("v1/") || place == "robots.txt")).then_some(place)
+    pub fn relative_path<'a>(&self, raw: &'a str) -> Option<&'a str> {
+        let relative = raw.strip_prefix(self.path.as_str())?;
+        (self.path != "/" || !(relative.starts_with("v1/") || relative == "robots.txt")).then_some(relative)
     }
 
     /// Returns the length of the prefix before the API next to the UI, such as 2 for `/a/v1/kv/`.
@@ -83,76 +83,80 @@ impl Ui {
 }
 
 /// Middleware that serves the UI, and routes the API next to it as if it were at the root.
-pub fn served(mut inner: impl Answers<Body, Body>, origin: Arc<Origin>) -> impl Answers<Body, Body> {
+pub fn serve_ui(
+    mut inner: impl InfallibleService<Body, Body>,
+    origin: Arc<Origin>,
+) -> impl InfallibleService<Body, Body> {
     service_fn(move |mut request: Request| {
         let path = request.uri().path();
-        let mut above = None;
+        let mut stripped = None;
         if let Some(ui) = &origin.settings.ui {
-            if ui.place(path).is_some() && escapes_are_valid(path) {
+            if ui.relative_path(path).is_some() && escapes_are_valid(path) {
                 return Either::Left(Box::pin(page(origin.clone(), request)));
             }
             let prefix = ui.api_prefix(path);
             if prefix > 0 {
-                above = Some(path[..prefix].to_owned());
-                *request.uri_mut() = without(request.uri(), prefix);
+                stripped = Some(path[..prefix].to_owned());
+                *request.uri_mut() = strip_path_prefix(request.uri(), prefix);
             }
         }
-        Either::Right(inner.call(request).map_ok(move |answer| match above {
-            Some(above) => led_below(&above, answer),
-            None => answer,
+        Either::Right(inner.call(request).map_ok(move |response| match stripped {
+            Some(stripped) => restore_location_prefix(&stripped, response),
+            None => response,
         }))
     })
 }
 
 /// Removes the first `prefix` bytes from a URI's path.
-fn without(uri: &Uri, prefix: usize) -> Uri {
+fn strip_path_prefix(uri: &Uri, prefix: usize) -> Uri {
     let rest = uri.path_and_query().map(|whole| &whole.as_str()[prefix..]);
     rest.and_then(|rest| PathAndQuery::try_from(rest).ok()).map_or_else(|| uri.clone(), Uri::from)
 }
 
 /// Adds the stripped prefix back to an absolute `Location` header.
-fn led_below(above: &str, mut answer: hyper::Response<Body>) -> hyper::Response<Body> {
-    let location = answer.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
-    let moved = location.filter(|target| target.starts_with('/')).map(|target| format!("{above}{target}"));
+fn restore_location_prefix(stripped: &str, mut response: hyper::Response<Body>) -> hyper::Response<Body> {
+    let location = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
+    let moved = location.filter(|target| target.starts_with('/')).map(|target| format!("{stripped}{target}"));
     if let Some(Ok(moved)) = moved.map(HeaderValue::try_from) {
-        answer.headers_mut().insert(header::LOCATION, moved);
+        response.headers_mut().insert(header::LOCATION, moved);
     }
-    answer
+    response
 }
 
 /// Responds with a UI file or the index page.
 async fn page(origin: Arc<Origin>, request: Request) -> Result<hyper::Response<Body>, Infallible> {
     let (parts, _) = request.into_parts();
-    let answer = match &origin.settings.ui {
-        Some(ui) => ui.answer(&origin, &parts).await,
-        None => answer(&origin.settings, &parts, parts.uri.path()),
+    let reply = match &origin.settings.ui {
+        Some(ui) => ui.respond(&origin, &parts).await,
+        None => respond_unrouted(&origin.settings, &parts, parts.uri.path()),
     };
-    Ok(answer.map(Body::new))
+    Ok(reply.map(Body::new))
 }
 
 impl Ui {
-    async fn answer(&self, origin: &Origin, parts: &Parts) -> Response {
+    async fn respond(&self, origin: &Origin, parts: &Parts) -> Response {
         if !matches!(parts.method, Method::GET | Method::HEAD) {
             let headers = HeaderMap::from_iter([(header::ALLOW, HeaderValue::from_static("GET,HEAD"))]);
             let text = format!("method {} not allowed", parts.method);
-            return finish(Answer::text(StatusCode::METHOD_NOT_ALLOWED, text), headers);
+            return finish(ApiResponse::text(StatusCode::METHOD_NOT_ALLOWED, text), headers);
         }
         // `index.html` must be rendered with its location and settings, never served as is.
-        let place = self.place(parts.uri.path()).filter(|place| *place != "index.html").unwrap_or_default();
+        let relative =
+            self.relative_path(parts.uri.path()).filter(|relative| *relative != "index.html").unwrap_or_default();
         let config = origin.agent.config();
         let scripts = &config.ui_config.metrics_provider_files;
-        let is_configured = place == tribune_ui::SCRIPTS && !scripts.is_empty();
-        let found = match self.files.find(&unescape(place)).await {
+        let is_configured = relative == tribune_ui::SCRIPTS && !scripts.is_empty();
+        let found = match self.files.find(&unescape(relative)).await {
             _ if is_configured => tribune_ui::scripts(scripts).await,
-            None => self.files.page(place, &self.settings(&config)).await,
+            None => self.files.page(relative, &self.settings(&config)).await,
             found => found,
         };
         let Some(file) = found else {
-            return finish(Answer::text(StatusCode::NOT_FOUND, NO_PAGE), HeaderMap::new());
+            return finish(ApiResponse::text(StatusCode::NOT_FOUND, NO_PAGE), HeaderMap::new());
         };
         let mut headers = headers(&origin.settings, &file);
-        if has(&parts.headers, &file.etag) {
-            return finish(Answer::empty(StatusCode::NOT_MODIFIED), headers);
+        if matches_etag(&parts.headers, &file.etag) {
+            return finish(ApiResponse::empty(StatusCode::NOT_MODIFIED), headers);
         }
         let body = match file.gzip {
             Some(gzip) if accepts_gzip(&parts.headers) => {
@@ -167,9 +171,9 @@ impl Ui {
         match body {
             Ok(body) => {
                 let content_type = Some(HeaderValue::from_static(file.content_type));
-                finish(Answer { content_type, ..Answer::encoded(body) }, headers)
+                finish(ApiResponse { content_type, ..ApiResponse::encoded(body) }, headers)
             }
-            Err(error) => finish(Answer::text(errors::status(&error), error.text), HeaderMap::new()),
+            Err(error) => finish(ApiResponse::text(errors::status(&error), error.message), HeaderMap::new()),
         }
     }
 }
@@ -188,20 +192,20 @@ fn headers(settings: &Settings, file: &File) -> HeaderMap {
 }
 
 /// Returns whether `If-None-Match` contains this ETag.
-fn has(headers: &HeaderMap, etag: &str) -> bool {
+fn matches_etag(headers: &HeaderMap, etag: &str) -> bool {
     let known = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
     known.flat_map(|tags| tags.split(',')).any(|tag| tag.trim() == etag)
 }
 
 /// Responds to a decoded path that matches neither an endpoint nor the UI.
-pub fn answer(settings: &Settings, parts: &Parts, path: &str) -> Response {
-    let text = |text: &'static str| Answer {
+pub fn respond_unrouted(settings: &Settings, parts: &Parts, path: &str) -> Response {
+    let text = |text: &'static str| ApiResponse {
         status: StatusCode::OK,
         content_type: Some(TEXT),
         payload: Payload::Whole(Bytes::from_static(text.as_bytes())),
         gzipped: false,
     };
-    let answer = match (path, &settings.ui) {
+    let reply = match (path, &settings.ui) {
         // Relative, so that it works behind a reverse proxy that adds a path prefix.
         ("/", Some(ui)) => return redirect(parts, &ui.path[1..]),
         ("/", None) => text(tribune_ui::DISABLED),
@@ -209,7 +213,7 @@ pub fn answer(settings: &Settings, parts: &Parts, path: &str) -> Response {
         (path, Some(ui)) if ui.path.strip_suffix('/') == Some(path) => {
             return redirect(parts, &ui.path[ui.parent().len()..]);
         }
-        _ => Answer::text(StatusCode::NOT_FOUND, routes::unknown_path(path)),
+        _ => ApiResponse::text(StatusCode::NOT_FOUND, routes::unknown_path(path)),
     };
-    finish(answer, HeaderMap::new())
+    finish(reply, HeaderMap::new())
 }

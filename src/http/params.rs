@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_is_decoded_and_a_malformed_one_is_refused() {
+    fn query_is_decoded_and_rejected_if_malformed() {
         let params = Params::parse(Some("a=1&b=%2Fx+y&raw&a=2&=z")).expect("well formed");
         assert_eq!((params.get("a"), params.get("b"), params.get("raw")), (Some("1"), Some("/x y"), Some("")));
         assert_eq!(params.all("a").collect::<Vec<_>>(), ["1", "2"]);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn discovery_reads_become_stale_unless_a_mode_is_asked_for() {
+    fn discovery_reads_become_stale_unless_a_mode_is_specified() {
         let bound = GoDuration::secs(3);
         let allow = |query| Params::parse(Some(query)).expect("well formed").options(bound).expect("valid").allow_stale;
         assert!(allow(""));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn caching_is_told_in_a_header() {
+    fn cache_control_header_is_parsed() {
         let (zero, five) = (GoDuration::ZERO, GoDuration::secs(5));
         let cases = [
             ("", (zero, false, zero)),
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_refused_in_gos_words() {
+    fn parse_uint_errors_match_go() {
         assert_eq!(parse_uint("18446744073709551615"), Ok(u64::MAX));
         let cases =
             [("abc", "invalid syntax"), ("+1", "invalid syntax"), ("99999999999999999999", "value out of range")];

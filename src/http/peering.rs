@@ -1,11 +1,11 @@
 //! `/v1/peering` and `/v1/peerings`: cluster peering (`spec/mesh.md` 16.1).
 
-use super::answer::Answer;
-use super::call::{Call, noted};
+use super::call::{Call, record_decode_limit};
 use super::decode::bodies::{PEERING_ESTABLISH, PEERING_TOKEN};
 use super::decode::decode;
 use super::decode::shape::{FieldType, Shape};
 use super::encodings::encodings;
+use super::response::ApiResponse;
 use super::routes::{NS, READ, routes};
 use super::upload::BODY_LIMIT;
 use serde::Serialize;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use tribune_peering::Remote;
 use tribune_peering::requests::*;
 use tribune_rpc::method::{InternalMeshPeers, PeeringDelete, PeeringEstablish, PeeringGenerateToken, PeeringList};
-use tribune_server::REFUSED_TOKEN;
+use tribune_server::REJECTED_TOKEN_PREFIX;
 use tribune_types::mesh::IndexedMeshPeers;
 use tribune_types::requests::DcRequest;
 use tribune_types::{Error, ErrorKind, Index, Result, Timestamp, go_quote};
@@ -109,10 +109,10 @@ impl<'a> PeeringView<'a> {
 async fn body<T: DeserializeOwned + Default>(call: &mut Call<'_>, shape: &'static Shape) -> Result<T> {
     let body = call.bytes(BODY_LIMIT).await?;
     let decoded = decode(&body, &FieldType::Object(shape));
-    decoded.map_err(|why| Error::bad_request(format!("Body decoding failed: {}", noted(why))))
+    decoded.map_err(|why| Error::bad_request(format!("Body decoding failed: {}", record_decode_limit(why))))
 }
 
-async fn token(call: &mut Call<'_>) -> Result<Answer> {
+async fn token(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request: GenerateTokenRequest = body(call, &PEERING_TOKEN).await?;
     if request.peer_name.is_empty() {
         return Err(Error::bad_request("PeerName is required in the payload when generating a new peering token."));
@@ -121,7 +121,7 @@ async fn token(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&call.agent.call::<PeeringGenerateToken>(request).await?)
 }
 
-async fn establish(call: &mut Call<'_>) -> Result<Answer> {
+async fn establish(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request: EstablishRequest = body(call, &PEERING_ESTABLISH).await?;
     for (value, name) in [(&request.peer_name, "PeerName"), (&request.peering_token, "PeeringToken")] {
         if value.is_empty() {
@@ -130,9 +130,9 @@ async fn establish(call: &mut Call<'_>) -> Result<Answer> {
         }
     }
     let request = EstablishRequest { datacenter: call.datacenter(), token: call.token(), ..request };
-    call.agent.call::<PeeringEstablish>(request).await.map_err(|error| match error.first_words() {
+    call.agent.call::<PeeringEstablish>(request).await.map_err(|error| match error.root_message() {
         // Errors from the leader carry only a message, so match on that.
-        text if text.starts_with(REFUSED_TOKEN) => Error::with_status(403, text),
+        text if text.starts_with(REJECTED_TOKEN_PREFIX) => Error::with_status(403, text),
         _ => error,
     })?;
     call.json(&serde_json::json!({}))
@@ -145,33 +145,33 @@ fn query(call: &Call<'_>, name: &str) -> PeeringQuery {
     PeeringQuery { datacenter: call.datacenter(), name: name.to_owned(), query }
 }
 
-async fn peering(call: &mut Call<'_>) -> Result<Answer> {
+async fn peering(call: &mut Call<'_>) -> Result<ApiResponse> {
     let name = call.argument("Must specify a name to fetch.")?.to_owned();
     if call.method() == "DELETE" {
         let request = DeletePeeringRequest { datacenter: call.datacenter(), name, token: call.token() };
         call.agent.call::<PeeringDelete>(request).await?;
-        return Ok(Answer::done());
+        return Ok(ApiResponse::done());
     }
     let found = call.fetch::<PeeringList>(query(call, &name), &ONE).await?;
     if found.not_found {
         call.clear_meta();
         return Err(Error::not_found(format!("Peering not found for {}", go_quote(&name))));
     }
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn peerings(call: &mut Call<'_>) -> Result<Answer> {
+async fn peerings(call: &mut Call<'_>) -> Result<ApiResponse> {
     let found = call.fetch::<PeeringList>(query(call, ""), &ALL).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
 /// Returns the peers that proxies accept traffic from, and their trust roots. Consul has no such
 /// endpoint.
-async fn for_proxies(call: &mut Call<'_>) -> Result<Answer> {
+async fn for_proxies(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     match call.read::<InternalMeshPeers>(request, &PROXIES).await {
         // Consul servers do not have this RPC.
         Err(error) if error.is(ErrorKind::UnknownMethod) => call.json(&[(); 0]),
-        answer => answer,
+        response => response,
     }
 }

@@ -1,11 +1,11 @@
 //! `/v1/query` (`spec/http-api.md` 3.12).
 
-use super::answer::Answer;
 use super::call::{Call, consistency};
 use super::decode::bodies::PREPARED_QUERY;
 use super::decode::shape::{FieldType, go_quote};
 use super::encodings::encodings;
 use super::params::parse_bool;
+use super::response::ApiResponse;
 use super::routes::{EFFECTIVE, META, NS, OWN_METHODS, READ, routes};
 use super::translate::translate;
 use hyper::StatusCode;
@@ -14,7 +14,7 @@ use serde_json::json;
 use std::net::IpAddr;
 use tribune_rpc::method::*;
 use tribune_types::prepared_query::*;
-use tribune_types::requests::{DcRequest, shown_index};
+use tribune_types::requests::{DcRequest, reported_index};
 use tribune_types::{Error, ErrorKind, QueryMeta, QuerySource, Result};
 
 routes! {
@@ -26,7 +26,7 @@ encodings! {
     QUERIES: IndexedPreparedQueries, reply => &reply.queries;
 }
 
-async fn queries(call: &mut Call<'_>) -> Result<Answer> {
+async fn queries(call: &mut Call<'_>) -> Result<ApiResponse> {
     if call.method() == "POST" {
         let query = call.decode(&FieldType::Object(&PREPARED_QUERY)).await?;
         let id = apply(call, PreparedQueryOp::Create, query).await?;
@@ -34,11 +34,11 @@ async fn queries(call: &mut Call<'_>) -> Result<Answer> {
     }
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     let found = call.fetch::<PreparedQueryList>(request, &QUERIES).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
 /// Dispatches a request about one prepared query by path suffix and method.
-async fn query(call: &mut Call<'_>) -> Result<Answer> {
+async fn query(call: &mut Call<'_>) -> Result<ApiResponse> {
     const SPECIFIC: &str = "GET,PUT,DELETE";
     let (name, ending) = match call.rest.rsplit_once('/') {
         Some((name, ending @ ("execute" | "explain"))) => (name, ending),
@@ -56,7 +56,7 @@ async fn query(call: &mut Call<'_>) -> Result<Answer> {
     if !methods.split(',').any(|allowed| allowed == method) {
         let text = format!("method {method} not allowed");
         call.headers.insert(ALLOW, HeaderValue::from_static(methods));
-        return Ok(Answer::text(StatusCode::METHOD_NOT_ALLOWED, text));
+        return Ok(ApiResponse::text(StatusCode::METHOD_NOT_ALLOWED, text));
     }
     match (method, ending) {
         ("GET", "execute") => execute(call, name).await,
@@ -65,12 +65,12 @@ async fn query(call: &mut Call<'_>) -> Result<Answer> {
         ("PUT", _) => {
             let query = replacement(call).await?;
             apply(call, PreparedQueryOp::Update, query).await?;
-            Ok(Answer::done())
+            Ok(ApiResponse::done())
         }
         _ => {
             let query = PreparedQuery { id: call.rest.to_owned(), ..PreparedQuery::default() };
             apply(call, PreparedQueryOp::Delete, query).await?;
-            Ok(Answer::done())
+            Ok(ApiResponse::done())
         }
     }
 }
@@ -93,13 +93,13 @@ async fn apply(call: &Call<'_>, op: PreparedQueryOp, query: PreparedQuery) -> Re
 fn failed(call: &mut Call<'_>, error: Error) -> Error {
     if error.is(ErrorKind::NotFound) {
         call.clear_meta();
-        return Error::not_found(error.text);
+        return Error::not_found(error.message);
     }
     call.set_meta(&QueryMeta::default());
     error
 }
 
-async fn get(call: &mut Call<'_>) -> Result<Answer> {
+async fn get(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.options = call.params.options(Default::default())?;
     let request = PreparedQuerySpecificRequest {
         datacenter: call.datacenter(),
@@ -107,7 +107,7 @@ async fn get(call: &mut Call<'_>) -> Result<Answer> {
         query: call.read_options(),
     };
     match call.fetch::<PreparedQueryGet>(request, &QUERIES).await {
-        Ok(found) => Ok(Answer::encoded(found.body)),
+        Ok(found) => Ok(ApiResponse::encoded(found.body)),
         Err(error) => Err(failed(call, error)),
     }
 }
@@ -141,16 +141,16 @@ fn client_ip(call: &Call<'_>) -> String {
 }
 
 /// Returns the query metadata as it appears in the response body.
-fn shown_meta(meta: &QueryMeta, call: &Call<'_>) -> QueryMeta {
+fn body_meta(meta: &QueryMeta, call: &Call<'_>) -> QueryMeta {
     let level = match (call.options.allow_stale, call.options.require_consistent) {
         (true, _) => "stale",
         (_, true) => "consistent",
         _ => "leader",
     };
-    QueryMeta { index: shown_index(meta.index), consistency_level: level.to_owned(), ..meta.clone() }
+    QueryMeta { index: reported_index(meta.index), consistency_level: level.to_owned(), ..meta.clone() }
 }
 
-async fn execute(call: &mut Call<'_>, name: &str) -> Result<Answer> {
+async fn execute(call: &mut Call<'_>, name: &str) -> Result<ApiResponse> {
     let mut request = execution(call, name)?;
     if let Some(text) = call.params.get("limit").filter(|text| !text.is_empty()) {
         request.limit = parse_int(text).map_err(|why| Error::new(format!("Bad limit: {why}")))?;
@@ -181,11 +181,11 @@ async fn execute(call: &mut Call<'_>, name: &str) -> Result<Answer> {
     }
     call.set_meta(&reply.meta);
     call.set_effective_consistency(consistency(&call.options));
-    reply.meta = shown_meta(&reply.meta, call);
+    reply.meta = body_meta(&reply.meta, call);
     call.json(&reply)
 }
 
-async fn explain(call: &mut Call<'_>, name: &str) -> Result<Answer> {
+async fn explain(call: &mut Call<'_>, name: &str) -> Result<ApiResponse> {
     let request = execution(call, name)?;
     let mut reply = match call.agent.call::<PreparedQueryExplain>(request).await {
         Ok(reply) => reply,
@@ -193,18 +193,18 @@ async fn explain(call: &mut Call<'_>, name: &str) -> Result<Answer> {
     };
     call.set_meta(&reply.meta);
     call.set_effective_consistency(consistency(&call.options));
-    reply.meta = shown_meta(&reply.meta, call);
+    reply.meta = body_meta(&reply.meta, call);
     call.json(&reply)
 }
 
 /// Parses an integer like Go's `strconv.Atoi`.
 fn parse_int(text: &str) -> Result<i64, String> {
-    let refuse = |reason: &str| format!("strconv.Atoi: parsing {}: {reason}", go_quote(text));
+    let reject = |reason: &str| format!("strconv.Atoi: parsing {}: {reason}", go_quote(text));
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
-        return Err(refuse("invalid syntax"));
+        return Err(reject("invalid syntax"));
     }
-    text.parse().map_err(|_| refuse("value out of range"))
+    text.parse().map_err(|_| reject("value out of range"))
 }
 
 #[cfg(test)]

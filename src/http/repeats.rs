@@ -3,12 +3,12 @@
 //! Most of what a server is asked it has been asked a moment ago. Whether an answer stands is not decided here: the server looks at lease,
 //! permissions and rows for every request ([`Agent::repeat`](tribune_agent::Agent::repeat)).
 
-use super::answer::Payload;
 use super::call::{Call, contact_headers};
 use super::clients::Origin;
-use super::layers::{Answers, Inner, Request, Response, Timing};
+use super::layers::{InfallibleService, Inner, Request, Response, Timing};
+use super::response::Payload;
+use super::response_budget;
 use super::routes::{self, Route};
-use super::unread;
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use foldhash::HashMap;
@@ -136,7 +136,7 @@ impl Repeats {
 
 /// Each read is written down, by a layer that a repeated one does not pass.
 fn is_audited() -> bool {
-    audit::current().is_some_and(|auditor| auditor.follows(EventType::Http, false))
+    audit::current().is_some_and(|auditor| auditor.logs_start(EventType::Http, false))
 }
 
 /// Answers the read of a call so that the answer can be kept, where that is possible.
@@ -147,7 +147,7 @@ pub fn answer(call: &Call<'_>, read: &dyn AnyRead) -> Option<(Encoded, Arc<Groun
         return None;
     }
     let wording = wording(&call.parts.uri, &call.parts.headers).filter(|wording| call.origin.repeats.wants(wording))?;
-    let (answer, standing) = call.agent.answer_standing(read)?;
+    let (answer, standing) = call.agent.query_revalidatable(read)?;
     let by_default = call.settings.acl_enabled && call.own_token().is_none();
     let (route, meta) = (call.route, answer.meta.clone());
     let grounds = Grounds { wording: wording.into_boxed_slice(), route, standing, meta, by_default };
@@ -160,7 +160,7 @@ pub fn kept(inner: impl Inner, repeats: Arc<Repeats>) -> impl Inner {
         if let Some(grounds) = answer.extensions_mut().remove::<Arc<Grounds>>()
             && let (status @ (StatusCode::OK | StatusCode::NOT_FOUND), Payload::Whole(body)) =
                 (answer.status(), answer.body())
-            && body.len().max(grounds.standing.weight()) <= unread::SMALL
+            && body.len().max(grounds.standing.weight()) <= response_budget::SMALL
         {
             repeats.keep(Kept { grounds, status, headers: answer.headers().clone(), body: body.clone() });
         }
@@ -169,7 +169,10 @@ pub fn kept(inner: impl Inner, repeats: Arc<Repeats>) -> impl Inner {
 }
 
 /// Gives kept answers again.
-pub fn repeated(mut inner: impl Answers<Body, Body>, origin: Arc<Origin>) -> impl Answers<Body, Body> {
+pub fn repeated(
+    mut inner: impl InfallibleService<Body, Body>,
+    origin: Arc<Origin>,
+) -> impl InfallibleService<Body, Body> {
     service_fn(move |request: Request| match again(&origin, &request) {
         Some(answer) => Either::Left(ready(Ok(answer.map(Body::new)))),
         None => Either::Right(inner.call(request)),

@@ -1,10 +1,10 @@
 //! The route table, route flags and path normalization (`spec/http-api.md` 0, 1.1).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::dispatch::redirect;
 use super::layers::{Inner, Request, Response};
 use super::params::unescape;
+use super::response::ApiResponse;
 use super::{
     acl, agent, agent_checks, agent_connect, agent_services, catalog, config_entries, connect, coordinate,
     discovery_chain, event, federation, health, intentions, keyring, kv, metrics_proxy, operator, peering, query,
@@ -23,7 +23,7 @@ use tribune_types::Result;
 use tribune_types::validate::has_unprintable;
 
 /// An endpoint's handler.
-pub type Handler = for<'a, 'b> fn(&'b mut Call<'a>) -> BoxFuture<'b, Result<Answer>>;
+pub type Handler = for<'a, 'b> fn(&'b mut Call<'a>) -> BoxFuture<'b, Result<ApiResponse>>;
 
 /// Query options are parsed and validated before the handler runs.
 pub const READ: u16 = 1;
@@ -48,9 +48,9 @@ pub const VERBATIM: u16 = 256;
 /// A write creates something named by the path, so the path must be printable.
 pub const NAMES: u16 = 512;
 /// The body may name another datacenter, whose tokens are unknown here.
-pub const ELSEWHERE: u16 = 1024;
+pub const CROSS_DC: u16 = 1024;
 /// A GET has side effects, so it needs CSRF protection too.
-pub const MAKES: u16 = 2048;
+pub const SIDE_EFFECTS: u16 = 2048;
 /// A GET response depends only on the request and one read, so it can be cached while that read is
 /// valid.
 pub const REPEATS: u16 = 4096;
@@ -60,7 +60,7 @@ pub struct Route {
     /// The path. With a trailing slash it is a prefix, and the rest is the argument.
     pub path: &'static str,
     /// The route's latency metrics.
-    pub times: &'static Times,
+    pub times: &'static RouteLatency,
     /// Methods in the order of the `Allow` header, comma separated.
     pub methods: &'static str,
     /// The handler.
@@ -90,21 +90,21 @@ impl Route {
 const METHODS: [&str; 8] = ["GET", "PUT", "POST", "DELETE", "HEAD", "OPTIONS", "PATCH", "other"];
 
 /// The latency metrics of a route, by method.
-pub struct Times {
+pub struct RouteLatency {
     /// The path label, such as `v1_kv_`.
     pub path: &'static str,
     by_method: [LabelledSample<2>; METHODS.len()],
 }
 
-impl Times {
+impl RouteLatency {
     /// Creates the metrics for a path label.
-    pub const fn new(path: &'static str) -> Times {
+    pub const fn new(path: &'static str) -> RouteLatency {
         const fn of(method: usize, path: &'static str) -> LabelledSample<2> {
             LabelledSample::new("api.http", [("method", METHODS[method]), ("path", path)])
         }
         let by_method =
             [of(0, path), of(1, path), of(2, path), of(3, path), of(4, path), of(5, path), of(6, path), of(7, path)];
-        Times { path, by_method }
+        RouteLatency { path, by_method }
     }
 
     /// Returns the metric for a method.
@@ -135,7 +135,7 @@ macro_rules! routes {
                 path: $path,
                 times: {
                     const LABEL: [u8; $path.len() - 1] = $crate::routes::label($path);
-                    static TIMES: $crate::routes::Times = $crate::routes::Times::new(match std::str::from_utf8(&LABEL) {
+                    static TIMES: $crate::routes::RouteLatency = $crate::routes::RouteLatency::new(match std::str::from_utf8(&LABEL) {
                         Ok(label) => label,
                         Err(_) => panic!("route path is not valid UTF-8"),
                     });
@@ -180,13 +180,13 @@ static GROUPS: &[&[Route]] = &[
     peering::ROUTES,
 ];
 
-fn rows() -> impl Iterator<Item = &'static Route> {
+fn all_routes() -> impl Iterator<Item = &'static Route> {
     GROUPS.iter().flat_map(|group| group.iter())
 }
 
 /// Returns the path and methods of every endpoint.
 pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static str)> {
-    rows().map(|route| (route.path, route.methods))
+    all_routes().map(|route| (route.path, route.methods))
 }
 
 /// Builds the router. `endpoint` creates the service of a route, and `fallback` handles unmatched
@@ -194,9 +194,9 @@ pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static str)> {
 ///
 /// The longest matching prefix wins. An escaped slash is part of the argument, unless the path
 /// matches nothing that way.
-pub(super) fn router<E: Inner>(endpoint: impl Fn(&'static Route) -> E, elsewhere: impl Inner) -> Router {
+pub(super) fn router<E: Inner>(endpoint: impl Fn(&'static Route) -> E, fallback: impl Inner) -> Router {
     let mut table = Router::new();
-    for route in rows() {
+    for route in all_routes() {
         let service = endpoint(route);
         if route.path.ends_with('/') {
             table = table.route_service(&format!("{}{{*argument}}", route.path), service.clone());
@@ -206,7 +206,7 @@ pub(super) fn router<E: Inner>(endpoint: impl Fn(&'static Route) -> E, elsewhere
         }
         table = table.route_service(route.path, service);
     }
-    let mut once_more = table.clone().fallback_service(elsewhere);
+    let mut once_more = table.clone().fallback_service(fallback);
     table.fallback_service(service_fn(move |mut request: Request| {
         if let Some(plain) = without_needless_escapes(request.uri()) {
             *request.uri_mut() = plain;
@@ -219,7 +219,7 @@ pub(super) fn router<E: Inner>(endpoint: impl Fn(&'static Route) -> E, elsewhere
 fn needs_slash(route: &Route) -> Option<&'static str> {
     let bare = route.path.strip_suffix('/')?;
     let leads = |other: &Route| other.path == bare || (other.path.ends_with('/') && bare.starts_with(other.path));
-    (!rows().any(leads)).then_some(bare)
+    (!all_routes().any(leads)).then_some(bare)
 }
 
 async fn with_slash(request: Request) -> Result<Response, Infallible> {
@@ -255,7 +255,7 @@ fn without_needless_escapes(uri: &Uri) -> Option<Uri> {
 
 /// The prefixes of all [`VERBATIM`] routes.
 static VERBATIM_PATHS: LazyLock<Vec<&'static str>> =
-    LazyLock::new(|| rows().filter(|route| route.has(VERBATIM)).map(|route| route.path).collect());
+    LazyLock::new(|| all_routes().filter(|route| route.has(VERBATIM)).map(|route| route.path).collect());
 
 /// Returns the normalized path if it differs. Removes `//`, `/./` and `/../`, but preserves a
 /// trailing slash and any [`VERBATIM`] argument.
@@ -300,7 +300,7 @@ pub fn names_unprintable(method: &Method, raw: &str) -> bool {
         return false;
     }
     let path = unescape(raw);
-    has_unprintable(&path) && rows().any(|route| route.has(NAMES) && path.starts_with(route.path))
+    has_unprintable(&path) && all_routes().any(|route| route.has(NAMES) && path.starts_with(route.path))
 }
 
 /// Returns the 404 message for an unknown path.
@@ -317,7 +317,7 @@ pub fn unknown_path(path: &str) -> Cow<'static, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fuzzing::lead;
+    use crate::fuzzing::route_path;
     use std::collections::BTreeSet;
 
     #[test]
@@ -344,15 +344,15 @@ mod tests {
             ("/", None),
         ];
         for (path, expected) in cases {
-            assert_eq!(lead(path), expected.map(|(row, rest)| (row, rest.to_owned())), "{path}");
+            assert_eq!(route_path(path), expected.map(|(row, rest)| (row, rest.to_owned())), "{path}");
         }
     }
 
     #[test]
     fn every_path_is_in_the_table_once_and_its_methods_are_known() {
-        let paths: BTreeSet<_> = rows().map(|route| route.path).collect();
-        assert_eq!(rows().count(), paths.len(), "a path is listed twice");
-        for route in rows() {
+        let paths: BTreeSet<_> = all_routes().map(|route| route.path).collect();
+        assert_eq!(all_routes().count(), paths.len(), "a path is listed twice");
+        for route in all_routes() {
             assert!(route.path.starts_with("/v1/"), "{}", route.path);
             assert_eq!(route.times.path, route.path[1..].replace('/', "_"));
             for method in route.methods.split(',') {
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_cleaned_as_they_stand_up_to_names() {
+    fn paths_are_normalized_except_verbatim_arguments() {
         let cases = [
             ("/v1/kv/foo", None),
             ("/v1/kv/.hidden/..x", None),

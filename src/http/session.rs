@@ -1,10 +1,10 @@
 //! `/v1/session` (`spec/http-api.md` 3.8).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::decode::bodies::SESSION_CREATE;
 use super::decode::shape::FieldType;
 use super::encodings::encodings;
+use super::response::ApiResponse;
 use super::routes::{META, NS, READ, routes};
 use serde::Deserialize;
 use serde_json::json;
@@ -32,12 +32,12 @@ const SERF_HEALTH: &str = "serfHealth";
 const LOCK_DELAY: GoDuration = GoDuration::secs(15);
 
 /// Smaller values are treated as seconds, because old clients send plain numbers.
-const SHORTEST_LOCK_DELAY: i64 = 1000;
+const MIN_LOCK_DELAY_NANOS: i64 = 1000;
 
 /// The body of a create request. `Option` fields distinguish absent from empty.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Wanted {
+pub(super) struct SessionDefinition {
     name: String,
     node: Option<String>,
     lock_delay: Option<GoDuration>,
@@ -49,7 +49,7 @@ pub(super) struct Wanted {
     checks: Option<Vec<String>>,
 }
 
-impl Wanted {
+impl SessionDefinition {
     pub(super) fn into_session(self, own_node: &str) -> Session {
         let own_checks = || vec![SERF_HEALTH.to_owned()];
         let mut node_checks = self.node_checks.unwrap_or_else(own_checks);
@@ -61,7 +61,7 @@ impl Wanted {
             checks.clear();
         }
         let delay = self.lock_delay.unwrap_or(LOCK_DELAY).0;
-        let delay = if delay < SHORTEST_LOCK_DELAY { delay.saturating_mul(1_000_000_000) } else { delay };
+        let delay = if delay < MIN_LOCK_DELAY_NANOS { delay.saturating_mul(1_000_000_000) } else { delay };
         let release = SessionBehavior::Release;
         Session {
             name: self.name,
@@ -77,15 +77,15 @@ impl Wanted {
     }
 }
 
-async fn create(call: &mut Call<'_>) -> Result<Answer> {
+async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
     let body = call.bytes(super::upload::BODY_LIMIT).await?;
-    let wanted: Wanted = if body.is_empty() {
-        Wanted::default()
+    let definition: SessionDefinition = if body.is_empty() {
+        SessionDefinition::default()
     } else {
         super::decode::decode(&body, &FieldType::Object(&SESSION_CREATE))
             .map_err(|reason| Error::bad_request(format!("Request decode failed: {reason}")))?
     };
-    let session = wanted.into_session(&call.settings.node_name);
+    let session = definition.into_session(&call.settings.node_name);
     let id = apply(call, SessionOp::Create, session).await?;
     call.json(&json!({ "ID": id }))
 }
@@ -101,13 +101,13 @@ fn id(call: &Call<'_>) -> Result<String> {
     call.argument("Missing session").map(str::to_owned)
 }
 
-async fn destroy(call: &mut Call<'_>) -> Result<Answer> {
+async fn destroy(call: &mut Call<'_>) -> Result<ApiResponse> {
     let session = Session { id: id(call)?, ..Session::default() };
     apply(call, SessionOp::Destroy, session).await?;
     call.json(&true)
 }
 
-async fn renew(call: &mut Call<'_>) -> Result<Answer> {
+async fn renew(call: &mut Call<'_>) -> Result<ApiResponse> {
     let session_id = id(call)?;
     let mut request =
         SessionSpecificRequest { datacenter: call.datacenter(), session_id, ..SessionSpecificRequest::default() };
@@ -119,7 +119,7 @@ async fn renew(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&reply.sessions)
 }
 
-async fn info(call: &mut Call<'_>) -> Result<Answer> {
+async fn info(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = SessionSpecificRequest {
         datacenter: call.datacenter(),
         session_id: id(call)?,
@@ -127,10 +127,10 @@ async fn info(call: &mut Call<'_>) -> Result<Answer> {
         ..SessionSpecificRequest::default()
     };
     let found = call.fetch::<SessionGet>(request, &SESSIONS).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn node(call: &mut Call<'_>) -> Result<Answer> {
+async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = NodeRequest {
         datacenter: call.datacenter(),
         node: call.argument("Missing node name")?.to_owned(),
@@ -138,17 +138,17 @@ async fn node(call: &mut Call<'_>) -> Result<Answer> {
         ..NodeRequest::default()
     };
     let found = call.fetch::<SessionNodeSessions>(request, &SESSIONS).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn list(call: &mut Call<'_>) -> Result<Answer> {
+async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = SessionSpecificRequest {
         datacenter: call.datacenter(),
         query: call.read_options(),
         ..SessionSpecificRequest::default()
     };
     let found = call.fetch::<SessionList>(request, &SESSIONS).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
 #[cfg(test)]
@@ -156,13 +156,13 @@ mod tests {
     use super::*;
 
     fn session(body: &str) -> Session {
-        let wanted: Wanted =
+        let definition: SessionDefinition =
             super::super::decode::decode(body.as_bytes(), &FieldType::Object(&SESSION_CREATE)).expect("a session");
-        wanted.into_session("own")
+        definition.into_session("own")
     }
 
     #[test]
-    fn both_check_lists_follow_the_reference() {
+    fn checks_and_node_checks_combine_as_in_consul() {
         // Body, node checks and legacy checks, as Consul 1.8.7 returns them.
         let cases: [(&str, &[&str], &[&str]); 9] = [
             ("{}", &["serfHealth"], &[]),

@@ -1,7 +1,7 @@
 //! `/v1/snapshot` (`spec/http-api.md` 3.13). Archives are streamed: neither direction holds one in memory.
 
-use super::answer::Answer;
 use super::call::Call;
+use super::response::ApiResponse;
 use super::routes::{READ, routes};
 use super::upload::Upload;
 use futures::{StreamExt, stream};
@@ -29,45 +29,47 @@ fn request(call: &Call<'_>, op: SnapshotOp) -> SnapshotRequest {
     SnapshotRequest { datacenter, token: call.token(), allow_stale: call.options.allow_stale, op }
 }
 
-async fn snapshot(call: &mut Call<'_>) -> Result<Answer> {
+async fn snapshot(call: &mut Call<'_>) -> Result<ApiResponse> {
     if call.method() == "GET" { save(call).await } else { restore(call).await }
 }
 
-async fn save(call: &mut Call<'_>) -> Result<Answer> {
+async fn save(call: &mut Call<'_>) -> Result<ApiResponse> {
     let nothing: Archive = Box::new(tokio::io::empty());
     let reply = call.agent.snapshot(request(call, SnapshotOp::Save), nothing).await?;
     call.set_meta(&reply.meta);
     let archive = reply.archive.ok_or_else(|| Error::new("the server sent no archive"))?;
     let chunks = ReaderStream::with_capacity(archive, CHUNK);
     // A read error truncates the stream, which the client detects by the archive's checksums.
-    let pieces = chunks.take_while(|chunk| std::future::ready(chunk.is_ok())).filter_map(|chunk| async { chunk.ok() });
+    let data = chunks.take_while(|chunk| std::future::ready(chunk.is_ok())).filter_map(|chunk| async { chunk.ok() });
     if !call.datacenter().is_empty() {
         // The token may exist only in that datacenter, so it cannot be rechecked here.
-        return Ok(Answer::stream(ARCHIVE, Box::pin(pieces)));
+        return Ok(ApiResponse::stream(ARCHIVE, Box::pin(data)));
     }
     let (agent, token) = (call.agent.clone(), call.token());
-    let refused = async move { agent.until_refused(&token, |who| !who.allows(Resource::Acl, Access::Write, "")).await };
-    Ok(Answer::stream(ARCHIVE, Box::pin(pieces.take_until(Box::pin(refused)))))
+    let denied = async move {
+        agent.wait_until_denied(&token, |authorizer| !authorizer.allows(Resource::Acl, Access::Write, "")).await
+    };
+    Ok(ApiResponse::stream(ARCHIVE, Box::pin(data.take_until(Box::pin(denied)))))
 }
 
-async fn restore(call: &mut Call<'_>) -> Result<Answer> {
+async fn restore(call: &mut Call<'_>) -> Result<ApiResponse> {
     if call.options.allow_stale {
         return Err(Error::new("stale not allowed for restore"));
     }
     let archive: Archive = match call.body.take() {
-        Some(body) => Box::new(StreamReader::new(Box::pin(pieces(body)))),
+        Some(body) => Box::new(StreamReader::new(Box::pin(body_stream(body)))),
         None => Box::new(tokio::io::empty()),
     };
     call.agent.snapshot(request(call, SnapshotOp::Restore), archive).await?;
-    let mut answer = Answer::done();
-    answer.content_type = Some(HeaderValue::from_static("application/octet-stream"));
-    Ok(answer)
+    let mut response = ApiResponse::done();
+    response.content_type = Some(HeaderValue::from_static("application/octet-stream"));
+    Ok(response)
 }
 
 /// Converts a request body to a stream of chunks.
-fn pieces(body: Upload) -> impl futures::Stream<Item = std::io::Result<bytes::Bytes>> + Send {
+fn body_stream(body: Upload) -> impl futures::Stream<Item = std::io::Result<bytes::Bytes>> + Send {
     stream::unfold(body, |mut body| async move {
-        let piece = body.next().await.map_err(|error| std::io::Error::other(error.text)).transpose()?;
-        Some((piece, body))
+        let chunk = body.next().await.map_err(|error| std::io::Error::other(error.message)).transpose()?;
+        Some((chunk, body))
     })
 }

@@ -1,7 +1,7 @@
 //! `/v1/status` (`spec/http-api.md` 3.1).
 
-use super::answer::Answer;
 use super::call::Call;
+use super::response::ApiResponse;
 use super::routes::{READ, routes};
 use tribune_rpc::method::{StatusLeader, StatusPeers};
 use tribune_types::Result;
@@ -16,12 +16,12 @@ fn request(call: &Call<'_>) -> DcRequest {
     DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() }
 }
 
-async fn leader(call: &mut Call<'_>) -> Result<Answer> {
+async fn leader(call: &mut Call<'_>) -> Result<ApiResponse> {
     let leader = call.agent.call::<StatusLeader>(request(call)).await?;
     call.json(&leader)
 }
 
-async fn peers(call: &mut Call<'_>) -> Result<Answer> {
+async fn peers(call: &mut Call<'_>) -> Result<ApiResponse> {
     let peers = call.agent.call::<StatusPeers>(request(call)).await?;
     call.json(&peers)
 }

@@ -1,10 +1,10 @@
 //! `/v1/txn` (`spec/http-api.md` 3.9).
 
-use super::answer::Answer;
 use super::call::{self, Call};
 use super::decode::{self, bodies};
 use super::json::NullTags;
 use super::kv::too_large;
+use super::response::ApiResponse;
 use super::routes::{READ, routes};
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -142,9 +142,9 @@ fn kv_op(writes: &mut bool, kv: Kv, value_limit: u64) -> Result<Result<TxnOp, St
     Ok(Ok(TxnOp { kv: Some(TxnKvOp { verb, dir_ent }), ..TxnOp::default() }))
 }
 
-async fn txn(call: &mut Call<'_>) -> Result<Answer> {
+async fn txn(call: &mut Call<'_>) -> Result<ApiResponse> {
     // Check the budget first, because the response cannot be rejected once the writes are applied.
-    call.origin.client.unread.room()?;
+    call.origin.client.unread.check_capacity()?;
     let limits = call.config().limits.clone();
     let limit = limits.txn_max_req_len.max(limits.kv_max_value_size).min(VALUE_BYTES as u64);
     if let Some(length) = call.content_length().filter(|length| *length > limit) {
@@ -155,7 +155,7 @@ async fn txn(call: &mut Call<'_>) -> Result<Answer> {
         _ => error,
     })?;
     let ops: Vec<Op> = decode::decode(&body, &bodies::TXN)
-        .map_err(|reason| Error::bad_request(format!("Failed to parse body: {}", call::noted(reason))))?;
+        .map_err(|reason| Error::bad_request(format!("Failed to parse body: {}", call::record_decode_limit(reason))))?;
     check_op_count(ops.len()).inspect_err(|_| exceeded::TXN_OPERATIONS.exceeded())?;
     let mut plan = Plan::default();
     for mut op in ops {
@@ -169,7 +169,7 @@ async fn txn(call: &mut Call<'_>) -> Result<Answer> {
     if plan.writes { write(call, plan).await } else { read(call, plan).await }
 }
 
-async fn write(call: &mut Call<'_>, plan: Plan) -> Result<Answer> {
+async fn write(call: &mut Call<'_>, plan: Plan) -> Result<ApiResponse> {
     let response = if plan.errors.is_empty() {
         let request =
             TxnRequest { datacenter: call.datacenter(), ops: plan.ops, token: call.token(), ..TxnRequest::default() };
@@ -181,7 +181,7 @@ async fn write(call: &mut Call<'_>, plan: Plan) -> Result<Answer> {
     Ok(call.json(&NullTags(TxnResponse { results, errors }))?.with_status(status))
 }
 
-async fn read(call: &mut Call<'_>, plan: Plan) -> Result<Answer> {
+async fn read(call: &mut Call<'_>, plan: Plan) -> Result<ApiResponse> {
     let response = if plan.errors.is_empty() {
         let request = TxnReadRequest { datacenter: call.datacenter(), ops: plan.ops, query: call.read_options() };
         call.agent.call::<TxnRead>(request).await?
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_beyond_the_limit_is_refused() {
+    fn value_over_the_limit_is_rejected() {
         let kv = Kv { key: "k".into(), value: Blob::from("0123456789a"), ..Kv::default() };
         let op = Op { kv: Some(kv), ..Op::default() };
         let error = Plan::default().add(op, 10).expect_err("too large");

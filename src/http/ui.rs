@@ -1,9 +1,9 @@
 //! `/v1/internal/ui`: endpoints for the web UI (`spec/http-api.md` 3.15).
 
-use super::answer::Answer;
 use super::call::Call;
 use super::encodings::encodings;
 use super::json::NullTags;
+use super::response::ApiResponse;
 use super::routes::{FILTER, META, NS, READ, VERBATIM, routes};
 use super::summaries::{Summary, summaries};
 use serde::Serialize;
@@ -47,13 +47,13 @@ encodings! {
     INTENTIONS: IndexedIntentions, reply => &reply.intentions;
 }
 
-async fn nodes(call: &mut Call<'_>) -> Result<Answer> {
+async fn nodes(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     let found = call.fetch::<InternalNodeDump>(request, &NODES).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-async fn node(call: &mut Call<'_>) -> Result<Answer> {
+async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = NodeRequest {
         datacenter: call.datacenter(),
         node: call.argument("Missing node name")?.to_owned(),
@@ -65,7 +65,7 @@ async fn node(call: &mut Call<'_>) -> Result<Answer> {
     call.read::<InternalNodeInfo>(request, &NODE).await
 }
 
-async fn services(call: &mut Call<'_>) -> Result<Answer> {
+async fn services(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = ServiceDumpRequest {
         datacenter: call.datacenter(),
         peer_name: call.params.text("peer").to_owned(),
@@ -73,11 +73,11 @@ async fn services(call: &mut Call<'_>) -> Result<Answer> {
         ..ServiceDumpRequest::default()
     };
     let found = call.fetch::<InternalServiceDump>(request, &SERVICES).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
 /// Lists the services exported to a peer.
-async fn exported(call: &mut Call<'_>) -> Result<Answer> {
+async fn exported(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = ServiceDumpRequest {
         datacenter: call.datacenter(),
         peer_name: call.params.text("peer").to_owned(),
@@ -86,13 +86,13 @@ async fn exported(call: &mut Call<'_>) -> Result<Answer> {
     };
     let found = call.agent.call::<InternalExportedServicesForPeer>(request).await?;
     call.set_meta(&found.meta);
-    let datacenter = asked(call);
+    let datacenter = target_datacenter(call);
     let listing = |service: &ServiceName| Listing::of(Summary::named(&service.name, &datacenter), false);
     call.json(&found.services.iter().map(listing).collect::<Vec<_>>())
 }
 
 /// Lists a KV directory without values, or with `?session=` the keys that a session holds in it.
-async fn keys(call: &mut Call<'_>) -> Result<Answer> {
+async fn keys(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = KeyDescribeRequest {
         datacenter: call.datacenter(),
         prefix: call.rest.to_owned(),
@@ -101,35 +101,35 @@ async fn keys(call: &mut Call<'_>) -> Result<Answer> {
         query: call.read_options(),
     };
     match call.fetch::<KvsDescribe>(request, &KEYS).await {
-        Ok(found) => Ok(Answer::encoded(found.body)),
+        Ok(found) => Ok(ApiResponse::encoded(found.body)),
         // Consul servers do not have this RPC.
-        Err(error) if error.is(ErrorKind::UnknownMethod) => super::kv::folder(call).await,
+        Err(error) if error.is(ErrorKind::UnknownMethod) => super::kv::list_directory(call).await,
         Err(error) => Err(error),
     }
 }
 
 /// Returns the name of the request's target datacenter.
-fn asked(call: &Call<'_>) -> String {
+fn target_datacenter(call: &Call<'_>) -> String {
     Some(call.datacenter()).filter(|other| !other.is_empty()).unwrap_or_else(|| call.settings.datacenter.clone())
 }
 
 /// Returns what is failing, since when, and what it affects. Consul has no such endpoint.
-async fn overview(call: &mut Call<'_>) -> Result<Answer> {
+async fn overview(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     match call.read::<InternalOverview>(request.clone(), &OVERVIEW).await {
         // Consul servers do not have this RPC, but their node dump has most of the data.
         Err(error) if error.is(ErrorKind::UnknownMethod) => {
             let reply = call.agent.call::<InternalNodeDump>(request).await?;
             call.set_meta(&reply.meta);
-            call.json(&Overview { datacenter: asked(call), ..tribune_server::overview(&reply.dump) })
+            call.json(&Overview { datacenter: target_datacenter(call), ..tribune_server::overview(&reply.dump) })
         }
-        answer => answer,
+        response => response,
     }
 }
 
 /// Returns when the checks of a node or a service entered their current status. Consul has no such
 /// endpoint.
-async fn since(call: &mut Call<'_>) -> Result<Answer> {
+async fn since(call: &mut Call<'_>) -> Result<ApiResponse> {
     let [node, service_name] = ["node", "service"].map(|name| call.params.text(name).to_owned());
     if node.is_empty() == service_name.is_empty() {
         return Err(Error::bad_request("Must specify exactly one of ?node or ?service"));
@@ -138,7 +138,7 @@ async fn since(call: &mut Call<'_>) -> Result<Answer> {
     match call.read::<InternalCheckTimes>(request, &TIMES).await {
         // Consul servers do not have this RPC.
         Err(error) if error.is(ErrorKind::UnknownMethod) => call.json(&[(); 0]),
-        answer => answer,
+        response => response,
     }
 }
 
@@ -200,9 +200,9 @@ fn addresses(row: &GatewayService, domains: &[String]) -> Vec<String> {
     at_port.filter(|_| row.port != 0).collect()
 }
 
-async fn gateway_services(call: &mut Call<'_>) -> Result<Answer> {
+async fn gateway_services(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = request(call, "Missing gateway name")?;
-    let datacenter = asked(call);
+    let datacenter = target_datacenter(call);
     let found = call.agent.call::<InternalGatewayServiceDump>(request).await?;
     call.set_meta(&found.meta);
     let config = call.config();
@@ -226,22 +226,22 @@ async fn gateway_services(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&by_name.into_values().collect::<Vec<_>>())
 }
 
-async fn gateway_intentions(call: &mut Call<'_>) -> Result<Answer> {
+async fn gateway_intentions(call: &mut Call<'_>) -> Result<ApiResponse> {
     let name = call.argument("Missing gateway name")?.to_owned();
     let request = IntentionQueryRequest {
         datacenter: call.datacenter(),
-        matching: Some(IntentionQueryMatch::about("destination", [name])),
+        matching: Some(IntentionQueryMatch::new("destination", [name])),
         query: call.read_options(),
         ..IntentionQueryRequest::default()
     };
     let found = call.fetch::<InternalGatewayIntentions>(request, &INTENTIONS).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
 /// An upstream or downstream of a service.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Neighbour<'a> {
+struct TopologyService<'a> {
     #[serde(flatten)]
     summary: Summary,
     source: &'a str,
@@ -254,47 +254,52 @@ struct Neighbour<'a> {
 struct TopologyView<'a> {
     protocol: &'a str,
     transparent_proxy: bool,
-    upstreams: Vec<Neighbour<'a>>,
-    downstreams: Vec<Neighbour<'a>>,
+    upstreams: Vec<TopologyService<'a>>,
+    downstreams: Vec<TopologyService<'a>>,
     #[serde(rename = "FilteredByACLs")]
     filtered_by_acls: bool,
 }
 
 /// Returns the upstreams or the downstreams, sorted by name.
-fn neighbours<'a>(
+fn topology_services<'a>(
     rows: &'a [CheckServiceNode],
     sources: &'a BTreeMap<String, String>,
     decisions: &'a BTreeMap<String, IntentionDecision>,
     datacenter: &str,
-) -> Vec<Neighbour<'a>> {
+) -> Vec<TopologyService<'a>> {
     let mut by_name = summaries(rows.iter());
     by_name.retain(|_, summary| !summary.is_proxy());
-    let neighbour = |(name, source): (&'a String, &'a String)| Neighbour {
+    let to_entry = |(name, source): (&'a String, &'a String)| TopologyService {
         summary: by_name.remove(name.as_str()).unwrap_or_else(|| Summary::named(name, datacenter)),
         source,
         intention: &decisions[name],
     };
     let known = sources.iter().filter(|(name, _)| decisions.contains_key(*name));
-    known.map(neighbour).collect()
+    known.map(to_entry).collect()
 }
 
-async fn topology(call: &mut Call<'_>) -> Result<Answer> {
+async fn topology(call: &mut Call<'_>) -> Result<ApiResponse> {
     let mut request = request(call, "Missing service name")?;
     match call.params.get("kind") {
         None => return Err(Error::bad_request("Missing service kind")),
         Some(kind @ ("" | "ingress-gateway" | "api-gateway")) => kind.clone_into(&mut request.service_kind),
         Some(kind) => return Err(Error::bad_request(format!("Unsupported service kind {}", go_quote(kind)))),
     }
-    let datacenter = asked(call);
+    let datacenter = target_datacenter(call);
     let reply = call.agent.call::<InternalServiceTopology>(request).await?;
     call.set_meta(&reply.meta);
     let found = reply.service_topology.unwrap_or_default();
-    let (above, below) = (&found.upstream_sources, &found.downstream_sources);
+    let (upstream_sources, downstream_sources) = (&found.upstream_sources, &found.downstream_sources);
     call.json(&TopologyView {
         protocol: &found.metrics_protocol,
         transparent_proxy: found.transparent_proxy,
-        upstreams: neighbours(&found.upstreams, above, &found.upstream_decisions, &datacenter),
-        downstreams: neighbours(&found.downstreams, below, &found.downstream_decisions, &datacenter),
+        upstreams: topology_services(&found.upstreams, upstream_sources, &found.upstream_decisions, &datacenter),
+        downstreams: topology_services(
+            &found.downstreams,
+            downstream_sources,
+            &found.downstream_decisions,
+            &datacenter,
+        ),
         filtered_by_acls: reply.filtered_by_acls,
     })
 }

@@ -1,8 +1,8 @@
 //! Request bodies: size budgets, timeouts, and draining of data that a handler did not read
 //! (`docs/limits.md`).
 
-use super::connection_times::Requests;
-use super::layers::Answers;
+use super::layers::InfallibleService;
+use super::timeouts::RequestTracker;
 use axum::body::Body;
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -25,32 +25,32 @@ use tribune_types::{Error, Result};
 pub const BODY_LIMIT: usize = DOCUMENT_BYTES;
 
 /// Memory budgets for in-flight request bodies, in total and per client IP.
-const ALL_BODIES: usize = 256 << 20;
-const CLIENT_BODIES: usize = 128 << 20;
+const MAX_TOTAL_BYTES: usize = 256 << 20;
+const MAX_CLIENT_BYTES: usize = 128 << 20;
 
 /// Bodies up to this size are accepted from any client and are not counted.
 pub const SMALL: usize = 16 << 10;
 
 /// Maximum time between two chunks of a body.
-const PAUSE: Duration = Duration::from_secs(20);
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Total time allowed for a body, extended by a second for every [`MIN_BYTES_PER_SECOND`] bytes
 /// received.
-const TIME: Duration = Duration::from_secs(60);
-const PACE: u64 = 4 << 10;
+const BASE_TIMEOUT: Duration = Duration::from_secs(60);
+const MIN_BYTES_PER_SECOND: u64 = 4 << 10;
 
 /// Limits for draining an unread body before responding, which lets the connection be reused.
-const READ_ON: u64 = 256 << 10;
-const READ_ON_TIME: Duration = Duration::from_millis(500);
+const MAX_DRAIN_BYTES: u64 = 256 << 10;
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Creates the global budget for request bodies.
 pub fn budget() -> Arc<Budget> {
-    Budget::new(ALL_BODIES, SMALL, &limits::HTTP_BODIES)
+    Budget::new(MAX_TOTAL_BYTES, SMALL, &limits::HTTP_BODIES)
 }
 
 /// Creates a client's share of the global budget.
 pub fn budget_of_client(all: &Arc<Budget>) -> Arc<Budget> {
-    Budget::part(all, CLIENT_BODIES)
+    Budget::child(all, MAX_CLIENT_BYTES)
 }
 
 /// A streaming request body with timeouts.
@@ -76,8 +76,10 @@ impl Upload {
         let body = self.body.get_mut();
         while !body.is_end_stream() {
             let now = Instant::now();
-            let end = *self.began.get_or_insert(now) + TIME + Duration::from_secs(self.received / PACE);
-            let frame = match timeout_at(end.min(now + PAUSE), body.frame()).await {
+            let end = *self.began.get_or_insert(now)
+                + BASE_TIMEOUT
+                + Duration::from_secs(self.received / MIN_BYTES_PER_SECOND);
+            let frame = match timeout_at(end.min(now + STALL_TIMEOUT), body.frame()).await {
                 Ok(Some(frame)) => frame.map_err(|error| Error::bad_request(format!("reading body: {error}")))?,
                 Ok(None) => break,
                 Err(_) => {
@@ -139,10 +141,10 @@ impl Drop for Lent {
 
 /// Middleware that drains what a handler left of a body. If the client is still sending, it marks
 /// the connection to be closed.
-pub fn bodies_read_on<ResBody: Send + 'static>(
-    mut inner: impl Answers<Body, ResBody>,
-    requests: Arc<Requests>,
-) -> impl Answers<Incoming, ResBody> {
+pub fn drain_bodies<ResBody: Send + 'static>(
+    mut inner: impl InfallibleService<Body, ResBody>,
+    requests: Arc<RequestTracker>,
+) -> impl InfallibleService<Incoming, ResBody> {
     service_fn(move |request: Request<Incoming>| {
         let (parts, body) = request.into_parts();
         // With `Expect: 100-continue`, the client sends nothing until it is prompted.
@@ -154,35 +156,35 @@ pub fn bodies_read_on<ResBody: Send + 'static>(
             Body::new(Lent { body: Some(body), rest })
         };
         let body = if body.is_end_stream() { Body::empty() } else { lend(body) };
-        let answered = inner.call(Request::from_parts(parts, body));
+        let future = inner.call(Request::from_parts(parts, body));
         async move {
-            let Ok(mut answer) = answered.await;
+            let Ok(mut response) = future.await;
             if let Some((rest, requests)) = lent {
                 let rest = std::mem::replace(&mut *rest.lock(), Rest::Lent);
                 let is_read = match rest {
                     Rest::Nothing => true,
-                    Rest::Some(rest) => rest.is_end_stream() || (!waits && Box::pin(read_on(rest)).await),
+                    Rest::Some(rest) => rest.is_end_stream() || (!waits && Box::pin(drain(rest)).await),
                     Rest::Lent => false,
                 };
                 if !is_read && is_http1 {
-                    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                     requests.leave_unread();
                 }
             }
-            Ok(answer)
+            Ok(response)
         }
     })
 }
 
 /// Discards the rest of a body if it is small and arrives quickly. Returns whether the connection
 /// can be reused.
-async fn read_on(rest: Incoming) -> bool {
-    if rest.size_hint().lower() > READ_ON {
+async fn drain(rest: Incoming) -> bool {
+    if rest.size_hint().lower() > MAX_DRAIN_BYTES {
         return false;
     }
     let Some(mut rest) = Upload::new(Body::new(rest)) else { return true };
     let reading = async {
-        while rest.received < READ_ON {
+        while rest.received < MAX_DRAIN_BYTES {
             match rest.next().await {
                 Ok(Some(_)) => {}
                 end => return end.is_ok(),
@@ -190,5 +192,5 @@ async fn read_on(rest: Incoming) -> bool {
         }
         false
     };
-    timeout(READ_ON_TIME, reading).await.unwrap_or(false)
+    timeout(DRAIN_TIMEOUT, reading).await.unwrap_or(false)
 }

@@ -14,7 +14,7 @@ use tribune_types::name::{folded, is_same};
 use tribune_types::{Timestamp, go_quote};
 
 /// The reason code and message of a failed condition.
-type Refusal = (&'static str, String);
+type ConditionFailure = (&'static str, String);
 
 /// An HTTP or TCP route.
 struct Route<'a> {
@@ -45,28 +45,30 @@ impl<'a> Route<'a> {
     }
 
     /// Returns the reason why the route cannot be accepted, if any.
-    fn refusal(&self, entries: &dyn Entries) -> Option<Refusal> {
+    fn failure(&self, entries: &dyn Entries) -> Option<ConditionFailure> {
         if self.services.is_empty() {
             return Some(("NoUpstreamServicesTargeted", "route must target at least one upstream service".into()));
         }
         self.services.iter().find_map(|service| {
             let request = Request { service: (*service).to_owned(), datacenter: "dc1".into(), ..Request::default() };
-            let why = match compile(entries, &request) {
+            let cause = match compile(entries, &request) {
                 Ok(chain) if is_http(&chain.protocol) == (self.protocol == "http") => return None,
                 Ok(chain) => format!(
                     "service {} has protocol {}, which does not match the route's protocol",
                     go_quote(service),
                     go_quote(&chain.protocol)
                 ),
-                Err(why) => why,
+                Err(cause) => cause,
             };
-            Some(("InvalidDiscoveryChain", why))
+            Some(("InvalidDiscoveryChain", cause))
         })
     }
 
     /// Returns whether a listener with this hostname matches any of the route's hostnames.
-    fn fits_host(&self, port: &str) -> bool {
-        port.is_empty() || self.hostnames.is_empty() || self.hostnames.iter().any(|name| covers(port, name))
+    fn matches_host(&self, listener_host: &str) -> bool {
+        listener_host.is_empty()
+            || self.hostnames.is_empty()
+            || self.hostnames.iter().any(|name| covers(listener_host, name))
     }
 }
 
@@ -84,7 +86,7 @@ struct Gateway<'a> {
     listeners: &'a [ApiListener],
     bound: BoundApiGateway,
     /// The certificate error of each listener, if any.
-    refusals: Vec<Option<Refusal>>,
+    failures: Vec<Option<ConditionFailure>>,
     /// Indexes of the TCP listeners that more than one route tried to bind to.
     conflicts: BTreeSet<usize>,
 }
@@ -93,40 +95,40 @@ impl<'a> Gateway<'a> {
     fn new(entries: &dyn Entries, entry: &'a ConfigEntry) -> Option<Gateway<'a>> {
         let listeners = ApiGateway::of(entry)?.listeners.as_slice();
         let missing = |listener: &ApiListener| {
-            let is_there = |certificate: &Reference| {
+            let exists = |certificate: &Reference| {
                 Kind::parse(&certificate.kind).is_ok_and(|kind| entries.named(kind, &certificate.name).is_some())
             };
-            let missing = listener.tls.certificates.iter().find(|certificate| !is_there(certificate))?;
+            let missing = listener.tls.certificates.iter().find(|certificate| !exists(certificate))?;
             Some(("InvalidCertificateRef", format!("{} {} does not exist", missing.kind, go_quote(&missing.name))))
         };
-        let refusals: Vec<Option<Refusal>> = listeners.iter().map(missing).collect();
-        let bound = listeners.iter().zip(&refusals).map(|(listener, refusal)| BoundListener {
+        let failures: Vec<Option<ConditionFailure>> = listeners.iter().map(missing).collect();
+        let bound = listeners.iter().zip(&failures).map(|(listener, failure)| BoundListener {
             name: listener.name.clone(),
-            certificates: if refusal.is_none() { listener.tls.certificates.clone() } else { Vec::new() },
+            certificates: if failure.is_none() { listener.tls.certificates.clone() } else { Vec::new() },
             ..BoundListener::default()
         });
         let bound =
             BoundApiGateway { name: entry.name().to_owned(), listeners: bound.collect(), ..BoundApiGateway::default() };
-        Some(Gateway { entry, listeners, bound, refusals, conflicts: BTreeSet::new() })
+        Some(Gateway { entry, listeners, bound, failures, conflicts: BTreeSet::new() })
     }
 
     /// Binds a route to the listeners that `parent` selects.
-    fn bind(&mut self, route: &Route<'_>, parent: &Reference) -> Result<(), Refusal> {
+    fn bind(&mut self, route: &Route<'_>, parent: &Reference) -> Result<(), ConditionFailure> {
         let mut is_bound = false;
-        let mut why = "no listener has this name and protocol";
+        let mut cause = "no listener has this name and protocol";
         for (at, listener) in self.listeners.iter().enumerate() {
-            let is_meant = parent.section_name.is_empty() || parent.section_name == listener.name;
-            if !is_meant || listener.protocol != route.protocol {
+            let is_selected = parent.section_name.is_empty() || parent.section_name == listener.name;
+            if !is_selected || listener.protocol != route.protocol {
                 continue;
             }
             let routes = &mut self.bound.listeners[at].routes;
             // Without its certificate the listener would serve plaintext.
-            if self.refusals[at].is_some() {
-                why = "the certificates of the listener cannot be used";
-            } else if !route.fits_host(&listener.hostname) {
-                why = "the listener hostname does not match the route";
+            if self.failures[at].is_some() {
+                cause = "the certificates of the listener cannot be used";
+            } else if !route.matches_host(&listener.hostname) {
+                cause = "the listener hostname does not match the route";
             } else if route.protocol == "tcp" && !routes.is_empty() {
-                why = "the TCP listener already has a route";
+                cause = "the TCP listener already has a route";
                 self.conflicts.insert(at);
             } else {
                 if !routes.contains(&route.reference()) {
@@ -137,7 +139,7 @@ impl<'a> Gateway<'a> {
         }
         if !is_bound {
             let (route, gateway) = (go_quote(route.entry.name()), go_quote(self.entry.name()));
-            return Err(("FailedToBind", format!("failed to bind route {route} to gateway {gateway}: {why}")));
+            return Err(("FailedToBind", format!("failed to bind route {route} to gateway {gateway}: {cause}")));
         }
         for service in &route.services {
             let routes = self.bound.services.entry((*service).to_owned()).or_default();
@@ -150,14 +152,14 @@ impl<'a> Gateway<'a> {
 
     fn conditions(&self) -> Vec<Condition> {
         let broken = self
-            .refusals
+            .failures
             .iter()
             .flatten()
             .next()
             .map(|_| ("InvalidCertificates", "gateway references invalid certificates".to_owned()));
         let mut conditions = vec![condition("Accepted", broken, "gateway is valid", None)];
         for (at, listener) in self.listeners.iter().enumerate() {
-            let place = Some(Reference {
+            let listener_ref = Some(Reference {
                 kind: self.entry.kind().name().to_owned(),
                 name: self.entry.name().to_owned(),
                 section_name: listener.name.clone(),
@@ -175,20 +177,25 @@ impl<'a> Gateway<'a> {
                 status,
                 reason,
                 message,
-                resource: place.clone(),
+                resource: listener_ref.clone(),
                 ..Condition::default()
             });
-            conditions.push(condition("ResolvedRefs", self.refusals[at].clone(), "resolved refs", place));
+            conditions.push(condition("ResolvedRefs", self.failures[at].clone(), "resolved refs", listener_ref));
         }
         conditions
     }
 }
 
 /// Builds a condition that is `True` unless there is a failure.
-fn condition(kind: &str, refusal: Option<Refusal>, good: &str, resource: Option<Reference>) -> Condition {
-    let (status, reason, message) = match refusal {
+fn condition(
+    kind: &str,
+    failure: Option<ConditionFailure>,
+    success_message: &str,
+    resource: Option<Reference>,
+) -> Condition {
+    let (status, reason, message) = match failure {
         Some((reason, message)) => ("False", reason, message),
-        None => ("True", kind, good.to_owned()),
+        None => ("True", kind, success_message.to_owned()),
     };
     let (kind, status, reason) = (kind.to_owned(), status.to_owned(), reason.to_owned());
     Condition { kind, status, reason, message, resource, ..Condition::default() }
@@ -222,12 +229,12 @@ pub fn bind(entries: &dyn Entries, now: Timestamp) -> Vec<(ConfigEntryOp, Config
         gateways.map(|gateway| (folded(gateway.entry.name()).into_owned(), gateway)).collect();
     let mut written = Vec::new();
     for route in routes.iter().filter_map(|entry| Route::of(entry)) {
-        let refusal = route.refusal(entries);
-        let mut conditions = vec![condition("Accepted", refusal.clone(), "route is valid", None)];
+        let failure = route.failure(entries);
+        let mut conditions = vec![condition("Accepted", failure.clone(), "route is valid", None)];
         for parent in route.parents {
-            let done = match (gateways.get_mut(&*folded(&parent.name)), &refusal) {
+            let done = match (gateways.get_mut(&*folded(&parent.name)), &failure) {
                 (None, _) => Err(("GatewayNotFound", "gateway was not found".to_owned())),
-                (Some(_), Some((_, why))) => Err(("FailedToBind", why.clone())),
+                (Some(_), Some((_, cause))) => Err(("FailedToBind", cause.clone())),
                 (Some(gateway), None) => gateway.bind(&route, parent),
             };
             conditions.push(condition("Bound", done.err(), "successfully bound route", Some(parent.clone())));
@@ -247,7 +254,7 @@ pub fn bind(entries: &dyn Entries, now: Timestamp) -> Vec<(ConfigEntryOp, Config
     let orphans = orphans.iter().filter(|bound| !gateways.contains_key(&*folded(bound.name())));
     let gone = orphans.map(|bound| (ConfigEntryOp::DeleteCas, ConfigEntry::clone(bound)));
     let written = written.into_iter().map(|mut entry| {
-        entry.seal();
+        entry.update_hash();
         (ConfigEntryOp::UpsertWithStatusCas, entry)
     });
     written.chain(gone).collect()
@@ -260,7 +267,7 @@ mod tests {
     use serde_json::{Value, json};
 
     /// Applies the writes from `bind` until there are none left, and returns the entries.
-    fn settled(mut entries: Vec<Arc<ConfigEntry>>) -> Vec<Arc<ConfigEntry>> {
+    fn reconcile(mut entries: Vec<Arc<ConfigEntry>>) -> Vec<Arc<ConfigEntry>> {
         for round in 1.. {
             let changes = bind(&entries, Timestamp::now());
             if changes.is_empty() {
@@ -277,7 +284,7 @@ mod tests {
         entries
     }
 
-    fn shown(entries: &[Arc<ConfigEntry>], kind: &str, name: &str) -> Value {
+    fn entry_json(entries: &[Arc<ConfigEntry>], kind: &str, name: &str) -> Value {
         let found = entries.iter().find(|entry| entry.kind().name() == kind && entry.name() == name);
         found.expect(name).to_json()
     }
@@ -305,8 +312,8 @@ mod tests {
     }
 
     #[test]
-    fn routes_are_bound_to_ports_of_their_protocol_and_host() {
-        let entries = settled(set(vec![
+    fn routes_bind_to_listeners_with_matching_protocol_and_host() {
+        let entries = reconcile(set(vec![
             json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
             gateway(),
             http_route("a", "web", "a.example.com"),
@@ -315,7 +322,7 @@ mod tests {
             tcp_route("first"),
             tcp_route("second"),
         ]));
-        let bound = shown(&entries, "bound-api-gateway", "gw");
+        let bound = entry_json(&entries, "bound-api-gateway", "gw");
         let reference = |kind: &str, name: &str| json!({"Kind": kind, "Name": name, "SectionName": ""});
         assert_eq!(bound["Listeners"][0]["Routes"], json!([reference("http-route", "a")]));
         assert_eq!(bound["Listeners"][1]["Routes"], json!([reference("tcp-route", "first")]));
@@ -323,16 +330,16 @@ mod tests {
             bound["Services"],
             json!({"web": [reference("http-route", "a")], "db": [reference("tcp-route", "first")]})
         );
-        for (kind, name, wanted) in [
+        for (kind, name, expected) in [
             ("http-route", "a", ["Accepted True Accepted", "Bound True Bound"]),
             ("http-route", "elsewhere", ["Accepted True Accepted", "Bound False FailedToBind"]),
             ("http-route", "wrong", ["Accepted False InvalidDiscoveryChain", "Bound False FailedToBind"]),
             ("tcp-route", "second", ["Accepted True Accepted", "Bound False FailedToBind"]),
         ] {
-            assert_eq!(conditions(&shown(&entries, kind, name)), wanted, "{name}");
+            assert_eq!(conditions(&entry_json(&entries, kind, name)), expected, "{name}");
         }
         assert_eq!(
-            conditions(&shown(&entries, "api-gateway", "gw")),
+            conditions(&entry_json(&entries, "api-gateway", "gw")),
             [
                 "Accepted True Accepted",
                 "Conflicted False NoConflict",
@@ -344,28 +351,28 @@ mod tests {
     }
 
     #[test]
-    fn a_port_without_its_certificate_takes_no_routes() {
+    fn listener_with_missing_certificate_accepts_no_routes() {
         let mut secure = gateway();
         secure["Listeners"][0]["TLS"] = json!({"Certificates": [{"Kind": "file-system-certificate", "Name": "own"}]});
         let web = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"});
-        let mut entries = settled(set(vec![web, secure, http_route("a", "web", "a.example.com")]));
-        assert_eq!(shown(&entries, "bound-api-gateway", "gw")["Listeners"][0]["Routes"], Value::Null);
-        assert_eq!(conditions(&shown(&entries, "api-gateway", "gw"))[0], "Accepted False InvalidCertificates");
+        let mut entries = reconcile(set(vec![web, secure, http_route("a", "web", "a.example.com")]));
+        assert_eq!(entry_json(&entries, "bound-api-gateway", "gw")["Listeners"][0]["Routes"], Value::Null);
+        assert_eq!(conditions(&entry_json(&entries, "api-gateway", "gw"))[0], "Accepted False InvalidCertificates");
         entries.extend(set(vec![
             json!({"Kind": "file-system-certificate", "Name": "own", "Certificate": "a", "PrivateKey": "b"}),
         ]));
-        let entries = settled(entries);
-        assert_eq!(shown(&entries, "bound-api-gateway", "gw")["Listeners"][0]["Certificates"][0]["Name"], "own");
-        assert_eq!(conditions(&shown(&entries, "api-gateway", "gw"))[0], "Accepted True Accepted");
+        let entries = reconcile(entries);
+        assert_eq!(entry_json(&entries, "bound-api-gateway", "gw")["Listeners"][0]["Certificates"][0]["Name"], "own");
+        assert_eq!(conditions(&entry_json(&entries, "api-gateway", "gw"))[0], "Accepted True Accepted");
     }
 
     #[test]
-    fn nothing_stays_bound_to_a_gateway_that_is_gone() {
-        let entries = settled(set(vec![gateway(), tcp_route("first")]));
+    fn deleting_a_gateway_unbinds_its_routes() {
+        let entries = reconcile(set(vec![gateway(), tcp_route("first")]));
         let left: Vec<_> = entries.into_iter().filter(|entry| entry.kind() != Kind::ApiGateway).collect();
-        let entries = settled(left);
+        let entries = reconcile(left);
         assert!(entries.of_kind(Kind::BoundApiGateway).is_empty());
-        let route = shown(&entries, "tcp-route", "first");
+        let route = entry_json(&entries, "tcp-route", "first");
         assert_eq!(conditions(&route), ["Accepted True Accepted", "Bound False GatewayNotFound"]);
     }
 }

@@ -21,44 +21,44 @@ struct Report {
     /// Keys that are not in the schema.
     unknown: Vec<String>,
     /// Values of the wrong type.
-    wrong: Vec<String>,
+    invalid: Vec<String>,
 }
 
 /// Coerces a value to a schema.
 ///
 /// # Errors
 /// Returns an error that lists the invalid values or, if there are none, the unknown keys.
-pub fn fit(value: Value, shape: &'static Shape) -> Result<Value, String> {
-    let (fitted, unknown) = fit_known(value, shape)?;
-    let unknown: Vec<String> = unknown.iter().filter_map(|key| refusal(key)).collect();
-    error_list(&unknown).map_or(Ok(fitted), Err)
+pub fn coerce(value: Value, shape: &'static Shape) -> Result<Value, String> {
+    let (coerced, unknown) = coerce_known(value, shape)?;
+    let unknown: Vec<String> = unknown.iter().filter_map(|key| unknown_key_error(key)).collect();
+    error_list(&unknown).map_or(Ok(coerced), Err)
 }
 
 /// Coerces a value to a schema and also returns the unknown keys.
 ///
 /// # Errors
 /// Returns an error that lists the invalid values.
-pub fn fit_known(value: Value, shape: &'static Shape) -> Result<(Value, Vec<String>), String> {
+pub fn coerce_known(value: Value, shape: &'static Shape) -> Result<(Value, Vec<String>), String> {
     let mut report = Report::default();
-    let fitted = report.value(value, shape, "");
-    if !report.wrong.is_empty() {
-        let lines: Vec<String> = report.wrong.iter().map(|line| format!("* {line}")).collect();
+    let coerced = report.value(value, shape, "");
+    if !report.invalid.is_empty() {
+        let lines: Vec<String> = report.invalid.iter().map(|line| format!("* {line}")).collect();
         return Err(format!("{} error(s) decoding:\n\n{}", lines.len(), lines.join("\n")));
     }
-    Ok((fitted, report.unknown))
+    Ok((coerced, report.unknown))
 }
 
 /// Returns the error for an unknown key, or `None` for the kind and the indexes, which every entry
 /// accepts.
-fn refusal(key: &str) -> Option<String> {
+fn unknown_key_error(key: &str) -> Option<String> {
     let lower = key.to_lowercase();
-    let why = match key {
+    let reason = match key {
         "CreateIndex" | "ModifyIndex" | "Kind" | "kind" => return None,
         _ if lower.ends_with("namespace") => ", namespaces are a consul enterprise feature",
         _ if lower.contains("jwt") => ", api-gateway jwt validation is a consul enterprise feature",
         _ => "",
     };
-    Some(format!("invalid config key {}{why}", go_quote(key)))
+    Some(format!("invalid config key {}{reason}", go_quote(key)))
 }
 
 impl Report {
@@ -71,33 +71,34 @@ impl Report {
             }
             value => value,
         };
-        let fitted = match shape {
-            Shape::Any => return plain(value),
+        let coerced = match shape {
+            Shape::Any => return unwrap_blocks(value),
             Shape::List(item) => return self.list(value, item, path),
             Shape::Map(item) => return self.map(value, item, path),
             Shape::Object(fields) => return self.object(value, fields, path),
-            Shape::Text => text(&value).map(Value::String),
+            Shape::String => string(&value).map(Value::String),
             Shape::Bool => boolean(&value).map(Value::Bool),
             Shape::Int => integer(&value).map(Value::from),
-            Shape::Uint(most) => unsigned(&value, *most).map(Value::from),
+            Shape::Uint(max) => unsigned(&value, *max).map(Value::from),
             Shape::Float => float(&value),
             Shape::Duration => duration(&value),
             Shape::Time => time(&value),
-            Shape::Bytes => text(&value).map(|text| Value::String(STANDARD.encode(text))),
+            Shape::Bytes => string(&value).map(|text| Value::String(STANDARD.encode(text))),
         };
-        match fitted {
-            Ok(fitted) => fitted,
-            Err(_) if self.wrong.len() >= MAX_REPORTED => Value::Null,
-            Err(Wrong::Type(wanted)) => {
-                let (found, shown) = (type_name(&value), shown(&value));
-                let text = format!("expected type '{wanted}', got unconvertible type '{found}', value: '{shown}'");
-                self.wrong.push(format!("'{path}' {text}"));
+        match coerced {
+            Ok(coerced) => coerced,
+            Err(_) if self.invalid.len() >= MAX_REPORTED => Value::Null,
+            Err(CoerceError::Type(expected)) => {
+                let (found, formatted) = (type_name(&value), go_format(&value));
+                let message =
+                    format!("expected type '{expected}', got unconvertible type '{found}', value: '{formatted}'");
+                self.invalid.push(format!("'{path}' {message}"));
                 Value::Null
             }
-            Err(Wrong::Text(what, why)) => {
-                self.wrong.push(match what {
-                    "" => format!("error decoding '{path}': {why}"),
-                    what => format!("cannot parse '{path}' as {what}: {why}"),
+            Err(CoerceError::Parse(what, reason)) => {
+                self.invalid.push(match what {
+                    "" => format!("error decoding '{path}': {reason}"),
+                    what => format!("cannot parse '{path}' as {what}: {reason}"),
                 });
                 Value::Null
             }
@@ -110,14 +111,14 @@ impl Report {
             Value::Object(fields) if fields.is_empty() => Vec::new(),
             single => vec![single],
         };
-        let fitted = values.into_iter().enumerate().map(|(at, value)| match (value, item) {
+        let coerced = values.into_iter().enumerate().map(|(at, value)| match (value, item) {
             // Unwrap HCL blocks inside a list too.
             (Value::Array(mut inner), Shape::Object(_)) if inner.len() == 1 => {
                 self.value(inner.pop().unwrap_or_default(), item, &format!("{path}[{at}]"))
             }
             (value, _) => self.value(value, item, &format!("{path}[{at}]")),
         });
-        Value::Array(fitted.collect())
+        Value::Array(coerced.collect())
     }
 
     fn map(&mut self, value: Value, item: &'static Shape, path: &str) -> Value {
@@ -127,43 +128,43 @@ impl Report {
                 .into_iter()
                 .flat_map(|part| if let Value::Object(part) = part { part } else { Map::new() })
                 .collect(),
-            other => return self.no_map(&other, path),
+            other => return self.report_not_a_map(&other, path),
         };
-        let fitted = fields.into_iter().map(|(key, value)| {
+        let coerced = fields.into_iter().map(|(key, value)| {
             let value = self.value(value, item, &format!("{path}[{key:.MAX_KEY_CHARS$}]"));
             (key, value)
         });
-        Value::Object(fitted.collect())
+        Value::Object(coerced.collect())
     }
 
     fn object(&mut self, value: Value, fields: &'static [Field], path: &str) -> Value {
-        let Value::Object(given) = value else { return self.no_map(&value, path) };
-        let mut fitted = Map::new();
+        let Value::Object(given) = value else { return self.report_not_a_map(&value, path) };
+        let mut coerced = Map::new();
         for (key, value) in given {
             let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
             match find(fields, &key) {
                 // Treat null as absent.
                 Some(_) if value.is_null() => {}
                 // The canonical name takes precedence over the alias.
-                Some((field, exact)) if exact || !fitted.contains_key(field.name) => {
+                Some((field, exact)) if exact || !coerced.contains_key(field.name) => {
                     let inner = if path.is_empty() { field.name.to_owned() } else { format!("{path}.{}", field.name) };
-                    fitted.insert(field.name.to_owned(), self.value(value, field.shape, &inner));
+                    coerced.insert(field.name.to_owned(), self.value(value, field.shape, &inner));
                 }
                 Some(_) => {}
                 None if self.unknown.len() >= MAX_REPORTED => {}
                 None => self.unknown.push(inner),
             }
         }
-        Value::Object(fitted)
+        Value::Object(coerced)
     }
 
-    fn no_map(&mut self, value: &Value, path: &str) -> Value {
+    fn report_not_a_map(&mut self, value: &Value, path: &str) -> Value {
         let found = match value {
             Value::Array(_) => "slice",
             other => type_name(other),
         };
-        if self.wrong.len() < MAX_REPORTED {
-            self.wrong.push(format!("'{path}' expected a map, got '{found}'"));
+        if self.invalid.len() < MAX_REPORTED {
+            self.invalid.push(format!("'{path}' expected a map, got '{found}'"));
         }
         Value::Null
     }
@@ -176,105 +177,111 @@ fn find(fields: &'static [Field], key: &str) -> Option<(&'static Field, bool)> {
 }
 
 /// The reason why a value cannot be coerced.
-enum Wrong {
+enum CoerceError {
     /// The value does not have the named type.
     Type(&'static str),
     /// The value cannot be parsed as the named type, for the given reason.
-    Text(&'static str, String),
+    Parse(&'static str, String),
 }
 
-fn text(value: &Value) -> Result<String, Wrong> {
+fn string(value: &Value) -> Result<String, CoerceError> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Bool(on) => Ok(if *on { "1" } else { "0" }.into()),
         Value::Number(number) => Ok(number.to_string()),
-        _ => Err(Wrong::Type("string")),
+        _ => Err(CoerceError::Type("string")),
     }
 }
 
-fn boolean(value: &Value) -> Result<bool, Wrong> {
+fn boolean(value: &Value) -> Result<bool, CoerceError> {
     match value {
         Value::Bool(on) => Ok(*on),
         Value::Number(number) => Ok(number.as_f64() != Some(0.0)),
         Value::String(text) => match text.as_str() {
             "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(true),
             "" | "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(false),
-            _ => Err(Wrong::Text("bool", parsing("ParseBool", text, "invalid syntax"))),
+            _ => Err(CoerceError::Parse("bool", strconv_error("ParseBool", text, "invalid syntax"))),
         },
-        _ => Err(Wrong::Type("bool")),
+        _ => Err(CoerceError::Type("bool")),
     }
 }
 
-fn parsing(function: &str, text: &str, why: &str) -> String {
-    format!("strconv.{function}: parsing {}: {why}", go_quote(text))
+fn strconv_error(function: &str, text: &str, reason: &str) -> String {
+    format!("strconv.{function}: parsing {}: {reason}", go_quote(text))
 }
 
 /// Coerces a value to an integer. Like Consul, it truncates fractions.
-fn integer(value: &Value) -> Result<i64, Wrong> {
+fn integer(value: &Value) -> Result<i64, CoerceError> {
     match value {
         Value::Number(number) => match (number.as_i64(), number.as_f64()) {
             (Some(number), _) => Ok(number),
             (None, Some(number)) if number.abs() < 9.2e18 => Ok(number as i64),
-            _ => Err(Wrong::Text("int", parsing("ParseInt", &number.to_string(), "value out of range"))),
+            _ => Err(CoerceError::Parse("int", strconv_error("ParseInt", &number.to_string(), "value out of range"))),
         },
         Value::Bool(on) => Ok(i64::from(*on)),
         Value::String(text) if text.is_empty() => Ok(0),
         Value::String(text) => {
-            text.parse().map_err(|_| Wrong::Text("int", parsing("ParseInt", text, "invalid syntax")))
+            text.parse().map_err(|_| CoerceError::Parse("int", strconv_error("ParseInt", text, "invalid syntax")))
         }
-        _ => Err(Wrong::Type("int")),
+        _ => Err(CoerceError::Type("int")),
     }
 }
 
-fn unsigned(value: &Value, most: u64) -> Result<u64, Wrong> {
+fn unsigned(value: &Value, max: u64) -> Result<u64, CoerceError> {
     let number = match value {
         Value::Number(number) if number.is_u64() => number.as_u64().unwrap_or_default(),
         Value::String(text) if text.parse::<u64>().is_ok() => text.parse().unwrap_or_default(),
         other => {
             let number = integer(other)?;
-            u64::try_from(number).map_err(|_| Wrong::Text("uint", format!("{number} overflows uint")))?
+            u64::try_from(number).map_err(|_| CoerceError::Parse("uint", format!("{number} overflows uint")))?
         }
     };
-    if number > most { Err(Wrong::Text("uint", format!("{number} overflows uint"))) } else { Ok(number) }
+    if number > max { Err(CoerceError::Parse("uint", format!("{number} overflows uint"))) } else { Ok(number) }
 }
 
-fn float(value: &Value) -> Result<Value, Wrong> {
+fn float(value: &Value) -> Result<Value, CoerceError> {
     match value {
         Value::Number(_) => Ok(value.clone()),
         Value::Bool(on) => Ok(u8::from(*on).into()),
         Value::String(text) if text.is_empty() => Ok(0.into()),
         Value::String(text) => {
             let number = text.parse().ok().and_then(Number::from_f64);
-            number.map(Value::Number).ok_or_else(|| Wrong::Text("float", parsing("ParseFloat", text, "invalid syntax")))
+            number
+                .map(Value::Number)
+                .ok_or_else(|| CoerceError::Parse("float", strconv_error("ParseFloat", text, "invalid syntax")))
         }
-        _ => Err(Wrong::Type("float32")),
+        _ => Err(CoerceError::Type("float32")),
     }
 }
 
-fn duration(value: &Value) -> Result<Value, Wrong> {
+fn duration(value: &Value) -> Result<Value, CoerceError> {
     match value {
         Value::String(text) => match text.parse::<GoDuration>() {
             Ok(duration) => Ok(duration.0.into()),
-            Err(why) => Err(Wrong::Text("", why)),
+            Err(reason) => Err(CoerceError::Parse("", reason)),
         },
         other => integer(other).map(Value::from),
     }
 }
 
-fn time(value: &Value) -> Result<Value, Wrong> {
-    let Value::String(text) = value else { return Err(Wrong::Type("time.Time")) };
+fn time(value: &Value) -> Result<Value, CoerceError> {
+    let Value::String(text) = value else { return Err(CoerceError::Type("time.Time")) };
     match text.parse::<Timestamp>() {
         Ok(_) => Ok(value.clone()),
-        Err(why) => Err(Wrong::Text("", why)),
+        Err(reason) => Err(CoerceError::Parse("", reason)),
     }
 }
 
 /// Unwraps lists of one object in free-form values, because that is how HCL blocks are parsed.
-fn plain(value: Value) -> Value {
+fn unwrap_blocks(value: Value) -> Value {
     match value {
-        Value::Array(mut list) if list.len() == 1 && list[0].is_object() => plain(list.pop().unwrap_or_default()),
-        Value::Array(list) => Value::Array(list.into_iter().map(plain).collect()),
-        Value::Object(fields) => Value::Object(fields.into_iter().map(|(key, value)| (key, plain(value))).collect()),
+        Value::Array(mut list) if list.len() == 1 && list[0].is_object() => {
+            unwrap_blocks(list.pop().unwrap_or_default())
+        }
+        Value::Array(list) => Value::Array(list.into_iter().map(unwrap_blocks).collect()),
+        Value::Object(fields) => {
+            Value::Object(fields.into_iter().map(|(key, value)| (key, unwrap_blocks(value))).collect())
+        }
         value => value,
     }
 }
@@ -292,13 +299,14 @@ fn type_name(value: &Value) -> &'static str {
 }
 
 /// Formats a value the way Go prints it.
-fn shown(value: &Value) -> String {
+fn go_format(value: &Value) -> String {
     match value {
         Value::Null => "<nil>".into(),
         Value::String(text) => text.clone(),
-        Value::Array(list) => format!("[{}]", list.iter().map(shown).collect::<Vec<_>>().join(" ")),
+        Value::Array(list) => format!("[{}]", list.iter().map(go_format).collect::<Vec<_>>().join(" ")),
         Value::Object(fields) => {
-            let mut fields: Vec<String> = fields.iter().map(|(key, value)| format!("{key}:{}", shown(value))).collect();
+            let mut fields: Vec<String> =
+                fields.iter().map(|(key, value)| format!("{key}:{}", go_format(value))).collect();
             fields.sort();
             format!("map[{}]", fields.join(" "))
         }

@@ -10,14 +10,14 @@ use tribune_types::msgpack;
 pub fn entry(data: &[u8]) {
     let Ok(raw) = serde_json::from_slice(data) else { return };
     let Ok(mut entry) = ConfigEntry::read(raw) else { return };
-    entry.settle();
+    entry.normalize();
     if entry.check().is_err() {
         return;
     }
     let request = ConfigEntryRequest::new(ConfigEntryOp::Upsert, entry.clone());
     if let Ok(bytes) = msgpack::to_vec(&request) {
-        let again: ConfigEntryRequest = msgpack::from_slice(&bytes).expect("an encoded request decodes");
-        assert_eq!(again.entry, entry, "the round trip changed the entry");
+        let decoded: ConfigEntryRequest = msgpack::from_slice(&bytes).expect("an encoded request decodes");
+        assert_eq!(decoded.entry, entry, "the round trip changed the entry");
     }
     let none: Vec<Arc<ConfigEntry>> = Vec::new();
     let written = Some(Arc::new(entry.clone()));

@@ -12,9 +12,9 @@ use tribune_types::name::{folded, is_same};
 /// The catalog queries needed to expand gateway wildcards.
 pub trait Catalog {
     /// Returns the names of the services that `*` expands to for this gateway kind.
-    fn all_behind(&self, gateway: Kind) -> Vec<String>;
+    fn wildcard_services(&self, gateway: Kind) -> Vec<String>;
     /// Returns whether `*` includes the service for this gateway kind.
-    fn is_behind(&self, gateway: Kind, service: &str) -> bool;
+    fn matches_wildcard(&self, gateway: Kind, service: &str) -> bool;
     /// Returns whether the service has instances.
     fn exists(&self, service: &str) -> bool;
 }
@@ -71,7 +71,12 @@ fn listed(entry: &ConfigEntry) -> Vec<GatewayService> {
 
 /// Returns whether a service has the protocol of an ingress listener. Other gateways accept any
 /// protocol.
-fn fits(entries: &dyn Entries, proxies: Option<&ProxyDefaults>, row: &GatewayService, service: &str) -> bool {
+fn protocol_matches(
+    entries: &dyn Entries,
+    proxies: Option<&ProxyDefaults>,
+    row: &GatewayService,
+    service: &str,
+) -> bool {
     row.protocol.is_empty() || row.protocol == protocol_of(entries, proxies, service)
 }
 
@@ -86,20 +91,20 @@ fn destinations(entries: &dyn Entries) -> Vec<String> {
 
 /// Returns the services of a gateway entry, sorted by name and port. An explicit service takes
 /// precedence over the wildcard.
-fn behind(entries: &dyn Entries, catalog: &dyn Catalog, entry: &ConfigEntry) -> Vec<GatewayService> {
+fn expand_services(entries: &dyn Entries, catalog: &dyn Catalog, entry: &ConfigEntry) -> Vec<GatewayService> {
     let (all, single): (Vec<_>, Vec<_>) = listed(entry).into_iter().partition(|row| row.service.name == WILDCARD);
-    let place = |row: &GatewayService| (folded(&row.service.name).into_owned(), row.port);
-    let mut found: BTreeMap<_, _> = single.into_iter().map(|row| (place(&row), row)).collect();
+    let key = |row: &GatewayService| (folded(&row.service.name).into_owned(), row.port);
+    let mut found: BTreeMap<_, _> = single.into_iter().map(|row| (key(&row), row)).collect();
     let proxies = proxy_defaults(entries);
-    let is_exit = entry.kind() == Kind::TerminatingGateway;
+    let is_terminating = entry.kind() == Kind::TerminatingGateway;
     for row in all {
-        let mut names = catalog.all_behind(entry.kind());
-        if is_exit {
+        let mut names = catalog.wildcard_services(entry.kind());
+        if is_terminating {
             names.extend(destinations(entries));
         }
-        for name in names.into_iter().filter(|name| fits(entries, proxies.as_ref(), &row, name)) {
+        for name in names.into_iter().filter(|name| protocol_matches(entries, proxies.as_ref(), &row, name)) {
             let row = GatewayService { service: named(&name), from_wildcard: true, ..row.clone() };
-            found.entry(place(&row)).or_insert(row);
+            found.entry(key(&row)).or_insert(row);
         }
     }
     let kind = |row: &GatewayService| match row.service.name.as_str() {
@@ -108,14 +113,14 @@ fn behind(entries: &dyn Entries, catalog: &dyn Catalog, entry: &ConfigEntry) -> 
         _ => "",
     };
     let mut found: Vec<GatewayService> = found.into_values().collect();
-    if is_exit {
+    if is_terminating {
         found.iter_mut().for_each(|row| row.service_kind = kind(row).to_owned());
     }
     found
 }
 
 /// Returns the services that gateway entries list by name, whether or not they are registered.
-pub fn singled_out(entries: &dyn Entries) -> Vec<GatewayService> {
+pub fn explicit_services(entries: &dyn Entries) -> Vec<GatewayService> {
     let found = KINDS.iter().flat_map(|kind| entries.of_kind(*kind));
     found.flat_map(|entry| listed(&entry)).filter(|row| row.service.name != WILDCARD).collect()
 }
@@ -123,13 +128,13 @@ pub fn singled_out(entries: &dyn Entries) -> Vec<GatewayService> {
 /// Returns the services of a gateway.
 pub fn services(entries: &dyn Entries, catalog: &dyn Catalog, gateway: &str) -> Vec<GatewayService> {
     let found = KINDS.iter().filter_map(|kind| entries.named(*kind, gateway));
-    found.flat_map(|entry| behind(entries, catalog, &entry)).collect()
+    found.flat_map(|entry| expand_services(entries, catalog, &entry)).collect()
 }
 
 /// Returns the services of all gateways of these kinds.
 pub fn all_services(entries: &dyn Entries, catalog: &dyn Catalog, kinds: &[Kind]) -> Vec<GatewayService> {
     let found = kinds.iter().flat_map(|kind| entries.of_kind(*kind));
-    found.flat_map(|entry| behind(entries, catalog, &entry)).collect()
+    found.flat_map(|entry| expand_services(entries, catalog, &entry)).collect()
 }
 
 /// Returns the names of the gateways of one kind that serve a service.
@@ -139,13 +144,13 @@ pub fn of_service(entries: &dyn Entries, catalog: &dyn Catalog, kind: Kind, serv
         return Vec::new();
     }
     let proxies = proxy_defaults(entries);
-    let is_meant = |row: &GatewayService| {
+    let is_match = |row: &GatewayService| {
         is_same(&row.service.name, service)
             || row.service.name == WILDCARD
-                && catalog.is_behind(kind, service)
-                && fits(entries, proxies.as_ref(), row, service)
+                && catalog.matches_wildcard(kind, service)
+                && protocol_matches(entries, proxies.as_ref(), row, service)
     };
-    let found = gateways.iter().filter(|entry| listed(entry).iter().any(is_meant));
+    let found = gateways.iter().filter(|entry| listed(entry).iter().any(is_match));
     found.map(|entry| entry.name().to_owned()).collect()
 }
 
@@ -169,19 +174,19 @@ pub(crate) mod tests {
     use std::sync::Arc;
 
     /// A catalog of service names, each with whether it has mesh endpoints.
-    pub struct Known(pub Vec<(&'static str, bool)>);
+    pub struct FakeCatalog(pub Vec<(&'static str, bool)>);
 
-    impl Catalog for Known {
-        fn all_behind(&self, gateway: Kind) -> Vec<String> {
+    impl Catalog for FakeCatalog {
+        fn wildcard_services(&self, gateway: Kind) -> Vec<String> {
             self.0
                 .iter()
-                .filter(|(name, _)| self.is_behind(gateway, name))
+                .filter(|(name, _)| self.matches_wildcard(gateway, name))
                 .map(|(name, _)| (*name).to_owned())
                 .collect()
         }
-        fn is_behind(&self, gateway: Kind, service: &str) -> bool {
-            let is_exit = gateway == Kind::TerminatingGateway;
-            self.0.iter().any(|(name, in_mesh)| *name == service && (is_exit || *in_mesh))
+        fn matches_wildcard(&self, gateway: Kind, service: &str) -> bool {
+            let is_terminating = gateway == Kind::TerminatingGateway;
+            self.0.iter().any(|(name, in_mesh)| *name == service && (is_terminating || *in_mesh))
         }
         fn exists(&self, service: &str) -> bool {
             self.0.iter().any(|(name, _)| *name == service)
@@ -191,20 +196,20 @@ pub(crate) mod tests {
     pub fn set(entries: Vec<Value>) -> Vec<Arc<ConfigEntry>> {
         let read = |raw: Value| {
             let mut entry = ConfigEntry::read(raw).expect("an entry");
-            entry.settle();
+            entry.normalize();
             entry.check().expect("a valid entry");
             Arc::new(entry)
         };
         entries.into_iter().map(read).collect()
     }
 
-    fn shown(rows: &[GatewayService]) -> Vec<String> {
+    fn summarize(rows: &[GatewayService]) -> Vec<String> {
         let mark = |row: &GatewayService| if row.from_wildcard { "*" } else { "" };
         rows.iter().map(|row| format!("{}:{}{}", row.service.name, row.port, mark(row))).collect()
     }
 
     #[test]
-    fn all_services_of_the_protocol_are_behind_a_way_in_that_names_all() {
+    fn ingress_wildcard_expands_to_services_with_its_protocol() {
         let entries = set(vec![
             json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
             json!({"Kind": "service-defaults", "Name": "api", "Protocol": "HTTP"}),
@@ -213,9 +218,9 @@ pub(crate) mod tests {
                 {"Port": 80, "Protocol": "http", "Services": [{"Name": "*"}, {"Name": "web", "Hosts": ["a.b"]}]},
                 {"Port": 81, "Services": [{"Name": "db"}]}]}),
         ]);
-        let catalog = Known(vec![("api", true), ("alone", false), ("db", true), ("web", true)]);
+        let catalog = FakeCatalog(vec![("api", true), ("alone", false), ("db", true), ("web", true)]);
         let found = services(&entries, &catalog, "IN");
-        assert_eq!(shown(&found), ["api:80*", "db:81", "web:80"]);
+        assert_eq!(summarize(&found), ["api:80*", "db:81", "web:80"]);
         assert_eq!(found[2].hosts, ["a.b"]);
         for (service, is_in) in [("api", true), ("web", true), ("db", true), ("alone", false), ("none", false)] {
             let found = of_service(&entries, &catalog, Kind::IngressGateway, service);
@@ -225,14 +230,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_way_out_leads_to_services_and_to_what_entries_describe() {
+    fn terminating_gateway_serves_services_and_destinations() {
         let entries = set(vec![
             json!({"Kind": "service-defaults", "Name": "far", "Destination": {"Addresses": ["x.y"], "Port": 1}}),
             json!({"Kind": "terminating-gateway", "Name": "out", "Services": [
                 {"Name": "db", "SNI": "s", "DisableAutoHostRewrite": true}, {"Name": "gone"}, {"Name": "*", "CAFile": "ca"}]}),
         ]);
-        let found = services(&entries, &Known(vec![("db", false), ("old", false)]), "out");
-        assert_eq!(shown(&found), ["db:0", "far:0*", "gone:0", "old:0*"]);
+        let found = services(&entries, &FakeCatalog(vec![("db", false), ("old", false)]), "out");
+        assert_eq!(summarize(&found), ["db:0", "far:0*", "gone:0", "old:0*"]);
         let kinds: Vec<_> = found.iter().map(|row| row.service_kind.as_str()).collect();
         assert_eq!(kinds, ["service", "destination", "", "service"]);
         assert_eq!((found[0].sni.as_str(), found[0].auto_host_rewrite, found[3].ca_file.as_str()), ("s", false, "ca"));

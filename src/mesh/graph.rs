@@ -5,8 +5,8 @@
 
 use crate::budget::Exceeded;
 use crate::chain::{Budget, Chain, Request, compile_within};
-use crate::entries::parts::{WILDCARD, all, is_http, refuse};
-use crate::entries::whole::MESH;
+use crate::entries::mesh_wide::MESH;
+use crate::entries::parts::{WILDCARD, combine_errors, is_http, reject};
 use crate::entries::*;
 use crate::set::{Entries, Proposed, related_services};
 use std::cell::Cell;
@@ -19,7 +19,7 @@ use tribune_types::service::PERMISSIVE;
 const DATACENTER: &str = "dc1";
 
 /// The entry kinds that define a discovery chain.
-const CHAINS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
 /// Maximum total size of the chains that one write compiles. It does not apply to `proxy-defaults`, which affects every chain.
 const MAX_AFFECTED_BYTES: usize = 1 << 30;
@@ -63,12 +63,12 @@ struct Summary {
 pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
     let Proposed { entries, kind, name, .. } = *after;
     match after.entry.as_deref() {
-        Some(entry) => check_new(after, entry)?,
-        None => check_gone(after)?,
+        Some(entry) => check_upsert(after, entry)?,
+        None => check_delete(after)?,
     }
     let chains = Chains { limits, bytes: Cell::new(0) };
     let affected = Affected::of(after);
-    let is_written = |service: &str| after.entry.is_some() && CHAINS.contains(&kind) && is_same(service, name);
+    let is_written = |service: &str| after.entry.is_some() && CHAIN_KINDS.contains(&kind) && is_same(service, name);
     let mut compiled = BTreeMap::new();
     for service in affected.services() {
         if limits == Limits::Write && kind != Kind::ProxyDefaults && chains.bytes.get() > MAX_AFFECTED_BYTES {
@@ -78,7 +78,7 @@ pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
             Ok(chain) => chain,
             // A chain that was already broken must not block writes to other entries.
             Err(_) if !is_written(&service) && chains.compile(entries, &service).is_err() => continue,
-            Err(why) => return Err(why),
+            Err(reason) => return Err(reason),
         };
         check_export(after, &chain, &chains)?;
         let is_plain = chain.start_node.starts_with("resolver:");
@@ -89,13 +89,13 @@ pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
 }
 
 /// Checks a written entry against the specific entries that it depends on or conflicts with.
-fn check_new(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), String> {
+fn check_upsert(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), String> {
     let clash = |other: Kind| {
         if after.entries.named(other, after.name).is_none() {
             return Ok(());
         }
         let (kind, other, name) = (after.kind.name(), other.name(), go_quote(after.name));
-        refuse(format!(
+        reject(format!(
             "cannot create a \"{kind}\" config entry with name {name}, a \"{other}\" config entry with that name already \
              exists"
         ))
@@ -106,11 +106,11 @@ fn check_new(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), String> {
         ConfigEntry::IngressGateway(_) => clash(Kind::TerminatingGateway),
         ConfigEntry::TerminatingGateway(_) => clash(Kind::IngressGateway),
         ConfigEntry::ServiceIntentions(intentions) => {
-            let wanted: BTreeSet<&str> = intentions.jwt_providers().collect();
-            let missing = wanted.into_iter().filter(|name| after.named(Kind::JwtProvider, name).is_none());
+            let providers: BTreeSet<&str> = intentions.jwt_providers().collect();
+            let missing = providers.into_iter().filter(|name| after.named(Kind::JwtProvider, name).is_none());
             let errors: Vec<String> =
                 missing.map(|name| format!("Referenced JWT Provider does not exist. Provider Name: {name}")).collect();
-            all(&errors)
+            combine_errors(&errors)
         }
         ConfigEntry::ExportedServices(exports) => {
             let named = |service: &str| exports.services.iter().any(|export| is_same(&export.name, service));
@@ -124,14 +124,14 @@ fn check_new(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), String> {
 }
 
 /// Rejects the deletion of a JWT provider that an intention refers to.
-fn check_gone(after: &Proposed<'_>) -> Result<(), String> {
+fn check_delete(after: &Proposed<'_>) -> Result<(), String> {
     if after.kind != Kind::JwtProvider || after.entries.named(after.kind, after.name).is_none() {
         return Ok(());
     }
     for entry in after.of_kind(Kind::ServiceIntentions) {
         let Some(intentions) = ServiceIntentions::of(&entry) else { continue };
         if intentions.jwt_providers().any(|provider| provider == after.name) {
-            return refuse(format!(
+            return reject(format!(
                 "cannot delete jwt provider config entry referenced by an intention. Provider name: {}, intention name: {}",
                 after.name, intentions.name
             ));
@@ -154,14 +154,14 @@ fn check_mode(after: &Proposed<'_>, mode: &str) -> Result<(), String> {
     if mode != PERMISSIVE || was == PERMISSIVE || mesh.as_deref().and_then(MeshDefaults::of).is_some_and(allows) {
         return Ok(());
     }
-    refuse(
+    reject(
         "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry",
     )
 }
 
 /// Returns the names of all services that have a router, splitter or resolver.
 fn chain_names(entries: &dyn Entries) -> BTreeSet<String> {
-    CHAINS.iter().flat_map(|kind| entries.of_kind(*kind)).map(|entry| entry.name().to_owned()).collect()
+    CHAIN_KINDS.iter().flat_map(|kind| entries.of_kind(*kind)).map(|entry| entry.name().to_owned()).collect()
 }
 
 /// The chains, gateways and intentions that a change may affect.
@@ -199,7 +199,7 @@ impl Affected {
                     if affected.chains.contains(&name) {
                         continue;
                     }
-                    for entry in after.leading_to(&name) {
+                    for entry in after.referring_to(&name) {
                         match &*entry {
                             ConfigEntry::IngressGateway(gateway) => affected.add_ingress(gateway),
                             other => todo.push(other.name().to_owned()),
@@ -212,7 +212,7 @@ impl Affected {
             }
             _ => {}
         }
-        affected.intentions.retain(|intentions| intentions.has_permissions() && !intentions.is_for_all());
+        affected.intentions.retain(|intentions| intentions.has_permissions() && !intentions.is_wildcard());
         affected
     }
 
@@ -235,9 +235,9 @@ impl Affected {
             for service in &listener.services {
                 let Some(chain) = chains.get(&service.name) else { continue };
                 // A TCP listener can carry any protocol if the chain needs no L7 routing.
-                let passes = !self.strict && listener.protocol == "tcp" && chain.is_plain;
-                if chain.protocol != listener.protocol && !passes {
-                    return refuse(format!(
+                let is_passthrough = !self.strict && listener.protocol == "tcp" && chain.is_plain;
+                if chain.protocol != listener.protocol && !is_passthrough {
+                    return reject(format!(
                         "service {} has protocol {}, which does not match defined listener protocol {}",
                         go_quote(&service.name),
                         go_quote(&chain.protocol),
@@ -257,7 +257,7 @@ fn of_kind<T: Clone>(entries: &dyn Entries, kind: Kind, typed: fn(&ConfigEntry) 
 /// Rejects L7 permissions on a service whose protocol is not HTTP-based.
 fn check_protocol(intentions: &ServiceIntentions, chains: &BTreeMap<String, Summary>) -> Result<(), String> {
     match chains.get(&intentions.name) {
-        Some(chain) if !is_http(&chain.protocol) => refuse(format!(
+        Some(chain) if !is_http(&chain.protocol) => reject(format!(
             "service {} has protocol {}, which is incompatible with L7 intentions permissions",
             go_quote(&intentions.name),
             go_quote(&chain.protocol)
@@ -287,10 +287,10 @@ fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<
     }
     let before = chains
         .compile(after.entries, service)
-        .map_err(|why| format!("error compiling current discovery chain for {}: {why}", go_quote(service)))?;
-    let known: BTreeSet<[&str; 3]> = own_targets(&before).map(|(_, identity)| identity).collect();
-    match own_targets(chain).find(|(_, identity)| !known.contains(identity)) {
-        Some((id, _)) => refuse(format!(
+        .map_err(|reason| format!("error compiling current discovery chain for {}: {reason}", go_quote(service)))?;
+    let known: BTreeSet<[&str; 3]> = primary_targets(&before).map(|(_, identity)| identity).collect();
+    match primary_targets(chain).find(|(_, identity)| !known.contains(identity)) {
+        Some((id, _)) => reject(format!(
             "peer exported service {} uses protocol={} and cannot introduce new discovery chain targets like {}",
             go_quote(service),
             go_quote(&chain.protocol),
@@ -301,22 +301,22 @@ fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<
 }
 
 /// Returns the non-failover targets, each with the service, datacenter and peer that identify it.
-fn own_targets(chain: &Chain) -> impl Iterator<Item = (&String, [&str; 3])> {
+fn primary_targets(chain: &Chain) -> impl Iterator<Item = (&String, [&str; 3])> {
     let failovers = chain.nodes.values().filter_map(|node| node.resolver.as_ref()?.failover.as_ref());
-    let aside: BTreeSet<&String> = failovers.flat_map(|failover| &failover.targets).collect();
-    let own = chain.targets.iter().filter(move |(id, _)| !aside.contains(id));
+    let failover_ids: BTreeSet<&String> = failovers.flat_map(|failover| &failover.targets).collect();
+    let own = chain.targets.iter().filter(move |(id, _)| !failover_ids.contains(id));
     own.map(|(id, target)| (id, [target.service.as_str(), &target.datacenter, &target.peer]))
 }
 
 /// Rejects resolvers in the chain of an exported service that point outside this cluster.
 fn check_export_safe(entries: &dyn Entries, service: &str) -> Result<(), String> {
-    let contains = |what: &str| refuse(format!("peer exported service {} contains {what}", go_quote(service)));
+    let contains = |what: &str| reject(format!("peer exported service {} contains {what}", go_quote(service)));
     let (mut seen, mut todo) = (BTreeSet::new(), vec![service.to_owned()]);
     while let Some(name) = todo.pop() {
         if !seen.insert(folded(&name).into_owned()) {
             continue;
         }
-        for entry in CHAINS.iter().filter_map(|kind| entries.named(*kind, &name)) {
+        for entry in CHAIN_KINDS.iter().filter_map(|kind| entries.named(*kind, &name)) {
             if entry.kind() == Kind::ServiceRouter && name != service {
                 continue;
             }

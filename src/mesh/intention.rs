@@ -3,8 +3,8 @@
 //! (`spec/mesh.md` 8).
 
 use crate::entries::intentions::*;
-use crate::entries::parts::{META_VALUE, Meta, WILDCARD, all, meta_errors, refuse};
-use crate::entries::{ConfigEntry, Kind, Rules, ServiceIntentions};
+use crate::entries::parts::{MAX_META_VALUE_BYTES, Meta, WILDCARD, combine_errors, meta_errors, reject};
+use crate::entries::{ConfigEntry, Kind, ServiceIntentions, Validate};
 use crate::set::Entries;
 use crate::shape::records;
 use blake2::Digest;
@@ -248,8 +248,8 @@ impl Intention {
                 errors.push(format!("{name}: wildcard character '*' cannot be used with partial values"));
             }
         }
-        if self.description.len() > META_VALUE {
-            errors.push(format!("Description exceeds maximum length {META_VALUE}"));
+        if self.description.len() > MAX_META_VALUE_BYTES {
+            errors.push(format!("Description exceeds maximum length {MAX_META_VALUE_BYTES}"));
         }
         errors.extend(meta_errors(&self.meta));
         if !is_action(&self.action) {
@@ -261,7 +261,7 @@ impl Intention {
         if self.source_type != CONSUL {
             errors.push("SourceType must be set to 'consul'".into());
         }
-        all(&errors)
+        combine_errors(&errors)
     }
 
     /// Returns the sort key: highest precedence first, then by name.
@@ -318,14 +318,14 @@ pub fn list(entries: &dyn Entries) -> Vec<Intention> {
 }
 
 /// Returns the intentions that match a destination, in precedence order.
-pub fn to(entries: &dyn Entries, destination: &str) -> Vec<Intention> {
+pub fn by_destination(entries: &dyn Entries, destination: &str) -> Vec<Intention> {
     let names = if destination == WILDCARD { vec![WILDCARD] } else { vec![destination, WILDCARD] };
     let entries = names.into_iter().filter_map(|name| entries.named(Kind::ServiceIntentions, name));
     sorted(entries.flat_map(|entry| of_entry(&entry).collect::<Vec<_>>()).collect())
 }
 
 /// Returns the intentions that match a source, in precedence order.
-pub fn from(entries: &dyn Entries, source: &str) -> Vec<Intention> {
+pub fn by_source(entries: &dyn Entries, source: &str) -> Vec<Intention> {
     let mut found = list(entries);
     found.retain(|intention| intention.is_from(source));
     found
@@ -346,14 +346,14 @@ pub fn exact(entries: &dyn Entries, names: &IntentionQueryExact) -> Result<Optio
     let missing = [("SourceName", source_name), ("DestinationName", destination_name)];
     let missing: Vec<String> =
         missing.into_iter().filter(|(_, name)| name.is_empty()).map(|(what, _)| format!("{what} is missing")).collect();
-    all(&missing)?;
+    combine_errors(&missing)?;
     let Some(entry) = entries.named(Kind::ServiceIntentions, destination_name) else { return Ok(None) };
     Ok(of_entry(&entry).find(|found| is_same(&found.source_name, source_name) && found.source_peer == *source_peer))
 }
 
 /// Returns the highest-precedence intention that matches a source and destination.
-pub fn deciding(entries: &dyn Entries, source: &str, destination: &str) -> Option<Intention> {
-    to(entries, destination).into_iter().find(|intention| intention.is_from(source))
+pub fn best_match(entries: &dyn Entries, source: &str, destination: &str) -> Option<Intention> {
+    by_destination(entries, destination).into_iter().find(|intention| intention.is_from(source))
 }
 
 /// Adds a source with a legacy ID to an entry.
@@ -367,7 +367,7 @@ pub fn create(
 ) -> Result<ServiceIntentions, String> {
     let mut entry = editable(stored)?.unwrap_or_else(|| named(destination));
     entry.sources.push(source);
-    settled(entry, true)
+    normalize_and_check(entry, true)
 }
 
 /// Replaces the source with a legacy ID.
@@ -378,12 +378,12 @@ pub fn create(
 pub fn update(stored: &ServiceIntentions, id: &str, mut source: Source) -> Result<ServiceIntentions, String> {
     let mut entry = editable(Some(stored))?.unwrap_or_default();
     let Some(old) = entry.sources.iter_mut().find(|old| old.legacy_id == id) else {
-        return refuse(format!("Cannot modify non-existent intention: '{id}'"));
+        return reject(format!("Cannot modify non-existent intention: '{id}'"));
     };
     id.clone_into(&mut source.legacy_id);
     source.legacy_create_time = old.legacy_create_time;
     *old = source;
-    settled(entry, true)
+    normalize_and_check(entry, true)
 }
 
 /// Adds or replaces a source by name. All sources lose their legacy IDs, so the legacy API can no
@@ -402,16 +402,16 @@ pub fn upsert(
     entry.sources.retain(|old| !is_old(old));
     entry.sources.insert(at, source);
     entry.sources.iter_mut().for_each(|source| source.legacy_meta.clear());
-    settled(entry, false)
+    normalize_and_check(entry, false)
 }
 
 /// Removes the matching sources. Returns `None` if none remain. The rest is not validated, so an
 /// invalid source cannot block a deletion.
-pub fn delete(stored: &ServiceIntentions, is_meant: impl Fn(&Source) -> bool) -> Option<ServiceIntentions> {
+pub fn delete(stored: &ServiceIntentions, is_match: impl Fn(&Source) -> bool) -> Option<ServiceIntentions> {
     let mut entry = stored.clone();
-    entry.sources.retain(|source| !is_meant(source));
+    entry.sources.retain(|source| !is_match(source));
     let legacy = has_ids(&entry);
-    settle(&mut entry, legacy);
+    normalize_entry(&mut entry, legacy);
     (!entry.sources.is_empty()).then_some(entry)
 }
 
@@ -427,7 +427,7 @@ fn has_ids(entry: &ServiceIntentions) -> bool {
 /// API may not edit.
 fn editable(stored: Option<&ServiceIntentions>) -> Result<Option<ServiceIntentions>, String> {
     match stored {
-        Some(entry) if !has_ids(entry) => refuse(format!(
+        Some(entry) if !has_ids(entry) => reject(format!(
             "cannot use legacy intention API to edit intentions with a destination of {} after editing them via a \
              service-intentions config entry",
             go_quote(&entry.name)
@@ -436,12 +436,12 @@ fn editable(stored: Option<&ServiceIntentions>) -> Result<Option<ServiceIntentio
     }
 }
 
-fn settle(entry: &mut ServiceIntentions, legacy: bool) {
-    if legacy { entry.settle_sources() } else { entry.settle() }
+fn normalize_entry(entry: &mut ServiceIntentions, legacy: bool) {
+    if legacy { entry.normalize_sources() } else { entry.normalize() }
 }
 
-fn settled(mut entry: ServiceIntentions, legacy: bool) -> Result<ServiceIntentions, String> {
-    settle(&mut entry, legacy);
+fn normalize_and_check(mut entry: ServiceIntentions, legacy: bool) -> Result<ServiceIntentions, String> {
+    normalize_entry(&mut entry, legacy);
     entry.check_sources(legacy)?;
     Ok(entry)
 }

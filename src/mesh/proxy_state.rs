@@ -48,7 +48,7 @@ pub struct Outbound {
     pub bind: SocketAddr,
     /// Whether connections that match no listener are forwarded to their original destination.
     /// Otherwise they are closed.
-    pub elsewhere: bool,
+    pub passthrough: bool,
 }
 
 /// A leaf certificate and the trusted CA roots.
@@ -98,7 +98,7 @@ pub enum Bind {
     /// No socket. Receives the connections to [SNI-routing listeners](Accept::BySni) whose SNI
     /// matches one of these lowercase names. `*.x` matches any name that ends in `.x`, and the
     /// longest match wins.
-    Names(Vec<String>),
+    Sni(Vec<String>),
     /// No socket. Receives the connections to this local port that the kernel redirects to another
     /// listener.
     Port(u16),
@@ -117,7 +117,7 @@ pub enum Accept {
     Tls(Arc<ServerTls>),
     /// Hands the connection, including its handshake, to the [`Bind::Sni`] listener that matches
     /// its SNI. Connections that match none are closed.
-    ByName,
+    BySni,
 }
 
 /// TLS settings for clients outside the mesh.
@@ -127,9 +127,9 @@ pub struct ServerTls {
     /// the list.
     pub certificates: Vec<Certificate>,
     /// Minimum TLS version as named in config entries (`TLSv1_2`); empty for the proxy's default.
-    pub oldest: String,
+    pub min_version: String,
     /// Maximum TLS version, in the same format.
-    pub newest: String,
+    pub max_version: String,
     /// Cipher suites for TLS 1.2 and earlier, as named in config entries; empty for all.
     pub ciphers: Vec<String>,
 }
@@ -142,7 +142,7 @@ pub enum Certificate {
     /// An explicitly configured certificate.
     Pem(KeyPair),
     /// A certificate that Envoy fetches over SDS.
-    Fetched {
+    Sds {
         /// Cluster of the SDS server.
         cluster: String,
         /// Name of the SDS resource.
@@ -201,7 +201,7 @@ impl Protocol {
     }
 
     /// Returns whether the protocol is HTTP-based.
-    pub fn has_requests(self) -> bool {
+    pub fn is_http(self) -> bool {
         self != Protocol::Tcp
     }
 }
@@ -253,20 +253,20 @@ pub enum Verdict {
     /// are denied.
     Requests(Vec<Permission>),
     /// L7 permissions with JWT requirements. Non-HTTP connections are denied.
-    Tokens(Arc<TokenRules>),
+    Jwt(Arc<JwtRules>),
 }
 
 /// Authorization rules that depend on JWTs (`spec/mesh.md` 2.12).
 #[derive(Clone, Debug, PartialEq)]
-pub struct TokenRules {
+pub struct JwtRules {
     /// The providers that the requirements refer to.
     pub providers: Vec<Arc<JwtProvider>>,
     /// Requirement for all requests.
-    pub needed: Option<JwtRequirement>,
+    pub required: Option<JwtRequirement>,
     /// Permissions, each with an optional additional requirement. The first match decides.
     pub permissions: Vec<(Permission, Option<JwtRequirement>)>,
     /// Action for requests that match no permission; `None` for [`Rules::default`].
-    pub rest: Option<Action>,
+    pub fallback: Option<Action>,
 }
 
 /// An L7 permission.
@@ -282,7 +282,7 @@ impl Permission {
     /// Returns whether a matching header value counts against the caller. Callers can repeat a
     /// header, so in that case one matching occurrence is enough; otherwise all occurrences must
     /// match.
-    pub fn holds_against(&self, header: &FieldMatch) -> bool {
+    pub fn match_is_adverse(&self, header: &FieldMatch) -> bool {
         (self.action == Action::Deny) != header.invert
     }
 }
@@ -305,7 +305,7 @@ pub struct RequestMatch {
 impl RequestMatch {
     /// Returns whether all regular expressions compile. Entries stored by older versions may
     /// contain invalid ones.
-    pub fn is_readable(&self) -> bool {
+    pub fn has_valid_regexes(&self) -> bool {
         let path = match &self.path {
             PathMatch::Regex(expression) => Some(expression),
             _ => None,
@@ -491,18 +491,18 @@ pub struct Target {
     /// Service instances.
     pub endpoints: Vec<Endpoint>,
     /// A Lambda function that Envoy invokes instead of the instances.
-    pub function: Option<Arc<Function>>,
+    pub function: Option<Arc<LambdaFunction>>,
 }
 
 /// An AWS Lambda function that is invoked for each request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Function {
+pub struct LambdaFunction {
     /// ARN, such as `arn:aws:lambda:us-east-1:111111111111:function:greet`.
     pub arn: String,
     /// AWS region, taken from the ARN.
     pub region: String,
     /// Sends the request body unchanged instead of a JSON description of the whole request.
-    pub takes_bodies: bool,
+    pub payload_passthrough: bool,
     /// Invokes the function without waiting for its result.
     pub is_asynchronous: bool,
 }
@@ -520,7 +520,7 @@ pub struct Peer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientTls {
     /// CA certificates that verify the service.
-    pub authorities: Pem,
+    pub ca_certs: Pem,
     /// Client certificate to present.
     pub certificate: Option<KeyPair>,
     /// Name to send as SNI and to verify in the certificate; empty for the host that is dialed.
@@ -616,12 +616,12 @@ pub struct Ejection {
     /// Base ejection time, multiplied by the number of times that the instance has been ejected.
     pub time: Duration,
     /// Maximum percentage of a target's instances that may be ejected. One instance always may be.
-    pub most: u32,
+    pub max_percent: u32,
 }
 
 impl Default for Ejection {
     /// Returns Envoy's defaults.
     fn default() -> Self {
-        Ejection { failures: 5, enforcing: 100, time: Duration::from_secs(30), most: 10 }
+        Ejection { failures: 5, enforcing: 100, time: Duration::from_secs(30), max_percent: 10 }
     }
 }

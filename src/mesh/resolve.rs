@@ -62,7 +62,7 @@ fn value<T: Serialize>(part: &T) -> Value {
 
 impl UpstreamSettings {
     /// Writes the fields that are set into an opaque configuration, overriding existing values.
-    fn put_over(&self, settings: &mut Settings) {
+    fn apply_to(&self, settings: &mut Settings) {
         let texts = [
             ("envoy_listener_json", &self.envoy_listener_json),
             ("envoy_cluster_json", &self.envoy_cluster_json),
@@ -110,7 +110,7 @@ pub fn check_size(entries: &dyn Entries, request: &ServiceConfigRequest) -> Resu
         + own.map_or(0, |own| own.mesh_gateway.heap_bytes())
         + upstreams.map_or(0, |upstreams| upstreams.defaults.heap_bytes())
         + request.mesh_gateway.heap_bytes();
-    let used = request.used();
+    let used = request.all_upstreams();
     let overridden = upstreams.iter().flat_map(|upstreams| &upstreams.overrides).map(|upstream| &upstream.name);
     let names = used.iter().map(|upstream| &upstream.service_name.name).chain(overridden);
     let mut repeated = 0;
@@ -189,7 +189,7 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
         config.envoy_extensions.extend(service.envoy_extensions);
         upstreams = service.upstream_config;
     }
-    let used = request.used();
+    let used = request.all_upstreams();
     let is_transparent = [&request.mode, &config.mode].iter().any(|mode| *mode == TRANSPARENT);
     if used.is_empty() && !is_transparent {
         return (config, has_any);
@@ -202,7 +202,7 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
         defaults
     });
     if let Some(defaults) = &defaults {
-        defaults.put_over(&mut all_others);
+        defaults.apply_to(&mut all_others);
     }
     put_gateway(&mut all_others, &request.mesh_gateway);
     let mut found: BTreeMap<PeeredServiceName, Settings> = BTreeMap::new();
@@ -212,8 +212,8 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
     // In reverse, so that the first override of an upstream wins.
     let overrides: BTreeMap<PeeredServiceName, &UpstreamSettings> =
         upstreams.overrides.iter().rev().map(|own| (PeeredServiceName::of(&own.name, &own.peer), own)).collect();
-    let wanted: BTreeSet<PeeredServiceName> = used.into_iter().chain(overrides.keys().cloned()).collect();
-    for upstream in wanted {
+    let upstream_names: BTreeSet<PeeredServiceName> = used.into_iter().chain(overrides.keys().cloned()).collect();
+    for upstream in upstream_names {
         let mut settings = Settings::new();
         if !protocol.is_empty() {
             settings.insert("protocol".into(), protocol.as_str().into());
@@ -226,11 +226,11 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
         }
         put_gateway(&mut settings, &config.mesh_gateway);
         if let Some(defaults) = &defaults {
-            defaults.put_over(&mut settings);
+            defaults.apply_to(&mut settings);
         }
         put_gateway(&mut settings, &request.mesh_gateway);
         if let Some(own) = overrides.get(&upstream) {
-            own.put_over(&mut settings);
+            own.apply_to(&mut settings);
         }
         if !settings.is_empty() {
             found.insert(upstream, settings);
@@ -241,7 +241,7 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
 }
 
 /// Builds the request for the central configuration of a registration.
-pub fn question(service: &NodeService) -> ServiceConfigRequest {
+pub fn config_request(service: &NodeService) -> ServiceConfigRequest {
     let proxy = &service.proxy;
     let name = if service.kind == CONNECT_PROXY { &proxy.destination_service_name } else { &service.service };
     let upstreams = proxy.upstreams.iter().filter(|upstream| upstream.is_service());

@@ -15,7 +15,7 @@ pub trait Entries {
     fn of_kind(&self, kind: Kind) -> Vec<Arc<ConfigEntry>>;
 
     /// Returns the entries of other services that refer to this one; see [`related_services`].
-    fn leading_to(&self, service: &str) -> Vec<Arc<ConfigEntry>>;
+    fn referring_to(&self, service: &str) -> Vec<Arc<ConfigEntry>>;
 }
 
 /// A plain list, for tests and tools.
@@ -28,7 +28,7 @@ impl Entries for Vec<Arc<ConfigEntry>> {
         self.iter().filter(|entry| entry.kind() == kind).cloned().collect()
     }
 
-    fn leading_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
+    fn referring_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
         let leads = |entry: &&Arc<ConfigEntry>| related_services(entry).iter().any(|name| is_same(name, service));
         self.iter().filter(leads).cloned().collect()
     }
@@ -99,9 +99,9 @@ impl Entries for Proposed<'_> {
         self.replace(self.entries.of_kind(kind), |entry| entry.kind() == kind)
     }
 
-    fn leading_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
+    fn referring_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
         let leads = |entry: &ConfigEntry| related_services(entry).iter().any(|name| is_same(name, service));
-        self.replace(self.entries.leading_to(service), leads)
+        self.replace(self.entries.referring_to(service), leads)
     }
 }
 

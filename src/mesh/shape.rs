@@ -17,7 +17,7 @@ use tribune_types::{Blob, GoDuration, Timestamp};
 #[derive(Debug)]
 pub enum Shape {
     /// A string.
-    Text,
+    String,
     /// A boolean.
     Bool,
     /// An integer.
@@ -55,7 +55,7 @@ pub struct Field {
 
 /// Maximum number of elements in a list or map of an entry. Every server iterates over them
 /// whenever an entry that they refer to changes.
-pub const PARTS: usize = 10_000;
+pub const MAX_ELEMENTS: usize = 10_000;
 
 /// A type that can appear in a config entry.
 pub trait Shaped {
@@ -85,7 +85,7 @@ fn map_bytes<'a, T: Shaped + 'a>(pairs: impl ExactSizeIterator<Item = (&'a Strin
 }
 
 impl Shaped for String {
-    const SHAPE: Shape = Shape::Text;
+    const SHAPE: Shape = Shape::String;
     fn is_empty(&self) -> bool {
         String::is_empty(self)
     }
@@ -173,7 +173,7 @@ impl<T: Shaped> Shaped for Vec<T> {
         Vec::is_empty(self)
     }
     fn overfull(&self) -> Option<&'static str> {
-        if self.len() > PARTS { Some("") } else { self.iter().find_map(T::overfull) }
+        if self.len() > MAX_ELEMENTS { Some("") } else { self.iter().find_map(T::overfull) }
     }
     fn heap_bytes(&self) -> usize {
         self.iter().map(|item| size_of::<T>() + item.heap_bytes()).sum()
@@ -187,7 +187,7 @@ impl<T: Shaped> Shaped for BTreeMap<String, T> {
         BTreeMap::is_empty(self)
     }
     fn overfull(&self) -> Option<&'static str> {
-        if self.len() > PARTS { Some("") } else { self.values().find_map(T::overfull) }
+        if self.len() > MAX_ELEMENTS { Some("") } else { self.values().find_map(T::overfull) }
     }
     fn heap_bytes(&self) -> usize {
         map_bytes(self.iter())
@@ -326,7 +326,7 @@ shapes! {
 }
 
 impl Shaped for MeshGateway {
-    const SHAPE: Shape = Shape::Object(&[Field { name: "Mode", alias: "mode", shape: &Shape::Text }]);
+    const SHAPE: Shape = Shape::Object(&[Field { name: "Mode", alias: "mode", shape: &Shape::String }]);
     fn heap_bytes(&self) -> usize {
         self.mode.len()
     }

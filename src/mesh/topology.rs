@@ -5,7 +5,7 @@ use crate::chain::{Request, compile};
 use crate::entries::Kind;
 use crate::entries::parts::WILDCARD;
 use crate::gateways;
-use crate::intention::{Intention, to};
+use crate::intention::{Intention, by_destination};
 use crate::set::{Entries, protocol_of, proxy_defaults, service_defaults};
 use std::collections::{BTreeMap, BTreeSet};
 use tribune_types::mesh::{GatewayService, IntentionDecision};
@@ -36,7 +36,7 @@ pub struct Callers {
 
 /// The service whose topology is requested.
 #[derive(Clone, Debug, Default)]
-pub struct Asked<'a> {
+pub struct TopologyQuery<'a> {
     /// Name of the service.
     pub service: &'a str,
     /// Empty for an ordinary service, or the kind of an ingress or API gateway.
@@ -49,7 +49,7 @@ pub struct Asked<'a> {
 
 /// An upstream or downstream of a service.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Neighbour {
+pub struct RelatedService {
     /// Name of the service.
     pub name: String,
     /// How the relationship was inferred.
@@ -104,9 +104,9 @@ pub struct Topology {
     /// Whether all of its proxies are in transparent mode.
     pub transparent: bool,
     /// Services that it calls.
-    pub upstreams: Vec<Neighbour>,
+    pub upstreams: Vec<RelatedService>,
     /// Services that call it.
-    pub downstreams: Vec<Neighbour>,
+    pub downstreams: Vec<RelatedService>,
 }
 
 /// Evaluates a destination's intentions for one caller. Also returns whether the default policy
@@ -128,29 +128,29 @@ fn decide(rules: &[Intention], caller: &str, default_allow: bool) -> (IntentionD
 struct Finder<'a> {
     entries: &'a dyn Entries,
     callers: &'a Callers,
-    asked: &'a Asked<'a>,
+    query: &'a TopologyQuery<'a>,
 }
 
 /// Computes the upstreams and downstreams of a service.
-pub fn topology(entries: &dyn Entries, callers: &Callers, asked: &Asked<'_>) -> Topology {
-    let finder = Finder { entries, callers, asked };
-    let modes: Vec<bool> = finder.proxies_of(asked.service).map(|proxy| finder.is_transparent(proxy)).collect();
-    let protocol = match asked.kind {
-        "" => protocol_of(entries, proxy_defaults(entries).as_ref(), asked.service),
-        _ => gateways::protocol(entries, asked.service).to_owned(),
+pub fn topology(entries: &dyn Entries, callers: &Callers, query: &TopologyQuery<'_>) -> Topology {
+    let finder = Finder { entries, callers, query };
+    let modes: Vec<bool> = finder.proxies_of(query.service).map(|proxy| finder.is_transparent(proxy)).collect();
+    let protocol = match query.kind {
+        "" => protocol_of(entries, proxy_defaults(entries).as_ref(), query.service),
+        _ => gateways::protocol(entries, query.service).to_owned(),
     };
     Topology {
         protocol,
         transparent: !modes.is_empty() && modes.iter().all(|mode| *mode),
         upstreams: finder.upstreams(modes.contains(&true)),
-        downstreams: if asked.kind.is_empty() { finder.downstreams() } else { Vec::new() },
+        downstreams: if query.kind.is_empty() { finder.downstreams() } else { Vec::new() },
     }
 }
 
 /// Returns the names of the services that intentions allow this one to call.
-pub fn allowed_upstreams(entries: &dyn Entries, callers: &Callers, asked: &Asked<'_>) -> Vec<String> {
-    let found = Finder { entries, callers, asked }.allowed_upstreams(&BTreeMap::new());
-    found.into_iter().map(|neighbour| neighbour.name).collect()
+pub fn allowed_upstreams(entries: &dyn Entries, callers: &Callers, query: &TopologyQuery<'_>) -> Vec<String> {
+    let found = Finder { entries, callers, query }.allowed_upstreams(&BTreeMap::new());
+    found.into_iter().map(|related| related.name).collect()
 }
 
 impl Finder<'_> {
@@ -169,22 +169,22 @@ impl Finder<'_> {
 
     /// Returns the services in the local datacenter that a service's discovery chain targets.
     fn targets(&self, service: &str) -> Vec<String> {
-        let (service, datacenter) = (service.to_owned(), self.asked.datacenter.to_owned());
+        let (service, datacenter) = (service.to_owned(), self.query.datacenter.to_owned());
         let request = Request { service, datacenter, ..Request::default() };
         // A chain that fails to compile has no targets.
         let chain = compile(self.entries, &request).unwrap_or_default();
-        let is_here = |target: &crate::chain::Target| target.datacenter == request.datacenter;
-        chain.targets.into_values().filter(is_here).map(|target| target.service).collect()
+        let is_local = |target: &crate::chain::Target| target.datacenter == request.datacenter;
+        chain.targets.into_values().filter(is_local).map(|target| target.service).collect()
     }
 
-    fn neighbour(&self, name: &str, source: Source, decision: IntentionDecision) -> Neighbour {
+    fn related_service(&self, name: &str, source: Source, decision: IntentionDecision) -> RelatedService {
         const ROUTES: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
         let is_routed = ROUTES.iter().any(|kind| self.entries.named(*kind, name).is_some());
-        Neighbour { name: name.to_owned(), source, decision, is_routed }
+        RelatedService { name: name.to_owned(), source, decision, is_routed }
     }
 
-    fn upstreams(&self, is_transparent: bool) -> Vec<Neighbour> {
-        let Asked { service, kind, default_allow, .. } = *self.asked;
+    fn upstreams(&self, is_transparent: bool) -> Vec<RelatedService> {
+        let TopologyQuery { service, kind, default_allow, .. } = *self.query;
         let behind = self.callers.gateways.iter();
         let behind = behind.filter(|row| row.gateway_kind == kind && is_same(&row.gateway.name, service));
         let listed: BTreeSet<&String> = match kind {
@@ -193,42 +193,42 @@ impl Finder<'_> {
         };
         let ends = listed.iter().flat_map(|name| self.targets(name));
         let all = listed.iter().map(|name| (*name).clone()).chain(ends);
-        let mut found: BTreeMap<String, Neighbour> = BTreeMap::new();
+        let mut found: BTreeMap<String, RelatedService> = BTreeMap::new();
         for name in all {
             found.entry(folded(&name).into_owned()).or_insert_with(|| {
-                let (decision, _) = decide(&to(self.entries, &name), service, default_allow);
-                self.neighbour(&name, Source::Registration, decision)
+                let (decision, _) = decide(&by_destination(self.entries, &name), service, default_allow);
+                self.related_service(&name, Source::Registration, decision)
             });
         }
         if is_transparent {
             let more = self.allowed_upstreams(&found);
-            found.extend(more.into_iter().map(|neighbour| (folded(&neighbour.name).into_owned(), neighbour)));
+            found.extend(more.into_iter().map(|related| (folded(&related.name).into_owned(), related)));
         }
         found.into_values().collect()
     }
 
     /// Returns the services that intentions allow as upstreams, except those in `known`.
-    fn allowed_upstreams(&self, known: &BTreeMap<String, Neighbour>) -> Vec<Neighbour> {
-        let service = self.asked.service;
+    fn allowed_upstreams(&self, known: &BTreeMap<String, RelatedService>) -> Vec<RelatedService> {
+        let service = self.query.service;
         let others =
             self.callers.services.iter().filter(|name| !is_same(name, service) && !is_same(name, CONSUL_SERVICE));
         let others = others.filter(|name| !known.contains_key(&*folded(name)));
         let allowed = others.filter_map(|name| {
-            let (decision, is_default) = decide(&to(self.entries, name), service, self.asked.default_allow);
+            let (decision, is_default) = decide(&by_destination(self.entries, name), service, self.query.default_allow);
             let may_call = decision.allowed || decision.has_permissions;
-            may_call.then(|| self.neighbour(name, Source::of(&decision, is_default), decision))
+            may_call.then(|| self.related_service(name, Source::of(&decision, is_default), decision))
         });
         allowed.collect()
     }
 
     /// Returns the explicit upstreams whose chains target this service, including the service
     /// itself.
-    fn ways_here(&self) -> BTreeSet<String> {
-        let service = self.asked.service;
+    fn upstreams_routed_here(&self) -> BTreeSet<String> {
+        let service = self.query.service;
         let mut leading = BTreeSet::from([folded(service).into_owned()]);
         let mut todo = vec![service.to_owned()];
         while let Some(name) = todo.pop() {
-            for entry in self.entries.leading_to(&name) {
+            for entry in self.entries.referring_to(&name) {
                 if entry.kind() != Kind::IngressGateway && leading.insert(folded(entry.name()).into_owned()) {
                     todo.push(entry.name().to_owned());
                 }
@@ -243,18 +243,18 @@ impl Finder<'_> {
         leading
     }
 
-    fn downstreams(&self) -> Vec<Neighbour> {
-        let Asked { service, default_allow, .. } = *self.asked;
-        let (ways, rules) = (self.ways_here(), to(self.entries, service));
-        let leads_here = |name: &String| ways.contains(&*folded(name));
+    fn downstreams(&self) -> Vec<RelatedService> {
+        let TopologyQuery { service, default_allow, .. } = *self.query;
+        let (routed_here, rules) = (self.upstreams_routed_here(), by_destination(self.entries, service));
+        let leads_here = |name: &String| routed_here.contains(&*folded(name));
         let proxies = self.callers.proxies.iter().filter(|proxy| proxy.upstreams.iter().any(leads_here));
         let gateways = self.callers.gateways.iter().filter(|row| leads_here(&row.service.name));
         let names = proxies.map(|proxy| &proxy.service).chain(gateways.map(|row| &row.gateway.name));
-        let mut found: BTreeMap<String, Neighbour> = BTreeMap::new();
+        let mut found: BTreeMap<String, RelatedService> = BTreeMap::new();
         for name in names {
             found.entry(folded(name).into_owned()).or_insert_with(|| {
                 let (decision, _) = decide(&rules, name, default_allow);
-                self.neighbour(name, Source::Registration, decision)
+                self.related_service(name, Source::Registration, decision)
             });
         }
         for proxy in self.callers.proxies.iter().filter(|proxy| !is_same(&proxy.service, service)) {
@@ -264,7 +264,7 @@ impl Finder<'_> {
             }
             let (decision, is_default) = decide(&rules, &proxy.service, default_allow);
             if decision.allowed || decision.has_permissions {
-                found.insert(key, self.neighbour(&proxy.service, Source::of(&decision, is_default), decision));
+                found.insert(key, self.related_service(&proxy.service, Source::of(&decision, is_default), decision));
             }
         }
         found.into_values().collect()
@@ -282,17 +282,17 @@ mod tests {
         Caller { service: service.into(), upstreams, mode: mode.into() }
     }
 
-    fn asked<'a>(service: &'a str, kind: &'a str, default_allow: bool) -> Asked<'a> {
-        Asked { service, kind, datacenter: "dc1", default_allow }
+    fn query<'a>(service: &'a str, kind: &'a str, default_allow: bool) -> TopologyQuery<'a> {
+        TopologyQuery { service, kind, datacenter: "dc1", default_allow }
     }
 
-    fn shown(neighbours: &[Neighbour]) -> Vec<String> {
-        let mark = |neighbour: &Neighbour| if neighbour.decision.allowed { "" } else { "!" };
-        neighbours.iter().map(|one| format!("{}{} {}", mark(one), one.name, one.source.name())).collect()
+    fn summarize(related_services: &[RelatedService]) -> Vec<String> {
+        let mark = |related: &RelatedService| if related.decision.allowed { "" } else { "!" };
+        related_services.iter().map(|one| format!("{}{} {}", mark(one), one.name, one.source.name())).collect()
     }
 
     #[test]
-    fn what_proxies_list_is_followed_to_where_requests_end() {
+    fn explicit_upstreams_are_resolved_to_chain_targets() {
         let entries = set(vec![
             json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}),
             json!({"Kind": "service-splitter", "Name": "db", "Splits": [{"Weight": 50, "Service": "old"}, {"Weight": 50, "Service": "new"}]}),
@@ -300,17 +300,17 @@ mod tests {
         ]);
         let callers =
             Callers { proxies: vec![proxy("web", &["db"], ""), proxy("api", &["old"], "")], ..Callers::default() };
-        let found = topology(&entries, &callers, &asked("web", "", true));
-        let wanted = ["db proxy-registration", "new proxy-registration", "!old proxy-registration"];
-        assert_eq!(shown(&found.upstreams), wanted);
+        let found = topology(&entries, &callers, &query("web", "", true));
+        let expected = ["db proxy-registration", "new proxy-registration", "!old proxy-registration"];
+        assert_eq!(summarize(&found.upstreams), expected);
         assert!(found.upstreams[0].is_routed && !found.upstreams[1].is_routed);
         assert_eq!((found.protocol.as_str(), found.transparent), ("http", false));
-        let found = topology(&entries, &callers, &asked("old", "", true));
-        assert_eq!(shown(&found.downstreams), ["api proxy-registration", "!web proxy-registration"]);
+        let found = topology(&entries, &callers, &query("old", "", true));
+        assert_eq!(summarize(&found.downstreams), ["api proxy-registration", "!web proxy-registration"]);
     }
 
     #[test]
-    fn transparent_proxies_have_the_neighbours_that_intentions_allow() {
+    fn transparent_proxy_topology_follows_intentions() {
         let entries = set(vec![
             json!({"Kind": "service-defaults", "Name": "web", "Mode": "transparent"}),
             json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "allow"}]}),
@@ -323,16 +323,19 @@ mod tests {
             services,
             ..Callers::default()
         };
-        let found = topology(&entries, &callers, &asked("web", "", true));
+        let found = topology(&entries, &callers, &query("web", "", true));
         assert!(found.transparent);
-        assert_eq!(shown(&found.upstreams), ["api wildcard-intention", "db specific-intention", "free default-allow"]);
-        assert_eq!(allowed_upstreams(&entries, &callers, &asked("web", "", false)), ["api", "db"]);
-        let found = topology(&entries, &callers, &asked("db", "", true));
-        assert_eq!(shown(&found.downstreams), ["web specific-intention"]);
+        assert_eq!(
+            summarize(&found.upstreams),
+            ["api wildcard-intention", "db specific-intention", "free default-allow"]
+        );
+        assert_eq!(allowed_upstreams(&entries, &callers, &query("web", "", false)), ["api", "db"]);
+        let found = topology(&entries, &callers, &query("db", "", true));
+        assert_eq!(summarize(&found.downstreams), ["web specific-intention"]);
     }
 
     #[test]
-    fn ways_into_the_mesh_are_callers() {
+    fn ingress_gateways_are_downstreams() {
         let row = |service: &str| GatewayService {
             gateway: tribune_types::mesh::ServiceName { name: "in".into() },
             service: tribune_types::mesh::ServiceName { name: service.into() },
@@ -340,9 +343,9 @@ mod tests {
             ..GatewayService::default()
         };
         let callers = Callers { gateways: vec![row("web")], ..Callers::default() };
-        let found = topology(&set(Vec::new()), &callers, &asked("in", "ingress-gateway", false));
-        assert_eq!(shown(&found.upstreams), ["!web proxy-registration"]);
-        let found = topology(&set(Vec::new()), &callers, &asked("web", "", true));
-        assert_eq!(shown(&found.downstreams), ["in proxy-registration"]);
+        let found = topology(&set(Vec::new()), &callers, &query("in", "ingress-gateway", false));
+        assert_eq!(summarize(&found.upstreams), ["!web proxy-registration"]);
+        let found = topology(&set(Vec::new()), &callers, &query("web", "", true));
+        assert_eq!(summarize(&found.downstreams), ["in proxy-registration"]);
     }
 }

@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use tribune_types::QueryMeta;
 use tribune_types::msgpack::{self, Error, Shape};
-use tribune_types::requests::{answers, writes};
+use tribune_types::requests::{read_replies, writes};
 use tribune_types::secret::hidden;
 
 type Result<T, E = Error> = std::result::Result<T, E>;
@@ -109,7 +109,7 @@ pub struct ServiceConfigResponse {
     pub meta: QueryMeta,
 }
 
-answers!(ConfigEntryResponse IndexedConfigEntries IndexedGenericConfigEntries ServiceConfigResponse);
+read_replies!(ConfigEntryResponse IndexedConfigEntries IndexedGenericConfigEntries ServiceConfigResponse);
 
 /// A message that is serialized as a single byte string.
 trait Packed: Sized {
@@ -151,11 +151,11 @@ impl<T: Packed> Visitor<'_> for Unpack<T> {
 
 /// Writes concatenated MessagePack values.
 #[derive(Default)]
-struct Out(Vec<u8>);
+struct Writer(Vec<u8>);
 
-impl Out {
+impl Writer {
     fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        msgpack::to_end_of(&mut self.0, value)
+        msgpack::append(&mut self.0, value)
     }
 
     /// Writes the header of a map with this many fields.
@@ -170,11 +170,11 @@ impl Out {
     }
 
     /// Writes one map that has `more` fields from `write`, followed by the fields of all `maps`.
-    fn joined(&mut self, more: u16, maps: &[Vec<u8>], write: impl FnOnce(&mut Out) -> Result<()>) -> Result<()> {
+    fn joined(&mut self, more: u16, maps: &[Vec<u8>], write: impl FnOnce(&mut Writer) -> Result<()>) -> Result<()> {
         let mut fields = Vec::new();
         let mut count = u64::from(more);
         for map in maps {
-            let mut map = In(map);
+            let mut map = Reader(map);
             count += map.container()?;
             fields.push(map.0);
         }
@@ -204,9 +204,9 @@ impl Out {
 }
 
 /// Reads concatenated MessagePack values.
-struct In<'a>(&'a [u8]);
+struct Reader<'a>(&'a [u8]);
 
-impl<'a> In<'a> {
+impl<'a> Reader<'a> {
     fn get<T: Deserialize<'a>>(&mut self) -> Result<T> {
         let (value, length) = msgpack::from_prefix(self.0)?;
         self.0 = &self.0[length..];
@@ -251,8 +251,8 @@ impl<'a> In<'a> {
 
     fn entry(&mut self, kind: Kind) -> Result<ConfigEntry> {
         let value = self.raw()?;
-        let is_text = matches!(value[0], 0xa0..=0xbf | 0xc4..=0xc6 | 0xd9..=0xdb);
-        if is_text {
+        let is_byte_string = matches!(value[0], 0xa0..=0xbf | 0xc4..=0xc6 | 0xd9..=0xdb);
+        if is_byte_string {
             let inner: tribune_types::Blob = msgpack::from_slice(value)?;
             return Ok(kind.decode(&inner.0)?.0);
         }
@@ -266,7 +266,7 @@ fn kind(name: &str) -> Result<Kind> {
 
 impl Packed for ConfigEntryRequest {
     fn pack(&self) -> Result<Vec<u8>> {
-        let mut out = Out::default();
+        let mut out = Writer::default();
         out.put(self.entry.kind().name())?;
         out.map(4 + u16::from(self.checked_at.is_some()));
         if let Some(index) = self.checked_at {
@@ -285,14 +285,14 @@ impl Packed for ConfigEntryRequest {
     }
 
     fn unpack(bytes: &[u8]) -> Result<Self> {
-        let mut input = In(bytes);
+        let mut input = Reader(bytes);
         let kind = kind(&input.get::<String>()?)?;
         let mut request = ConfigEntryRequest::new(ConfigEntryOp::Nothing, kind.empty());
         for (name, value) in input.fields()? {
             match name.as_str() {
                 "CheckedAt" => request.checked_at = msgpack::from_slice(value)?,
                 "Datacenter" => request.datacenter = msgpack::from_slice(value)?,
-                "Entry" => request.entry = In(value).entry(kind)?,
+                "Entry" => request.entry = Reader(value).entry(kind)?,
                 "Op" => request.op = msgpack::from_slice(value)?,
                 "Token" => request.token = msgpack::from_slice(value)?,
                 _ => {}
@@ -304,7 +304,7 @@ impl Packed for ConfigEntryRequest {
 
 impl Packed for ConfigEntryResponse {
     fn pack(&self) -> Result<Vec<u8>> {
-        let mut out = Out::default();
+        let mut out = Writer::default();
         match &self.entry {
             Some(entry) => {
                 out.put(entry.kind().name())?;
@@ -317,7 +317,7 @@ impl Packed for ConfigEntryResponse {
     }
 
     fn unpack(bytes: &[u8]) -> Result<Self> {
-        let mut input = In(bytes);
+        let mut input = Reader(bytes);
         let entry = match input.get::<String>()?.as_str() {
             "" => None,
             name => Some(Arc::new(input.entry(kind(name)?)?)),
@@ -328,7 +328,7 @@ impl Packed for ConfigEntryResponse {
 
 impl Packed for IndexedConfigEntries {
     fn pack(&self) -> Result<Vec<u8>> {
-        let mut out = Out::default();
+        let mut out = Writer::default();
         out.put(&self.entries.len())?;
         out.put(&self.kind)?;
         out.joined(2, &[msgpack::to_vec(&self.meta)?], |out| {
@@ -342,33 +342,33 @@ impl Packed for IndexedConfigEntries {
     }
 
     fn unpack(bytes: &[u8]) -> Result<Self> {
-        let mut input = In(bytes);
+        let mut input = Reader(bytes);
         let _count: u64 = input.get()?;
-        let asked: String = input.get()?;
-        let meta = In(input.0).get()?;
+        let requested: String = input.get()?;
+        let meta = Reader(input.0).get()?;
         let mut entries = Vec::new();
         for (name, value) in input.fields()? {
             if name != "Entries" {
                 continue;
             }
-            let mut list = In(value);
+            let mut list = Reader(value);
             for _ in 0..list.container()? {
-                entries.push(Arc::new(list.entry(kind(&own_kind(&asked, list.0)?)?)?));
+                entries.push(Arc::new(list.entry(kind(&entry_kind(&requested, list.0)?)?)?));
             }
         }
-        Ok(IndexedConfigEntries { kind: asked, entries, meta })
+        Ok(IndexedConfigEntries { kind: requested, entries, meta })
     }
 }
 
 /// Returns the requested kind or, if that is empty, the kind that the next entry names.
-fn own_kind(asked: &str, bytes: &[u8]) -> Result<String> {
+fn entry_kind(requested: &str, bytes: &[u8]) -> Result<String> {
     #[derive(Default, Deserialize)]
     #[serde(rename_all = "PascalCase", default)]
     struct Named {
         kind: String,
     }
-    if !asked.is_empty() {
-        return Ok(asked.to_owned());
+    if !requested.is_empty() {
+        return Ok(requested.to_owned());
     }
     match msgpack::from_prefix::<Named>(bytes) {
         Ok((named, _)) => Ok(named.kind),
@@ -379,7 +379,7 @@ fn own_kind(asked: &str, bytes: &[u8]) -> Result<String> {
 
 impl Packed for IndexedGenericConfigEntries {
     fn pack(&self) -> Result<Vec<u8>> {
-        let mut out = Out::default();
+        let mut out = Writer::default();
         out.put(&self.entries.len())?;
         for entry in &self.entries {
             out.put(entry.kind().name())?;
@@ -390,7 +390,7 @@ impl Packed for IndexedGenericConfigEntries {
     }
 
     fn unpack(bytes: &[u8]) -> Result<Self> {
-        let mut input = In(bytes);
+        let mut input = Reader(bytes);
         let count: u64 = input.get()?;
         let mut entries = Vec::new();
         for _ in 0..count {
@@ -403,7 +403,7 @@ impl Packed for IndexedGenericConfigEntries {
 
 impl Packed for ServiceConfigResponse {
     fn pack(&self) -> Result<Vec<u8>> {
-        let mut out = Out::default();
+        let mut out = Writer::default();
         out.joined(0, &[msgpack::to_vec(&self.config)?, msgpack::to_vec(&self.meta)?], |_| Ok(()))?;
         Ok(out.0)
     }

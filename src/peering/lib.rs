@@ -18,7 +18,7 @@ use tribune_types::secret::hidden;
 use tribune_types::{Index, Timestamp};
 
 /// Maximum length of a peer name, which is used as a DNS label.
-const NAME_LENGTH: usize = 63;
+const MAX_NAME_BYTES: usize = 63;
 
 /// The lifecycle state of a peering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
@@ -223,7 +223,7 @@ pub fn server_name(datacenter: &str, trust_domain: &str) -> String {
 pub fn check_name(name: &str) -> Result<(), String> {
     let inside = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let ends = [name.bytes().next(), name.bytes().last()];
-    let fits = name.len() <= NAME_LENGTH && name.bytes().all(|byte| inside(byte) || byte == b'-');
+    let fits = name.len() <= MAX_NAME_BYTES && name.bytes().all(|byte| inside(byte) || byte == b'-');
     match fits && ends.iter().all(|end| end.is_some_and(inside)) {
         true => Ok(()),
         false => Err(format!(
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_peers_are_labels_in_lower_case() {
+    fn peer_names_must_be_lowercase_dns_labels() {
         for good in ["a", "east", "cluster-02", &"x".repeat(63)] {
             assert_eq!(check_name(good), Ok(()));
         }
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn no_secret_is_printed() {
+    fn debug_output_hides_secrets() {
         let secrets = PeeringSecrets {
             peer_id: "p".into(),
             establishment: Some(Establishment { secret_id: "s3cret".into() }),

@@ -5,7 +5,7 @@ use derive_more::Debug;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tribune_types::requests::{answers, reads, writes};
+use tribune_types::requests::{read_replies, reads, writes};
 use tribune_types::secret::hidden;
 use tribune_types::validate::is_host_port;
 use tribune_types::{CheckServiceNode, QueryMeta, QueryOptions, Timestamp};
@@ -115,7 +115,7 @@ pub struct TrustBundleQuery {
 }
 
 reads!(PeeringQuery TrustBundleQuery);
-answers!(IndexedPeerings IndexedTrustBundles);
+read_replies!(IndexedPeerings IndexedTrustBundles);
 
 /// The leader's view of a peering stream.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -9,10 +9,10 @@ use tribune_types::secret::hidden;
 use tribune_types::validate::is_host_port;
 
 /// Maximum number of addresses, and of certificates, in a token.
-const ENTRIES: usize = 64;
+const MAX_ENTRIES: usize = 64;
 
 /// Maximum length of an encoded token.
-const LENGTH: usize = 256 << 10;
+const MAX_TOKEN_BYTES: usize = 256 << 10;
 
 /// The partition and datacenter that a peer reports.
 #[derive(Clone, PartialEq, Eq, Hash, Message, Serialize, Deserialize)]
@@ -61,8 +61,8 @@ impl PeeringToken {
     /// Returns an error if the token is malformed, too large or incomplete. The message is Consul's
     /// where Consul has one.
     pub fn decode(text: &str) -> Result<PeeringToken, String> {
-        if text.len() > LENGTH {
-            return Err(format!("peering token is longer than {LENGTH} bytes"));
+        if text.len() > MAX_TOKEN_BYTES {
+            return Err(format!("peering token is longer than {MAX_TOKEN_BYTES} bytes"));
         }
         let json = STANDARD.decode(text).map_err(|error| {
             let at = match error {
@@ -81,8 +81,8 @@ impl PeeringToken {
     }
 
     fn check(&self) -> Result<(), String> {
-        if self.addresses().count().max(self.ca.iter().flatten().count()) > ENTRIES {
-            return Err(format!("peering token has more than {ENTRIES} addresses or certificates"));
+        if self.addresses().count().max(self.ca.iter().flatten().count()) > MAX_ENTRIES {
+            return Err(format!("peering token has more than {MAX_ENTRIES} addresses or certificates"));
         }
         if self.addresses().next().is_none() {
             return Err("peering token server addresses value is empty".into());
@@ -116,13 +116,13 @@ mod tests {
     }
 
     #[test]
-    fn a_token_comes_back_from_its_text_and_does_not_print_its_secret() {
+    fn token_round_trips_and_debug_hides_the_secret() {
         assert_eq!(PeeringToken::decode(&token().encode()), Ok(token()));
         assert!(!format!("{:?}", token()).contains("s3cret"));
     }
 
     #[test]
-    fn what_is_wrong_with_a_token_is_said() {
+    fn invalid_tokens_are_rejected_with_a_reason() {
         let with = |change: fn(&mut PeeringToken)| {
             let mut token = token();
             change(&mut token);
@@ -139,8 +139,8 @@ mod tests {
                 "peering token has more than 64 addresses or certificates",
             ),
         ];
-        for (text, why) in cases {
-            assert_eq!(PeeringToken::decode(&text).expect_err(why), why);
+        for (text, reason) in cases {
+            assert_eq!(PeeringToken::decode(&text).expect_err(reason), reason);
         }
     }
 }

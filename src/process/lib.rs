@@ -17,17 +17,17 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::ExitStatus;
 use tokio::process::{Child, Command};
-use tribune_types::error::os_text;
+use tribune_types::error::os_message;
 
 /// Read-locked while spawning and write-locked while writing an executable. A child forked during
 /// the write would hold the file open for writing until its own `exec`, and running the file would
 /// fail with `ETXTBSY`.
-static STARTING: RwLock<()> = RwLock::new(());
+static SPAWN_LOCK: RwLock<()> = RwLock::new(());
 
 /// Returns a guard to hold while spawning. By the time the spawn returns, the child has closed the
 /// inherited descriptors.
-pub fn starting() -> RwLockReadGuard<'static, ()> {
-    STARTING.read()
+pub fn spawn_guard() -> RwLockReadGuard<'static, ()> {
+    SPAWN_LOCK.read()
 }
 
 /// systemd's notification variables. Children must not inherit them, or they could send
@@ -42,7 +42,7 @@ pub fn spawn(command: &mut Command) -> io::Result<Child> {
     for variable in SERVICE_VARIABLES {
         command.env_remove(variable);
     }
-    let _starting = starting();
+    let _starting = spawn_guard();
     command.spawn()
 }
 
@@ -50,9 +50,9 @@ pub fn spawn(command: &mut Command) -> io::Result<Child> {
 ///
 /// # Errors
 /// Returns an error if the file exists or cannot be written.
-pub fn write_program(path: &Path, text: &[u8]) -> io::Result<()> {
-    let _alone = STARTING.write();
-    OpenOptions::new().write(true).create_new(true).mode(0o750).open(path)?.write_all(text)
+pub fn write_program(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let _guard = SPAWN_LOCK.write();
+    OpenOptions::new().write(true).create_new(true).mode(0o750).open(path)?.write_all(contents)
 }
 
 /// Builds a command that runs `script` with `$SHELL`, or with `/bin/sh` if that is unset.
@@ -70,7 +70,7 @@ pub fn start_error(command: &Command, error: &std::io::Error) -> String {
         ErrorKind::NotFound if !program.contains('/') => {
             format!("exec: {program:?}: executable file not found in $PATH")
         }
-        _ => format!("fork/exec {program}: {}", os_text(error)),
+        _ => format!("fork/exec {program}: {}", os_message(error)),
     }
 }
 

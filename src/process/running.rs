@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 /// How long to keep reading output after the child has exited.
 const LINGER: Duration = Duration::from_millis(500);
 /// Maximum number of bytes to read after exit. A pipe holds no more than this.
-const LEFTOVER: usize = 1 << 20;
+const MAX_LINGER_BYTES: usize = 1 << 20;
 
 /// A running child with its stdout and stderr merged into one pipe.
 #[derive(Debug)]
@@ -77,16 +77,16 @@ impl Running {
                     read = self.output.read(buffer) => return read,
                     end = self.child.wait() => {
                         end?;
-                        self.closing = Some(Closing { deadline: Instant::now() + LINGER, bytes: LEFTOVER });
+                        self.closing = Some(Closing { deadline: Instant::now() + LINGER, bytes: MAX_LINGER_BYTES });
                     }
                 }
                 continue;
             };
-            let room = closing.bytes.min(buffer.len());
+            let limit = closing.bytes.min(buffer.len());
             // Buffered output is read even after the deadline.
             return tokio::select! {
                 biased;
-                read = self.output.read(&mut buffer[..room]) => {
+                read = self.output.read(&mut buffer[..limit]) => {
                     closing.bytes -= *read.as_ref().unwrap_or(&0);
                     read
                 }
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_streams_come_as_one_and_whole() {
+    async fn stdout_and_stderr_are_merged_and_complete() {
         assert_eq!(outcome("echo a; echo b >&2; exit 3").await, (Some(3), "a\nb\n".into()));
         let (code, long) = outcome("head -c 300000 /dev/zero | tr '\\0' x").await;
         assert_eq!((code, long.len()), (Some(0), 300_000));
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_the_child_decides_whatever_it_leaves_in_the_background() {
+    async fn background_process_does_not_delay_exit() {
         // The grandchild holds the pipe open, idle or flooding it, until the test kills it.
         for left in ["sleep 600", "yes"] {
             let script = format!("{left} & echo $!; exit 5");

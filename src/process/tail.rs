@@ -25,13 +25,13 @@ impl Tail {
         }
     }
 
-    fn kept(&self) -> &[u8] {
+    fn retained(&self) -> &[u8] {
         &self.bytes[self.bytes.len().saturating_sub(self.limit)..]
     }
 
     /// Returns the retained bytes as a lossy UTF-8 string.
     pub fn text(&self) -> String {
-        String::from_utf8_lossy(self.kept()).into_owned()
+        String::from_utf8_lossy(self.retained()).into_owned()
     }
 
     /// Returns the retained output, preceded by a notice if it was truncated.
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_end_is_kept() {
+    fn only_the_last_bytes_are_retained() {
         let mut tail = Tail::new(5);
         assert_eq!(tail.captured(), "");
         tail.write(b"abc");

@@ -1,9 +1,9 @@
 //! Upstream clusters: load balancing, failover between targets, circuit breaking and outlier
 //! ejection.
 
-use crate::chance::{Chance, mix};
-use crate::instance::{Busy, Instance};
-use crate::outside::{Exit, Owner};
+use crate::external_tls::{Owner, TlsOriginator};
+use crate::instance::{Instance, LoadGuard};
+use crate::rng::{Rng, mix};
 use arc_swap::ArcSwap;
 use rustls::pki_types::ServerName;
 use std::collections::HashMap;
@@ -24,7 +24,7 @@ pub struct Cluster {
     /// The name of the proxy.
     proxy: Arc<str>,
     view: ArcSwap<View>,
-    chance: Chance,
+    rng: Rng,
     /// Number of open connections.
     pub connections: AtomicUsize,
     /// Number of requests in flight.
@@ -49,9 +49,9 @@ pub struct Tier {
     /// Configuration of the target.
     pub target: Arc<model::Target>,
     /// Identity that instances must present; `None` without mTLS.
-    pub peer: Option<Expected>,
+    pub peer: Option<ExpectedPeer>,
     /// TLS connector for an external service.
-    pub exit: Option<Exit>,
+    pub external_tls: Option<TlsOriginator>,
     members: Vec<Member>,
     /// Prefix sums of the weights of the healthy members, from 0 to the total.
     sums: Vec<u64>,
@@ -59,7 +59,7 @@ pub struct Tier {
 
 /// The identity that an upstream must present in the mTLS handshake.
 #[derive(Debug)]
-pub struct Expected {
+pub struct ExpectedPeer {
     /// SNI name to send.
     pub sni: ServerName<'static>,
     /// Accepted SPIFFE IDs.
@@ -77,17 +77,17 @@ struct Member {
 #[derive(Debug)]
 pub struct Choice {
     /// The instance. Its load count stays incremented until this is dropped.
-    pub busy: Busy,
+    pub busy: LoadGuard,
     /// The target that it belongs to.
     pub tier: Arc<Tier>,
 }
 
-impl Expected {
-    fn of(peer: &model::Peer) -> Expected {
+impl ExpectedPeer {
+    fn of(peer: &model::Peer) -> ExpectedPeer {
         // If the name is not valid for SNI, send none: rustls omits SNI for IP addresses.
         let unnamed = || ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
         let sni = ServerName::try_from(peer.sni.clone()).unwrap_or_else(|_| unnamed());
-        Expected { sni, ids: peer.ids.iter().filter_map(|id| SpiffeId::parse(id).ok()).collect() }
+        ExpectedPeer { sni, ids: peer.ids.iter().filter_map(|id| SpiffeId::parse(id).ok()).collect() }
     }
 }
 
@@ -114,9 +114,9 @@ impl Tier {
         let mut sums = vec![0];
         healthy.iter().for_each(|member| sums.push(sums[sums.len() - 1] + u64::from(member.weight)));
         let members = healthy.into_iter().chain(others).collect();
-        let exit = target.tls.as_deref().map(|tls| Exit::new(tls, Owner::new(proxy, &target.name)));
-        let peer = target.peer.as_ref().map(Expected::of);
-        Tier { target: target.clone(), peer, exit, members, sums }
+        let exit = target.tls.as_deref().map(|tls| TlsOriginator::new(tls, Owner::new(proxy, &target.name)));
+        let peer = target.peer.as_ref().map(ExpectedPeer::of);
+        Tier { target: target.clone(), peer, external_tls: exit, members, sums }
     }
 
     fn healthy(&self) -> &[Member] {
@@ -124,8 +124,8 @@ impl Tier {
     }
 
     /// Returns the healthy member that covers an offset between 0 and the total weight.
-    fn at(&self, place: u64) -> &Member {
-        &self.members[self.sums.partition_point(|sum| *sum <= place) - 1]
+    fn at(&self, offset: u64) -> &Member {
+        &self.members[self.sums.partition_point(|sum| *sum <= offset) - 1]
     }
 
     fn draw(&self, number: impl FnOnce(u64) -> u64) -> Option<&Member> {
@@ -136,26 +136,26 @@ impl Tier {
     /// Selects one of the `usable` members according to the load balancing policy.
     fn choose(
         &self,
-        how: &Balance,
+        policy: &Balance,
         hash: Option<u64>,
-        chance: &Chance,
+        rng: &Rng,
         usable: &dyn Fn(&Member) -> bool,
     ) -> Option<&Member> {
-        let drawn = match (how, hash) {
+        let drawn = match (policy, hash) {
             (Balance::Hash(_), Some(hash)) => return self.hashed(hash, usable),
-            (Balance::RoundRobin, _) => self.draw(|end| chance.even(end)),
+            (Balance::RoundRobin, _) => self.draw(|end| rng.even(end)),
             (Balance::LeastRequests, _) => {
-                let (one, other) = (self.draw(|end| chance.random(end))?, self.draw(|end| chance.random(end))?);
+                let (one, other) = (self.draw(|end| rng.random(end))?, self.draw(|end| rng.random(end))?);
                 Some(if usable(other) && load(other) < load(one) { other } else { one })
             }
-            (Balance::Random | Balance::Hash(_), _) => self.draw(|end| chance.random(end)),
+            (Balance::Random | Balance::Hash(_), _) => self.draw(|end| rng.random(end)),
         };
         // Few members are unusable, so scan all of them only if the selected one is.
         drawn.filter(|member| usable(member)).or_else(|| {
             let left: Vec<&Member> = self.healthy().iter().filter(|member| usable(member)).collect();
             let least = left.iter().map(|member| load(member)).min()?;
             let idle: Vec<_> = left.into_iter().filter(|member| load(member) == least).collect();
-            Some(idle[chance.random(idle.len() as u64) as usize])
+            Some(idle[rng.random(idle.len() as u64) as usize])
         })
     }
 
@@ -163,7 +163,7 @@ impl Tier {
     /// go.
     fn hashed(&self, hash: u64, usable: &dyn Fn(&Member) -> bool) -> Option<&Member> {
         let score = |member: &Member| {
-            let own = STATE.hash_one(&member.instance.address);
+            let own = HASHER.hash_one(&member.instance.address);
             let part = (mix(hash ^ own) >> 11) as f64 / (1u64 << 53) as f64;
             f64::from(member.weight) / -part.max(f64::MIN_POSITIVE).ln()
         };
@@ -172,11 +172,11 @@ impl Tier {
 }
 
 /// A fixed-key hasher, so that every proxy selects the same instance.
-static STATE: BuildHasherDefault<DefaultHasher> = BuildHasherDefault::new();
+static HASHER: BuildHasherDefault<DefaultHasher> = BuildHasherDefault::new();
 
 /// Hashes a request attribute for consistent hashing.
-pub fn hash_of(text: &[u8]) -> u64 {
-    STATE.hash_one(text)
+pub fn hash_of(bytes: &[u8]) -> u64 {
+    HASHER.hash_one(bytes)
 }
 
 /// Returns a member's load relative to its weight, in thousandths.
@@ -191,7 +191,7 @@ impl Cluster {
             name: name.to_owned(),
             proxy: proxy.clone(),
             view: ArcSwap::from_pointee(View::new(proxy, config, None)),
-            chance: Chance::new(seed),
+            rng: Rng::new(seed),
             connections: AtomicUsize::new(0),
             requests: AtomicUsize::new(0),
             pending: AtomicUsize::new(0),
@@ -222,35 +222,35 @@ impl Cluster {
     pub fn choose(&self, view: &View, hash: Option<u64>, tried: &[Arc<Instance>]) -> Option<Choice> {
         let now = Instant::now();
         let untried = |member: &Member| !tried.iter().any(|tried| Arc::ptr_eq(tried, &member.instance));
-        let sound = |member: &Member| !member.instance.is_ejected(now) && untried(member);
+        let available = |member: &Member| !member.instance.is_ejected(now) && untried(member);
         let among = |usable: &dyn Fn(&Member) -> bool| {
             view.tiers.iter().find_map(|tier| {
-                let member = tier.choose(&view.config.balance, hash, &self.chance, usable)?;
+                let member = tier.choose(&view.config.balance, hash, &self.rng, usable)?;
                 Some(Choice { busy: member.instance.occupy(), tier: tier.clone() })
             })
         };
-        among(&sound).or_else(|| among(&untried))
+        among(&available).or_else(|| among(&untried))
     }
 
     /// Records a success or failure for outlier detection. An instance that fails repeatedly is
     /// ejected, up to the maximum ejection percentage.
-    pub fn note(&self, view: &View, choice: &Choice, well: bool) {
+    pub fn record_result(&self, view: &View, choice: &Choice, succeeded: bool) {
         let instance = choice.busy.instance();
-        if well {
+        if succeeded {
             return instance.succeeded();
         }
         let Some(rule) = &view.config.ejection else { return };
-        if !instance.failed(rule) || self.chance.random(100) >= u64::from(rule.enforcing) {
+        if !instance.failed(rule) || self.rng.random(100) >= u64::from(rule.enforcing) {
             return;
         }
         let (now, healthy) = (Instant::now(), choice.tier.healthy());
-        let out = healthy.iter().filter(|member| member.instance.is_ejected(now)).count();
-        let most = (healthy.len() * rule.most as usize / 100).max(1);
-        if out < most {
+        let ejected = healthy.iter().filter(|member| member.instance.is_ejected(now)).count();
+        let max_ejected = (healthy.len() * rule.max_percent as usize / 100).max(1);
+        if ejected < max_ejected {
             let time = instance.eject(rule);
             metrics::counter_labels("proxy.upstream.ejected", 1, &self.labels());
             tracing::warn!(
-                target: "proxy", proxy = %self.proxy, upstream = %self.name, instance = %Shown(&instance.address), seconds = time.as_secs(),
+                target: "proxy", proxy = %self.proxy, upstream = %self.name, instance = %DisplayAddress(&instance.address), seconds = time.as_secs(),
                 "ejecting upstream instance after repeated failures"
             );
         }
@@ -261,23 +261,27 @@ impl Cluster {
     pub fn sweep(&self) {
         for tier in &self.view.load().tiers {
             tier.members.iter().for_each(|member| member.instance.pool.sweep());
-            tier.exit.iter().for_each(Exit::refresh);
+            tier.external_tls.iter().for_each(TlsOriginator::refresh);
         }
     }
 
     /// Increments a counter and returns a permit, or `None` if the limit is reached.
-    pub fn enter(self: &Arc<Cluster>, counter: fn(&Cluster) -> &AtomicUsize, limit: Option<usize>) -> Option<Place> {
-        let place = Place(self.clone(), counter);
-        (counter(self).fetch_add(1, Relaxed) < limit.unwrap_or(usize::MAX)).then_some(place)
+    pub fn try_acquire(
+        self: &Arc<Cluster>,
+        counter: fn(&Cluster) -> &AtomicUsize,
+        limit: Option<usize>,
+    ) -> Option<Permit> {
+        let permit = Permit(self.clone(), counter);
+        (counter(self).fetch_add(1, Relaxed) < limit.unwrap_or(usize::MAX)).then_some(permit)
     }
 }
 
 /// A permit for one connection or request under a circuit breaker limit. Dropping it releases the
 /// slot.
 #[derive(Debug)]
-pub struct Place(Arc<Cluster>, fn(&Cluster) -> &AtomicUsize);
+pub struct Permit(Arc<Cluster>, fn(&Cluster) -> &AtomicUsize);
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.1(&self.0).fetch_sub(1, Relaxed);
         self.0.freed.notify_one();
@@ -298,9 +302,9 @@ impl View {
 }
 
 /// Formats an address for logs and errors.
-pub struct Shown<'a>(pub &'a model::Address);
+pub struct DisplayAddress<'a>(pub &'a model::Address);
 
-impl std::fmt::Display for Shown<'_> {
+impl std::fmt::Display for DisplayAddress<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
             model::Address::Tcp(address) => write!(f, "{address}"),

@@ -1,15 +1,15 @@
 //! Handles an accepted connection: TLS handshake, authorization, and dispatch to HTTP or TCP
 //! proxying.
 
+use crate::connection_limit::ConnectionLimiter;
 use crate::credentials::{Caller, Credentials};
 use crate::dial;
 use crate::http;
-use crate::places::Places;
-use crate::policy::{Now, Phase};
+use crate::policy::{ListenerState, Phase};
 use crate::proxy::Shared;
-use crate::rules::{Decision, Gate};
+use crate::rbac::{Authorizer, Decision};
 use crate::stream::{Raw, Stream};
-use crate::tunnel::{Amounts, join};
+use crate::tunnel::{ByteCounts, copy_bidirectional};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,13 +21,13 @@ use tribune_types::spiffe::{SpiffeId, Subject};
 
 /// The context of a connection accepted by a listener.
 #[derive(Clone)]
-pub struct Visit {
+pub struct Downstream {
     /// State shared by the whole proxy.
     pub shared: Arc<Shared>,
     /// Name of the listener.
     pub listener: Arc<str>,
     /// Current policy and phase of the listener.
-    pub now: watch::Receiver<Now>,
+    pub state: watch::Receiver<ListenerState>,
     /// Client address; `None` for a Unix socket.
     pub address: Option<IpAddr>,
     /// Authenticated identity; `None` on listeners without mTLS.
@@ -38,10 +38,10 @@ pub struct Visit {
     pub _alive: mpsc::Sender<()>,
 }
 
-impl Visit {
+impl Downstream {
     /// Returns the proxy's credentials for this listener.
     pub fn credentials(&self) -> Option<Arc<Credentials>> {
-        self.now.borrow().policy.credentials.clone().or_else(|| self.shared.credentials.load_full())
+        self.state.borrow().policy.credentials.clone().or_else(|| self.shared.credentials.load_full())
     }
 
     /// Returns the labels for the listener's metrics.
@@ -51,29 +51,32 @@ impl Visit {
 }
 
 /// Serves a connection until it ends.
-pub async fn receive(mut visit: Visit, raw: Raw, places: &Places) {
-    let stream = match open(&mut visit, raw, places).await {
+pub async fn receive(mut downstream: Downstream, raw: Raw, limiter: &ConnectionLimiter) {
+    let stream = match open(&mut downstream, raw, limiter).await {
         Ok(stream) => stream,
         Err(error) => {
-            metrics::counter_labels("proxy.handshake_failed", 1, &visit.labels());
-            let (proxy, listener, from) = (&*visit.shared.name, &*visit.listener, &*visit.name);
+            metrics::counter_labels("proxy.handshake_failed", 1, &downstream.labels());
+            let (proxy, listener, from) = (&*downstream.shared.name, &*downstream.listener, &*downstream.name);
             tracing::debug!(target: "proxy", proxy, listener, from, %error, "handshake failed");
             return;
         }
     };
-    let protocol = visit.now.borrow_and_update().policy.config.protocol;
-    let how = if protocol.has_requests() { Gate::any_request } else { Gate::connection };
-    if let Some(rule) = refusal(&visit, how) {
-        return denied(&visit, &rule, "connection refused");
+    let protocol = downstream.state.borrow_and_update().policy.config.protocol;
+    let authorize = if protocol.is_http() { Authorizer::any_request } else { Authorizer::connection };
+    if let Some(rule) = denying_rule(&downstream, authorize) {
+        return report_denied(&downstream, &rule, "connection refused");
     }
-    metrics::counter_labels("proxy.connections", 1, &visit.labels());
-    if protocol.has_requests() { http::serve(visit, stream).await } else { pass(visit, stream).await }
+    metrics::counter_labels("proxy.connections", 1, &downstream.labels());
+    if protocol.is_http() { http::serve(downstream, stream).await } else { proxy_tcp(downstream, stream).await }
 }
 
 /// Returns the name of the rule that currently denies the caller, if any.
-fn refusal(visit: &Visit, how: for<'a> fn(&'a Gate, &SpiffeId) -> Decision<'a>) -> Option<String> {
-    let policy = visit.now.borrow().policy.clone();
-    let decision = how(policy.gate.as_ref()?, &visit.caller.as_ref()?.id);
+fn denying_rule(
+    downstream: &Downstream,
+    authorize: for<'a> fn(&'a Authorizer, &SpiffeId) -> Decision<'a>,
+) -> Option<String> {
+    let policy = downstream.state.borrow().policy.clone();
+    let decision = authorize(policy.authorizer.as_ref()?, &downstream.caller.as_ref()?.id);
     (!decision.allowed).then(|| decision.rule.to_owned())
 }
 
@@ -90,27 +93,27 @@ fn is_same_ip_or_loopback(from: IpAddr, to: IpAddr) -> bool {
 }
 
 /// Performs the access check or TLS handshake that the listener requires.
-async fn open(visit: &mut Visit, mut raw: Raw, places: &Places) -> Result<Stream, String> {
-    let policy = visit.now.borrow().policy.clone();
+async fn open(downstream: &mut Downstream, mut raw: Raw, limiter: &ConnectionLimiter) -> Result<Stream, String> {
+    let policy = downstream.state.borrow().policy.clone();
     match &policy.config.accept {
         Accept::Plain => Ok(Stream::plain(raw)),
         Accept::SameHost if is_same_host(&raw) => Ok(Stream::plain(raw)),
         Accept::SameHost => Err("this listener accepts connections from its own host only".into()),
-        Accept::Mesh(_) => shake_hands(visit, raw, policy.config.protocol, places).await,
+        Accept::Mesh(_) => accept_mtls(downstream, raw, policy.config.protocol, limiter).await,
         Accept::Tls(_) => {
-            let Some(Ok(front)) = &policy.front else { return Err("this listener has no TLS".into()) };
-            in_time(&policy.config, places, front.accept(raw)).await
+            let Some(Ok(terminator)) = &policy.terminator else { return Err("this listener has no TLS".into()) };
+            with_handshake_limits(&policy.config, limiter, terminator.accept(raw)).await
         }
-        Accept::ByName => {
-            let name = in_time(&policy.config, places, raw.server_name()).await?;
-            let found = visit.shared.redirected.load().by_name.find(&name).cloned().flatten();
-            visit.now = found.ok_or_else(|| format!("no listener matches SNI {name:?}"))?;
-            let policy = visit.now.borrow().policy.clone();
-            visit.listener = policy.config.name.as_str().into();
+        Accept::BySni => {
+            let name = with_handshake_limits(&policy.config, limiter, raw.server_name()).await?;
+            let found = downstream.shared.virtual_listeners.load().by_name.find(&name).cloned().flatten();
+            downstream.state = found.ok_or_else(|| format!("no listener matches SNI {name:?}"))?;
+            let policy = downstream.state.borrow().policy.clone();
+            downstream.listener = policy.config.name.as_str().into();
             match &policy.config.accept {
-                Accept::Mesh(_) => shake_hands(visit, raw, policy.config.protocol, places).await,
+                Accept::Mesh(_) => accept_mtls(downstream, raw, policy.config.protocol, limiter).await,
                 Accept::Plain => Ok(Stream::plain(raw)),
-                Accept::SameHost | Accept::Tls(_) | Accept::ByName => {
+                Accept::SameHost | Accept::Tls(_) | Accept::BySni => {
                     Err("an SNI listener must use mTLS or pass the connection through".into())
                 }
             }
@@ -120,15 +123,15 @@ async fn open(visit: &mut Visit, mut raw: Raw, places: &Places) -> Result<Stream
 
 /// Runs a handshake step. Fails on timeout, or if the handshake is evicted because too many are
 /// pending.
-async fn in_time<T>(
+async fn with_handshake_limits<T>(
     config: &Listener,
-    places: &Places,
+    limiter: &ConnectionLimiter,
     part: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
-    let (limit, mut turn) = (config.handshake_timeout, places.shake_hands());
+    let (limit, mut slot) = (config.handshake_timeout, limiter.begin_handshake());
     let done = tokio::select! {
         done = timeout(limit, part) => done,
-        () = turn.lost() => return Err("evicted because too many handshakes are pending".into()),
+        () = slot.evicted() => return Err("evicted because too many handshakes are pending".into()),
     };
     done.unwrap_or_else(|_| {
         limits::PROXY_HANDSHAKE_TIME.exceeded();
@@ -136,88 +139,96 @@ async fn in_time<T>(
     })
 }
 
-async fn shake_hands(visit: &mut Visit, raw: Raw, protocol: Protocol, places: &Places) -> Result<Stream, String> {
-    let credentials = visit.credentials().ok_or("this proxy has no certificate yet")?;
-    let config = visit.now.borrow().policy.config.clone();
-    let (stream, caller) = in_time(&config, places, credentials.accept(raw, protocol)).await?;
-    visit.name = match &caller.id.subject {
+async fn accept_mtls(
+    downstream: &mut Downstream,
+    raw: Raw,
+    protocol: Protocol,
+    limiter: &ConnectionLimiter,
+) -> Result<Stream, String> {
+    let credentials = downstream.credentials().ok_or("this proxy has no certificate yet")?;
+    let config = downstream.state.borrow().policy.config.clone();
+    let (stream, caller) = with_handshake_limits(&config, limiter, credentials.accept(raw, protocol)).await?;
+    downstream.name = match &caller.id.subject {
         Subject::Service(service) => service.as_str().into(),
         _ => caller.id.uri().into(),
     };
-    visit.caller = Some(Arc::new(caller));
+    downstream.caller = Some(Arc::new(caller));
     Ok(stream)
 }
 
 /// Proxies a TCP connection. The upstream is dialed immediately, because in some protocols the
 /// server sends first.
-async fn pass(mut visit: Visit, mut stream: Stream) {
-    let (shared, started) = (visit.shared.clone(), Instant::now());
-    let policy = visit.now.borrow().policy.clone();
+async fn proxy_tcp(mut downstream: Downstream, mut stream: Stream) {
+    let (shared, started) = (downstream.shared.clone(), Instant::now());
+    let policy = downstream.state.borrow().policy.clone();
     let cluster = policy.routes.first().and_then(|route| route.split()?.cluster.clone());
     let failed = |error: &str| {
-        let (proxy, listener, from) = (&*visit.shared.name, &*visit.listener, &*visit.name);
+        let (proxy, listener, from) = (&*downstream.shared.name, &*downstream.listener, &*downstream.name);
         tracing::warn!(target: "proxy", proxy, listener, from, error, "connection closed");
     };
     let Some(cluster) = cluster else { return failed("the listener has no upstream") };
     let view = cluster.view();
-    let Some(_place) = cluster.enter(|cluster| &cluster.connections, view.config.limits.connections) else {
+    let Some(_permit) = cluster.try_acquire(|cluster| &cluster.connections, view.config.limits.connections) else {
         return failed("the upstream connection limit is reached");
     };
     let credentials = shared.credentials.load_full();
-    let hash = visit.address.map(|address| crate::cluster::hash_of(address.to_string().as_bytes()));
+    let hash = downstream.address.map(|address| crate::cluster::hash_of(address.to_string().as_bytes()));
     let connected = match dial::connect(&cluster, &view, credentials.as_deref(), hash, &mut Vec::new()).await {
         Ok(connected) => connected,
         Err(error) => return failed(&error),
     };
     let access_log = policy.access_log;
     drop((policy, view, credentials));
-    let (mut server, mut amounts) = (connected.stream, Amounts::default());
+    let (mut server, mut counts) = (connected.stream, ByteCounts::default());
     let broken = tokio::select! {
-        ended = join(&mut stream, &mut server, &mut amounts) => ended.err().map(|error| error.to_string()),
-        () = until_denied(&mut visit, Gate::connection) => Some("closed by the proxy".to_owned()),
+        ended = copy_bidirectional(&mut stream, &mut server, &mut counts) => ended.err().map(|error| error.to_string()),
+        () = until_denied(&mut downstream, Authorizer::connection) => Some("closed by the proxy".to_owned()),
     };
     let labels = cluster.labels();
-    metrics::counter_labels("proxy.upstream.bytes_sent", amounts.received, &labels);
-    metrics::counter_labels("proxy.upstream.bytes_received", amounts.sent, &labels);
+    metrics::counter_labels("proxy.upstream.bytes_sent", counts.received, &labels);
+    metrics::counter_labels("proxy.upstream.bytes_received", counts.sent, &labels);
     if access_log {
         let (ms, error) = (started.elapsed().as_millis() as u64, broken.as_deref().unwrap_or_default());
         tracing::info!(
-            target: "proxy.access", proxy = %shared.name, listener = %visit.listener, caller = %visit.name, upstream = %cluster.name,
-            instance = %crate::cluster::Shown(&connected.choice.busy.instance().address),
-            received = amounts.received, sent = amounts.sent, ms, error, "connection"
+            target: "proxy.access", proxy = %shared.name, listener = %downstream.listener, caller = %downstream.name, upstream = %cluster.name,
+            instance = %crate::cluster::DisplayAddress(&connected.choice.busy.instance().address),
+            received = counts.received, sent = counts.sent, ms, error, "connection"
         );
     }
 }
 
 /// Timeout for connecting to a passthrough destination.
-const CONNECT: Duration = Duration::from_secs(5);
+const PASSTHROUGH_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Forwards a transparently redirected connection to its original destination outside the mesh.
-pub async fn pass_elsewhere(mut visit: Visit, raw: Raw, to: SocketAddr) {
+pub async fn proxy_passthrough(mut downstream: Downstream, raw: Raw, to: SocketAddr) {
     let address = Address::Tcp(to);
-    let opened = timeout(CONNECT, dial::open(&address)).await;
+    let opened = timeout(PASSTHROUGH_CONNECT_TIMEOUT, dial::open(&address)).await;
     let Ok(Ok(server)) = opened else {
-        let proxy = &*visit.shared.name;
+        let proxy = &*downstream.shared.name;
         return tracing::debug!(target: "proxy", proxy, %to, "failed to connect to passthrough destination");
     };
-    let (mut client, mut server, mut amounts) = (Stream::plain(raw), Stream::plain(server), Amounts::default());
+    let (mut client, mut server, mut counts) = (Stream::plain(raw), Stream::plain(server), ByteCounts::default());
     tokio::select! {
-        _ = join(&mut client, &mut server, &mut amounts) => {}
-        () = until_denied(&mut visit, Gate::connection) => {}
+        _ = copy_bidirectional(&mut client, &mut server, &mut counts) => {}
+        () = until_denied(&mut downstream, Authorizer::connection) => {}
     }
 }
 
 /// Waits until a policy change denies the caller or the listener is closed.
-pub async fn until_denied(visit: &mut Visit, how: impl for<'a> Fn(&'a Gate, &SpiffeId) -> Decision<'a>) {
-    while visit.now.changed().await.is_ok() {
-        let state = visit.now.borrow_and_update().clone();
+pub async fn until_denied(
+    downstream: &mut Downstream,
+    authorize: impl for<'a> Fn(&'a Authorizer, &SpiffeId) -> Decision<'a>,
+) {
+    while downstream.state.changed().await.is_ok() {
+        let state = downstream.state.borrow_and_update().clone();
         if state.phase == Phase::Closed {
             return;
         }
-        if let (Some(gate), Some(caller)) = (&state.policy.gate, &visit.caller) {
-            let decision = how(gate, &caller.id);
+        if let (Some(authorizer), Some(caller)) = (&state.policy.authorizer, &downstream.caller) {
+            let decision = authorize(authorizer, &caller.id);
             if !decision.allowed {
-                return denied(visit, decision.rule, "connection closed");
+                return report_denied(downstream, decision.rule, "connection closed");
             }
         }
     }
@@ -225,23 +236,23 @@ pub async fn until_denied(visit: &mut Visit, how: impl for<'a> Fn(&'a Gate, &Spi
 
 /// Records a denial in the metrics, the log and the audit log. `what` is an operation and a status,
 /// such as `connection refused`.
-pub fn denied(visit: &Visit, rule: &str, what: &str) {
-    let [proxy, listener] = visit.labels();
+pub fn report_denied(downstream: &Downstream, rule: &str, what: &str) {
+    let [proxy, listener] = downstream.labels();
     metrics::counter_labels("proxy.denied", 1, &[proxy, listener, ("rule", rule)]);
-    if !visit.shared.refusals.pass() {
+    if !downstream.shared.denial_throttle.allow() {
         return;
     }
-    tracing::warn!(target: "proxy", proxy = proxy.1, listener = listener.1, caller = %visit.name, rule, "{what}");
-    let (Some(auditor), Some(caller)) = (audit::current(), &visit.caller) else { return };
+    tracing::warn!(target: "proxy", proxy = proxy.1, listener = listener.1, caller = %downstream.name, rule, "{what}");
+    let (Some(auditor), Some(caller)) = (audit::current(), &downstream.caller) else { return };
     let (operation, status) = what.split_once(' ').unwrap_or((what, "refused"));
     let request = audit::Request {
         operation: operation.to_owned(),
-        endpoint: visit.credentials().map_or_else(String::new, |own| own.id.uri()),
-        remote_addr: visit.address.map_or_else(|| "@".to_owned(), |address| address.to_string()),
+        endpoint: downstream.credentials().map_or_else(String::new, |own| own.id.uri()),
+        remote_addr: downstream.address.map_or_else(|| "@".to_owned(), |address| address.to_string()),
         user_agent: String::new(),
         host: String::new(),
         query_params: Default::default(),
     };
-    let trail = audit::Trail::new(auditor, audit::EventType::Mesh, caller.id.uri(), request);
+    let trail = audit::AuditedOperation::new(auditor, audit::EventType::Mesh, caller.id.uri(), request);
     trail.end(status, &format!("Denied by intention: {rule}"));
 }

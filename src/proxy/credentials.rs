@@ -4,7 +4,7 @@
 //! be used to reconnect.
 
 use crate::stream::{Raw, Stream};
-use crate::trust::{Trust, id_of};
+use crate::verifier::{MeshVerifier, id_of};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::server::NoServerSessionStorage;
@@ -13,11 +13,11 @@ use rustls::{CipherSuite, ClientConfig, Error, ServerConfig, SupportedCipherSuit
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tribune_mesh::entries::mesh_wide::MeshTls;
 use tribune_mesh::entries::parts::TlsBounds;
-use tribune_mesh::entries::whole::MeshTls;
 use tribune_mesh::proxy_state::{Identity, Protocol};
 use tribune_tls::settings::{provider_with, versions_between};
-use tribune_tls::{pem, text};
+use tribune_tls::{go_errors, pem};
 use tribune_types::name;
 use tribune_types::spiffe::{SpiffeId, Subject};
 
@@ -36,7 +36,7 @@ pub struct Credentials {
     /// Unique number of these credentials; never 0.
     pub generation: u64,
     /// The certificate and its key.
-    pub shown: tribune_tls::Identity,
+    pub certificate: tribune_tls::Identity,
     /// TLS settings from the `mesh` entry.
     pub tls: MeshTls,
     /// Server configurations for TCP, HTTP/1.1 and HTTP/2, or an error if the TLS settings allow no
@@ -62,33 +62,33 @@ impl Credentials {
     pub fn new(identity: &Identity, tls: MeshTls) -> Result<Credentials, String> {
         let own = pem::identity_of(identity.chain.as_bytes(), identity.key.as_bytes())?;
         let id = own.cert.first().map(id_of).ok_or("no certificate")??;
-        let trust = Arc::new(Trust::new(&identity.roots)?);
+        let trust = Arc::new(MeshVerifier::new(&identity.roots)?);
         let resolver = Arc::new(SingleCertAndKey::from(own.clone()));
         let key = &*own.key;
-        let server = spoken("Incoming", tls.incoming.as_ref(), key, |provider, versions| {
+        let server = build_tls_config("Incoming", tls.incoming.as_ref(), key, |provider, versions| {
             let server = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions)?;
             let mut server = server.with_client_cert_verifier(trust.clone()).with_cert_resolver(resolver.clone());
             server.session_storage = Arc::new(NoServerSessionStorage {});
             server.send_tls13_tickets = 0;
             Ok(server)
         });
-        let client = spoken("Outgoing", tls.outgoing.as_ref(), key, |provider, versions| {
+        let client = build_tls_config("Outgoing", tls.outgoing.as_ref(), key, |provider, versions| {
             let client = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions)?;
             let client = client.dangerous().with_custom_certificate_verifier(trust.clone());
             let mut client = client.with_client_cert_resolver(resolver.clone());
             client.resumption = rustls::client::Resumption::disabled();
             Ok(client)
         });
-        let speaking = |server: &ServerConfig, protocols: &[&[u8]]| {
+        let with_alpn = |server: &ServerConfig, protocols: &[&[u8]]| {
             let mut server = server.clone();
             server.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
             Arc::new(server)
         };
-        let by_protocol = |server| [&[][..], &[HTTP1], &[HTTP2, HTTP1]].map(|protocols| speaking(&server, protocols));
+        let by_protocol = |server| [&[][..], &[HTTP1], &[HTTP2, HTTP1]].map(|protocols| with_alpn(&server, protocols));
         Ok(Credentials {
             id,
             generation: GENERATIONS.fetch_add(1, Relaxed),
-            shown: own,
+            certificate: own,
             tls,
             servers: server.map(by_protocol),
             client: client.map(|client| TlsConnector::from(Arc::new(client))),
@@ -107,10 +107,11 @@ impl Credentials {
             Protocol::Http => &servers[1],
             Protocol::Http2 | Protocol::Grpc => &servers[2],
         };
-        let stream = TlsAcceptor::from(config.clone()).accept(stream).await.map_err(|error| said(&error))?;
-        let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let shown = shown.ok_or("tls: client didn't provide a certificate")?;
-        let caller = Caller { id: id_of(shown)?, fingerprint: sha256(shown) };
+        let stream =
+            TlsAcceptor::from(config.clone()).accept(stream).await.map_err(|error| describe_handshake_error(&error))?;
+        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let leaf = leaf.ok_or("tls: client didn't provide a certificate")?;
+        let caller = Caller { id: id_of(leaf)?, fingerprint: sha256(leaf) };
         Ok((Stream::tls(stream.into()), caller))
     }
 
@@ -132,9 +133,9 @@ impl Credentials {
             Protocol::Http => client.with_alpn(vec![HTTP1.to_vec()]).connect(sni, stream),
             Protocol::Http2 | Protocol::Grpc => client.with_alpn(vec![HTTP2.to_vec()]).connect(sni, stream),
         };
-        let stream = connecting.await.map_err(|error| said(&error))?;
-        let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).ok_or("tls: no certificate")?;
-        let id = id_of(shown)?;
+        let stream = connecting.await.map_err(|error| describe_handshake_error(&error))?;
+        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).ok_or("tls: no certificate")?;
+        let id = id_of(leaf)?;
         if !expected.iter().any(|expected| is_same(expected, &id)) {
             return Err(format!("unexpected peer identity {}", id.uri()));
         }
@@ -145,7 +146,7 @@ impl Credentials {
 /// Returns a provider with the named cipher suites, or with all if the list is empty. Named suites
 /// that need another key type than the leaf certificate's are dropped, because every handshake with
 /// them would fail. As in Envoy, the cheapest suite comes first.
-fn usable(suites: &[String], key: &dyn SigningKey) -> Arc<CryptoProvider> {
+fn provider_for_key(suites: &[String], key: &dyn SigningKey) -> Arc<CryptoProvider> {
     let mut provider = provider_with(suites).as_ref().clone();
     provider.cipher_suites.retain(|suite| match suite {
         SupportedCipherSuite::Tls12(suite) => suites.is_empty() || key.choose_scheme(suite.sign).is_some(),
@@ -158,20 +159,21 @@ fn usable(suites: &[String], key: &dyn SigningKey) -> Arc<CryptoProvider> {
 /// Builds the TLS configuration for one direction from the `mesh` entry (`spec/mesh.md` 2.9).
 /// Versions before 1.2 and insecure cipher suites are never enabled. If that leaves nothing, it
 /// logs and returns an error.
-fn spoken<T>(
+fn build_tls_config<T>(
     direction: &str,
     bounds: Option<&TlsBounds>,
     key: &dyn SigningKey,
     make: impl FnOnce(Arc<CryptoProvider>, &[&'static SupportedProtocolVersion]) -> Result<T, Error>,
 ) -> Result<T, String> {
     let unbound = TlsBounds::default();
-    let TlsBounds { tls_min_version: oldest, tls_max_version: newest, cipher_suites } = bounds.unwrap_or(&unbound);
-    if ["TLSv1_0", "TLSv1_1"].contains(&oldest.as_str()) {
-        tracing::warn!(target: "proxy", direction, oldest, "the mesh entry allows TLS versions that this proxy does not support; its minimum is 1.2");
+    let TlsBounds { tls_min_version: min_version, tls_max_version: max_version, cipher_suites } =
+        bounds.unwrap_or(&unbound);
+    if ["TLSv1_0", "TLSv1_1"].contains(&min_version.as_str()) {
+        tracing::warn!(target: "proxy", direction, min_version, "the mesh entry allows TLS versions that this proxy does not support; its minimum is 1.2");
     }
-    let made = versions_between(oldest, newest)
-        .map_err(str::to_owned)
-        .and_then(|versions| make(usable(cipher_suites, key), versions).map_err(|error| text::error_text(&error, "")));
+    let made = versions_between(min_version, max_version).map_err(str::to_owned).and_then(|versions| {
+        make(provider_for_key(cipher_suites, key), versions).map_err(|error| go_errors::error_message(&error, ""))
+    });
     made.map_err(|error| {
         tracing::error!(target: "proxy", direction, error, "the TLS settings of the mesh entry allow no connection");
         format!("TLS.{direction} of the mesh entry: {error}")
@@ -193,26 +195,26 @@ fn is_same(one: &SpiffeId, other: &SpiffeId) -> bool {
 }
 
 /// Returns a readable message for a handshake error.
-pub fn said(error: &std::io::Error) -> String {
-    text::tls_error(error).map_or_else(|| error.to_string(), |error| text::error_text(error, "this proxy"))
+pub fn describe_handshake_error(error: &std::io::Error) -> String {
+    go_errors::tls_error(error).map_or_else(|| error.to_string(), |error| go_errors::error_message(error, "this proxy"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::{Authority, DOMAIN, mesh};
+    use crate::tests::{DOMAIN, TestCa, mesh};
 
     #[test]
-    fn tls_that_nobody_can_speak_has_a_reason() {
-        let identity = Authority::new(DOMAIN).identity("db");
+    fn unusable_cipher_suites_are_an_error() {
+        let identity = TestCa::new(DOMAIN).identity("db");
         // Mesh certificates have ECDSA keys.
-        for (suite, speaks) in
+        for (suite, is_usable) in
             [("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", true), ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", false)]
         {
             let bounds = serde_json::json!({ "TLSMaxVersion": "TLSv1_2", "CipherSuites": [suite] });
             let entry = mesh(serde_json::json!({ "Kind": "mesh", "TLS": { "Incoming": bounds, "Outgoing": bounds } }));
             let made = Credentials::new(&identity, entry.tls.clone().unwrap_or_default()).expect("credentials");
-            assert_eq!((made.servers.is_ok(), made.client.is_ok()), (speaks, speaks), "{suite}");
+            assert_eq!((made.servers.is_ok(), made.client.is_ok()), (is_usable, is_usable), "{suite}");
         }
     }
 }

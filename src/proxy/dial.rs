@@ -1,6 +1,6 @@
 //! Connects to upstream instances: opens the socket and performs the TLS handshake.
 
-use crate::cluster::{Choice, Cluster, Shown, View};
+use crate::cluster::{Choice, Cluster, DisplayAddress, View};
 use crate::credentials::Credentials;
 use crate::instance::Instance;
 use crate::stream::{Raw, Stream};
@@ -14,7 +14,7 @@ use tribune_mesh::proxy_state::{Address, Protocol};
 use tribune_telemetry::metrics;
 
 /// Maximum number of instances tried for one connection.
-const ATTEMPTS: usize = 4;
+const MAX_CONNECT_ATTEMPTS: usize = 4;
 
 /// A connection to an instance.
 pub struct Connected {
@@ -38,9 +38,9 @@ pub async fn connect(
     tried: &mut Vec<Arc<Instance>>,
 ) -> Result<Connected, String> {
     let mut failure = None;
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_CONNECT_ATTEMPTS {
         let Some(choice) = cluster.choose(view, hash, tried) else { break };
-        match reach(cluster, view, credentials, &choice, view.config.protocol).await {
+        match connect_instance(cluster, view, credentials, &choice, view.config.protocol).await {
             Ok(stream) => return Ok(Connected { stream, choice }),
             Err(error) => {
                 tried.push(choice.busy.instance().clone());
@@ -55,7 +55,7 @@ pub async fn connect(
 ///
 /// # Errors
 /// Returns an error if the instance is unreachable. The failure counts toward outlier detection.
-pub async fn reach(
+pub async fn connect_instance(
     cluster: &Cluster,
     view: &View,
     credentials: Option<&Credentials>,
@@ -67,7 +67,7 @@ pub async fn reach(
     let connecting = async {
         let raw = open(address).await.map_err(|error| error.to_string())?;
         let Some(peer) = &choice.tier.peer else {
-            return match &choice.tier.exit {
+            return match &choice.tier.external_tls {
                 Some(exit) => exit.connect(raw, address, protocol).await,
                 None => Ok(Stream::plain(raw)),
             };
@@ -84,8 +84,8 @@ pub async fn reach(
         }
         Err(error) => {
             metrics::counter_labels("proxy.upstream.connect_failed", 1, &labels);
-            cluster.note(view, choice, false);
-            let error = format!("{}: {error}", Shown(address));
+            cluster.record_result(view, choice, false);
+            let error = format!("{}: {error}", DisplayAddress(address));
             tracing::debug!(target: "proxy", upstream = %cluster.name, %error, "failed to connect to upstream instance");
             Err(error)
         }
@@ -108,11 +108,11 @@ pub async fn open(address: &Address) -> io::Result<Raw> {
 
 /// Idle time before the first TCP keepalive probe. The connection is dropped if probes fail for the
 /// same time again.
-const SILENCE: Duration = Duration::from_secs(60);
+const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 
 /// Enables `TCP_NODELAY` and TCP keepalive. Errors are ignored.
 pub fn tune(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
-    let keepalive = TcpKeepalive::new().with_time(SILENCE).with_interval(SILENCE / 6).with_retries(6);
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_TIME).with_interval(KEEPALIVE_TIME / 6).with_retries(6);
     let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
 }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read;
 
 /// Maximum size of a key or certificate file.
-const LARGEST_FILE: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Reads a regular file of limited size.
 ///
@@ -17,8 +17,8 @@ pub fn read(path: &str) -> Result<Vec<u8>, String> {
         return Err(format!("{path}: not a regular file"));
     }
     let mut content = Vec::new();
-    File::open(path).and_then(|file| file.take(LARGEST_FILE + 1).read_to_end(&mut content)).map_err(failed)?;
-    if content.len() as u64 > LARGEST_FILE { Err(format!("{path}: file is too large")) } else { Ok(content) }
+    File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content)).map_err(failed)?;
+    if content.len() as u64 > MAX_FILE_BYTES { Err(format!("{path}: file is too large")) } else { Ok(content) }
 }
 
 #[cfg(test)]
@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_end_is_no_file() {
+    fn devices_and_directories_are_rejected() {
         for path in ["/dev/zero", "/dev/ptmx", "/"] {
             assert!(read(path).expect_err("an error").contains("not a regular file"), "{path}");
         }

@@ -17,12 +17,12 @@ pub struct Instance {
     pub pool: Pool,
     /// Number of active connections and requests.
     active: AtomicUsize,
-    record: Mutex<Record>,
+    record: Mutex<OutlierState>,
 }
 
 /// The outlier detection state of an instance.
 #[derive(Debug, Default)]
-struct Record {
+struct OutlierState {
     /// Failures since the last success.
     failures: u32,
     /// Number of ejections. It decreases by one for each minute that the instance then stays
@@ -44,9 +44,9 @@ impl Instance {
     }
 
     /// Increments the load until the guard is dropped.
-    pub fn occupy(self: &Arc<Instance>) -> Busy {
+    pub fn occupy(self: &Arc<Instance>) -> LoadGuard {
         self.active.fetch_add(1, Relaxed);
-        Busy(self.clone())
+        LoadGuard(self.clone())
     }
 
     /// Returns whether the instance is currently ejected.
@@ -77,27 +77,27 @@ impl Instance {
     pub fn eject(&self, rule: &Ejection) -> Duration {
         let mut record = self.record.lock();
         record.ejections = record.ejections.saturating_add(1);
-        let time = (rule.time * record.ejections).min(LONGEST.max(rule.time));
+        let time = (rule.time * record.ejections).min(MAX_EJECTION_TIME.max(rule.time));
         (record.failures, record.until) = (0, Some(Instant::now() + time));
         time
     }
 }
 
 /// Maximum ejection time, unless the base ejection time is longer.
-const LONGEST: Duration = Duration::from_secs(300);
+const MAX_EJECTION_TIME: Duration = Duration::from_secs(300);
 
 /// Counts one connection or request toward an instance's load until dropped.
 #[derive(Debug)]
-pub struct Busy(Arc<Instance>);
+pub struct LoadGuard(Arc<Instance>);
 
-impl Busy {
+impl LoadGuard {
     /// Returns the instance.
     pub fn instance(&self) -> &Arc<Instance> {
         &self.0
     }
 }
 
-impl Drop for Busy {
+impl Drop for LoadGuard {
     fn drop(&mut self) {
         self.0.active.fetch_sub(1, Relaxed);
     }

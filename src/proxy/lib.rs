@@ -17,28 +17,28 @@
 //! | `dial`, `stream`, `tunnel` | upstream connections and TCP proxying |
 //! | `http/` | HTTP proxying: headers, bodies, retries, responses, connection pools |
 
-mod chance;
 mod cluster;
 mod connection;
+mod connection_limit;
 mod credentials;
 mod dial;
+mod external_tls;
 mod file;
 mod http;
 mod instance;
+mod jwt_authn;
 mod listener;
 mod matching;
 mod names;
-mod outside;
-mod places;
+mod normalize;
 mod policy;
 mod proxy;
-mod reading;
-mod rules;
+mod rbac;
+mod rng;
 mod stream;
 #[cfg(test)]
 mod tests;
-mod tokens;
-mod trust;
 mod tunnel;
+mod verifier;
 
 pub use proxy::{Proxy, Status};

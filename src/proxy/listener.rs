@@ -1,10 +1,10 @@
 //! Listening sockets and their accept loops. A socket stays open when its rules or routes change.
 
-use crate::connection::{Visit, pass_elsewhere, receive};
+use crate::connection::{Downstream, proxy_passthrough, receive};
+use crate::connection_limit::ConnectionLimiter;
 use crate::dial::tune;
-use crate::names::Names;
-use crate::places::Places;
-use crate::policy::{Now, Phase, Policy};
+use crate::names::HostMap;
+use crate::policy::{ListenerState, Phase, Policy};
 use crate::proxy::Shared;
 use crate::stream::Raw;
 use std::collections::HashMap;
@@ -21,10 +21,10 @@ use tribune_mesh::proxy_state::Bind;
 use tribune_telemetry::limits;
 
 /// Backoff after a failure to bind or accept.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Default limit for concurrent connections.
-const CONNECTIONS: usize = 10_000;
+const DEFAULT_MAX_CONNECTIONS: usize = 10_000;
 
 /// An open socket.
 enum Socket {
@@ -37,34 +37,34 @@ pub type Bound = Option<Option<SocketAddr>>;
 
 /// A listener that runs until this is dropped.
 pub struct Listener {
-    now: watch::Sender<Now>,
+    state: watch::Sender<ListenerState>,
     /// Address that the listener is bound to.
     pub bound: watch::Receiver<Bound>,
 }
 
 /// The listeners that have no socket, indexed by destination IP, SNI name or port.
 #[derive(Default)]
-pub struct Redirected {
-    listeners: HashMap<IpAddr, watch::Receiver<Now>>,
+pub struct VirtualListeners {
+    listeners: HashMap<IpAddr, watch::Receiver<ListenerState>>,
     /// Listeners selected by SNI.
-    pub by_name: Names<Option<watch::Receiver<Now>>>,
+    pub by_name: HostMap<Option<watch::Receiver<ListenerState>>>,
     /// Listeners selected by the original destination port of a redirected inbound connection.
-    ports: HashMap<u16, watch::Receiver<Now>>,
+    ports: HashMap<u16, watch::Receiver<ListenerState>>,
     /// Whether connections to other addresses are forwarded to their original destination.
-    elsewhere: bool,
+    passthrough: bool,
 }
 
-impl Redirected {
+impl VirtualListeners {
     /// Indexes the listeners that have no socket.
-    pub fn new<'a>(elsewhere: bool, all: impl Iterator<Item = &'a Listener>) -> Redirected {
-        let mut found = Redirected { elsewhere, ..Redirected::default() };
+    pub fn new<'a>(passthrough: bool, all: impl Iterator<Item = &'a Listener>) -> VirtualListeners {
+        let mut found = VirtualListeners { passthrough, ..VirtualListeners::default() };
         for listener in all {
-            let now = || listener.now.subscribe();
+            let now = || listener.state.subscribe();
             match &listener.policy().config.bind {
                 Bind::Redirected(addresses) => {
                     found.listeners.extend(addresses.iter().map(|address| (*address, now())));
                 }
-                Bind::Names(names) => names.iter().for_each(|name| *found.by_name.entry(name) = Some(now())),
+                Bind::Sni(names) => names.iter().for_each(|name| *found.by_name.entry(name) = Some(now())),
                 Bind::Port(port) => drop(found.ports.insert(*port, now())),
                 Bind::Tcp(_) | Bind::Unix(..) => {}
             }
@@ -73,7 +73,7 @@ impl Redirected {
     }
 
     /// Returns the listener for a redirected connection with this original destination.
-    fn find(&self, is_outbound: bool, to: SocketAddr) -> Option<&watch::Receiver<Now>> {
+    fn find(&self, is_outbound: bool, to: SocketAddr) -> Option<&watch::Receiver<ListenerState>> {
         if is_outbound { self.listeners.get(&to.ip()) } else { self.ports.get(&to.port()) }
     }
 }
@@ -84,34 +84,34 @@ impl Listener {
     /// listener.
     pub fn start(shared: Arc<Shared>, policy: Policy, alive: mpsc::Sender<()>, is_outbound: bool) -> Listener {
         let has_socket = matches!(policy.config.bind, Bind::Tcp(_) | Bind::Unix(..));
-        let (now, receiver) = watch::channel(Now { phase: Phase::Open, policy: Arc::new(policy) });
+        let (now, receiver) = watch::channel(ListenerState { phase: Phase::Open, policy: Arc::new(policy) });
         let (sender, bound) = watch::channel((!has_socket).then_some(None));
         if has_socket {
             tokio::spawn(run(shared, receiver, sender, alive, is_outbound));
         }
-        Listener { now, bound }
+        Listener { state: now, bound }
     }
 
     /// Returns the current policy.
     pub fn policy(&self) -> Arc<Policy> {
-        self.now.borrow().policy.clone()
+        self.state.borrow().policy.clone()
     }
 
     /// Reloads changed certificate files.
     pub fn refresh(&self) {
-        if let Some(Ok(front)) = &self.policy().front {
-            front.refresh();
+        if let Some(Ok(terminator)) = &self.policy().terminator {
+            terminator.refresh();
         }
     }
 
     /// Replaces the policy, including for open connections.
     pub fn change(&self, policy: Policy) {
-        self.now.send_modify(|now| now.policy = Arc::new(policy));
+        self.state.send_modify(|now| now.policy = Arc::new(policy));
     }
 
     /// Advances the listener to a later shutdown phase.
     pub fn end(&self, phase: Phase) {
-        self.now.send_if_modified(|now| {
+        self.state.send_if_modified(|now| {
             let changes = now.phase < phase;
             now.phase = now.phase.max(phase);
             changes
@@ -121,32 +121,32 @@ impl Listener {
 
 async fn run(
     shared: Arc<Shared>,
-    mut now: watch::Receiver<Now>,
+    mut now: watch::Receiver<ListenerState>,
     bound: watch::Sender<Bound>,
     alive: mpsc::Sender<()>,
     is_outbound: bool,
 ) {
     let config = now.borrow().policy.config.clone();
-    let is_over = |now: &Now| now.phase != Phase::Open;
-    let mut said = false;
+    let is_over = |now: &ListenerState| now.phase != Phase::Open;
+    let mut logged = false;
     let socket = loop {
         match bind(&config.bind) {
             Ok(socket) => break socket,
-            Err(error) if !said => {
+            Err(error) if !logged => {
                 let (proxy, listener) = (&*shared.name, &*config.name);
                 let address = match &config.bind {
                     Bind::Tcp(address) => address.to_string(),
                     Bind::Unix(path, _) => path.display().to_string(),
-                    Bind::Redirected(_) | Bind::Names(_) | Bind::Port(_) => String::new(),
+                    Bind::Redirected(_) | Bind::Sni(_) | Bind::Port(_) => String::new(),
                 };
                 tracing::error!(target: "proxy", proxy, listener, address, %error, "failed to bind listener, retrying");
-                said = true;
+                logged = true;
             }
             Err(_) => {}
         }
         tokio::select! {
             _ = now.wait_for(is_over) => return,
-            () = sleep(PAUSE) => {}
+            () = sleep(RETRY_BACKOFF) => {}
         }
     };
     let address = match &socket {
@@ -154,7 +154,7 @@ async fn run(
         Socket::Unix(_) => None,
     };
     bound.send_replace(Some(address));
-    let places = Arc::new(Places::default());
+    let limiter = Arc::new(ConnectionLimiter::default());
     let mut open = now.clone();
     loop {
         let accepted = tokio::select! {
@@ -167,42 +167,43 @@ async fn run(
                 // Most likely out of file descriptors. Closing connections will free some.
                 let (proxy, listener) = (&*shared.name, &*config.name);
                 tracing::warn!(target: "proxy", proxy, listener, %error, "accept failed");
-                sleep(PAUSE).await;
+                sleep(RETRY_BACKOFF).await;
                 continue;
             }
         };
         let policy = now.borrow().policy.clone();
-        let most = if policy.config.max_connections == 0 { CONNECTIONS } else { policy.config.max_connections };
-        let Some(place) = places.take(from, most) else {
+        let max_connections =
+            if policy.config.max_connections == 0 { DEFAULT_MAX_CONNECTIONS } else { policy.config.max_connections };
+        let Some(permit) = limiter.take(from, max_connections) else {
             limits::PROXY_CONNECTIONS.exceeded();
             continue;
         };
         let name = from.map_or_else(|| "unix socket".to_owned(), |address| address.to_string());
-        let redirected = shared.redirected.load();
-        let meant_for = if is_outbound || !redirected.ports.is_empty() { raw.meant_for() } else { None };
-        let found = meant_for.and_then(|to| redirected.find(is_outbound, to));
-        if is_outbound && found.is_none() && (meant_for.is_none() || !redirected.elsewhere) {
+        let virtual_listeners = shared.virtual_listeners.load();
+        let original_dst = if is_outbound || !virtual_listeners.ports.is_empty() { raw.original_dst() } else { None };
+        let found = original_dst.and_then(|to| virtual_listeners.find(is_outbound, to));
+        if is_outbound && found.is_none() && (original_dst.is_none() || !virtual_listeners.passthrough) {
             tracing::debug!(target: "proxy", proxy = &*shared.name, from = name, "closing outbound connection without a matching original destination");
             continue;
         }
         let now = found.unwrap_or(&now);
-        let visit = Visit {
+        let downstream = Downstream {
             shared: shared.clone(),
             listener: now.borrow().policy.config.name.as_str().into(),
-            now: now.clone(),
+            state: now.clone(),
             address: from,
             caller: None,
             name: name.into(),
             _alive: alive.clone(),
         };
-        let places = places.clone();
-        let elsewhere = meant_for.filter(|_| is_outbound && found.is_none());
+        let limiter = limiter.clone();
+        let passthrough = original_dst.filter(|_| is_outbound && found.is_none());
         tokio::spawn(async move {
-            match elsewhere {
-                Some(to) => pass_elsewhere(visit, raw, to).await,
-                None => receive(visit, raw, &places).await,
+            match passthrough {
+                Some(to) => proxy_passthrough(downstream, raw, to).await,
+                None => receive(downstream, raw, &limiter).await,
             }
-            drop(place);
+            drop(permit);
         });
     }
     if let Bind::Unix(path, _) = &config.bind {
@@ -224,8 +225,8 @@ async fn accept(socket: &Socket) -> io::Result<(Raw, Option<IpAddr>)> {
 /// Size of the accept queue.
 const BACKLOG: u32 = 1024;
 
-fn bind(place: &Bind) -> io::Result<Socket> {
-    match place {
+fn bind(target: &Bind) -> io::Result<Socket> {
+    match target {
         Bind::Tcp(address) => {
             let socket = match address {
                 SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4(),
@@ -236,7 +237,7 @@ fn bind(place: &Bind) -> io::Result<Socket> {
             socket.listen(BACKLOG).map(Socket::Tcp)
         }
         Bind::Unix(path, mode) => bind_unix(path, *mode).map(Socket::Unix),
-        Bind::Redirected(_) | Bind::Names(_) | Bind::Port(_) => Err(io::ErrorKind::Unsupported.into()),
+        Bind::Redirected(_) | Bind::Sni(_) | Bind::Port(_) => Err(io::ErrorKind::Unsupported.into()),
     }
 }
 
@@ -267,12 +268,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_old_socket_makes_room_and_no_other_file_does() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let (file, socket) = (folder.path().join("precious"), folder.path().join("socket"));
+    async fn bind_unix_replaces_only_stale_sockets() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (file, socket) = (dir.path().join("precious"), dir.path().join("socket"));
         std::fs::write(&file, "precious").expect("a file");
-        let refused = bind_unix(&file, 0o600).expect_err("there is a file").kind();
-        assert_eq!(refused, io::ErrorKind::AlreadyExists);
+        let error = bind_unix(&file, 0o600).expect_err("there is a file").kind();
+        assert_eq!(error, io::ErrorKind::AlreadyExists);
         assert_eq!(std::fs::read_to_string(&file).expect("still there"), "precious");
         drop(bind_unix(&socket, 0o600).expect("a socket"));
         drop(bind_unix(&socket, 0o600).expect("the same again"));

@@ -16,11 +16,11 @@ pub const INTERPRETATIONS: [fn(&str) -> Cow<'_, str>; 3] = [loose, envoy_normali
 /// A compiled [`RequestMatch`].
 #[derive(Debug)]
 pub struct Matcher {
-    path: Text,
+    path: StringMatcher,
     /// The path condition under each of the [`INTERPRETATIONS`].
-    interpreted_paths: Vec<Text>,
+    interpreted_paths: Vec<StringMatcher>,
     /// The percent-decoded path condition of a deny, for requests that encode nothing.
-    decoded_path: Option<Text>,
+    decoded_path: Option<StringMatcher>,
     headers: Vec<Field<HeaderName>>,
     query: Vec<Field<String>>,
     methods: Vec<Method>,
@@ -28,7 +28,7 @@ pub struct Matcher {
 
 /// A condition on a string.
 #[derive(Clone, Debug)]
-enum Text {
+enum StringMatcher {
     Any,
     Exact(String),
     Prefix(String),
@@ -36,20 +36,20 @@ enum Text {
     Contains(String),
     Regex(Box<Regex>),
     /// A case-insensitive match. The inner pattern is in lowercase.
-    Folded(Box<Text>),
+    Folded(Box<StringMatcher>),
 }
 
 #[derive(Debug)]
 struct Field<N> {
     name: N,
-    value: Text,
+    value: StringMatcher,
     invert: bool,
-    several: Several,
+    repeat_mode: RepeatMode,
 }
 
 /// How a condition applies to a repeated header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Several {
+enum RepeatMode {
     /// The values joined with commas must match.
     Joined,
     /// Any value must match, including an element of a comma-separated line.
@@ -61,62 +61,65 @@ enum Several {
 /// The pseudo-header that is treated as `Host`.
 const AUTHORITY: &str = ":authority";
 
-impl Text {
-    fn regex(expression: &str, ignore_case: bool) -> Result<Text, String> {
-        compile_whole(expression, ignore_case).map(|regex| Text::Regex(Box::new(regex)))
+impl StringMatcher {
+    fn regex(expression: &str, ignore_case: bool) -> Result<StringMatcher, String> {
+        compile_whole(expression, ignore_case).map(|regex| StringMatcher::Regex(Box::new(regex)))
     }
 
-    fn folded(self, ignore_case: bool) -> Text {
+    fn folded(self, ignore_case: bool) -> StringMatcher {
         let lower = |text: String| text.to_lowercase();
         match (ignore_case, self) {
-            (false, text) | (true, text @ (Text::Any | Text::Regex(_) | Text::Folded(_))) => text,
-            (true, Text::Exact(text)) => Text::Folded(Box::new(Text::Exact(lower(text)))),
-            (true, Text::Prefix(text)) => Text::Folded(Box::new(Text::Prefix(lower(text)))),
-            (true, Text::Suffix(text)) => Text::Folded(Box::new(Text::Suffix(lower(text)))),
-            (true, Text::Contains(text)) => Text::Folded(Box::new(Text::Contains(lower(text)))),
+            (false, text)
+            | (true, text @ (StringMatcher::Any | StringMatcher::Regex(_) | StringMatcher::Folded(_))) => text,
+            (true, StringMatcher::Exact(text)) => StringMatcher::Folded(Box::new(StringMatcher::Exact(lower(text)))),
+            (true, StringMatcher::Prefix(text)) => StringMatcher::Folded(Box::new(StringMatcher::Prefix(lower(text)))),
+            (true, StringMatcher::Suffix(text)) => StringMatcher::Folded(Box::new(StringMatcher::Suffix(lower(text)))),
+            (true, StringMatcher::Contains(text)) => {
+                StringMatcher::Folded(Box::new(StringMatcher::Contains(lower(text))))
+            }
         }
     }
 
     /// Compiles a path condition. `read` is applied to its literal value, as it is to request
     /// paths.
-    fn of_path(path: &PathMatch, ignore_case: bool, read: fn(&str) -> Cow<'_, str>) -> Result<Text, String> {
+    fn of_path(path: &PathMatch, ignore_case: bool, read: fn(&str) -> Cow<'_, str>) -> Result<StringMatcher, String> {
         Ok(match path {
-            PathMatch::Any => Text::Any,
-            PathMatch::Exact(text) => Text::Exact(read(text).into_owned()).folded(ignore_case),
-            PathMatch::Prefix(text) => Text::Prefix(read(text).into_owned()).folded(ignore_case),
-            PathMatch::Regex(text) => Text::regex(text, ignore_case)?,
+            PathMatch::Any => StringMatcher::Any,
+            PathMatch::Exact(text) => StringMatcher::Exact(read(text).into_owned()).folded(ignore_case),
+            PathMatch::Prefix(text) => StringMatcher::Prefix(read(text).into_owned()).folded(ignore_case),
+            PathMatch::Regex(text) => StringMatcher::regex(text, ignore_case)?,
         })
     }
 
-    fn of_value(value: &ValueMatch, ignore_case: bool) -> Result<Text, String> {
+    fn of_value(value: &ValueMatch, ignore_case: bool) -> Result<StringMatcher, String> {
         Ok(match value {
-            ValueMatch::Present => Text::Any,
-            ValueMatch::Exact(text) => Text::Exact(text.clone()).folded(ignore_case),
-            ValueMatch::Prefix(text) => Text::Prefix(text.clone()).folded(ignore_case),
-            ValueMatch::Suffix(text) => Text::Suffix(text.clone()).folded(ignore_case),
-            ValueMatch::Contains(text) => Text::Contains(text.clone()).folded(ignore_case),
-            ValueMatch::Regex(text) => Text::regex(text, ignore_case)?,
+            ValueMatch::Present => StringMatcher::Any,
+            ValueMatch::Exact(text) => StringMatcher::Exact(text.clone()).folded(ignore_case),
+            ValueMatch::Prefix(text) => StringMatcher::Prefix(text.clone()).folded(ignore_case),
+            ValueMatch::Suffix(text) => StringMatcher::Suffix(text.clone()).folded(ignore_case),
+            ValueMatch::Contains(text) => StringMatcher::Contains(text.clone()).folded(ignore_case),
+            ValueMatch::Regex(text) => StringMatcher::regex(text, ignore_case)?,
         })
     }
 
     fn matches(&self, text: &str) -> bool {
         match self {
-            Text::Any => true,
-            Text::Exact(wanted) => text == wanted,
-            Text::Prefix(wanted) => text.starts_with(wanted),
-            Text::Suffix(wanted) => text.ends_with(wanted),
-            Text::Contains(wanted) => text.contains(wanted),
-            Text::Regex(wanted) => wanted.is_match(text),
-            Text::Folded(wanted) => wanted.matches(&text.to_lowercase()),
+            StringMatcher::Any => true,
+            StringMatcher::Exact(pattern) => text == pattern,
+            StringMatcher::Prefix(pattern) => text.starts_with(pattern),
+            StringMatcher::Suffix(pattern) => text.ends_with(pattern),
+            StringMatcher::Contains(pattern) => text.contains(pattern),
+            StringMatcher::Regex(pattern) => pattern.is_match(text),
+            StringMatcher::Folded(pattern) => pattern.matches(&text.to_lowercase()),
         }
     }
 
     /// Returns the length of the matched prefix, which a rewrite replaces.
     fn matched(&self) -> Option<usize> {
         match self {
-            Text::Any => Some(0),
-            Text::Exact(text) | Text::Prefix(text) => Some(text.len()),
-            Text::Folded(text) => text.matched(),
+            StringMatcher::Any => Some(0),
+            StringMatcher::Exact(text) | StringMatcher::Prefix(text) => Some(text.len()),
+            StringMatcher::Folded(text) => text.matched(),
             _ => None,
         }
     }
@@ -124,15 +127,15 @@ impl Text {
 
 impl<N> Field<N> {
     fn new(name: N, field: &FieldMatch) -> Result<Field<N>, String> {
-        let value = Text::of_value(&field.value, field.ignore_case)?;
-        Ok(Field { name, value, invert: field.invert, several: Several::Joined })
+        let value = StringMatcher::of_value(&field.value, field.ignore_case)?;
+        Ok(Field { name, value, invert: field.invert, repeat_mode: RepeatMode::Joined })
     }
 
     /// Evaluates the condition. A missing value matches only an inverted presence condition.
     fn matches(&self, value: Option<Cow<'_, str>>) -> bool {
         match value {
             Some(value) => self.value.matches(&value) != self.invert,
-            None => matches!(self.value, Text::Any) && self.invert,
+            None => matches!(self.value, StringMatcher::Any) && self.invert,
         }
     }
 }
@@ -141,14 +144,14 @@ impl Field<HeaderName> {
     /// Returns whether a request meets the condition. In a permission, a header that swaps `-` and `_`
     /// in its name can trigger a deny or prevent an allow, but never the reverse.
     fn is_in(&self, head: &Parts) -> bool {
-        match (self.several, self.invert) {
-            (Several::Joined, _) => self.matches_exact_name(head),
+        match (self.repeat_mode, self.invert) {
+            (RepeatMode::Joined, _) => self.matches_exact_name(head),
             // a deny
-            (Several::Any, false) | (Several::Every, true) => {
+            (RepeatMode::Any, false) | (RepeatMode::Every, true) => {
                 self.matches_exact_name(head) || self.has_adverse_alias(head)
             }
             // an allow
-            (Several::Any, true) | (Several::Every, false) => {
+            (RepeatMode::Any, true) | (RepeatMode::Every, false) => {
                 self.matches_exact_name(head) && !self.has_adverse_alias(head)
             }
         }
@@ -157,8 +160,8 @@ impl Field<HeaderName> {
     /// Returns whether a header in another spelling of the name has a value that counts against the caller.
     fn has_adverse_alias(&self, head: &Parts) -> bool {
         let aliases = head.headers.iter().filter(|(name, _)| **name != self.name && is_same_variable(name, &self.name));
-        aliases.map(|(_, line)| String::from_utf8_lossy(line.as_bytes())).any(|line| match self.several {
-            Several::Every => !self.value.matches(&line),
+        aliases.map(|(_, line)| String::from_utf8_lossy(line.as_bytes())).any(|line| match self.repeat_mode {
+            RepeatMode::Every => !self.value.matches(&line),
             _ => self.value.matches(&line) || line.split(',').any(|part| self.value.matches(part.trim())),
         })
     }
@@ -166,13 +169,13 @@ impl Field<HeaderName> {
     /// Checks the headers with exactly this name. The application may read any one of them.
     fn matches_exact_name(&self, head: &Parts) -> bool {
         let joined = header(head, &self.name);
-        let Some(all) = joined.as_deref().filter(|_| self.several != Several::Joined) else {
+        let Some(all) = joined.as_deref().filter(|_| self.repeat_mode != RepeatMode::Joined) else {
             return self.matches(joined);
         };
         let fits = |text: &str| self.value.matches(text);
         let mut lines = head.headers.get_all(&self.name).iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
-        let found = match self.several {
-            Several::Every => fits(all) && lines.all(|line| fits(&line)),
+        let found = match self.repeat_mode {
+            RepeatMode::Every => fits(all) && lines.all(|line| fits(&line)),
             _ => fits(all) || lines.any(|line| fits(&line) || line.split(',').any(|part| fits(part.trim()))),
         };
         found != self.invert
@@ -189,11 +192,13 @@ impl Matcher {
         let RequestMatch { path, ignore_case, .. } = &permission.matches;
         let is_encoded = matches!(path, PathMatch::Exact(text) | PathMatch::Prefix(text) if text.contains('%'));
         if is_encoded && permission.action == Action::Deny {
-            let decoded = Text::of_path(path, *ignore_case, |text| percent_decode_str(text).decode_utf8_lossy())?;
+            let decoded =
+                StringMatcher::of_path(path, *ignore_case, |text| percent_decode_str(text).decode_utf8_lossy())?;
             matcher.decoded_path = Some(decoded);
         }
-        for (field, wanted) in matcher.headers.iter_mut().zip(&permission.matches.headers) {
-            field.several = if permission.holds_against(wanted) { Several::Any } else { Several::Every };
+        for (field, condition) in matcher.headers.iter_mut().zip(&permission.matches.headers) {
+            field.repeat_mode =
+                if permission.match_is_adverse(condition) { RepeatMode::Any } else { RepeatMode::Every };
         }
         Ok(matcher)
     }
@@ -202,7 +207,7 @@ impl Matcher {
     ///
     /// # Errors
     /// Returns an error if a regular expression, header name or method is invalid.
-    pub fn new(wanted: &RequestMatch) -> Result<Matcher, String> {
+    pub fn new(criteria: &RequestMatch) -> Result<Matcher, String> {
         let header = |field: &FieldMatch| {
             let name = if field.name.eq_ignore_ascii_case(AUTHORITY) { "host" } else { &field.name };
             let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("invalid header name {name:?}"))?;
@@ -211,24 +216,28 @@ impl Matcher {
         let method = |name: &String| {
             Method::from_bytes(name.to_ascii_uppercase().as_bytes()).map_err(|_| format!("invalid method {name:?}"))
         };
-        let path = Text::of_path(&wanted.path, wanted.ignore_case, |text| text.into())?;
+        let path = StringMatcher::of_path(&criteria.path, criteria.ignore_case, |text| text.into())?;
         let interpreted = |interpret| match &path {
-            Text::Regex(_) => Ok(path.clone()),
-            _ => Text::of_path(&wanted.path, wanted.ignore_case, interpret),
+            StringMatcher::Regex(_) => Ok(path.clone()),
+            _ => StringMatcher::of_path(&criteria.path, criteria.ignore_case, interpret),
         };
         Ok(Matcher {
             interpreted_paths: INTERPRETATIONS.into_iter().map(interpreted).collect::<Result<_, _>>()?,
             path,
             decoded_path: None,
-            headers: wanted.headers.iter().map(header).collect::<Result<_, _>>()?,
-            query: wanted.query.iter().map(|field| Field::new(field.name.clone(), field)).collect::<Result<_, _>>()?,
-            methods: wanted.methods.iter().map(method).collect::<Result<_, _>>()?,
+            headers: criteria.headers.iter().map(header).collect::<Result<_, _>>()?,
+            query: criteria
+                .query
+                .iter()
+                .map(|field| Field::new(field.name.clone(), field))
+                .collect::<Result<_, _>>()?,
+            methods: criteria.methods.iter().map(method).collect::<Result<_, _>>()?,
         })
     }
 
     /// Returns whether a request matches.
     pub fn matches(&self, head: &Parts) -> bool {
-        let fits = |path: &Text| path.matches(head.uri.path());
+        let fits = |path: &StringMatcher| path.matches(head.uri.path());
         (fits(&self.path) || self.decoded_path.as_ref().is_some_and(fits)) && self.matches_rest(head)
     }
 
@@ -280,31 +289,31 @@ pub fn parameter<'a>(uri: &'a Uri, name: &str) -> Option<Cow<'a, str>> {
 
 /// Normalizes a path (RFC 3986 6.2.2), so that rules see what the application will see: `/a/../b`,
 /// `/./b`, `/%62` and `/a\..\b` all become `/b`.
-pub fn straight(path: &str) -> Cow<'_, str> {
-    let path = plain(path);
+pub fn normalize_path(path: &str) -> Cow<'_, str> {
+    let path = decode_unreserved(path);
     let bytes = path.as_bytes();
-    let is_detour = |at: usize| bytes[at] == b'\\' || bytes[at] == b'/' && bytes.get(at + 1) == Some(&b'.');
-    if !(0..bytes.len()).any(is_detour) {
+    let needs_normalizing = |at: usize| bytes[at] == b'\\' || bytes[at] == b'/' && bytes.get(at + 1) == Some(&b'.');
+    if !(0..bytes.len()).any(needs_normalizing) {
         return path;
     }
     let path = path.replace('\\', "/");
-    let mut kept: Vec<&str> = Vec::new();
+    let mut resolved: Vec<&str> = Vec::new();
     let mut segments = path.split('/').skip(1).peekable();
     while let Some(segment) = segments.next() {
         let is_last = segments.peek().is_none();
         match segment {
             "." | ".." => {
                 if segment == ".." {
-                    kept.pop();
+                    resolved.pop();
                 }
                 if is_last {
-                    kept.push("");
+                    resolved.push("");
                 }
             }
-            _ => kept.push(segment),
+            _ => resolved.push(segment),
         }
     }
-    Cow::Owned(format!("/{}", kept.join("/")))
+    Cow::Owned(format!("/{}", resolved.join("/")))
 }
 
 /// Returns the path as lenient applications interpret it: slashes are merged, escaped slashes are
@@ -325,7 +334,7 @@ pub fn loose(path: &str) -> Cow<'_, str> {
     if read.is_empty() || decoded.ends_with(['/', '\\']) {
         read.push('/');
     }
-    Cow::Owned(straight(&read).into_owned())
+    Cow::Owned(normalize_path(&read).into_owned())
 }
 
 /// Returns the path that Envoy gives to intentions: it unescapes slashes, removes dot segments, and
@@ -334,7 +343,7 @@ pub fn envoy_normalized(path: &str) -> Cow<'_, str> {
     if !path.contains(['%', '\\']) && !path.contains("//") && !path.contains("/.") {
         return Cow::Borrowed(path);
     }
-    Cow::Owned(merged(&straight(&unescaped(path))))
+    Cow::Owned(merge_slashes(&normalize_path(&unescape_slashes(path))))
 }
 
 /// Returns the path that a WSGI or ASGI router sees: decoded, but with its dot segments. There,
@@ -343,11 +352,11 @@ fn decoded(path: &str) -> Cow<'_, str> {
     if !path.contains('%') && !path.contains("//") {
         return Cow::Borrowed(path);
     }
-    Cow::Owned(merged(&percent_decode_str(path).decode_utf8_lossy()))
+    Cow::Owned(merge_slashes(&percent_decode_str(path).decode_utf8_lossy()))
 }
 
 /// Decodes percent-encoded slashes and backslashes.
-pub fn unescaped(path: &str) -> Cow<'_, str> {
+pub fn unescape_slashes(path: &str) -> Cow<'_, str> {
     let forms = [("%2F", "/"), ("%2f", "/"), ("%5C", "\\"), ("%5c", "\\")];
     let mut plain = Cow::Borrowed(path);
     for (number, slash) in forms {
@@ -359,7 +368,7 @@ pub fn unescaped(path: &str) -> Cow<'_, str> {
 }
 
 /// Merges consecutive slashes.
-pub fn merged(path: &str) -> String {
+pub fn merge_slashes(path: &str) -> String {
     let mut one = String::with_capacity(path.len());
     one.extend(
         path.chars()
@@ -370,7 +379,7 @@ pub fn merged(path: &str) -> String {
 }
 
 /// Decodes percent-encoded unreserved characters: letters, digits, `-`, `.`, `_` and `~`.
-fn plain(path: &str) -> Cow<'_, str> {
+fn decode_unreserved(path: &str) -> Cow<'_, str> {
     let number = |at: usize| {
         let digits = path.get(at + 1..at + 3)?;
         let byte = u8::from_str_radix(digits, 16).ok()?;
@@ -403,15 +412,15 @@ mod tests {
         FieldMatch { name: name.into(), value, ignore_case: false, invert: false }
     }
 
-    fn matches(wanted: &RequestMatch, head: &Parts) -> bool {
-        Matcher::new(wanted).expect("valid").matches(head)
+    fn matches(criteria: &RequestMatch, head: &Parts) -> bool {
+        Matcher::new(criteria).expect("valid").matches(head)
     }
 
     #[test]
     fn paths_are_compared_without_the_query() {
         let path = |path| RequestMatch { path, ..RequestMatch::default() };
         let request = head("GET", "/admin/users?x=/other", &[]);
-        for (wanted, expected) in [
+        for (condition, expected) in [
             (PathMatch::Any, true),
             (PathMatch::Exact("/admin/users".into()), true),
             (PathMatch::Exact("/admin".into()), false),
@@ -420,29 +429,29 @@ mod tests {
             (PathMatch::Regex("/admin/[a-z]+".into()), true),
             (PathMatch::Regex("/admin".into()), false),
         ] {
-            assert_eq!(matches(&path(wanted.clone()), &request), expected, "{wanted:?}");
+            assert_eq!(matches(&path(condition.clone()), &request), expected, "{condition:?}");
         }
         let folded = RequestMatch { ignore_case: true, ..path(PathMatch::Prefix("/ADM".into())) };
         assert!(matches(&folded, &request));
     }
 
     #[test]
-    fn headers_parameters_and_methods_must_all_fit() {
-        let wanted = RequestMatch {
+    fn headers_parameters_and_methods_must_all_match() {
+        let criteria = RequestMatch {
             headers: vec![field("x-a", ValueMatch::Contains("b".into())), field(":authority", ValueMatch::Present)],
             query: vec![field("q", ValueMatch::Exact("a b".into()))],
             methods: vec!["get".into()],
             ..RequestMatch::default()
         };
         let headers = [("x-a", "a"), ("x-a", "b"), ("host", "db")];
-        assert!(matches(&wanted, &head("GET", "/?p=1&q=a%20b", &headers)));
-        assert!(!matches(&wanted, &head("PUT", "/?q=a%20b", &headers)));
-        assert!(!matches(&wanted, &head("GET", "/?q=a", &headers)));
-        assert!(!matches(&wanted, &head("GET", "/?q=a%20b", &headers[..1])));
+        assert!(matches(&criteria, &head("GET", "/?p=1&q=a%20b", &headers)));
+        assert!(!matches(&criteria, &head("PUT", "/?q=a%20b", &headers)));
+        assert!(!matches(&criteria, &head("GET", "/?q=a", &headers)));
+        assert!(!matches(&criteria, &head("GET", "/?q=a%20b", &headers[..1])));
     }
 
     #[test]
-    fn a_header_that_is_missing_meets_only_the_demand_that_it_be_missing() {
+    fn missing_header_matches_only_inverted_presence() {
         let inverted = |value| RequestMatch {
             headers: vec![FieldMatch { invert: true, ..field("x-a", value) }],
             ..RequestMatch::default()
@@ -454,8 +463,8 @@ mod tests {
     }
 
     #[test]
-    fn detours_are_taken_out_of_paths() {
-        for (path, straight_path) in [
+    fn normalization_removes_dot_segments() {
+        for (path, normalized) in [
             ("/a/b", "/a/b"),
             ("/a.b/.c", "/a.b/.c"),
             ("/public/../admin", "/admin"),
@@ -469,7 +478,7 @@ mod tests {
             ("/%61dmin/%2f%C3%A4%", "/admin/%2f%C3%A4%"),
             ("*", "*"),
         ] {
-            assert_eq!(straight(path), straight_path, "{path}");
+            assert_eq!(normalize_path(path), normalized, "{path}");
         }
     }
 
@@ -492,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_matched_is_refused() {
+    fn invalid_criteria_are_rejected() {
         let path = RequestMatch { path: PathMatch::Regex("(".into()), ..RequestMatch::default() };
         assert!(Matcher::new(&path).is_err());
         let header = RequestMatch { headers: vec![field("a b", ValueMatch::Present)], ..RequestMatch::default() };

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 /// Maximum length of a host name (RFC 1035 2.3.4).
-const LONGEST: usize = 253;
+const MAX_HOST_BYTES: usize = 253;
 
 /// The pattern that matches every name.
 pub const ANY: &str = "*";
@@ -12,15 +12,15 @@ pub const ANY: &str = "*";
 /// A map from lowercase host patterns to values. `*.x` matches a suffix, `x.*` a prefix and `*` any
 /// name.
 #[derive(Debug)]
-pub struct Names<T>(HashMap<String, T>);
+pub struct HostMap<T>(HashMap<String, T>);
 
-impl<T> Default for Names<T> {
+impl<T> Default for HostMap<T> {
     fn default() -> Self {
-        Names(HashMap::new())
+        HostMap(HashMap::new())
     }
 }
 
-impl<T> Names<T> {
+impl<T> HostMap<T> {
     /// Returns the value for exactly this pattern, inserting a default if there is none.
     pub fn entry(&mut self, pattern: &str) -> &mut T
     where
@@ -32,7 +32,7 @@ impl<T> Names<T> {
     /// Returns the best match for a name: exact, then by suffix, then by prefix, then `*`. Longer
     /// patterns win.
     pub fn find(&self, name: &str) -> Option<&T> {
-        let dots = || name.match_indices('.').map(|(at, _)| at).filter(|_| name.len() <= LONGEST);
+        let dots = || name.match_indices('.').map(|(at, _)| at).filter(|_| name.len() <= MAX_HOST_BYTES);
         let by_end = || dots().find_map(|at| self.0.get(&format!("*{}", &name[at..])));
         let by_beginning = || dots().rev().find_map(|at| self.0.get(&format!("{}.*", &name[..at])));
         self.0.get(name).or_else(by_end).or_else(by_beginning).or_else(|| self.0.get(ANY))
@@ -40,7 +40,7 @@ impl<T> Names<T> {
 }
 
 /// Normalizes a host for lookup: lowercase, without a port or trailing dot.
-pub fn bare(host: &str) -> Cow<'_, str> {
+pub fn normalize_host(host: &str) -> Cow<'_, str> {
     let end = match host.rfind(']') {
         Some(bracket) => bracket + 1,
         None => host.find(':').unwrap_or(host.len()),
@@ -59,8 +59,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_exact_pattern_is_meant() {
-        let mut names: Names<&str> = Names::default();
+    fn most_specific_pattern_wins() {
+        let mut names: HostMap<&str> = HostMap::default();
         for pattern in ["a.b.c", "*.c", "*.b.c", "web.*", "web.ingress.*", "*"] {
             *names.entry(pattern) = pattern;
         }
@@ -79,7 +79,7 @@ mod tests {
         }
         let long = format!("{}b.c", "a.".repeat(200));
         assert_eq!(names.find(&long), Some(&"*"), "the name is too long for a host");
-        assert_eq!(Names::<()>::default().find("a"), None);
+        assert_eq!(HostMap::<()>::default().find("a"), None);
     }
 
     #[test]
@@ -93,7 +93,7 @@ mod tests {
             ("[::1]", "[::1]"),
             ("", ""),
         ] {
-            assert_eq!(bare(host), name);
+            assert_eq!(normalize_host(host), name);
         }
     }
 }

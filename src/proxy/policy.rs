@@ -1,20 +1,20 @@
 //! The compiled configuration of a listener: its RBAC rules, TLS settings and routes.
 
-use crate::chance::Chance;
 use crate::cluster::Cluster;
 use crate::credentials::Credentials;
+use crate::external_tls::{Owner, TlsTerminator};
 use crate::http::heads::Changes;
+use crate::jwt_authn::JwtAuthenticator;
 use crate::matching::{self, Matcher};
-use crate::names::{ANY, Names, bare};
-use crate::outside::{Front, Owner};
+use crate::names::{ANY, HostMap, normalize_host};
+use crate::normalize::Normalizer;
 use crate::proxy::Shared;
-use crate::reading::Reading;
-use crate::rules::Gate;
-use crate::tokens::Tokens;
+use crate::rbac::Authorizer;
+use crate::rng::Rng;
 use hyper::http::request::Parts;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tribune_mesh::entries::whole::MeshTls;
+use tribune_mesh::entries::mesh_wide::MeshTls;
 use tribune_mesh::proxy_state::{self as model, Accept};
 
 /// Clusters by name.
@@ -36,26 +36,26 @@ pub struct Policy {
     /// Source configuration.
     pub config: Arc<model::Listener>,
     /// RBAC rules; `None` on listeners without mTLS.
-    pub gate: Option<Gate>,
+    pub authorizer: Option<Authorizer>,
     /// Request normalization.
-    pub reading: Reading,
+    pub normalizer: Normalizer,
     /// JWT providers that the rules refer to.
-    pub tokens: Tokens,
+    pub tokens: JwtAuthenticator,
     /// Listener-specific credentials, if any.
     pub credentials: Option<Arc<Credentials>>,
     /// TLS termination for clients outside the mesh, or the error that prevents it.
-    pub front: Option<Result<Front, String>>,
+    pub terminator: Option<Result<TlsTerminator, String>>,
     /// Routes in match order.
     pub routes: Vec<Route>,
     /// Route indexes by host; `None` if no route has hosts.
-    by_host: Option<Names<Vec<usize>>>,
+    by_host: Option<HostMap<Vec<usize>>>,
     /// Whether to log each connection and request.
     pub access_log: bool,
 }
 
 /// The current phase and policy of a listener.
 #[derive(Clone)]
-pub struct Now {
+pub struct ListenerState {
     /// Lifecycle phase.
     pub phase: Phase,
     /// Current policy.
@@ -71,7 +71,7 @@ pub struct Route {
     /// Header modifications.
     pub headers: Headers,
     splits: Vec<Split>,
-    chance: Chance,
+    rng: Rng,
 }
 
 /// Parsed header modifications for a request and its response.
@@ -91,7 +91,7 @@ pub struct Split {
     /// Header modifications.
     pub headers: Headers,
     /// Cumulative weight of this and all earlier splits.
-    until: u64,
+    cumulative_weight: u64,
 }
 
 impl Headers {
@@ -102,17 +102,17 @@ impl Headers {
 
 impl Route {
     fn new(config: &model::Route, clusters: &Clusters, seed: u64) -> Result<Route, String> {
-        let mut until = 0;
+        let mut cumulative_weight = 0;
         let split = |split: &model::Split| {
-            until += u64::from(split.weight);
+            cumulative_weight += u64::from(split.weight);
             let cluster = clusters.get(&split.cluster).cloned();
-            Split { name: split.cluster.clone(), cluster, headers: Headers::new(&split.headers), until }
+            Split { name: split.cluster.clone(), cluster, headers: Headers::new(&split.headers), cumulative_weight }
         };
         Ok(Route {
             matcher: Matcher::new(&config.matches)?,
             headers: Headers::new(&config.headers),
             splits: config.splits.iter().map(split).collect(),
-            chance: Chance::new(seed),
+            rng: Rng::new(seed),
             config: config.clone(),
         })
     }
@@ -120,11 +120,11 @@ impl Route {
     /// Selects a split. The weights are honored even over a small number of requests.
     pub fn split(&self) -> Option<&Split> {
         match &self.splits[..] {
-            [] | [Split { until: 0, .. }] => None,
+            [] | [Split { cumulative_weight: 0, .. }] => None,
             [only] => Some(only),
             all => {
-                let place = self.chance.even(all.last().map_or(0, |last| last.until).max(1));
-                all.iter().find(|split| place < split.until)
+                let offset = self.rng.even(all.last().map_or(0, |last| last.cumulative_weight).max(1));
+                all.iter().find(|split| offset < split.cumulative_weight)
             }
         }
     }
@@ -138,83 +138,100 @@ impl Policy {
         before: Option<&Policy>,
         clusters: &Clusters,
         shared: &Shared,
-        told: &model::ProxyState,
+        state: &model::ProxyState,
     ) -> Policy {
-        let seed = shared.chance.random(u64::MAX);
+        let seed = shared.rng.random(u64::MAX);
         let route = |route: &model::Route| {
             let ready = Route::new(route, clusters, seed);
-            ready.inspect_err(|error| tracing::error!(target: "proxy", listener = config.name, %error, "skipping invalid route")).ok()
+            ready
+                .inspect_err(
+                    |error| tracing::error!(target: "proxy", listener = config.name, %error, "skipping invalid route"),
+                )
+                .ok()
         };
-        let reading = reading(config, told);
-        let (gate, tokens) = match &config.accept {
-            Accept::Plain | Accept::SameHost | Accept::Tls(_) | Accept::ByName => (None, Tokens::default()),
-            Accept::Mesh(rules) => (Some(Gate::new(rules, reading.literal)), shared.providers.of(rules)),
+        let normalizer = normalizer_for(config, state);
+        let (authorizer, tokens) = match &config.accept {
+            Accept::Plain | Accept::SameHost | Accept::Tls(_) | Accept::BySni => (None, JwtAuthenticator::default()),
+            Accept::Mesh(rules) => (Some(Authorizer::new(rules, normalizer.literal)), shared.providers.of(rules)),
         };
-        let front = match &config.accept {
-            Accept::Tls(tls) => {
-                Some(Front::new(tls, config.protocol, &shared.credentials, &Owner::new(&shared.name, &config.name)))
-            }
+        let terminator = match &config.accept {
+            Accept::Tls(tls) => Some(TlsTerminator::new(
+                tls,
+                config.protocol,
+                &shared.credentials,
+                &Owner::new(&shared.name, &config.name),
+            )),
             _ => None,
         };
-        if let Some(Err(error)) = &front {
+        if let Some(Err(error)) = &terminator {
             tracing::error!(target: "proxy", listener = config.name, error, "invalid TLS settings, the listener rejects all connections");
         }
         let routes: Vec<Route> = config.routes.iter().filter_map(route).collect();
         let by_host = routes.iter().any(|route| !route.config.hosts.is_empty()).then(|| by_host(&routes));
-        let credentials = credentials(config, before, told);
-        let access_log = told.access_log;
-        Policy { config: config.clone(), gate, reading, tokens, credentials, front, routes, by_host, access_log }
+        let credentials = credentials(config, before, state);
+        let access_log = state.access_log;
+        Policy {
+            config: config.clone(),
+            authorizer,
+            normalizer,
+            tokens,
+            credentials,
+            terminator,
+            routes,
+            by_host,
+            access_log,
+        }
     }
 
     /// Returns whether recompiling would yield the same policy. A cluster keeps its identity as
     /// long as its name exists.
-    pub fn is_still(&self, config: &Arc<model::Listener>, clusters: &Clusters, told: &model::ProxyState) -> bool {
+    pub fn is_current(&self, config: &Arc<model::Listener>, clusters: &Clusters, state: &model::ProxyState) -> bool {
         let same = |split: &Split| match (&split.cluster, clusters.get(&split.name)) {
             (Some(old), Some(new)) => Arc::ptr_eq(old, new),
             (old, new) => old.is_none() && new.is_none(),
         };
         (Arc::ptr_eq(&self.config, config) || self.config == *config)
-            && self.access_log == told.access_log
-            && self.reading == reading(config, told)
-            && self.credentials.as_ref().is_none_or(|credentials| credentials.tls == tls(told))
+            && self.access_log == state.access_log
+            && self.normalizer == normalizer_for(config, state)
+            && self.credentials.as_ref().is_none_or(|credentials| credentials.tls == tls(state))
             && self.routes.iter().flat_map(|route| &route.splits).all(same)
     }
 
     /// Returns the route that matches a request.
     pub fn route(&self, head: &Parts) -> Option<&Route> {
         let Some(by_host) = &self.by_host else { return self.routes.iter().find(|route| route.matcher.matches(head)) };
-        let places = by_host.find(&bare(matching::host(head).unwrap_or_default()))?;
-        places.iter().map(|place| &self.routes[*place]).find(|route| route.matcher.matches(head))
+        let indexes = by_host.find(&normalize_host(matching::host(head).unwrap_or_default()))?;
+        indexes.iter().map(|index| &self.routes[*index]).find(|route| route.matcher.matches(head))
     }
 }
 
 /// Indexes routes by host.
-fn by_host(routes: &[Route]) -> Names<Vec<usize>> {
-    let mut names = Names::<Vec<usize>>::default();
-    for (place, route) in routes.iter().enumerate() {
+fn by_host(routes: &[Route]) -> HostMap<Vec<usize>> {
+    let mut names = HostMap::<Vec<usize>>::default();
+    for (index, route) in routes.iter().enumerate() {
         let hosts = &route.config.hosts;
         if hosts.is_empty() {
-            names.entry(ANY).push(place);
+            names.entry(ANY).push(index);
         }
-        hosts.iter().for_each(|host| names.entry(host).push(place));
+        hosts.iter().for_each(|host| names.entry(host).push(index));
     }
     names
 }
 
 /// Returns the request normalization for a listener. The `mesh` entry configures it for all
 /// services.
-fn reading(config: &model::Listener, told: &model::ProxyState) -> Reading {
-    let mesh = told.mesh.as_deref();
+fn normalizer_for(config: &model::Listener, state: &model::ProxyState) -> Normalizer {
+    let mesh = state.mesh.as_deref();
     match config.accept {
-        Accept::Mesh(_) => Reading::inwards(mesh),
-        _ if config.name.starts_with("exposed:") => Reading::exposed(mesh),
-        _ => Reading::outwards(mesh),
+        Accept::Mesh(_) => Normalizer::inbound(mesh),
+        _ if config.name.starts_with("exposed:") => Normalizer::exposed(mesh),
+        _ => Normalizer::outbound(mesh),
     }
 }
 
 /// Returns the TLS settings between proxies.
-pub fn tls(told: &model::ProxyState) -> MeshTls {
-    told.mesh.as_ref().and_then(|mesh| mesh.tls.clone()).unwrap_or_default()
+pub fn tls(state: &model::ProxyState) -> MeshTls {
+    state.mesh.as_ref().and_then(|mesh| mesh.tls.clone()).unwrap_or_default()
 }
 
 /// Returns the listener-specific credentials. If the new certificate is invalid, the previous ones
@@ -222,9 +239,9 @@ pub fn tls(told: &model::ProxyState) -> MeshTls {
 fn credentials(
     config: &model::Listener,
     before: Option<&Policy>,
-    told: &model::ProxyState,
+    state: &model::ProxyState,
 ) -> Option<Arc<Credentials>> {
-    let (identity, tls) = (config.identity.as_ref()?, tls(told));
+    let (identity, tls) = (config.identity.as_ref()?, tls(state));
     let held = before.and_then(|before| before.credentials.clone());
     let is_same = |held: &Arc<Credentials>| held.tls == tls;
     if held.as_ref().is_some_and(is_same)
@@ -246,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_split_keeps_to_its_weights() {
+    fn splits_follow_their_weights() {
         let split = |cluster: &str, weight| model::Split { cluster: cluster.into(), weight, ..model::Split::default() };
         let splits = vec![split("old", 9000), split("none", 0), split("new", 1000)];
         let route = model::Route { splits, ..model::Route::default() };

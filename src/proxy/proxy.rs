@@ -1,15 +1,15 @@
 //! The proxy's main task: watches the configuration, starts and drains listeners, and owns the
 //! state that they share.
 
-use crate::chance::Chance;
 use crate::cluster::Cluster;
+use crate::connection_limit::Throttle;
 use crate::credentials::Credentials;
+use crate::external_tls::SharedCredentials;
 use crate::http;
-use crate::listener::{Listener, Redirected};
-use crate::outside::Own;
-use crate::places::Throttle;
+use crate::jwt_authn::Providers;
+use crate::listener::{Listener, VirtualListeners};
 use crate::policy::{self, Clusters, Phase, Policy};
-use crate::tokens::Providers;
+use crate::rng::Rng;
 use arc_swap::ArcSwap;
 use hyper_util::rt::TokioExecutor;
 use hyper_util::server::conn::auto::Builder;
@@ -20,38 +20,38 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{interval, timeout};
-use tribune_mesh::entries::whole::MeshTls;
+use tribune_mesh::entries::mesh_wide::MeshTls;
 use tribune_mesh::proxy_state::{self as model, Accept, Bind, Identity, Protocol, ProxyState};
 
 /// Interval for closing idle connections and reloading certificate files.
-const SWEEP: Duration = Duration::from_secs(10);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Time that the connections of a removed listener get to finish.
-const DRAIN: Duration = Duration::from_secs(60);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// State shared by all connections of a proxy.
 pub struct Shared {
     /// Name of the proxy in logs and metrics.
     pub name: Arc<str>,
     /// Current mTLS credentials.
-    pub credentials: Own,
+    pub credentials: SharedCredentials,
     /// HTTP server configuration.
     pub http: Builder<TokioExecutor>,
     /// Random number generator.
-    pub chance: Chance,
+    pub rng: Rng,
     /// Trusted JWT providers.
     pub providers: Providers,
     /// Rate limit for logging denials.
-    pub refusals: Throttle,
+    pub denial_throttle: Throttle,
     /// Listeners that have no socket of their own.
-    pub redirected: ArcSwap<Redirected>,
+    pub virtual_listeners: ArcSwap<VirtualListeners>,
 }
 
 /// The state that a proxy has reached.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
     /// Configuration in effect.
-    pub holds: Arc<ProxyState>,
+    pub applied: Arc<ProxyState>,
     /// Bound addresses by listener name. A Unix socket has no address.
     pub listening: BTreeMap<String, Option<SocketAddr>>,
 }
@@ -71,19 +71,19 @@ impl Proxy {
         let (published, status) = watch::channel(Status::default());
         let shared = Arc::new(Shared {
             name: name.into(),
-            credentials: Own::default(),
+            credentials: SharedCredentials::default(),
             http: http::server(),
-            chance: Chance::new(seed),
+            rng: Rng::new(seed),
             providers: Providers::default(),
-            refusals: Throttle::default(),
-            redirected: ArcSwap::default(),
+            denial_throttle: Throttle::default(),
+            virtual_listeners: ArcSwap::default(),
         });
         let worker = Worker {
             shared,
             identity: None,
             clusters: Clusters::new(),
             listeners: HashMap::new(),
-            leaving: Vec::new(),
+            draining: Vec::new(),
             published,
         };
         Proxy { stop, status, task: tokio::spawn(worker.run(state, phase)) }
@@ -106,10 +106,10 @@ impl Proxy {
 }
 
 /// Builds the transparent proxy's outbound listener.
-fn outbound(told: &model::Outbound) -> Arc<model::Listener> {
+fn outbound(config: &model::Outbound) -> Arc<model::Listener> {
     Arc::new(model::Listener {
         name: "outbound".into(),
-        bind: Bind::Tcp(told.bind),
+        bind: Bind::Tcp(config.bind),
         identity: None,
         accept: Accept::Plain,
         protocol: Protocol::Tcp,
@@ -126,7 +126,7 @@ struct Worker {
     clusters: Clusters,
     listeners: HashMap<Bind, Listener>,
     /// Removed listeners, each with its drain deadline.
-    leaving: Vec<(Instant, Listener)>,
+    draining: Vec<(Instant, Listener)>,
     published: watch::Sender<Status>,
 }
 
@@ -134,26 +134,26 @@ impl Worker {
     async fn run(mut self, mut state: watch::Receiver<Arc<ProxyState>>, mut phase: watch::Receiver<Phase>) {
         let (alive, mut last) = mpsc::channel::<()>(1);
         let (changed, mut bound) = mpsc::channel::<()>(1);
-        let mut sweep = interval(SWEEP);
+        let mut sweep = interval(SWEEP_INTERVAL);
         state.mark_changed();
-        let (mut followed, mut holds) = (true, Arc::default());
+        let (mut followed, mut applied) = (true, Arc::default());
         loop {
             tokio::select! {
                 change = state.changed(), if followed => {
                     // If the sender is gone, the last configuration stays in effect.
                     followed = change.is_ok();
-                    holds = state.borrow_and_update().clone();
-                    self.apply(&holds, &alive, &changed);
+                    applied = state.borrow_and_update().clone();
+                    self.apply(&applied, &alive, &changed);
                 }
                 _ = bound.recv() => {}
                 _ = sweep.tick() => {
                     self.clusters.values().for_each(|cluster| cluster.sweep());
                     self.listeners.values().for_each(Listener::refresh);
-                    self.leaving.retain(|(until, _)| Instant::now() < *until);
+                    self.draining.retain(|(until, _)| Instant::now() < *until);
                 }
                 _ = phase.wait_for(|phase| *phase != Phase::Open) => break,
             }
-            self.publish(&holds);
+            self.publish(&applied);
         }
         drop(alive);
         self.listeners.values().for_each(|listener| listener.end(Phase::Draining));
@@ -166,9 +166,9 @@ impl Worker {
 
     /// Applies a configuration. Clusters are updated before the listeners that route to them, so no
     /// request sees a missing cluster.
-    fn apply(&mut self, told: &ProxyState, alive: &mpsc::Sender<()>, changed: &mpsc::Sender<()>) {
-        self.identify(told.identity.as_ref(), policy::tls(told));
-        let seed = || self.shared.chance.random(u64::MAX);
+    fn apply(&mut self, state: &ProxyState, alive: &mpsc::Sender<()>, changed: &mpsc::Sender<()>) {
+        self.update_credentials(state.identity.as_ref(), policy::tls(state));
+        let seed = || self.shared.rng.random(u64::MAX);
         let cluster = |(name, config): (&String, _)| {
             let cluster = match self.clusters.get(name) {
                 Some(cluster) => {
@@ -179,12 +179,12 @@ impl Worker {
             };
             (name.clone(), cluster)
         };
-        self.clusters = told.clusters.iter().map(cluster).collect();
-        let outbound = told.outbound.as_ref().map(outbound);
-        for config in told.listeners.iter().chain(&outbound) {
-            let ready = |before: Option<&Policy>| Policy::new(config, before, &self.clusters, &self.shared, told);
+        self.clusters = state.clusters.iter().map(cluster).collect();
+        let outbound = state.outbound.as_ref().map(outbound);
+        for config in state.listeners.iter().chain(&outbound) {
+            let ready = |before: Option<&Policy>| Policy::new(config, before, &self.clusters, &self.shared, state);
             match self.listeners.get(&config.bind) {
-                Some(listener) if listener.policy().is_still(config, &self.clusters, told) => {}
+                Some(listener) if listener.policy().is_current(config, &self.clusters, state) => {}
                 Some(listener) => listener.change(ready(Some(&listener.policy()))),
                 None => {
                     let is_outbound = outbound.as_ref().is_some_and(|outbound| Arc::ptr_eq(outbound, config));
@@ -199,24 +199,24 @@ impl Worker {
                 }
             }
         }
-        let wanted: HashSet<&Bind> = told.listeners.iter().chain(&outbound).map(|config| &config.bind).collect();
-        let gone = self.listeners.extract_if(|bind, _| !wanted.contains(bind));
-        let until = Instant::now() + DRAIN;
-        self.leaving.extend(gone.map(|(_, listener)| (until, listener)));
-        self.leaving.iter().for_each(|(_, listener)| listener.end(Phase::Draining));
-        let elsewhere = told.outbound.is_some_and(|outbound| outbound.elsewhere);
-        self.shared.redirected.store(Arc::new(Redirected::new(elsewhere, self.listeners.values())));
+        let configured: HashSet<&Bind> = state.listeners.iter().chain(&outbound).map(|config| &config.bind).collect();
+        let gone = self.listeners.extract_if(|bind, _| !configured.contains(bind));
+        let until = Instant::now() + DRAIN_TIMEOUT;
+        self.draining.extend(gone.map(|(_, listener)| (until, listener)));
+        self.draining.iter().for_each(|(_, listener)| listener.end(Phase::Draining));
+        let passthrough = state.outbound.is_some_and(|outbound| outbound.passthrough);
+        self.shared.virtual_listeners.store(Arc::new(VirtualListeners::new(passthrough, self.listeners.values())));
     }
 
     /// Installs a new certificate. If it is invalid, the previous one stays in use.
-    fn identify(&mut self, identity: Option<&Arc<Identity>>, tls: MeshTls) {
+    fn update_credentials(&mut self, identity: Option<&Arc<Identity>>, tls: MeshTls) {
         if self.identity.as_ref() == identity
             && self.shared.credentials.load().as_ref().is_none_or(|own| own.tls == tls)
         {
             return;
         }
-        let Some(told) = identity else { return };
-        match Credentials::new(told, tls) {
+        let Some(new_identity) = identity else { return };
+        match Credentials::new(new_identity, tls) {
             Ok(credentials) => {
                 self.shared.credentials.store(Some(Arc::new(credentials)));
                 self.identity = identity.cloned();
@@ -228,15 +228,15 @@ impl Worker {
         }
     }
 
-    fn publish(&self, holds: &Arc<ProxyState>) {
+    fn publish(&self, applied: &Arc<ProxyState>) {
         let open = |listener: &Listener| {
             let bound = (*listener.bound.borrow())?;
             Some((listener.policy().config.name.clone(), bound))
         };
-        let (holds, listening) = (holds.clone(), self.listeners.values().filter_map(open).collect());
+        let (applied, listening) = (applied.clone(), self.listeners.values().filter_map(open).collect());
         self.published.send_if_modified(|now| {
-            let is_other = now.listening != listening || !Arc::ptr_eq(&now.holds, &holds);
-            *now = Status { holds, listening };
+            let is_other = now.listening != listening || !Arc::ptr_eq(&now.applied, &applied);
+            *now = Status { applied, listening };
             is_other
         });
     }

@@ -16,25 +16,25 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
-use tribune_tls::text;
+use tribune_tls::go_errors;
 
 /// Size of a pooled buffer.
-const BUFFER: usize = 32 << 10;
+const BUFFER_BYTES: usize = 32 << 10;
 
 /// Maximum number of buffers pooled per thread.
-const KEPT: usize = 16;
+const MAX_POOLED_BUFFERS: usize = 16;
 
 thread_local! {
     static BUFFERS: RefCell<Vec<Box<[u8]>>> = const { RefCell::new(Vec::new()) };
 }
 
-fn lend() -> Box<[u8]> {
-    BUFFERS.with_borrow_mut(Vec::pop).unwrap_or_else(|| vec![0; BUFFER].into())
+fn take_buffer() -> Box<[u8]> {
+    BUFFERS.with_borrow_mut(Vec::pop).unwrap_or_else(|| vec![0; BUFFER_BYTES].into())
 }
 
-fn take_back(buffer: Box<[u8]>) {
+fn return_buffer(buffer: Box<[u8]>) {
     BUFFERS.with_borrow_mut(|buffers| {
-        if buffers.len() < KEPT {
+        if buffers.len() < MAX_POOLED_BUFFERS {
             buffers.push(buffer);
         }
     });
@@ -42,7 +42,7 @@ fn take_back(buffer: Box<[u8]>) {
 
 /// Read size for a TLS ClientHello. The whole message may be up to 64 KiB; rustls rejects longer
 /// ones.
-const HELLO: usize = 2 << 10;
+const CLIENT_HELLO_READ_BYTES: usize = 2 << 10;
 
 /// A connected socket.
 #[derive(Debug)]
@@ -56,12 +56,12 @@ pub enum Raw {
 impl Raw {
     /// Returns the original destination (`SO_ORIGINAL_DST`), or `None` if the connection was not
     /// redirected.
-    pub fn meant_for(&self) -> Option<SocketAddr> {
+    pub fn original_dst(&self) -> Option<SocketAddr> {
         let Raw::Tcp(stream, _) = self else { return None };
         let here = stream.local_addr().ok()?;
         let socket = SockRef::from(stream);
-        let meant = if here.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
-        meant.ok()?.as_socket().filter(|meant| *meant != here)
+        let original = if here.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
+        original.ok()?.as_socket().filter(|original| *original != here)
     }
 
     /// Reads the TLS ClientHello and returns its SNI in lowercase, or an empty string if it has
@@ -74,7 +74,7 @@ impl Raw {
         let mut hello = Acceptor::default();
         loop {
             let known = ahead.len();
-            ahead.reserve(HELLO);
+            ahead.reserve(CLIENT_HELLO_READ_BYTES);
             if stream.read_buf(ahead).await.map_err(|error| error.to_string())? == 0 {
                 return Err("closed before the TLS handshake".into());
             }
@@ -87,7 +87,7 @@ impl Raw {
                     return Ok(whole.client_hello().server_name().unwrap_or_default().to_ascii_lowercase());
                 }
                 Ok(None) => {}
-                Err((error, _)) => return Err(text::error_text(&error, "")),
+                Err((error, _)) => return Err(go_errors::error_message(&error, "")),
             }
         }
     }
@@ -144,35 +144,35 @@ impl AsyncWrite for Raw {
 
 /// A buffered stream that holds a buffer only while it has unread bytes.
 #[derive(Debug)]
-pub struct Lent<S> {
+pub struct LazyBuffered<S> {
     inner: S,
     buffer: Option<Box<[u8]>>,
     start: usize,
     end: usize,
 }
 
-impl<S> Lent<S> {
-    fn new(inner: S) -> Lent<S> {
-        Lent { inner, buffer: None, start: 0, end: 0 }
+impl<S> LazyBuffered<S> {
+    fn new(inner: S) -> LazyBuffered<S> {
+        LazyBuffered { inner, buffer: None, start: 0, end: 0 }
     }
 
     fn consume(&mut self, amount: usize) {
         self.start += amount;
         if self.start >= self.end {
-            self.buffer.take().into_iter().for_each(take_back);
+            self.buffer.take().into_iter().for_each(return_buffer);
         }
     }
 }
 
-impl<S: AsyncRead + Unpin> Lent<S> {
+impl<S: AsyncRead + Unpin> LazyBuffered<S> {
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&[u8]>> {
         if self.buffer.is_none() {
-            let mut buffer = lend();
+            let mut buffer = take_buffer();
             let mut into = ReadBuf::new(&mut buffer);
             let read = Pin::new(&mut self.inner).poll_read(cx, &mut into);
             let length = into.filled().len();
             if !matches!(read, Poll::Ready(Ok(()))) || length == 0 {
-                take_back(buffer);
+                return_buffer(buffer);
                 return read.map_ok(|()| &[][..]);
             }
             (self.buffer, self.start, self.end) = (Some(buffer), 0, length);
@@ -196,17 +196,17 @@ impl<S: AsyncRead + Unpin> Lent<S> {
 #[derive(Debug)]
 pub enum Stream {
     /// A plaintext connection.
-    Plain(Lent<Raw>),
+    Plain(LazyBuffered<Raw>),
     /// A TLS connection.
     Tls(Box<TlsStream<Raw>>),
     /// An upgraded HTTP connection or stream.
-    Upgraded(Lent<TokioIo<Upgraded>>),
+    Upgraded(LazyBuffered<TokioIo<Upgraded>>),
 }
 
 impl Stream {
     /// Wraps a plaintext socket.
     pub fn plain(raw: Raw) -> Stream {
-        Stream::Plain(Lent::new(raw))
+        Stream::Plain(LazyBuffered::new(raw))
     }
 
     /// Wraps a TLS stream.
@@ -216,7 +216,7 @@ impl Stream {
 
     /// Wraps an upgraded HTTP connection.
     pub fn upgraded(stream: Upgraded) -> Stream {
-        Stream::Upgraded(Lent::new(TokioIo::new(stream)))
+        Stream::Upgraded(LazyBuffered::new(TokioIo::new(stream)))
     }
 }
 

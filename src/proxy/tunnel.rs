@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufRead, AsyncWrite};
 
 /// The byte counts of a tunnel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Amounts {
+pub struct ByteCounts {
     /// Bytes received from the client.
     pub received: u64,
     /// Bytes sent to the client.
@@ -18,39 +18,39 @@ pub struct Amounts {
 
 /// The state of one direction.
 #[derive(Clone, Copy, PartialEq)]
-enum Doing {
-    Passing { unflushed: bool },
+enum CopyState {
+    Copying { unflushed: bool },
     Closing,
     Done,
 }
 
 /// One direction of a tunnel.
-struct Way {
-    doing: Doing,
+struct Direction {
+    state: CopyState,
     bytes: u64,
 }
 
-impl Way {
-    const fn new() -> Way {
-        Way { doing: Doing::Passing { unflushed: false }, bytes: 0 }
+impl Direction {
+    const fn new() -> Direction {
+        Direction { state: CopyState::Copying { unflushed: false }, bytes: 0 }
     }
 
     /// Copies the available bytes. They are written straight from the source's buffer and consumed
     /// only once written.
     fn poll(&mut self, cx: &mut Context<'_>, from: &mut Stream, to: &mut Stream) -> Poll<io::Result<()>> {
         loop {
-            match self.doing {
-                Doing::Passing { unflushed } => {
+            match self.state {
+                CopyState::Copying { unflushed } => {
                     let Poll::Ready(bytes) = Pin::new(&mut *from).poll_fill_buf(cx) else {
                         if unflushed {
                             ready!(Pin::new(&mut *to).poll_flush(cx))?;
-                            self.doing = Doing::Passing { unflushed: false };
+                            self.state = CopyState::Copying { unflushed: false };
                         }
                         return Poll::Pending;
                     };
                     let bytes = bytes?;
                     if bytes.is_empty() {
-                        self.doing = Doing::Closing;
+                        self.state = CopyState::Closing;
                         continue;
                     }
                     let written = ready!(Pin::new(&mut *to).poll_write(cx, bytes))?;
@@ -59,13 +59,13 @@ impl Way {
                     }
                     Pin::new(&mut *from).consume(written);
                     self.bytes += written as u64;
-                    self.doing = Doing::Passing { unflushed: true };
+                    self.state = CopyState::Copying { unflushed: true };
                 }
-                Doing::Closing => {
+                CopyState::Closing => {
                     ready!(Pin::new(&mut *to).poll_shutdown(cx))?;
-                    self.doing = Doing::Done;
+                    self.state = CopyState::Done;
                 }
-                Doing::Done => return Poll::Ready(Ok(())),
+                CopyState::Done => return Poll::Ready(Ok(())),
             }
         }
     }
@@ -76,12 +76,12 @@ impl Way {
 ///
 /// # Errors
 /// Returns an error if either connection fails. The caller should then drop both.
-pub async fn join(client: &mut Stream, server: &mut Stream, amounts: &mut Amounts) -> io::Result<()> {
-    let (mut up, mut down) = (Way::new(), Way::new());
+pub async fn copy_bidirectional(client: &mut Stream, server: &mut Stream, counts: &mut ByteCounts) -> io::Result<()> {
+    let (mut up, mut down) = (Direction::new(), Direction::new());
     poll_fn(|cx| {
         let sent = up.poll(cx, client, server)?;
         let received = down.poll(cx, server, client)?;
-        *amounts = Amounts { received: up.bytes, sent: down.bytes };
+        *counts = ByteCounts { received: up.bytes, sent: down.bytes };
         if sent.is_ready() && received.is_ready() { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
     .await
@@ -100,21 +100,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_side_may_stop_sending_and_still_listen() {
+    async fn half_closed_side_still_receives() {
         let ((mut client, mut inner), (mut server, mut outer)) = (pair(), pair());
         let passing = tokio::spawn(async move {
-            let mut amounts = Amounts::default();
-            join(&mut inner, &mut outer, &mut amounts).await.map(|()| amounts)
+            let mut counts = ByteCounts::default();
+            copy_bidirectional(&mut inner, &mut outer, &mut counts).await.map(|()| counts)
         });
         client.write_all(b"question").await.expect("written");
         client.shutdown().await.expect("closed");
         let mut text = String::new();
         server.read_to_string(&mut text).await.expect("read to the end");
         assert_eq!(text, "question");
-        let answer = vec![7; 1 << 20];
+        let response = vec![7; 1 << 20];
         let (written, read) = tokio::join!(
             async {
-                server.write_all(&answer).await?;
+                server.write_all(&response).await?;
                 server.shutdown().await
             },
             async {
@@ -123,8 +123,8 @@ mod tests {
             }
         );
         written.expect("written");
-        assert_eq!(read.expect("read"), answer);
-        let amounts = passing.await.expect("no panic").expect("no error");
-        assert_eq!(amounts, Amounts { received: 8, sent: 1 << 20 });
+        assert_eq!(read.expect("read"), response);
+        let counts = passing.await.expect("no panic").expect("no error");
+        assert_eq!(counts, ByteCounts { received: 8, sent: 1 << 20 });
     }
 }

@@ -30,9 +30,9 @@ pub(crate) async fn run(raft: Raft) {
             (role.state, is_alone(&role.membership_config, raft.0.id))
         };
         // No server starts an election during the leader's lease.
-        let lease_left = (*raft.0.heard.lock()).and_then(|heard| lease.checked_sub(heard.elapsed()));
+        let lease_left = (*raft.0.leader_contact.lock()).and_then(|heard| lease.checked_sub(heard.elapsed()));
         let lease_left = lease_left.filter(|left| !left.is_zero());
-        let (ticks, pause) = match (state, lease_left) {
+        let (ticks, delay) = match (state, lease_left) {
             (ServerState::Leader, _) if alone => (false, Duration::MAX),
             (ServerState::Leader, _) => (false, HEARTBEAT),
             (ServerState::Follower | ServerState::Learner, Some(left)) if !alone => (false, left),
@@ -46,7 +46,7 @@ pub(crate) async fn run(raft: Raft) {
         if state == ServerState::Leader && !is_quiet && engine.trigger().heartbeat().await.is_err() {
             return;
         }
-        if let Ok(Err(_)) = tokio::time::timeout(pause, roles.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout(delay, roles.changed()).await {
             return;
         }
     }

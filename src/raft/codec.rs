@@ -462,9 +462,9 @@ impl Response {
     pub fn encode(&self) -> Bytes {
         let mut out = vec![VERSION];
         match self {
-            Response::Failed(text) => {
+            Response::Failed(message) => {
                 out.put_u8(0);
-                out.put_slice(text.as_bytes());
+                out.put_slice(message.as_bytes());
             }
             Response::Appended => out.put_u8(1),
             Response::AppendedUpTo(id) => {
@@ -512,8 +512,8 @@ impl Response {
         from.version()?;
         let response = match from.u8()? {
             0 => {
-                let text = String::from_utf8_lossy(&from.0).into_owned();
-                return Ok(Response::Failed(text));
+                let message = String::from_utf8_lossy(&from.0).into_owned();
+                return Ok(Response::Failed(message));
             }
             1 => Response::Appended,
             2 => Response::AppendedUpTo(from.optional_log_id()?),
@@ -543,7 +543,7 @@ mod tests {
     use crate::samples::{entries, requests, responses, vote};
 
     #[test]
-    fn entries_come_back_as_they_were() {
+    fn entries_round_trip() {
         for entry in entries() {
             let mut out = Vec::new();
             put_entry(&mut out, &entry);
@@ -567,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_of_a_request_is_refused() {
+    fn truncated_requests_are_rejected() {
         for request in requests() {
             let whole = request.encode();
             assert_eq!(Request::decode(whole.clone()).unwrap().encode(), whole);
@@ -578,7 +578,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_come_back_as_they_were() {
+    fn responses_round_trip() {
         for response in responses() {
             let bytes = response.encode();
             assert_eq!(Response::decode(bytes.clone()).unwrap().encode(), bytes);

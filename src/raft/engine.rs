@@ -34,11 +34,11 @@ impl Proposal {
     /// Returns a 400 error if the command could not be decoded again, so that no server ever has an
     /// unreadable entry in its log.
     pub fn command(command: &Command) -> Result<Proposal, Error> {
-        let refused = |error: msgpack::Error| {
+        let invalid = |error: msgpack::Error| {
             limits::COMMAND.exceeded();
             Error::bad_request(format!("{NOT_STORED}{}", error.0))
         };
-        let bytes = command.encode().map_err(refused)?;
+        let bytes = command.encode().map_err(invalid)?;
         Ok(Proposal { kind: ProposalKind::Command, bytes })
     }
 

@@ -63,7 +63,7 @@ impl fmt::Display for RaftError {
                 write!(f, "{} is corrupt: {reason}. {advice}", path.display())
             }
             RaftError::UnsupportedVersion(error) => write!(f, "{error}"),
-            RaftError::Config(text) | RaftError::Engine(text) => f.write_str(text),
+            RaftError::Config(message) | RaftError::Engine(message) => f.write_str(message),
         }
     }
 }

@@ -11,7 +11,7 @@
 //! Both are part of the [`Identity`], which is stored with the log and disappears with it.
 
 use super::Raft;
-use super::archive::Sum;
+use super::archive::Sha256;
 use super::codec::{self, Request, Response};
 use super::engine::{LogId, Membership, StoredMembership, Vote};
 use super::start::HEARTBEAT;
@@ -99,7 +99,7 @@ pub(crate) fn successor_cluster_id(cluster: Uuid, survivors: &Membership) -> Uui
 
 fn hash_to_uuid(input: &[u8], version: Version) -> Uuid {
     let mut bytes = [0; 16];
-    bytes.copy_from_slice(&Sum::of(input)[..16]);
+    bytes.copy_from_slice(&Sha256::of(input)[..16]);
     Builder::from_bytes(bytes).with_variant(Variant::RFC4122).with_version(version).into_uuid()
 }
 

@@ -38,10 +38,9 @@ use uuid::Uuid;
 
 mod admission;
 pub mod archive;
+mod background;
 mod clock;
 mod codec;
-mod confirmations;
-mod duties;
 mod engine;
 mod error;
 #[doc(hidden)]
@@ -54,12 +53,13 @@ mod memory_disk;
 mod net;
 mod peers;
 mod proposals;
+mod read_index;
 mod recovery;
+mod restore_transfer;
 mod restores;
 mod samples;
 mod serve;
 mod snapshots;
-mod spread;
 mod start;
 mod version;
 
@@ -168,8 +168,8 @@ struct Inner {
     /// The current snapshot settings.
     snapshot_rules: watch::Sender<SnapshotRules>,
     log: LogStore,
-    proposals: mpsc::UnboundedSender<proposals::Waiting>,
-    confirmations: mpsc::UnboundedSender<confirmations::Asker>,
+    proposals: mpsc::UnboundedSender<proposals::PendingWrite>,
+    read_index: mpsc::UnboundedSender<read_index::ReadWaiter>,
     progress: Arc<Progress>,
     snapshots: Arc<Snapshots>,
     transport: Arc<dyn Transport>,
@@ -188,14 +188,14 @@ struct Inner {
     /// ID of the current leader, if known.
     elected: watch::Sender<Option<String>>,
     /// Notified when a leader makes contact after a period without a known leader.
-    spoken: tokio::sync::Notify,
+    leader_contacted: tokio::sync::Notify,
     /// The last term in which a leadership transfer was started. In that term another server may
     /// become leader before this one knows, and openraft accepts no more writes and sends no
     /// heartbeats.
-    given_up: AtomicU64,
+    transfer_term: AtomicU64,
     /// Serializes configuration changes.
     changing: tokio::sync::Mutex<()>,
-    heard: Mutex<Option<Instant>>,
+    leader_contact: Mutex<Option<Instant>>,
     /// Age of the state that was loaded from disk, and when that was. `None` if there was no usable state.
     stored_age: Option<(Duration, Instant)>,
     stop: watch::Sender<bool>,
@@ -273,8 +273,8 @@ impl Raft {
         let _ = self.0.stop.subscribe().wait_for(|stop| *stop).await;
     }
 
-    fn metrics<T>(&self, look: impl FnOnce(&Metrics) -> T) -> T {
-        look(&self.0.metrics.borrow_watched())
+    fn metrics<T>(&self, read: impl FnOnce(&Metrics) -> T) -> T {
+        read(&self.0.metrics.borrow_watched())
     }
 
     /// Returns the index of the oldest entry in the log.
@@ -308,7 +308,7 @@ impl Raft {
     /// timeout.
     pub fn leader(&self) -> Option<Peer> {
         let limit = self.0.config.election_limit();
-        let heard = (*self.0.heard.lock()).is_some_and(|heard| heard.elapsed() < limit);
+        let heard = (*self.0.leader_contact.lock()).is_some_and(|heard| heard.elapsed() < limit);
         self.metrics(|metrics| {
             let id = metrics.current_leader?;
             let present = if id == self.0.id { self.leads(metrics, limit) } else { heard };
@@ -327,9 +327,9 @@ impl Raft {
     /// Returns whether this server holds the leader lease (`spec/semantics.md` 11.1, 12.1) and has
     /// applied all entries from earlier terms.
     pub fn has_lease(&self) -> bool {
-        let given_up = self.0.given_up.load(Ordering::Acquire);
+        let transfer_term = self.0.transfer_term.load(Ordering::Acquire);
         self.metrics(|metrics| {
-            metrics.current_term > given_up
+            metrics.current_term > transfer_term
                 && self.leads(metrics, self.0.config.lease())
                 && metrics.membership_config.get_joint_config().iter().any(|voters| voters.contains(&self.0.id))
                 && metrics.last_applied.as_ref().is_some_and(|applied| term_of(applied) == metrics.current_term)
@@ -375,7 +375,7 @@ impl Raft {
         if self.is_leader() {
             return Some(Duration::ZERO);
         }
-        (*self.0.heard.lock()).map(|heard| heard.elapsed())
+        (*self.0.leader_contact.lock()).map(|heard| heard.elapsed())
     }
 
     /// Formats [`Raft::last_contact`] as `0`, `12.3ms` or `never`.
@@ -413,7 +413,7 @@ impl Raft {
         let (applied, committed) = (self.applied_index(), self.commit_index());
         let snapshot = self.0.snapshots.newest().map(|snapshot| snapshot.meta);
         let others = peers.iter().filter(|peer| peer.voter && peer.id != self.0.id.to_string()).count();
-        let figures = [
+        let stats = [
             ("applied_index", applied.to_string()),
             ("commit_index", committed.to_string()),
             ("fsm_pending", committed.saturating_sub(applied).to_string()),
@@ -434,7 +434,7 @@ impl Raft {
             ("term", self.term().to_string()),
         ];
         let cluster_id = self.0.local.published.borrow().map(|id| ("cluster_id", id.to_string()));
-        figures.into_iter().chain(cluster_id).map(|(key, value)| (key.to_owned(), value)).collect()
+        stats.into_iter().chain(cluster_id).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
     /// Returns the index and servers of the latest configuration.
@@ -493,8 +493,8 @@ impl Raft {
     /// filtered out.
     pub fn peer_contacts(&self) -> BTreeMap<String, Duration> {
         self.metrics(|metrics| {
-            let answered = metrics.heartbeat.iter().flatten();
-            let others = answered.filter(|(id, _)| **id != self.0.id);
+            let heartbeats = metrics.heartbeat.iter().flatten();
+            let others = heartbeats.filter(|(id, _)| **id != self.0.id);
             others.filter_map(|(id, at)| Some((id.to_string(), (*at)?.into_inner().elapsed()))).collect()
         })
     }
@@ -502,7 +502,7 @@ impl Raft {
     /// Takes a snapshot of the current state and returns its archive. Writes are not blocked.
     pub fn save_snapshot(&self) -> BoxFuture<'_, Result<SavedSnapshot, Error>> {
         Box::pin(async move {
-            let stored = duties::take_snapshot(&self.0)
+            let stored = background::take_snapshot(&self.0)
                 .await
                 .map_err(|error| error.prefixed("Raft error when taking snapshot: "))?;
             let file = stored.file()?;

@@ -2,7 +2,7 @@
 
 use super::archive::{State, read_ahead};
 use super::engine::{Entry, LogId, Payload, Proposal, ProposalKind, SnapshotMeta, StoredMembership, TypeConfig};
-use super::restores::{AGAIN, ArchiveId, Obtained, Restores};
+use super::restores::{ArchiveId, Obtained, RETRY_INTERVAL, Restores};
 use super::snapshots::{ArchiveBytes, FIRST_OFFSET, Position, Snapshots, StoredSnapshot};
 use futures::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -156,8 +156,8 @@ impl Machine {
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("raft entry {}", entry.index)))?;
         loop {
             match self.restores.obtain(id, entry.index).await? {
-                Obtained::Archive(place) => {
-                    let outcome = self.restore_from(entry.index, place).await;
+                Obtained::Archive(archive) => {
+                    let outcome = self.restore_from(entry.index, archive).await;
                     let restores = self.restores.clone();
                     // A restore must fail on all servers or on none, so retry if the local file is
                     // corrupt.
@@ -191,7 +191,7 @@ impl Machine {
                                 %error,
                                 "failed to use a snapshot in place of a restore archive",
                             );
-                            tokio::time::sleep(AGAIN).await;
+                            tokio::time::sleep(RETRY_INTERVAL).await;
                         }
                     }
                 }
@@ -200,7 +200,7 @@ impl Machine {
     }
 
     /// Skips an entry that the store already reflects. Returns whether it did.
-    fn passes_over(&mut self, log_id: LogId, payload: &Payload) -> bool {
+    fn skip_if_applied(&mut self, log_id: LogId, payload: &Payload) -> bool {
         let Some(ahead) = self.ahead else { return false };
         if let Payload::Membership(membership) = payload {
             self.membership = StoredMembership::new(Some(log_id), membership.clone());
@@ -229,7 +229,7 @@ impl Machine {
                 self.offset = self.offset.max((restored_index + 1).saturating_sub(log_index));
                 Outcome::Done
             }
-            Err(text) => Outcome::Error(text.into()),
+            Err(message) => Outcome::Error(message.into()),
         }
     }
 }
@@ -261,8 +261,8 @@ fn read(index: u64, proposal: &Proposal) -> io::Result<(Command, Option<Outcome>
         }
         Ok(command) => Ok((command, None)),
         Err(error @ DecodeError::UnknownType(_)) => {
-            let text = format!("raft entry {index}: {error}: it was written by a newer version of this program");
-            Err(io::Error::new(io::ErrorKind::InvalidData, text))
+            let message = format!("raft entry {index}: {error}: it was written by a newer version of this program");
+            Err(io::Error::new(io::ErrorKind::InvalidData, message))
         }
         Err(error) => {
             tracing::error!(
@@ -315,7 +315,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 self.flush(&mut batch).await?;
             }
             let (Entry { log_id, payload }, responder) = item?;
-            if self.passes_over(log_id, &payload) {
+            if self.skip_if_applied(log_id, &payload) {
                 if let Some(responder) = responder {
                     responder.send(Outcome::Done);
                 }
@@ -323,11 +323,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
             }
             match payload {
                 Payload::Normal(proposal) if proposal.kind == ProposalKind::Command => {
-                    let (command, refusal) = read(log_id.index, &proposal)?;
+                    let (command, decode_error) = read(log_id.index, &proposal)?;
                     batch.commands.push((log_id.index + self.offset, command));
-                    match (responder, refusal) {
-                        (Some(responder), Some(refusal)) => {
-                            responder.send(refusal);
+                    match (responder, decode_error) {
+                        (Some(responder), Some(decode_error)) => {
+                            responder.send(decode_error);
                             batch.responders.push(None);
                         }
                         (responder, _) => batch.responders.push(responder),

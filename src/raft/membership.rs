@@ -17,7 +17,7 @@ use uuid::Uuid;
 const CHANGE_LIMIT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(50));
 
 /// Minimum timeout for a leadership transfer.
-const SHORTEST_TRANSFER: Duration = Duration::from_secs(5);
+const MIN_TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns whether more than half of `voters` are `selected`.
 pub(crate) fn is_majority(voters: &BTreeSet<Uuid>, selected: impl Fn(&Uuid) -> bool) -> bool {
@@ -155,7 +155,7 @@ impl Raft {
         _changing: &MutexGuard<'_, ()>,
         change: ChangeMembers<Uuid, ServerNode>,
     ) -> Result<(), Error> {
-        let (limit, pause) = CHANGE_LIMIT;
+        let (limit, interval) = CHANGE_LIMIT;
         let deadline = Instant::now() + limit;
         loop {
             let changing = self.0.engine.change_membership(change.clone(), false);
@@ -166,7 +166,7 @@ impl Raft {
             match changed {
                 Err(EngineError::APIError(ClientWriteError::ChangeMembershipError(
                     ChangeMembershipError::InProgress(_),
-                ))) if Instant::now() < deadline => tokio::time::sleep(pause).await,
+                ))) if Instant::now() < deadline => tokio::time::sleep(interval).await,
                 changed => return changed.map(drop).map_err(write_error),
             }
         }
@@ -193,9 +193,9 @@ impl Raft {
             let term = self.metrics(|metrics| metrics.current_term);
             // Stop serving lease reads: votes for a leadership transfer do not wait for the lease
             // to expire.
-            self.0.given_up.fetch_max(term, Ordering::AcqRel);
+            self.0.transfer_term.fetch_max(term, Ordering::AcqRel);
             self.0.engine.trigger().transfer_leader(target).await.map_err(|error| Error::new(error.to_string()))?;
-            let limit = (self.0.config.election_limit() * 2).max(SHORTEST_TRANSFER);
+            let limit = (self.0.config.election_limit() * 2).max(MIN_TRANSFER_TIMEOUT);
             let elected = |metrics: &Metrics| metrics.current_term > term && metrics.current_leader.is_some();
             match self.0.engine.wait(Some(limit)).metrics(elected, "leadership transfer").await {
                 Ok(metrics) if metrics.current_leader == Some(target) => Ok(()),

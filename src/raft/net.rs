@@ -26,8 +26,8 @@ use uuid::Uuid;
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// Timeout for `AppendEntries`: a base value, plus an amount per MiB.
-const APPEND_LIMIT: Duration = Duration::from_secs(10);
-const APPEND_LIMIT_PER_MIB: Duration = Duration::from_secs(1);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
+const APPEND_TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 
 /// Carries Raft messages to other servers. Servers are found by ID; the address is only the last
 /// one recorded in the log.
@@ -84,23 +84,23 @@ pub(crate) struct Link {
     peer: Peer,
 }
 
-fn unreachable(text: impl ToString) -> Unreachable<TypeConfig> {
-    Unreachable::from_string(text)
+fn unreachable(message: impl ToString) -> Unreachable<TypeConfig> {
+    Unreachable::from_string(message)
 }
 
 impl Link {
-    async fn ask(&self, request: Request, limit: Duration) -> Result<Response, Unreachable<TypeConfig>> {
-        let answer = tokio::time::timeout(limit, self.transport.call(&self.peer, request.encode()))
+    async fn call(&self, request: Request, limit: Duration) -> Result<Response, Unreachable<TypeConfig>> {
+        let reply = tokio::time::timeout(limit, self.transport.call(&self.peer, request.encode()))
             .await
             .map_err(|_| unreachable(format!("no response from server {} within {limit:?}", self.peer.id)))?
             .map_err(unreachable)?;
-        match Response::decode(answer).map_err(unreachable)? {
-            Response::Failed(text) => Err(unreachable(text)),
+        match Response::decode(reply).map_err(unreachable)? {
+            Response::Failed(message) => Err(unreachable(message)),
             response => Ok(response),
         }
     }
 
-    fn confused(&self) -> RPCError<TypeConfig> {
+    fn unexpected_response(&self) -> RPCError<TypeConfig> {
         RPCError::Unreachable(unreachable(format!("unexpected response from server {}", self.peer.id)))
     }
 }
@@ -127,11 +127,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
         // resent forever.
         let limit = match request.entries.iter().map(codec::entry_size).sum::<usize>() {
             0 => option.hard_ttl(),
-            size => APPEND_LIMIT + APPEND_LIMIT_PER_MIB * (size >> 20) as u32,
+            size => APPEND_TIMEOUT + APPEND_TIMEOUT_PER_MIB * (size >> 20) as u32,
         };
         let (id, term, previous) = (&self.peer.id, request.vote.leader_id.term, request.prev_log_id);
         let acknowledged = self.transport.acknowledged(id, term);
-        let response = self.ask(Request::Append(request), limit).await?;
+        let response = self.call(Request::Append(request), limit).await?;
         match response {
             Response::Appended => self.transport.acknowledge(id, term, sent.or(previous)),
             Response::AppendedUpTo(last) => self.transport.acknowledge(id, term, last),
@@ -149,7 +149,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             Response::AppendedUpTo(id) => AppendEntriesResponse::PartialSuccess(id),
             Response::Conflict => AppendEntriesResponse::Conflict,
             Response::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote),
-            _ => return Err(self.confused()),
+            _ => return Err(self.unexpected_response()),
         })
     }
 
@@ -158,9 +158,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(Request::Vote(request), option.hard_ttl()).await? {
+        match self.call(Request::Vote(request), option.hard_ttl()).await? {
             Response::Vote(vote) => Ok(vote),
-            _ => Err(self.confused()),
+            _ => Err(self.unexpected_response()),
         }
     }
 
@@ -169,9 +169,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(Request::PreVote(request), option.hard_ttl()).await? {
+        match self.call(Request::PreVote(request), option.hard_ttl()).await? {
             Response::Vote(vote) => Ok(vote),
-            _ => Err(self.confused()),
+            _ => Err(self.unexpected_response()),
         }
     }
 
@@ -184,18 +184,18 @@ impl RaftNetworkV2<TypeConfig> for Link {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let archive = snapshot.snapshot.file().map_err(|error| StreamingError::Unreachable(unreachable(error)))?;
         let send = self.transport.send_snapshot(&self.peer, codec::encode_vote(&vote).into(), archive);
-        let answer = tokio::select! {
-            answer = send => answer.map_err(|error| StreamingError::Unreachable(unreachable(error)))?,
+        let response = tokio::select! {
+            response = send => response.map_err(|error| StreamingError::Unreachable(unreachable(error)))?,
             closed = cancel => return Err(closed.into()),
         };
-        match Response::decode(answer) {
+        match Response::decode(response) {
             Ok(Response::Snapshot(theirs) | Response::HigherVote(theirs)) => {
                 if theirs == vote {
                     self.transport.acknowledge(&self.peer.id, vote.leader_id.term, snapshot.meta.last_log_id);
                 }
                 Ok(SnapshotResponse::new(theirs))
             }
-            Ok(Response::Failed(text)) => Err(StreamingError::Unreachable(unreachable(text))),
+            Ok(Response::Failed(message)) => Err(StreamingError::Unreachable(unreachable(message))),
             Ok(_) => Err(StreamingError::Unreachable(unreachable("unexpected response type"))),
             Err(error) => Err(StreamingError::Unreachable(unreachable(error))),
         }
@@ -206,9 +206,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(Request::Transfer(request), option.hard_ttl()).await? {
+        match self.call(Request::Transfer(request), option.hard_ttl()).await? {
             Response::Transferring => Ok(Ok(())),
-            _ => Err(self.confused()),
+            _ => Err(self.unexpected_response()),
         }
     }
 }

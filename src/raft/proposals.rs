@@ -15,13 +15,13 @@ use tribune_state::Outcome;
 use tribune_types::{Error, Result};
 
 /// Maximum number of writes in one batch.
-const GROUP: usize = 1024;
+const MAX_BATCH: usize = 1024;
 
 /// The channel on which a proposer receives the outcome of its write.
 type Proposer = oneshot::Sender<Result<Outcome>>;
 
 /// A write that is waiting to be batched.
-pub(crate) type Waiting = (Proposal, Proposer);
+pub(crate) type PendingWrite = (Proposal, Proposer);
 
 impl Raft {
     /// Writes an entry and returns the result of applying it.
@@ -51,25 +51,25 @@ impl Raft {
 }
 
 /// Proposes queued writes until the server stops.
-pub(crate) async fn run(raft: Raft, mut queue: mpsc::UnboundedReceiver<Waiting>) {
-    let (mut stopped, mut refusal) = (pin!(raft.stopped()), raft.0.log.refusal());
+pub(crate) async fn run(raft: Raft, mut queue: mpsc::UnboundedReceiver<PendingWrite>) {
+    let (mut stopped, mut read_only) = (pin!(raft.stopped()), raft.0.log.read_only_reason());
     let mut waiting = Vec::new();
     loop {
         tokio::select! {
             biased;
-            1.. = queue.recv_many(&mut waiting, GROUP) => {}
+            1.. = queue.recv_many(&mut waiting, MAX_BATCH) => {}
             () = &mut stopped => return,
         }
         let (group, mut proposers): (Vec<_>, VecDeque<_>) = waiting.drain(..).unzip();
-        if let Some(reason) = &*refusal.borrow() {
-            refuse(proposers, &Error::new(reason.clone()));
+        if let Some(reason) = &*read_only.borrow() {
+            fail_all(proposers, &Error::new(reason.clone()));
             continue;
         }
         let written = tokio::select! {
             biased;
             written = raft.write_group(group, &mut proposers) => written,
-            refused = refusal.wait_for(Option::is_some) => {
-                let reason = refused.ok().and_then(|reason| reason.clone()).unwrap_or_else(|| STOPPED.into());
+            changed = read_only.wait_for(Option::is_some) => {
+                let reason = changed.ok().and_then(|reason| reason.clone()).unwrap_or_else(|| STOPPED.into());
                 Err(Error::new(format!("{reason} (this write may still take effect)")))
             }
             // A leader without a quorum cannot know whether its entries will commit. Fail the
@@ -77,16 +77,16 @@ pub(crate) async fn run(raft: Raft, mut queue: mpsc::UnboundedReceiver<Waiting>)
             () = raft.deposed() => {
                 // The queued writes are not in any log, so they can be retried safely.
                 let behind = std::iter::from_fn(|| queue.try_recv().ok()).map(|(_, proposer)| proposer);
-                refuse(behind, &Error::no_leader());
+                fail_all(behind, &Error::no_leader());
                 Err(Error::new(LEADERSHIP_LOST))
             }
         };
         if let Err(error) = written {
-            refuse(proposers, &error);
+            fail_all(proposers, &error);
         }
     }
 }
 
-fn refuse(proposers: impl IntoIterator<Item = Proposer>, error: &Error) {
+fn fail_all(proposers: impl IntoIterator<Item = Proposer>, error: &Error) {
     proposers.into_iter().for_each(|proposer| drop(proposer.send(Err(error.clone()))));
 }

@@ -7,7 +7,7 @@
 //! without the archive (because it was down or is new) fetches it from its peers. If they have all
 //! purged the entry by then, they send a snapshot that includes its effect.
 
-use super::archive::{Sum, hex};
+use super::archive::{Sha256, hex};
 use super::engine::term_of;
 use super::error::RaftError;
 use super::log::disk::create_dir;
@@ -27,15 +27,15 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 /// File extension of a complete archive.
-const ENDING: &str = "archive";
+const EXTENSION: &str = "archive";
 /// Size of each write in bytes. Must divide [`SYNC_EVERY`].
 const CHUNK: usize = 1 << 20;
 /// Bytes between syncs. Syncing a gigabyte in one call would stall the log's syncs.
 const SYNC_EVERY: u64 = 16 << 20;
 /// Idle timeout while receiving an archive.
-const NO_PROGRESS: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before retrying to fetch or distribute an archive.
-pub(crate) const AGAIN: Duration = Duration::from_millis(500);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Identifies an archive in a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -68,7 +68,7 @@ impl ArchiveId {
 
 /// A locally stored archive, and the entries that may need it.
 pub(crate) struct Held {
-    place: ArchiveBytes,
+    location: ArchiveBytes,
     /// The term whose leader may still append an entry for this archive, or 0 once the entry was
     /// applied.
     term: u64,
@@ -80,14 +80,14 @@ pub(crate) struct Held {
 pub(crate) type HeldArchives = Arc<Mutex<HashMap<ArchiveId, Held>>>;
 
 /// The handles needed to fetch archives from peers.
-pub(crate) struct Others {
+pub(crate) struct PeerAccess {
     pub transport: Arc<dyn Transport>,
     pub metrics: MetricsReceiver,
     pub id: Uuid,
     pub stop: watch::Receiver<bool>,
 }
 
-impl Others {
+impl PeerAccess {
     /// Returns all other servers in the current configuration, leader first.
     fn peers(&self) -> Vec<Peer> {
         let metrics = self.metrics.borrow_watched();
@@ -108,7 +108,7 @@ pub(crate) enum Obtained {
     /// The entry's archive.
     Archive(ArchiveBytes),
     /// A snapshot of a later state. Its file is deleted on drop.
-    Newer(Arrived),
+    Newer(ReceivedArchive),
 }
 
 /// The restore archives stored on this server.
@@ -117,11 +117,11 @@ pub(crate) struct Restores {
     held: HeldArchives,
     /// Serializes archive downloads.
     fetching: tokio::sync::Mutex<()>,
-    others: OnceLock<Others>,
+    others: OnceLock<PeerAccess>,
 }
 
 /// A received archive that is still in a temporary file.
-pub(crate) struct Arrived {
+pub(crate) struct ReceivedArchive {
     pub id: ArchiveId,
     pub received: Receiving,
 }
@@ -131,7 +131,7 @@ async fn read_chunk(archive: &mut (dyn AsyncRead + Send + Unpin)) -> io::Result<
     let mut chunk = Vec::with_capacity(CHUNK);
     let mut rest = archive.take(CHUNK as u64);
     while rest.limit() > 0 {
-        let read = tokio::time::timeout(NO_PROGRESS, rest.read_buf(&mut chunk));
+        let read = tokio::time::timeout(IDLE_TIMEOUT, rest.read_buf(&mut chunk));
         if read.await.map_err(|_| ErrorKind::TimedOut)?? == 0 {
             break;
         }
@@ -145,10 +145,10 @@ impl Restores {
         create_dir(&dir)?;
         remove_unfinished(&dir)?;
         let mut held = HashMap::new();
-        for path in list(&dir, ENDING)? {
+        for path in list(&dir, EXTENSION)? {
             let stem = path.file_stem().and_then(|stem| stem.to_str());
             if let Some((id, term, entry)) = stem.and_then(parse_name) {
-                held.insert(id, Held { place: ArchiveBytes::File(path), term, entry });
+                held.insert(id, Held { location: ArchiveBytes::File(path), term, entry });
             }
         }
         Ok(Restores { dir: Some(dir), ..Restores::in_memory(Arc::new(Mutex::new(held))) })
@@ -160,7 +160,7 @@ impl Restores {
     }
 
     /// Provides access to the peers once Raft is running.
-    pub fn connect(&self, others: Others) {
+    pub fn connect(&self, others: PeerAccess) {
         let _ = self.others.set(others);
     }
 
@@ -171,17 +171,17 @@ impl Restores {
 
     /// Returns the archive if it is stored locally.
     pub fn get(&self, id: &ArchiveId) -> Option<ArchiveBytes> {
-        self.held.lock().get(id).map(|held| held.place.clone())
+        self.held.lock().get(id).map(|held| held.location.clone())
     }
 
     /// Receives an archive to its end and writes it to disk, one chunk at a time.
-    pub async fn receive(&self, archive: &mut (dyn AsyncRead + Send + Unpin)) -> io::Result<Arrived> {
+    pub async fn receive(&self, archive: &mut (dyn AsyncRead + Send + Unpin)) -> io::Result<ReceivedArchive> {
         let mut received = Receiving::new(self.dir.as_deref(), "received")?;
-        let (mut sum, mut size) = (Sum::default(), 0);
+        let (mut sum, mut size) = (Sha256::default(), 0);
         loop {
             let chunk = read_chunk(archive).await?;
             if chunk.is_empty() {
-                return Ok(Arrived { id: ArchiveId { hash: sum.finish(), size }, received });
+                return Ok(ReceivedArchive { id: ArchiveId { hash: sum.finish(), size }, received });
             }
             size += chunk.len() as u64;
             let storing = tribune_env::spawn_blocking(move || {
@@ -198,13 +198,13 @@ impl Restores {
 
     /// Durably stores an archive for a future entry of `term`, or for the entry at index `entry` (0
     /// for none). Does blocking I/O.
-    pub fn keep(&self, arrived: Arrived, term: u64, entry: u64) -> io::Result<ArchiveId> {
-        let Arrived { id, received } = arrived;
-        let place = received.keep_as(&name(&id, term, entry))?;
-        let before = self.held.lock().insert(id, Held { place, term, entry });
+    pub fn persist(&self, arrived: ReceivedArchive, term: u64, entry: u64) -> io::Result<ArchiveId> {
+        let ReceivedArchive { id, received } = arrived;
+        let location = received.persist_as(&name(&id, term, entry))?;
+        let before = self.held.lock().insert(id, Held { location, term, entry });
         if let Some(before) = before {
             self.change(&id, |held| held.entry = held.entry.max(before.entry));
-            remove(&before.place, self.get(&id).as_ref());
+            remove(&before.location, self.get(&id).as_ref());
         }
         Ok(id)
     }
@@ -214,10 +214,10 @@ impl Restores {
         let mut all = self.held.lock();
         let Some(held) = all.get_mut(id) else { return };
         change(held);
-        let ArchiveBytes::File(path) = &held.place else { return };
+        let ArchiveBytes::File(path) = &held.location else { return };
         let renamed = path.with_file_name(name(id, held.term, held.entry));
         match fs::rename(path, &renamed) {
-            Ok(()) => held.place = ArchiveBytes::File(renamed),
+            Ok(()) => held.location = ArchiveBytes::File(renamed),
             Err(error) => {
                 tracing::warn!(
                     target: "agent.server.raft",
@@ -241,7 +241,7 @@ impl Restores {
         match self.fetch(others, from, &id, u64::MAX).await? {
             Fetched::Archive(arrived) => {
                 let restores = self.clone();
-                tribune_env::spawn_blocking(move || restores.keep(arrived, term, 0))
+                tribune_env::spawn_blocking(move || restores.persist(arrived, term, 0))
                     .await
                     .map_err(io::Error::other)??;
                 Ok(())
@@ -250,12 +250,17 @@ impl Restores {
         }
     }
 
-    async fn fetch(&self, others: &Others, from: &Peer, id: &ArchiveId, entry: u64) -> io::Result<Fetched> {
-        let (answer, mut archive) = others.transport.fetch_archive(from, encode_wanted(id, entry)).await?;
-        let newer = match answer.first() {
-            Some(&THE_ARCHIVE) => false,
-            Some(&NEWER) => true,
-            _ => return Err(io::Error::new(ErrorKind::NotFound, format!("server {} does not have the archive", from.id))),
+    async fn fetch(&self, others: &PeerAccess, from: &Peer, id: &ArchiveId, entry: u64) -> io::Result<Fetched> {
+        let (response, mut archive) = others.transport.fetch_archive(from, encode_fetch_request(id, entry)).await?;
+        let newer = match response.first() {
+            Some(&ARCHIVE_FOLLOWS) => false,
+            Some(&SNAPSHOT_FOLLOWS) => true,
+            _ => {
+                return Err(io::Error::new(
+                    ErrorKind::NotFound,
+                    format!("server {} does not have the archive", from.id),
+                ));
+            }
         };
         let arrived = self.receive(&mut archive).await?;
         match newer {
@@ -271,11 +276,11 @@ impl Restores {
     /// # Errors
     /// Returns an error if the server is stopping.
     pub async fn obtain(self: &Arc<Self>, id: ArchiveId, entry: u64) -> io::Result<Obtained> {
-        let mut told = false;
+        let mut logged = false;
         loop {
-            if let Some(place) = self.get(&id) {
+            if let Some(location) = self.get(&id) {
                 self.change(&id, |held| (held.term, held.entry) = (0, held.entry.max(entry)));
-                return Ok(Obtained::Archive(self.get(&id).unwrap_or(place)));
+                return Ok(Obtained::Archive(self.get(&id).unwrap_or(location)));
             }
             if let Some(others) = self.others.get() {
                 let _one_at_a_time = self.fetching.lock().await;
@@ -286,18 +291,18 @@ impl Restores {
                         fetched = self.fetch(others, &peer, &id, entry) => fetched,
                         _ = stop.wait_for(|stop| *stop) => return Err(io::Error::other("raft is stopping")),
                     };
-                    let kept = match fetched {
+                    let stored = match fetched {
                         Ok(Fetched::Archive(arrived)) => {
                             let restores = self.clone();
-                            let keeping = tribune_env::spawn_blocking(move || restores.keep(arrived, 0, entry));
+                            let keeping = tribune_env::spawn_blocking(move || restores.persist(arrived, 0, entry));
                             keeping.await.map_err(io::Error::other)?
                         }
                         Ok(Fetched::Newer(arrived)) => return Ok(Obtained::Newer(arrived)),
                         Err(error) => Err(error),
                     };
-                    match kept {
+                    match stored {
                         Ok(_) => break,
-                        Err(error) if !std::mem::replace(&mut told, true) => {
+                        Err(error) if !std::mem::replace(&mut logged, true) => {
                             tracing::warn!(
                                 target: "agent.server.raft",
                                 %entry,
@@ -316,40 +321,40 @@ impl Restores {
                     return Err(io::Error::other("raft is stopping"));
                 }
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
     /// Verifies the local archive's hash. A corrupt archive is removed so that it is fetched again.
     /// Does blocking I/O.
     pub fn check(&self, id: &ArchiveId) -> io::Result<bool> {
-        let Some(place) = self.get(id) else { return Ok(false) };
-        let (mut file, mut sum, mut buffer) = (place.open()?, Sum::default(), vec![0; CHUNK]);
+        let Some(location) = self.get(id) else { return Ok(false) };
+        let (mut file, mut sum, mut buffer) = (location.open()?, Sha256::default(), vec![0; CHUNK]);
         loop {
             match file.read(&mut buffer)? {
                 0 => break,
                 read => sum.update(&buffer[..read]),
             }
         }
-        let whole = sum.finish() == id.hash;
-        if !whole {
+        let intact = sum.finish() == id.hash;
+        if !intact {
             tracing::error!(
                 target: "agent.server.raft",
-                "restore archive is corrupt, fetching it again: {place:?}",
+                "restore archive is corrupt, fetching it again: {location:?}",
             );
             self.held.lock().remove(id);
-            remove(&place, None);
+            remove(&location, None);
         }
-        Ok(whole)
+        Ok(intact)
     }
 
     /// Removes an archive unless an entry refers to it.
-    pub fn forget(&self, id: &ArchiveId) {
+    pub fn discard(&self, id: &ArchiveId) {
         let mut held = self.held.lock();
         if held.get(id).is_some_and(|held| held.entry == 0)
             && let Some(held) = held.remove(id)
         {
-            remove(&held.place, None);
+            remove(&held.location, None);
         }
     }
 
@@ -360,7 +365,7 @@ impl Restores {
         self.held.lock().retain(|_, held| {
             let needed = held.term >= applied.max(1) || (held.entry > 0 && held.entry >= first);
             if !needed {
-                remove(&held.place, None);
+                remove(&held.location, None);
             }
             needed
         });
@@ -368,39 +373,39 @@ impl Restores {
 }
 
 enum Fetched {
-    Archive(Arrived),
-    Newer(Arrived),
+    Archive(ReceivedArchive),
+    Newer(ReceivedArchive),
 }
 
 /// Response to [`encode_fetch_request`]: the archive is not available.
 pub(crate) const NOT_HERE: u8 = 0;
 /// Response: the archive follows.
-pub(crate) const THE_ARCHIVE: u8 = 1;
+pub(crate) const ARCHIVE_FOLLOWS: u8 = 1;
 /// Response: a snapshot that includes the entry's effect follows.
-pub(crate) const NEWER: u8 = 2;
+pub(crate) const SNAPSHOT_FOLLOWS: u8 = 2;
 
 /// The response to a server of another cluster.
 pub(crate) const REJECTED: u8 = 3;
 
 /// Length of the result of [`encode_fetch_request`].
-pub(crate) const WANTED_LEN: usize = ArchiveId::LEN + 8;
+pub(crate) const FETCH_REQUEST_LEN: usize = ArchiveId::LEN + 8;
 
 /// Encodes the request for an entry's archive: the archive ID, then the entry index as a u64.
-fn encode_wanted(id: &ArchiveId, entry: u64) -> Bytes {
+fn encode_fetch_request(id: &ArchiveId, entry: u64) -> Bytes {
     let mut out = id.encode().to_vec();
     out.put_u64(entry);
     out.into()
 }
 
 /// Decodes the result of [`encode_fetch_request`].
-pub(crate) fn decode_wanted(bytes: &[u8]) -> Option<(ArchiveId, u64)> {
+pub(crate) fn decode_fetch_request(bytes: &[u8]) -> Option<(ArchiveId, u64)> {
     let (id, entry) = bytes.split_at_checked(ArchiveId::LEN)?;
     Some((ArchiveId::decode(id)?, u64::from_be_bytes(entry.try_into().ok()?)))
 }
 
 /// Removes an archive unless `other` is the same file.
-fn remove(place: &ArchiveBytes, other: Option<&ArchiveBytes>) {
-    let ArchiveBytes::File(path) = place else { return };
+fn remove(location: &ArchiveBytes, other: Option<&ArchiveBytes>) {
+    let ArchiveBytes::File(path) = location else { return };
     if let Some(ArchiveBytes::File(other)) = other
         && other == path
     {
@@ -415,7 +420,7 @@ fn remove(place: &ArchiveBytes, other: Option<&ArchiveBytes>) {
 
 /// Returns the file name `<hash>-<size>-<term>-<entry>.archive`.
 fn name(id: &ArchiveId, term: u64, entry: u64) -> String {
-    format!("{}-{}-{term}-{entry}.{ENDING}", hex(&id.hash), id.size)
+    format!("{}-{}-{term}-{entry}.{EXTENSION}", hex(&id.hash), id.size)
 }
 
 fn parse_name(stem: &str) -> Option<(ArchiveId, u64, u64)> {
@@ -435,9 +440,9 @@ mod tests {
     use super::*;
     use crate::engine::log_id;
 
-    async fn kept(restores: &Restores, bytes: &[u8], term: u64) -> ArchiveId {
+    async fn store_archive(restores: &Restores, bytes: &[u8], term: u64) -> ArchiveId {
         let arrived = restores.receive(&mut &bytes[..]).await.unwrap();
-        restores.keep(arrived, term, 0).unwrap()
+        restores.persist(arrived, term, 0).unwrap()
     }
 
     #[tokio::test]
@@ -445,7 +450,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let open = || Arc::new(Restores::open(dir.path().to_owned()).unwrap());
         let restores = open();
-        let (first, second) = (kept(&restores, b"first", 3).await, kept(&restores, b"second", 3).await);
+        let (first, second) =
+            (store_archive(&restores, b"first", 3).await, store_archive(&restores, b"second", 3).await);
         restores.release(100, Some(log_id(3, 200)));
         assert!(restores.has(&first) && restores.has(&second), "the leader of the term may still write the entries");
         assert!(matches!(restores.obtain(first, 150).await.unwrap(), Obtained::Archive(_)));
@@ -461,10 +467,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_damaged_archive_is_noticed_and_removed() {
+    async fn corrupt_archive_is_detected_and_removed() {
         let dir = tempfile::tempdir().unwrap();
         let restores = Restores::open(dir.path().to_owned()).unwrap();
-        let id = kept(&restores, b"whole", 1).await;
+        let id = store_archive(&restores, b"whole", 1).await;
         assert!(restores.check(&id).unwrap());
         let Some(ArchiveBytes::File(path)) = restores.get(&id) else { panic!("it is in a file") };
         fs::write(path, b"whale").unwrap();
@@ -472,11 +478,11 @@ mod tests {
     }
 
     #[test]
-    fn what_identifies_an_archive_comes_back_as_it_was() {
+    fn archive_ids_round_trip() {
         let id = ArchiveId { hash: [0xa5; 32], size: 1 << 33 };
         assert_eq!(ArchiveId::decode(&id.encode()), Some(id));
         assert_eq!(ArchiveId::decode(&id.encode()[1..]), None);
-        assert_eq!(decode_wanted(&encode_wanted(&id, 7)), Some((id, 7)));
+        assert_eq!(decode_fetch_request(&encode_fetch_request(&id, 7)), Some((id, 7)));
         assert_eq!(parse_name(name(&id, 3, 9).strip_suffix(".archive").unwrap()), Some((id, 3, 9)));
         assert_eq!(parse_name("something-else"), None);
     }

@@ -2,7 +2,7 @@
 
 use super::codec::{Reader, Request, Response, get_vote};
 use super::identity::{Claim, Stamp};
-use super::restores::{self, NEWER, NOT_HERE, REJECTED, THE_ARCHIVE, WANTED_LEN};
+use super::restores::{self, ARCHIVE_FOLLOWS, FETCH_REQUEST_LEN, NOT_HERE, REJECTED, SNAPSHOT_FOLLOWS};
 use super::snapshots::{Position, StoredSnapshot};
 use super::{Peer, Raft};
 use bytes::Bytes;
@@ -19,15 +19,15 @@ impl Raft {
     pub fn handle(&self, request: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             let mut from = Reader(request);
-            let answered = match from.stamp().and_then(|stamp| Ok((stamp, Request::decode(from.0)?))) {
-                Ok((stamp, request)) => self.answer(stamp, request).await,
+            let result = match from.stamp().and_then(|stamp| Ok((stamp, Request::decode(from.0)?))) {
+                Ok((stamp, request)) => self.dispatch(stamp, request).await,
                 Err(error) => Err(error.to_string()),
             };
-            answered.unwrap_or_else(Response::Failed).encode()
+            result.unwrap_or_else(Response::Failed).encode()
         })
     }
 
-    async fn answer(&self, stamp: Option<Stamp>, request: Request) -> Result<Response, String> {
+    async fn dispatch(&self, stamp: Option<Stamp>, request: Request) -> Result<Response, String> {
         let engine = &self.0.engine;
         let lock = match request {
             // These two come from outside the cluster, and only affect a server without a log.
@@ -42,13 +42,13 @@ impl Raft {
             Request::Reserve => self.handle_reserve(stamp.ok_or("a reservation needs a sender")?.server),
             Request::Admit { nonce, cluster, fence } => self.handle_admit(nonce, cluster, fence).await,
             Request::Append(request) => {
-                let answer = engine.append_entries(request).await.map_err(|error| error.to_string())?;
-                if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                    self.heard();
+                let response = engine.append_entries(request).await.map_err(|error| error.to_string())?;
+                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                    self.record_leader_contact();
                     self.0.local.offer(stamp.and_then(|stamp| stamp.cluster));
                     self.note_log_progress();
                 }
-                match answer {
+                match response {
                     AppendEntriesResponse::Success => Response::Appended,
                     AppendEntriesResponse::PartialSuccess(id) => Response::AppendedUpTo(id),
                     AppendEntriesResponse::Conflict => Response::Conflict,
@@ -63,8 +63,8 @@ impl Raft {
                 Response::Failed("this server has not caught up since it was admitted".to_owned())
             }
             Request::Transfer(request) => {
-                let answer = engine.handle_transfer_leader(request).await.map_err(|error| error.to_string())?;
-                answer.map_err(|error| error.to_string())?;
+                let response = engine.handle_transfer_leader(request).await.map_err(|error| error.to_string())?;
+                response.map_err(|error| error.to_string())?;
                 Response::Transferring
             }
             Request::Hold { term, leader, archive } => {
@@ -83,37 +83,37 @@ impl Raft {
     /// archive that follows it.
     pub fn lend_archive(&self, mut request: Bytes) -> BoxFuture<'_, (Bytes, Option<File>)> {
         Box::pin(async move {
-            let stamp = Reader(request.split_off(WANTED_LEN.min(request.len()))).stamp();
+            let stamp = Reader(request.split_off(FETCH_REQUEST_LEN.min(request.len()))).stamp();
             if !stamp.is_ok_and(|stamp| stamp.is_none_or(|stamp| self.check_cluster(stamp).is_ok())) {
                 return (Bytes::from_static(&[REJECTED]), None);
             }
             let raft = self.clone();
             let found = tribune_env::spawn_blocking(move || {
-                let (id, entry) = restores::decode_wanted(&request)?;
+                let (id, entry) = restores::decode_fetch_request(&request)?;
                 if let Some(archive) = raft.0.restores.get(&id) {
-                    return Some((THE_ARCHIVE, archive.file().ok()?));
+                    return Some((ARCHIVE_FOLLOWS, archive.file().ok()?));
                 }
                 let newest = raft.0.snapshots.newest()?;
                 let at = Position::from_meta(&newest.meta).ok()?;
-                (at.applied.index >= entry).then_some((NEWER, newest.file().ok()?))
+                (at.applied.index >= entry).then_some((SNAPSHOT_FOLLOWS, newest.file().ok()?))
             });
             match found.await.ok().flatten() {
-                Some((answer, archive)) => (Bytes::copy_from_slice(&[answer]), Some(archive)),
+                Some((response, archive)) => (Bytes::copy_from_slice(&[response]), Some(archive)),
                 None => (Bytes::from_static(&[NOT_HERE]), None),
             }
         })
     }
 
-    fn heard(&self) {
-        *self.0.heard.lock() = Some(Instant::now());
+    fn record_leader_contact(&self) {
+        *self.0.leader_contact.lock() = Some(Instant::now());
         if self.0.elected.borrow().is_none() {
-            self.0.spoken.notify_one();
+            self.0.leader_contacted.notify_one();
         }
     }
 
     /// Serves another server's [`super::Transport::send_snapshot`]: stores the archive, verifies it, installs it.
     pub async fn handle_snapshot(&self, header: Bytes, archive: impl AsyncRead + Unpin) -> Bytes {
-        let answered = match self.install(header, archive).await {
+        let result = match self.install(header, archive).await {
             Ok(response) => response,
             Err(error) => {
                 tracing::error!(
@@ -121,10 +121,10 @@ impl Raft {
                     %error,
                     "failed to install a raft snapshot from the leader",
                 );
-                Response::Failed(error.text)
+                Response::Failed(error.message)
             }
         };
-        answered.encode()
+        result.encode()
     }
 
     async fn install(&self, header: Bytes, mut archive: impl AsyncRead + Unpin) -> Result<Response, Error> {
@@ -143,7 +143,7 @@ impl Raft {
                 break;
             }
             received.write_all(&buffer[..read])?;
-            self.heard();
+            self.record_leader_contact();
         }
         // An empty server may have been admitted to another cluster during the transfer.
         let _lock = match self.authorize(stamp, claim).await {
@@ -156,8 +156,8 @@ impl Raft {
             .map_err(|error| Error::new(error.to_string()))??;
         let at = Position::from_meta(&stored.meta).map_err(Error::new)?;
         let snapshot = openraft::storage::Snapshot { meta: at.snapshot_meta(), snapshot: stored };
-        let answer = self.0.engine.install_full_snapshot(vote, snapshot).await;
+        let response = self.0.engine.install_full_snapshot(vote, snapshot).await;
         self.note_log_progress();
-        Ok(Response::Snapshot(answer.map_err(|error| Error::new(error.to_string()))?.vote))
+        Ok(Response::Snapshot(response.map_err(|error| Error::new(error.to_string()))?.vote))
     }
 }

@@ -20,11 +20,11 @@ use uuid::Uuid;
 /// Number of snapshots retained on disk.
 const RETAINED: usize = 2;
 /// File extension of a complete snapshot.
-const ENDING: &str = "snap";
+const EXTENSION: &str = "snap";
 /// File extension of a snapshot that is being written or received.
 const TEMPORARY: &str = "tmp";
 /// Suffix added to the file name of a corrupt snapshot.
-const DAMAGED: &str = "damaged";
+const CORRUPT_SUFFIX: &str = "damaged";
 /// Initial offset between openraft's log positions, which start at 0, and Raft indexes, which start
 /// at 1.
 pub(crate) const FIRST_OFFSET: u64 = 1;
@@ -84,12 +84,12 @@ impl Position {
 
     /// Reverses [`Position::to_meta`].
     pub fn from_meta(meta: &Meta) -> Result<Position, String> {
-        let place = meta.log_position.clone().unwrap_or(LogPosition {
+        let position = meta.log_position.clone().unwrap_or(LogPosition {
             offset: FIRST_OFFSET,
             configuration_term: meta.term,
             joint: Vec::new(),
         });
-        let below = |index: u64| index.checked_sub(place.offset).ok_or("index below the beginning of the log");
+        let below = |index: u64| index.checked_sub(position.offset).ok_or("index below the beginning of the log");
         let uuid = |id: &str| Uuid::parse_str(id).map_err(|_| format!("server id {id:?} is not a UUID"));
         let mut nodes = BTreeMap::new();
         let mut voters = BTreeSet::new();
@@ -101,8 +101,8 @@ impl Position {
             }
         }
         let mut sets = vec![voters];
-        if !place.joint.is_empty() {
-            sets = place
+        if !position.joint.is_empty() {
+            sets = position
                 .joint
                 .iter()
                 .map(|set| set.iter().map(|id| uuid(id)).collect())
@@ -111,11 +111,11 @@ impl Position {
         let membership = Membership::new(sets, nodes).map_err(|error| error.to_string())?;
         let configured = match meta.configuration_index {
             0 => None,
-            index => Some(log_id(place.configuration_term, below(index)?)),
+            index => Some(log_id(position.configuration_term, below(index)?)),
         };
         Ok(Position {
             applied: log_id(meta.term, below(meta.index)?),
-            offset: place.offset,
+            offset: position.offset,
             membership: StoredMembership::new(configured, membership),
         })
     }
@@ -165,22 +165,22 @@ impl ArchiveBytes {
 #[derive(Clone, Debug)]
 pub(crate) struct StoredSnapshot {
     pub meta: Meta,
-    place: ArchiveBytes,
+    location: ArchiveBytes,
 }
 
 impl StoredSnapshot {
     /// Opens the archive for reading.
     pub fn open(&self) -> io::Result<Box<dyn Read + Send>> {
-        self.place.open()
+        self.location.open()
     }
 
     /// Opens the archive as a file.
     pub fn file(&self) -> io::Result<File> {
-        self.place.file()
+        self.location.file()
     }
 
     fn remove(self) {
-        if let ArchiveBytes::File(path) = &self.place
+        if let ArchiveBytes::File(path) = &self.location
             && let Err(error) = fs::remove_file(path)
         {
             tracing::warn!(
@@ -194,7 +194,7 @@ impl StoredSnapshot {
 
     /// Describes the snapshot's location for log and error messages.
     pub fn describe(&self) -> String {
-        match &self.place {
+        match &self.location {
             ArchiveBytes::File(path) => path.display().to_string(),
             ArchiveBytes::Memory(_) => format!("snapshot {} in memory", self.meta.id),
         }
@@ -213,7 +213,7 @@ fn unnamed_file(dir: &Path) -> io::Result<File> {
 pub(crate) struct Snapshots {
     dir: Option<PathBuf>,
     /// Oldest first.
-    kept: Arc<Mutex<Vec<StoredSnapshot>>>,
+    stored: Arc<Mutex<Vec<StoredSnapshot>>>,
 }
 
 impl Snapshots {
@@ -221,12 +221,12 @@ impl Snapshots {
     pub fn open(dir: PathBuf) -> Result<Snapshots, RaftError> {
         create_dir(&dir)?;
         remove_unfinished(&dir)?;
-        Ok(Snapshots { dir: Some(dir), kept: Arc::default() })
+        Ok(Snapshots { dir: Some(dir), stored: Arc::default() })
     }
 
     /// Stores snapshots in `stored`, which may have one from an earlier run.
-    pub fn in_memory(kept: Arc<Mutex<Vec<StoredSnapshot>>>) -> Snapshots {
-        Snapshots { dir: None, kept }
+    pub fn in_memory(stored: Arc<Mutex<Vec<StoredSnapshot>>>) -> Snapshots {
+        Snapshots { dir: None, stored }
     }
 
     /// Tries the snapshots on disk, newest first, until `restore` accepts one. A corrupt snapshot
@@ -240,7 +240,7 @@ impl Snapshots {
             newest.iter().try_for_each(restore).map_err(RaftError::Engine)?;
             return Ok(newest);
         };
-        let mut found: Vec<(u64, u64, u128, PathBuf)> = list(dir, ENDING)?
+        let mut found: Vec<(u64, u64, u128, PathBuf)> = list(dir, EXTENSION)?
             .into_iter()
             .filter_map(|path| {
                 parse_id(path.file_stem()?.to_str()?).map(|(term, index, millis)| (term, index, millis, path))
@@ -250,9 +250,9 @@ impl Snapshots {
         let mut newest = None;
         for (.., path) in found.into_iter().rev() {
             let usable = match read_meta(&path) {
-                Ok(meta) if newest.is_some() => Ok(StoredSnapshot { meta, place: ArchiveBytes::File(path.clone()) }),
+                Ok(meta) if newest.is_some() => Ok(StoredSnapshot { meta, location: ArchiveBytes::File(path.clone()) }),
                 Ok(meta) => {
-                    let snapshot = StoredSnapshot { meta, place: ArchiveBytes::File(path.clone()) };
+                    let snapshot = StoredSnapshot { meta, location: ArchiveBytes::File(path.clone()) };
                     restore(&snapshot).map(|()| snapshot)
                 }
                 Err(error) => Err(error),
@@ -260,10 +260,10 @@ impl Snapshots {
             match usable {
                 Ok(snapshot) => {
                     newest.get_or_insert_with(|| snapshot.clone());
-                    self.kept.lock().insert(0, snapshot);
+                    self.stored.lock().insert(0, snapshot);
                 }
                 Err(reason) => {
-                    let aside = path.with_extension(format!("{ENDING}.{DAMAGED}"));
+                    let aside = path.with_extension(format!("{EXTENSION}.{CORRUPT_SUFFIX}"));
                     tracing::error!(
                         target: "agent.server.raft",
                         path = %path.display(),
@@ -280,16 +280,16 @@ impl Snapshots {
 
     /// Returns the newest snapshot.
     pub fn newest(&self) -> Option<StoredSnapshot> {
-        self.kept.lock().last().cloned()
+        self.stored.lock().last().cloned()
     }
 
     /// Returns the oldest snapshot, from which on the log is needed, or `None` if fewer than
     /// [`RETAINED`] are on disk.
     pub fn oldest_retained(&self) -> Option<StoredSnapshot> {
-        let kept = self.kept.lock();
+        let stored = self.stored.lock();
         match &self.dir {
-            Some(_) if kept.len() < RETAINED => None,
-            _ => kept.first().cloned(),
+            Some(_) if stored.len() < RETAINED => None,
+            _ => stored.first().cloned(),
         }
     }
 
@@ -302,13 +302,13 @@ impl Snapshots {
         let Some(dir) = &self.dir else {
             let bytes = archive::write(io::Cursor::new(Vec::new()), &mut meta, state)?.into_inner();
             read_back(&bytes[..])?;
-            return Ok(self.keep(StoredSnapshot { meta, place: ArchiveBytes::Memory(bytes.into()) }));
+            return Ok(self.insert(StoredSnapshot { meta, location: ArchiveBytes::Memory(bytes.into()) }));
         };
         let incoming = Incoming::new(dir, &meta.id)?;
         archive::write(&incoming.file, &mut meta, state)?;
         read_back(File::open(&incoming.path)?)?;
-        let place = incoming.keep_as(&format!("{}.{ENDING}", meta.id))?;
-        Ok(self.keep(StoredSnapshot { meta, place }))
+        let location = incoming.persist_as(&format!("{}.{EXTENSION}", meta.id))?;
+        Ok(self.insert(StoredSnapshot { meta, location }))
     }
 
     /// Creates the destination for a snapshot that another server sends.
@@ -319,27 +319,27 @@ impl Snapshots {
     /// Verifies and stores a received snapshot.
     pub fn finish(&self, received: Receiving) -> io::Result<StoredSnapshot> {
         let meta = archive::verify(received.open()?)?;
-        let place = received.keep_as(&format!("{}.{ENDING}", meta.id))?;
-        Ok(self.keep(StoredSnapshot { meta, place }))
+        let location = received.persist_as(&format!("{}.{EXTENSION}", meta.id))?;
+        Ok(self.insert(StoredSnapshot { meta, location }))
     }
 
     /// Removes all but the newest snapshot to free disk space. The caller must not rely on the
     /// older ones afterwards.
     pub fn drop_older(&self) {
-        let mut kept = self.kept.lock();
-        while kept.len() > 1 {
-            kept.remove(0).remove();
+        let mut stored = self.stored.lock();
+        while stored.len() > 1 {
+            stored.remove(0).remove();
         }
     }
 
-    fn keep(&self, snapshot: StoredSnapshot) -> StoredSnapshot {
-        let mut kept = self.kept.lock();
-        kept.retain(|other| other.meta.id != snapshot.meta.id);
-        kept.push(snapshot.clone());
-        kept.sort_by_key(|snapshot| parse_id(&snapshot.meta.id));
+    fn insert(&self, snapshot: StoredSnapshot) -> StoredSnapshot {
+        let mut stored = self.stored.lock();
+        stored.retain(|other| other.meta.id != snapshot.meta.id);
+        stored.push(snapshot.clone());
+        stored.sort_by_key(|snapshot| parse_id(&snapshot.meta.id));
         let retained = if self.dir.is_some() { RETAINED } else { 1 };
-        while kept.len() > retained {
-            kept.remove(0).remove();
+        while stored.len() > retained {
+            stored.remove(0).remove();
         }
         snapshot
     }
@@ -388,9 +388,9 @@ impl Receiving {
     }
 
     /// Makes the archive durable under its final name.
-    pub fn keep_as(self, name: &str) -> io::Result<ArchiveBytes> {
+    pub fn persist_as(self, name: &str) -> io::Result<ArchiveBytes> {
         match self {
-            Receiving::File(incoming) => incoming.keep_as(name),
+            Receiving::File(incoming) => incoming.persist_as(name),
             Receiving::Memory(bytes) => Ok(ArchiveBytes::Memory(bytes.into())),
         }
     }
@@ -424,7 +424,7 @@ impl Incoming {
     }
 
     /// Syncs the file and renames it to `name`.
-    fn keep_as(mut self, name: &str) -> io::Result<ArchiveBytes> {
+    fn persist_as(mut self, name: &str) -> io::Result<ArchiveBytes> {
         sync::all(&self.file)?;
         let path = self.path.with_file_name(name);
         fs::rename(&self.path, &path)?;
@@ -458,11 +458,11 @@ pub(crate) fn remove_unfinished(dir: &Path) -> Result<(), RaftError> {
 }
 
 /// Lists the files in `dir` with the given extension.
-pub(crate) fn list(dir: &Path, ending: &str) -> Result<Vec<PathBuf>, RaftError> {
+pub(crate) fn list(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, RaftError> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(dir).map_err(|error| RaftError::access(dir, error))? {
         let path = entry.map_err(|error| RaftError::access(dir, error))?.path();
-        if path.extension().is_some_and(|found| found == ending) {
+        if path.extension().is_some_and(|found| found == extension) {
             paths.push(path);
         }
     }

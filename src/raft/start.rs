@@ -11,10 +11,10 @@ use super::log::disk::{DiskLog, create_dir};
 use super::machine::{Machine, Progress};
 use super::net::{Network, Transport};
 use super::peers::Peers;
-use super::restores::{ArchiveId, Others, Restores};
+use super::restores::{ArchiveId, PeerAccess, Restores};
 use super::snapshots::{Position, Snapshots};
 use super::{
-    Inner, Peer, Raft, RaftConfig, RaftError, admission, clock, confirmations, duties, only_voter, proposals, recovery,
+    Inner, Peer, Raft, RaftConfig, RaftError, admission, background, clock, only_voter, proposals, read_index, recovery,
 };
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Config, RaftLogReader, SnapshotPolicy};
@@ -34,16 +34,16 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 /// Range of the randomized election timeout at multiplier 1. An election starts after this timeout
 /// plus its maximum, during which followers grant no votes. The total of 0.7 to 0.9 s is slightly
 /// below Consul's 1 s, because heartbeats do not queue behind entries here.
-const ELECTION: (Duration, Duration) = (Duration::from_millis(250), Duration::from_millis(450));
+const ELECTION_TIMEOUT: (Duration, Duration) = (Duration::from_millis(250), Duration::from_millis(450));
 /// The leader lease at multiplier 1: how long a leader may serve reads after a quorum acknowledged
 /// it. It is shorter than the time during which followers grant no votes.
 const LEASE: Duration = Duration::from_millis(400);
 /// Maximum number of entries in one `AppendEntries` request.
 const MESSAGE_ENTRIES: u64 = 1024;
 /// Number of entries read per batch when scanning the log.
-const SCANNED: u64 = 1024;
+const SCAN_BATCH: u64 = 1024;
 /// Timeout for sending a snapshot.
-const SNAPSHOT_LIMIT: Duration = Duration::from_secs(600);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Age reported for a stored state whose age is unknown: above any practical `max_stale`, but below the DNS default.
 const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -54,7 +54,7 @@ impl RaftConfig {
 
     /// Returns the maximum time without leader contact before an election starts.
     pub(crate) fn election_limit(&self) -> Duration {
-        ELECTION.1 * 2 * self.factor()
+        ELECTION_TIMEOUT.1 * 2 * self.factor()
     }
 
     /// Returns the duration of the leader lease.
@@ -68,9 +68,9 @@ impl RaftConfig {
             cluster_name: "tribune".into(),
             heartbeat_interval: HEARTBEAT.as_millis() as u64,
             heartbeat_min_interval: None,
-            election_timeout_min: millis(ELECTION.0),
-            election_timeout_max: millis(ELECTION.1),
-            install_snapshot_timeout: SNAPSHOT_LIMIT.as_millis() as u64,
+            election_timeout_min: millis(ELECTION_TIMEOUT.0),
+            election_timeout_max: millis(ELECTION_TIMEOUT.1),
+            install_snapshot_timeout: SNAPSHOT_TIMEOUT.as_millis() as u64,
             max_payload_entries: MESSAGE_ENTRIES,
             replication_lag_threshold: self.snapshots.trailing_logs.max(1),
             // Snapshots and purges are scheduled in `background`.
@@ -138,7 +138,7 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
         // A corrupt archive decompresses to garbage before its checksum is reached, so prefer the
         // checksum error.
         restored.map_err(|error| match snapshot.open().map(archive::verify) {
-            Ok(Err(damage)) => damage.to_string(),
+            Ok(Err(corruption)) => corruption.to_string(),
             _ => error,
         })
     })?;
@@ -184,7 +184,7 @@ impl Opened {
     pub async fn look_ahead(&mut self, mut next: u64) -> io::Result<Ahead> {
         let mut ahead = Ahead::default();
         loop {
-            let entries = self.log.try_get_log_entries(next..next + SCANNED).await?;
+            let entries = self.log.try_get_log_entries(next..next + SCAN_BATCH).await?;
             for Entry { log_id, payload } in &entries {
                 match payload {
                     Payload::Membership(membership) => {
@@ -213,7 +213,7 @@ impl Opened {
     /// committed again.
     ///
     /// Returns the age of the resulting state, or `None` if this server has not yet received a state that it may serve.
-    async fn settle_committed(&mut self, id: Uuid) -> io::Result<Option<Duration>> {
+    async fn init_commit_index(&mut self, id: Uuid) -> io::Result<Option<Duration>> {
         let (applied, membership) = self.machine.applied_state().await?;
         let ahead = self.look_ahead(applied.map_or(0, |applied| applied.index + 1)).await?;
         let mut committed = self.log.read_committed().await?;
@@ -250,7 +250,7 @@ pub(crate) async fn start(
     if let Some(dir) = &config.data_dir {
         recovery::recover(&dir.join("raft"), &mut opened, id, &config.address).await?;
     }
-    let stored_age = opened.settle_committed(id).await.map_err(|error| RaftError::Engine(error.to_string()))?;
+    let stored_age = opened.init_commit_index(id).await.map_err(|error| RaftError::Engine(error.to_string()))?;
     let Opened { log, snapshots, machine, restores, progress, .. } = opened;
     let prepared = machine.prepared();
     let local = Arc::new(LocalIdentity::new(id, log.identity(), log.last()));
@@ -258,12 +258,17 @@ pub(crate) async fn start(
     let engine_config = Arc::new(engine_config);
     let peers = Arc::new(Peers::new(transport, local.clone()));
     let transport: Arc<dyn Transport> = peers.clone();
-    let refused = |error: &dyn std::fmt::Display| RaftError::Engine(format!("failed to start raft: {error}"));
+    let start_error = |error: &dyn std::fmt::Display| RaftError::Engine(format!("failed to start raft: {error}"));
     let starting = openraft::Raft::new(id, engine_config, Network(peers.clone()), log.clone(), machine);
     let seed = tribune_env::rng().random();
-    let engine = Runtime::scope(seed, starting).await.map_err(|error| refused(&error))?;
+    let engine = Runtime::scope(seed, starting).await.map_err(|error| start_error(&error))?;
     let stop = watch::Sender::new(false);
-    restores.connect(Others { transport: transport.clone(), metrics: engine.metrics(), id, stop: stop.subscribe() });
+    restores.connect(PeerAccess {
+        transport: transport.clone(),
+        metrics: engine.metrics(),
+        id,
+        stop: stop.subscribe(),
+    });
     let (proposals, proposed) = mpsc::unbounded_channel();
     let (confirmations, unconfirmed) = mpsc::unbounded_channel();
     let raft = Raft(Arc::new(Inner {
@@ -271,7 +276,7 @@ pub(crate) async fn start(
         engine,
         id,
         proposals,
-        confirmations,
+        read_index: confirmations,
         log,
         progress,
         snapshots,
@@ -281,10 +286,10 @@ pub(crate) async fn start(
         local,
         peers,
         elected: watch::Sender::new(None),
-        spoken: tokio::sync::Notify::new(),
-        given_up: 0.into(),
+        leader_contacted: tokio::sync::Notify::new(),
+        transfer_term: 0.into(),
         changing: tokio::sync::Mutex::new(()),
-        heard: Mutex::new(None),
+        leader_contact: Mutex::new(None),
         stored_age: stored_age.map(|age| (age, Instant::now())),
         failure: watch::Sender::new(None),
         transport,
@@ -296,16 +301,16 @@ pub(crate) async fn start(
     }));
     tokio::spawn(clock::run(raft.clone()));
     tokio::spawn(proposals::run(raft.clone(), proposed));
-    tokio::spawn(confirmations::run(raft.clone(), unconfirmed));
-    duties::start(&raft);
+    tokio::spawn(read_index::run(raft.clone(), unconfirmed));
+    background::start(&raft);
     raft.note_log_progress();
     tokio::spawn(admission::run(raft.clone()));
-    let initialized = raft.0.engine.is_initialized().await.map_err(|error| refused(&error))?;
+    let initialized = raft.0.engine.is_initialized().await.map_err(|error| start_error(&error))?;
     if !initialized && raft.0.config.bootstrap {
         let own = Peer { id: raft.id(), address: raft.0.config.address.clone(), voter: true };
-        raft.bootstrap(&[own]).await.map_err(|error| refused(&error))?;
+        raft.bootstrap(&[own]).await.map_err(|error| start_error(&error))?;
     } else if !raft.0.local.is_behind_fence() && raft.metrics(|metrics| only_voter(&metrics.membership_config, id)) {
-        raft.0.engine.trigger().elect(false).await.map_err(|error| refused(&error))?;
+        raft.0.engine.trigger().elect(false).await.map_err(|error| start_error(&error))?;
     }
     Ok(raft)
 }

@@ -14,7 +14,7 @@ use tribune_types::{DirEntry, KvOp, KvRequest};
 mod admission;
 
 /// Timeout for every wait. Only a failing test reaches it.
-const LIMIT: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn set(key: &str, value: &str) -> Command {
     let dir_ent = DirEntry { key: key.into(), value: value.into(), ..DirEntry::default() };
@@ -32,7 +32,7 @@ fn value(store: &Store, key: &str) -> Option<String> {
 
 /// Polls every few milliseconds until `holds` returns true.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waited = timeout(LIMIT, async {
+    let waited = timeout(TEST_TIMEOUT, async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -70,9 +70,9 @@ struct Wire(Arc<Switch>, String);
 impl Wire {
     fn other(&self, to: &Peer) -> std::io::Result<Raft> {
         let isolated = self.0.isolated.lock();
-        let there = self.0.servers.lock().get(&to.id).cloned();
-        match there {
-            Some(there) if !isolated.contains(&to.id) && !isolated.contains(&self.1) => Ok(there),
+        let target = self.0.servers.lock().get(&to.id).cloned();
+        match target {
+            Some(target) if !isolated.contains(&to.id) && !isolated.contains(&self.1) => Ok(target),
             _ => Err(std::io::ErrorKind::NotConnected.into()),
         }
     }
@@ -81,8 +81,8 @@ impl Wire {
 #[async_trait]
 impl Transport for Wire {
     async fn call(&self, to: &Peer, request: Bytes) -> std::io::Result<Bytes> {
-        let answer = self.other(to)?.handle(request).await;
-        self.other(to).map(|_| answer)
+        let response = self.other(to)?.handle(request).await;
+        self.other(to).map(|_| response)
     }
 
     async fn send_snapshot(&self, to: &Peer, header: Bytes, archive: File) -> std::io::Result<Bytes> {
@@ -90,9 +90,9 @@ impl Transport for Wire {
     }
 
     async fn fetch_archive(&self, from: &Peer, request: Bytes) -> std::io::Result<(Bytes, LentArchive)> {
-        let (answer, archive) = self.other(from)?.lend_archive(request).await;
+        let (response, archive) = self.other(from)?.lend_archive(request).await;
         Ok((
-            answer,
+            response,
             match archive {
                 Some(archive) => Box::new(tokio::fs::File::from_std(archive)),
                 None => Box::new(tokio::io::empty()),
@@ -169,7 +169,7 @@ impl Cluster {
 }
 
 #[tokio::test]
-async fn a_lone_server_leads_at_once_and_indexes_begin_at_one() {
+async fn single_server_leads_immediately_and_indexes_start_at_one() {
     let (raft, store) = alone(None).await;
     assert_eq!(raft.propose(set("a", "1")).await.unwrap(), Outcome::Bool(true));
     assert!(raft.is_leader() && raft.has_lease());
@@ -233,7 +233,7 @@ async fn stats_have_the_keys_that_tools_read() {
 }
 
 #[tokio::test]
-async fn concurrent_proposals_are_applied_each_once_with_an_index_of_its_own() {
+async fn concurrent_proposals_are_applied_once_with_distinct_indexes() {
     let dir = tempfile::tempdir().unwrap();
     let (raft, store) = alone(Some(dir.path())).await;
     let writers = (0..200).map(|n| {
@@ -247,7 +247,7 @@ async fn concurrent_proposals_are_applied_each_once_with_an_index_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_server_comes_back_with_what_it_acknowledged() {
+async fn acknowledged_writes_survive_restart() {
     let dir = tempfile::tempdir().unwrap();
     let (raft, _) = alone(Some(dir.path())).await;
     for n in 0..30 {
@@ -300,7 +300,7 @@ fn run_child_and_kill(dir: &Path, restore: bool, enough: usize) -> String {
     if restore {
         command.env("TRIBUNE_CRASH_RESTORE", "1");
     }
-    let starting = tribune_process::starting();
+    let starting = tribune_process::spawn_guard();
     let mut child = command.spawn().unwrap();
     drop(starting);
     let mut acks = BufReader::new(child.stdout.take().unwrap())
@@ -352,8 +352,8 @@ async fn three_servers_replicate_and_outlive_their_leader() {
     cluster.write(first, "a", "1").await;
     cluster.everywhere("a", "1").await;
     let follower = (first + 1) % 3;
-    let refused = cluster.members[follower].raft.propose(set("a", "2")).await;
-    assert_eq!(refused.unwrap_err(), Error::no_leader());
+    let rejected = cluster.members[follower].raft.propose(set("a", "2")).await;
+    assert_eq!(rejected.unwrap_err(), Error::no_leader());
     assert_eq!(cluster.members[follower].raft.leader().unwrap().id, cluster.id(first));
     assert!(cluster.members[follower].raft.last_contact().is_some());
     assert!(cluster.members[first].raft.has_lease() && !cluster.members[follower].raft.has_lease());
@@ -374,7 +374,7 @@ async fn an_isolated_leader_stops_leading_and_follows_when_it_is_back() {
     let mut leadership = cluster.members[first].raft.leadership();
     leadership.wait_for(|leads| *leads).await.unwrap();
     cluster.switch.isolated.lock().insert(cluster.id(first));
-    let lost = timeout(LIMIT, leadership.wait_for(|leads| !*leads)).await;
+    let lost = timeout(TEST_TIMEOUT, leadership.wait_for(|leads| !*leads)).await;
     lost.expect("it notices").unwrap();
     assert!(!cluster.members[first].raft.has_lease());
     assert_eq!(cluster.members[first].raft.leader(), None);
@@ -387,7 +387,7 @@ async fn an_isolated_leader_stops_leading_and_follows_when_it_is_back() {
 }
 
 #[tokio::test]
-async fn each_write_of_a_group_gets_its_own_outcome_also_when_others_go_away() {
+async fn batched_writes_get_own_outcomes_despite_cancellations() {
     let (raft, store) = alone(None).await;
     // More writes than fit in one batch. Every third one uses a CAS index that does not match.
     let write = |number: u64| {
@@ -407,7 +407,7 @@ async fn each_write_of_a_group_gets_its_own_outcome_also_when_others_go_away() {
 }
 
 #[tokio::test]
-async fn a_leader_without_a_quorum_tells_writes_in_its_log_from_those_behind_them_and_confirms_nothing() {
+async fn leader_without_quorum_fails_logged_and_queued_writes_and_reads() {
     let cluster = Cluster::start().await;
     let first = cluster.leader(&[]).await;
     let raft = &cluster.members[first].raft;
@@ -419,7 +419,7 @@ async fn a_leader_without_a_quorum_tells_writes_in_its_log_from_those_behind_the
         raft.propose(set("behind", "1")).await
     };
     let (logged, behind, read) = tokio::join!(raft.propose(set("logged", "1")), behind, raft.verify_leader());
-    assert_eq!(logged.unwrap_err().text, LEADERSHIP_LOST);
+    assert_eq!(logged.unwrap_err().message, LEADERSHIP_LOST);
     assert_eq!((behind.unwrap_err(), read.unwrap_err()), (Error::no_leader(), Error::no_leader()));
     assert_eq!(raft.last_log_index(), last + 1);
 }
@@ -431,7 +431,7 @@ async fn leadership_can_be_handed_over() {
     let target = (first + 1) % 3;
     let unknown = Uuid::from_u128(99).to_string();
     let raft = &cluster.members[first].raft;
-    assert_eq!(raft.transfer_leader(Some(&unknown)).await.unwrap_err().text, "cannot find peer");
+    assert_eq!(raft.transfer_leader(Some(&unknown)).await.unwrap_err().message, "cannot find peer");
     cluster.write(first, "a", "1").await;
     raft.transfer_leader(Some(&cluster.id(target))).await.unwrap();
     until("the target leads", || cluster.members[target].raft.is_leader()).await;
@@ -440,7 +440,7 @@ async fn leadership_can_be_handed_over() {
 }
 
 #[tokio::test]
-async fn a_term_that_was_given_up_has_no_lease_any_more() {
+async fn leadership_transfer_revokes_the_lease() {
     let cluster = Cluster::start().await;
     let first = cluster.leader(&[]).await;
     let target = (first + 1) % 3;
@@ -455,15 +455,15 @@ async fn a_term_that_was_given_up_has_no_lease_any_more() {
         async move { raft.transfer_leader(Some(&target)).await }
     });
     until("no lease", || !raft.has_lease()).await;
-    let mut looks = 0;
+    let mut checks = 0;
     while raft.term() == term {
         assert!(!raft.has_lease() || raft.term() > term);
-        looks += 1;
+        checks += 1;
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    assert!(looks > 0);
-    let told = handing.await.unwrap().unwrap_err().text;
-    assert!(["leadership went to another server", "leadership was not taken over"].contains(&&*told), "{told}");
+    assert!(checks > 0);
+    let message = handing.await.unwrap().unwrap_err().message;
+    assert!(["leadership went to another server", "leadership was not taken over"].contains(&&*message), "{message}");
     let next = cluster.leader(&[target]).await;
     cluster.write(next, "a", "2").await;
     until("a lease in the next term", || cluster.members[next].raft.has_lease()).await;
@@ -479,7 +479,7 @@ async fn a_server_that_lags_behind_the_log_receives_a_snapshot() {
         for n in 0..40 {
             cluster.write(leader, &format!("k{n}"), &round.to_string()).await;
         }
-        duties::snapshot_and_purge(&cluster.members[leader].raft.0).await;
+        background::snapshot_and_purge(&cluster.members[leader].raft.0).await;
     }
     let log = cluster.members[leader].raft.0.log.clone();
     until("the log was purged", || log.first_index() > 60).await;
@@ -522,13 +522,13 @@ async fn servers_join_and_are_removed() {
     raft.remove_peer(&id).await.unwrap();
     assert_eq!(raft.configuration().1.len(), 3);
     assert_eq!(
-        raft.remove_peer(&id).await.unwrap_err().text,
+        raft.remove_peer(&id).await.unwrap_err().message,
         format!("id {id:?} was not found in the Raft configuration")
     );
 }
 
 #[tokio::test]
-async fn a_restore_replaces_the_state_of_every_server_and_continues_above_the_archive() {
+async fn restore_replaces_state_everywhere_and_raises_the_index() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader(&[]).await;
     cluster.write(leader, "before", "1").await;
@@ -602,7 +602,7 @@ async fn a_server_without_the_archive_of_a_restore_fetches_it() {
 }
 
 #[tokio::test]
-async fn a_snapshot_stands_in_for_an_archive_that_is_gone_everywhere() {
+async fn snapshot_replaces_an_archive_that_all_peers_deleted() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader(&[]).await;
     let (late, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -617,7 +617,7 @@ async fn a_snapshot_stands_in_for_an_archive_that_is_gone_everywhere() {
     until("the other has all", || value(&cluster.members[other].store, "n").as_deref() == Some("19")).await;
     for at in [leader, other] {
         let inner = &cluster.members[at].raft.0;
-        assert!(duties::make_room(inner).await);
+        assert!(background::reclaim_disk_space(inner).await);
         until("the log was purged", || inner.log.first_index() > 20).await;
         inner.restores.release(inner.log.first_index(), inner.metrics.borrow_watched().last_applied);
         assert_eq!(std::fs::read_dir(cluster.members[at].dir.path().join("raft/restores")).unwrap().count(), 0);
@@ -660,15 +660,15 @@ async fn a_restore_that_no_majority_can_store_changes_nothing() {
         std::fs::write(dir, "").unwrap();
     }
     let archive = tokio::fs::File::open(recorded_archive()).await.unwrap();
-    let refused = cluster.members[leader].raft.restore_snapshot(archive).await.unwrap_err().text;
-    assert!(refused.contains("no majority of the servers could store the archive: server "), "{refused}");
+    let rejected = cluster.members[leader].raft.restore_snapshot(archive).await.unwrap_err().message;
+    assert!(rejected.contains("no majority of the servers could store the archive: server "), "{rejected}");
     cluster.write(leader, "b", "1").await;
     cluster.everywhere("b", "1").await;
     assert_eq!(value(&cluster.members[leader].store, "a").as_deref(), Some("1"));
 }
 
 #[tokio::test]
-async fn a_leader_tells_how_long_others_were_silent_and_nothing_of_itself() {
+async fn peer_contacts_exclude_the_leader() {
     let (raft, _) = alone(None).await;
     raft.propose(set("a", "1")).await.unwrap();
     assert_eq!(raft.peer_contacts(), BTreeMap::new());
@@ -688,7 +688,7 @@ async fn a_broken_archive_changes_nothing() {
     let path = dir.path().join("archive");
     std::fs::write(&path, b"nonsense that is long enough").unwrap();
     assert_eq!(
-        raft.restore_snapshot(tokio::fs::File::open(&path).await.unwrap()).await.unwrap_err().text,
+        raft.restore_snapshot(tokio::fs::File::open(&path).await.unwrap()).await.unwrap_err().message,
         "failed to decompress snapshot: gzip: invalid header"
     );
     let middle = bytes.len() / 2;
@@ -699,7 +699,7 @@ async fn a_broken_archive_changes_nothing() {
 }
 
 #[tokio::test]
-async fn other_rules_for_snapshots_hold_at_once() {
+async fn reloaded_snapshot_settings_apply_immediately() {
     let (raft, _store) = alone(None).await;
     let write = async |count: u32| {
         for n in 0..count {
@@ -721,14 +721,14 @@ async fn other_rules_for_snapshots_hold_at_once() {
 }
 
 #[tokio::test]
-async fn a_damaged_snapshot_is_put_aside_and_the_older_one_used() {
+async fn corrupt_snapshot_is_renamed_and_older_one_used() {
     let dir = tempfile::tempdir().unwrap();
     let (raft, _) = alone(Some(dir.path())).await;
     for round in 0..3 {
         for n in 0..50 {
             raft.propose(set(&format!("k{n}"), &round.to_string())).await.unwrap();
         }
-        duties::snapshot_and_purge(&raft.0).await;
+        background::snapshot_and_purge(&raft.0).await;
     }
     until("the log was purged", || raft.0.log.first_index() > 0).await;
     raft.shutdown().await;
@@ -745,10 +745,10 @@ async fn a_damaged_snapshot_is_put_aside_and_the_older_one_used() {
     let older = raft.0.snapshots.newest().unwrap().describe();
     drop(raft);
     std::fs::write(&older, b"").unwrap();
-    let refused =
+    let rejected =
         Raft::start(config(1, Some(dir.path())), Arc::new(Store::new())).await.err().expect("no state any more");
-    assert!(refused.to_string().contains("no usable snapshot reaches raft entry"), "{refused}");
-    assert!(refused.to_string().contains("raft/snapshots"), "{refused}");
+    assert!(rejected.to_string().contains("no usable snapshot reaches raft entry"), "{rejected}");
+    assert!(rejected.to_string().contains("raft/snapshots"), "{rejected}");
 }
 
 #[tokio::test]
@@ -768,11 +768,11 @@ async fn a_snapshot_under_a_temporary_name_does_not_count() {
 }
 
 #[tokio::test]
-async fn nothing_unreadable_enters_the_log_and_what_is_there_is_passed_over() {
+async fn undecodable_commands_are_rejected_or_skipped() {
     let dir = tempfile::tempdir().unwrap();
     let (raft, _) = alone(Some(dir.path())).await;
-    let refused = raft.propose(set("large", &"x".repeat(33 << 20))).await.unwrap_err();
-    assert_eq!(refused, Error::bad_request("Request cannot be stored: longer than 33554432 bytes"));
+    let rejected = raft.propose(set("large", &"x".repeat(33 << 20))).await.unwrap_err();
+    assert_eq!(rejected, Error::bad_request("Request cannot be stored: longer than 33554432 bytes"));
     raft.propose(set("a", "1")).await.unwrap();
     // Entries from a version that did not validate commands.
     for entry in [&[][..], &[0, 0x91], &[2, 0x81]] {
@@ -803,8 +803,8 @@ async fn peers_json_gives_a_server_a_new_configuration() {
     drop(raft);
     let peers = dir.path().join("raft/peers.json");
     std::fs::write(&peers, "[{\"id\":\"nonsense\",\"address\":\"127.0.0.1:8300\"}]").unwrap();
-    let refused = Raft::start(config(1, Some(dir.path())), Arc::new(Store::new())).await.err().expect("a bad file");
-    assert!(refused.to_string().starts_with("recovery failed to parse peers.json: "), "{refused}");
+    let rejected = Raft::start(config(1, Some(dir.path())), Arc::new(Store::new())).await.err().expect("a bad file");
+    assert!(rejected.to_string().starts_with("recovery failed to parse peers.json: "), "{rejected}");
 
     let id = Uuid::from_u128(1);
     std::fs::write(&peers, format!("[{{\"id\":\"{id}\",\"address\":\"127.0.0.1:8300\",\"non_voter\":false}}]"))
@@ -830,7 +830,7 @@ async fn a_server_stops_at_a_cluster_version_that_it_does_not_support() {
     let (raft, _) = alone(Some(dir.path())).await;
     // The leader never proposes this. It simulates an entry from a newer leader.
     assert!(raft.propose(Command::ClusterVersion(99)).await.is_err());
-    let reason = timeout(LIMIT, raft.failure()).await.unwrap();
+    let reason = timeout(TEST_TIMEOUT, raft.failure()).await.unwrap();
     assert!(reason.contains("the cluster is at version 99, but this server supports"), "{reason}");
     raft.shutdown().await;
     let error = Raft::start(config(1, Some(dir.path())), Arc::new(Store::new())).await.err().unwrap().to_string();

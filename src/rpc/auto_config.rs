@@ -214,10 +214,10 @@ pub struct Root {
     pub external_trust_domain: String,
     #[prost(message, optional, tag = "6")]
     #[serde(with = "moment")]
-    pub not_before: Option<Moment>,
+    pub not_before: Option<ProtoTimestamp>,
     #[prost(message, optional, tag = "7")]
     #[serde(with = "moment")]
-    pub not_after: Option<Moment>,
+    pub not_after: Option<ProtoTimestamp>,
     #[prost(string, tag = "8")]
     pub root_cert: String,
     #[prost(string, repeated, tag = "9")]
@@ -226,7 +226,7 @@ pub struct Root {
     pub active: bool,
     #[prost(message, optional, tag = "13")]
     #[serde(with = "moment")]
-    pub rotated_out_at: Option<Moment>,
+    pub rotated_out_at: Option<ProtoTimestamp>,
     #[prost(string, tag = "14")]
     pub private_key_type: String,
     #[prost(int32, tag = "15")]
@@ -256,10 +256,10 @@ pub struct IssuedCert {
     pub agent_uri: String,
     #[prost(message, optional, tag = "8")]
     #[serde(with = "moment")]
-    pub valid_after: Option<Moment>,
+    pub valid_after: Option<ProtoTimestamp>,
     #[prost(message, optional, tag = "9")]
     #[serde(with = "moment")]
-    pub valid_before: Option<Moment>,
+    pub valid_before: Option<ProtoTimestamp>,
     #[prost(message, optional, tag = "11")]
     pub raft_index: Option<RaftIndex>,
 }
@@ -277,7 +277,7 @@ pub struct RaftIndex {
 
 /// A protobuf `Timestamp`: time since the Unix epoch.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub struct Moment {
+pub struct ProtoTimestamp {
     #[prost(int64, tag = "1")]
     pub seconds: i64,
     #[prost(int32, tag = "2")]
@@ -314,28 +314,28 @@ mod text {
 
 /// Serializes timestamps as RFC 3339.
 mod moment {
-    use super::{Instant, Moment};
+    use super::{Instant, ProtoTimestamp};
     use serde::de::{Deserializer, Error};
     use serde::{Deserialize, Serialize, Serializer};
 
-    pub fn serialize<S: Serializer>(moment: &Option<Moment>, serializer: S) -> Result<S::Ok, S::Error> {
+    pub fn serialize<S: Serializer>(moment: &Option<ProtoTimestamp>, serializer: S) -> Result<S::Ok, S::Error> {
         moment.map(|moment| Instant::from(moment).to_string()).serialize(serializer)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Moment>, D::Error> {
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<ProtoTimestamp>, D::Error> {
         let text = Option::<String>::deserialize(deserializer)?;
-        text.map(|text| text.parse::<Instant>().map(Moment::from)).transpose().map_err(D::Error::custom)
+        text.map(|text| text.parse::<Instant>().map(ProtoTimestamp::from)).transpose().map_err(D::Error::custom)
     }
 }
 
-impl From<Instant> for Moment {
-    fn from(instant: Instant) -> Moment {
-        Moment { seconds: instant.unix(), nanos: 0 }
+impl From<Instant> for ProtoTimestamp {
+    fn from(instant: Instant) -> ProtoTimestamp {
+        ProtoTimestamp { seconds: instant.unix(), nanos: 0 }
     }
 }
 
-impl From<Moment> for Instant {
-    fn from(moment: Moment) -> Instant {
+impl From<ProtoTimestamp> for Instant {
+    fn from(moment: ProtoTimestamp) -> Instant {
         Instant::from_unix(moment.seconds)
     }
 }
@@ -367,7 +367,7 @@ impl From<&CaRoot> for Root {
 
 impl From<&Root> for CaRoot {
     fn from(root: &Root) -> CaRoot {
-        let instant = |moment: Option<Moment>| moment.map(Instant::from).unwrap_or_default();
+        let instant = |moment: Option<ProtoTimestamp>| moment.map(Instant::from).unwrap_or_default();
         let index = root.raft_index.unwrap_or_default();
         CaRoot {
             id: root.id.clone(),
@@ -427,7 +427,7 @@ impl From<&OwnCert> for IssuedCert {
 
 impl From<&IssuedCert> for OwnCert {
     fn from(cert: &IssuedCert) -> OwnCert {
-        let instant = |moment: Option<Moment>| moment.map(Instant::from).unwrap_or_default();
+        let instant = |moment: Option<ProtoTimestamp>| moment.map(Instant::from).unwrap_or_default();
         let index = cert.raft_index.unwrap_or_default();
         OwnCert {
             serial_number: cert.serial_number.clone(),
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_comes_back_from_protobuf_and_from_disk_and_shows_no_secret() {
+    fn response_round_trips_and_debug_hides_secrets() {
         let response = response();
         let bytes = Protobuf::of(&response);
         assert!(bytes.read::<AutoConfigResponse>().expect("decodes") == response);
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_reference_wrote_is_read() {
+    fn reads_file_written_by_consul() {
         let text = include_str!("../../tests/vectors/auto-config.json");
         let read: AutoConfigResponse = serde_json::from_str(text).expect("decodes");
         let (config, roots) = (read.config.expect("a configuration"), read.ca_roots.expect("roots"));

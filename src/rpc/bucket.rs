@@ -18,7 +18,7 @@ impl Bucket {
 
     /// Takes one token and returns whether one was available. The bucket refills at `rate` tokens
     /// per second, up to `burst`.
-    pub fn pass(&mut self, rate: f64, burst: f64, now: Instant) -> bool {
+    pub fn try_acquire(&mut self, rate: f64, burst: f64, now: Instant) -> bool {
         let earned = now.saturating_duration_since(self.filled).as_secs_f64() * rate;
         self.tokens = (self.tokens + earned).min(burst);
         self.filled = now;
@@ -30,9 +30,9 @@ impl Bucket {
     }
 
     /// Returns the time until the next token is available, capped at `max`.
-    pub fn next(&self, rate: f64, most: Duration) -> Duration {
+    pub fn next(&self, rate: f64, max: Duration) -> Duration {
         let seconds = (1.0 - self.tokens).max(0.0) / rate;
-        if seconds < most.as_secs_f64() { Duration::from_secs_f64(seconds) } else { most }
+        if seconds < max.as_secs_f64() { Duration::from_secs_f64(seconds) } else { max }
     }
 }
 
@@ -41,10 +41,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_pass_at_once_as_the_burst_and_then_as_the_rate_allows() {
+    fn allows_burst_then_refills_at_rate() {
         let start = Instant::now();
         let mut bucket = Bucket::full(10.0, start);
-        let passed = |bucket: &mut Bucket, now| (0..20).filter(|_| bucket.pass(10.0, 10.0, now)).count();
+        let passed = |bucket: &mut Bucket, now| (0..20).filter(|_| bucket.try_acquire(10.0, 10.0, now)).count();
         assert_eq!(passed(&mut bucket, start), 10);
         assert_eq!(bucket.next(10.0, Duration::from_secs(1)), Duration::from_millis(100));
         assert_eq!(passed(&mut bucket, start + Duration::from_millis(500)), 5);
@@ -54,6 +54,6 @@ mod tests {
             assert_eq!(bucket.next(rate, Duration::from_secs(1)), Duration::from_secs(1), "{rate}");
         }
         let mut unlimited = Bucket::full(0.0, start);
-        assert!(!unlimited.pass(0.0, 1.0, start + Duration::from_secs(3600)), "a rate of 0 stops all");
+        assert!(!unlimited.try_acquire(0.0, 1.0, start + Duration::from_secs(3600)), "a rate of 0 stops all");
     }
 }

@@ -13,13 +13,13 @@ pub const PORT_BYTES: usize = 1 << 30;
 pub const SESSION_BYTES: usize = 256 << 20;
 
 /// Requests and responses up to this size are not counted.
-pub const FREE: usize = 64 << 10;
+pub const EXEMPT_BYTES: usize = 64 << 10;
 
 /// Maximum number of streams across all sessions of one port.
 pub const PORT_STREAMS: usize = 64 << 10;
 
 /// Number of streams per session that are not counted.
-pub const FREE_STREAMS: usize = 256;
+pub const EXEMPT_STREAMS: usize = 256;
 
 /// A limit on a resource, optionally nested in a parent budget.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct Budget {
     /// A share up to this size is not counted.
     free: usize,
     used: AtomicUsize,
-    whole: Option<Arc<Budget>>,
+    parent: Option<Arc<Budget>>,
     counter: &'static Limit,
 }
 
@@ -36,21 +36,21 @@ impl Budget {
     /// Creates a root budget. Shares up to `free` are not counted. `counter` records requests that
     /// exceed the limit.
     pub fn new(limit: usize, free: usize, counter: &'static Limit) -> Arc<Budget> {
-        Arc::new(Budget { limit, free, used: AtomicUsize::new(0), whole: None, counter })
+        Arc::new(Budget { limit, free, used: AtomicUsize::new(0), parent: None, counter })
     }
 
     /// Creates the byte budget of a port.
     pub fn of_port(limit: usize) -> Arc<Budget> {
-        Budget::new(limit, FREE, &limits::RPC_SESSION_BYTES)
+        Budget::new(limit, EXEMPT_BYTES, &limits::RPC_SESSION_BYTES)
     }
 
     /// Creates a child budget whose usage also counts against `parent`.
-    pub fn part(whole: &Arc<Budget>, limit: usize) -> Arc<Budget> {
-        let (free, counter) = (whole.free, whole.counter);
-        Arc::new(Budget { limit, free, used: AtomicUsize::new(0), whole: Some(whole.clone()), counter })
+    pub fn child(parent: &Arc<Budget>, limit: usize) -> Arc<Budget> {
+        let (free, counter) = (parent.free, parent.counter);
+        Arc::new(Budget { limit, free, used: AtomicUsize::new(0), parent: Some(parent.clone()), counter })
     }
 
-    fn take(&self, bytes: usize) -> bool {
+    fn reserve(&self, bytes: usize) -> bool {
         let taken = self.used.fetch_update(Relaxed, Relaxed, |used| {
             let more = used.checked_add(bytes)?;
             (more <= self.limit).then_some(more)
@@ -58,17 +58,17 @@ impl Budget {
         if taken.is_err() {
             return false;
         }
-        if self.whole.as_ref().is_some_and(|whole| !whole.take(bytes)) {
+        if self.parent.as_ref().is_some_and(|parent| !parent.reserve(bytes)) {
             self.used.fetch_sub(bytes, Relaxed);
             return false;
         }
         true
     }
 
-    fn give(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         self.used.fetch_sub(bytes, Relaxed);
-        if let Some(whole) = &self.whole {
-            whole.give(bytes);
+        if let Some(parent) = &self.parent {
+            parent.release(bytes);
         }
     }
 }
@@ -89,15 +89,15 @@ impl Share {
     /// Resizes the reservation to `bytes`. Returns `false` and leaves it unchanged if the budget is
     /// exhausted.
     pub fn resize(&mut self, bytes: usize) -> bool {
-        let wanted = if bytes > self.budget.free { bytes } else { 0 };
-        if wanted > self.held && !self.budget.take(wanted - self.held) {
+        let needed = if bytes > self.budget.free { bytes } else { 0 };
+        if needed > self.held && !self.budget.reserve(needed - self.held) {
             self.budget.counter.exceeded();
             return false;
         }
-        if wanted < self.held {
-            self.budget.give(self.held - wanted);
+        if needed < self.held {
+            self.budget.release(self.held - needed);
         }
-        self.held = wanted;
+        self.held = needed;
         true
     }
 
@@ -109,7 +109,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.budget.give(self.held);
+        self.budget.release(self.held);
     }
 }
 
@@ -118,14 +118,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_has_its_own_bytes_and_all_have_those_of_the_port() {
-        let port = Budget::of_port(10 * FREE);
-        let (one, two) = (Budget::part(&port, 6 * FREE), Budget::part(&port, 6 * FREE));
+    fn session_budgets_count_against_the_port_budget() {
+        let port = Budget::of_port(10 * EXEMPT_BYTES);
+        let (one, two) = (Budget::child(&port, 6 * EXEMPT_BYTES), Budget::child(&port, 6 * EXEMPT_BYTES));
         let (mut a, mut b, mut c) = (Share::of(&one), Share::of(&one), Share::of(&two));
-        assert!(a.resize(4 * FREE) && !b.resize(3 * FREE), "the session is full");
-        assert!(b.resize(FREE), "small reservations are exempt");
-        assert!(!c.resize(7 * FREE) && c.resize(6 * FREE) && !b.resize(2 * FREE), "the port is full");
-        assert!(a.resize(FREE) && b.resize(2 * FREE), "released bytes are available again");
+        assert!(a.resize(4 * EXEMPT_BYTES) && !b.resize(3 * EXEMPT_BYTES), "the session is full");
+        assert!(b.resize(EXEMPT_BYTES), "small reservations are exempt");
+        assert!(
+            !c.resize(7 * EXEMPT_BYTES) && c.resize(6 * EXEMPT_BYTES) && !b.resize(2 * EXEMPT_BYTES),
+            "the port is full"
+        );
+        assert!(a.resize(EXEMPT_BYTES) && b.resize(2 * EXEMPT_BYTES), "released bytes are available again");
         drop((a, b, c));
         assert_eq!((port.used.load(Relaxed), one.used.load(Relaxed)), (0, 0));
     }

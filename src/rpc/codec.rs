@@ -4,7 +4,7 @@
 use super::budget::Share;
 use super::error::CallError;
 use super::method::{Method, request_limit};
-use super::service::Called;
+use super::service::CallOutcome;
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -19,13 +19,13 @@ use tribune_types::msgpack::{self, Bounds, MAX_DEPTH, Shape};
 const HEADER_LIMIT: usize = 64 << 10;
 
 /// Minimum buffer space reserved for each read.
-const CHUNK: usize = 4 << 10;
+const READ_CHUNK_BYTES: usize = 4 << 10;
 
 /// A buffer that grew beyond this size is freed between messages.
-const KEPT: usize = 16 << 10;
+const MAX_RETAINED_BYTES: usize = 16 << 10;
 
 /// An empty msgpack map: the body of empty replies and of all error responses.
-const NOTHING: &[u8] = &[0x80];
+const EMPTY_BODY: &[u8] = &[0x80];
 
 /// Header of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +57,7 @@ pub fn begin_request(out: &mut Vec<u8>, seq: u64, method: &str) -> Result<(), ms
         seq: u64,
         service_method: &'a str,
     }
-    msgpack::to_end_of(out, &Header { seq, service_method: method })
+    msgpack::append(out, &Header { seq, service_method: method })
 }
 
 /// Encodes a request, header and body.
@@ -66,7 +66,7 @@ pub fn begin_request(out: &mut Vec<u8>, seq: u64, method: &str) -> Result<(), ms
 /// Returns an error if the request exceeds the server's size or nesting limit.
 pub fn request<M: Method>(seq: u64, args: &M::Args) -> Result<Vec<u8>, CallError> {
     let mut out = Vec::with_capacity(512);
-    begin_request(&mut out, seq, M::NAME).map_err(|error| CallError::Refused(error.0))?;
+    begin_request(&mut out, seq, M::NAME).map_err(|error| CallError::TooLarge(error.0))?;
     add_body::<M>(&mut out, args)?;
     Ok(out)
 }
@@ -83,7 +83,7 @@ pub fn body<M: Method>(args: &M::Args) -> Result<Bytes, CallError> {
 
 fn add_body<M: Method>(out: &mut Vec<u8>, args: &M::Args) -> Result<(), CallError> {
     let bounds = Bounds { bytes: request_limit(M::NAME), ..Bounds::ANY };
-    msgpack::to_end_within(bounds, out, args).map_err(|error| CallError::Refused(error.0))
+    msgpack::append_within(bounds, out, args).map_err(|error| CallError::TooLarge(error.0))
 }
 
 /// Decodes a response body.
@@ -95,18 +95,18 @@ pub fn reply<R: DeserializeOwned>(body: &[u8]) -> Result<R, CallError> {
 }
 
 /// Encodes a response, header and body.
-pub fn response(request: &RequestHeader, called: &Called) -> Result<Vec<u8>, msgpack::Error> {
+pub fn response(request: &RequestHeader, called: &CallOutcome) -> Result<Vec<u8>, msgpack::Error> {
     let method = &request.service_method;
     let (error, body) = match called {
-        Called::Reply(body) if body[..] == [0xc0] => (String::new(), NOTHING),
-        Called::Reply(body) => (String::new(), &body[..]),
-        Called::Failed(error) => (error.text.clone(), NOTHING),
-        Called::Undecodable(text) => (text.clone(), NOTHING),
-        Called::Unknown => (unknown(method), NOTHING),
+        CallOutcome::Reply(body) if body[..] == [0xc0] => (String::new(), EMPTY_BODY),
+        CallOutcome::Reply(body) => (String::new(), &body[..]),
+        CallOutcome::Failed(error) => (error.message.clone(), EMPTY_BODY),
+        CallOutcome::Undecodable(text) => (text.clone(), EMPTY_BODY),
+        CallOutcome::Unknown => (unknown(method), EMPTY_BODY),
     };
     let header = ResponseHeader { error, seq: request.seq, service_method: method.clone() };
     let mut out = Vec::with_capacity(64 + method.len() + header.error.len() + body.len());
-    msgpack::to_end_of(&mut out, &header)?;
+    msgpack::append(&mut out, &header)?;
     out.extend_from_slice(body);
     Ok(out)
 }
@@ -140,10 +140,10 @@ fn unknown(method: &str) -> String {
 }
 
 /// Base timeout for receiving one value. It is extended as bytes arrive.
-const PATIENCE: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Each time this many bytes arrive, the timeout is extended by one second.
-const PACE: usize = 64 << 10;
+const MIN_BYTES_PER_SECOND: usize = 64 << 10;
 
 /// Incrementally finds the end of a msgpack value without rescanning any byte.
 #[derive(Default)]
@@ -166,10 +166,10 @@ impl Scanner {
     /// between calls.
     fn scan(&mut self, bytes: &[u8]) -> Result<Option<usize>, msgpack::Error> {
         loop {
-            let there = (bytes.len() - self.at) as u64;
-            let passed = self.skip.min(there);
-            self.skip -= passed;
-            self.at += passed as usize;
+            let available = (bytes.len() - self.at) as u64;
+            let skipped = self.skip.min(available);
+            self.skip -= skipped;
+            self.at += skipped as usize;
             while self.skip == 0 && self.open.last() == Some(&0) {
                 self.open.pop();
             }
@@ -210,13 +210,13 @@ pub struct ValueReader {
     buffer: BytesMut,
     /// Memory reservation for an untrusted peer. If set, values must also arrive at a minimum rate.
     share: Option<Share>,
-    patience: Duration,
+    read_timeout: Duration,
 }
 
 impl ValueReader {
     /// Creates a reader for an untrusted peer, limited by a budget.
     pub fn within(share: Share) -> ValueReader {
-        ValueReader { buffer: BytesMut::new(), share: Some(share), patience: PATIENCE }
+        ValueReader { buffer: BytesMut::new(), share: Some(share), read_timeout: READ_TIMEOUT }
     }
 
     /// Charges `bytes` of a response to the budget until the next request is read.
@@ -246,10 +246,12 @@ impl ValueReader {
             if let Some(end) = end {
                 return Ok(Some(self.buffer.split_to(end).freeze()));
             }
-            self.buffer.reserve(CHUNK);
+            self.buffer.reserve(READ_CHUNK_BYTES);
             let read = match (&self.share, started) {
                 (Some(_), Some(started)) => {
-                    let deadline = started + self.patience + Duration::from_secs((self.buffer.len() / PACE) as u64);
+                    let deadline = started
+                        + self.read_timeout
+                        + Duration::from_secs((self.buffer.len() / MIN_BYTES_PER_SECOND) as u64);
                     timeout_at(deadline, stream.read_buf(&mut self.buffer)).await.map_err(|_| too_slow())?
                 }
                 _ => stream.read_buf(&mut self.buffer).await,
@@ -309,7 +311,7 @@ impl ValueReader {
     }
 
     fn shrink(&mut self) {
-        if self.buffer.is_empty() && self.buffer.capacity() > KEPT {
+        if self.buffer.is_empty() && self.buffer.capacity() > MAX_RETAINED_BYTES {
             self.buffer = BytesMut::new();
         }
         if let Some(share) = &mut self.share {
@@ -337,7 +339,7 @@ fn decode_header<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> io::Result<T> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::budget::{Budget, FREE};
+    use super::super::budget::{Budget, EXEMPT_BYTES};
     use super::*;
     use tokio::io::{AsyncWriteExt, duplex};
 
@@ -346,35 +348,35 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_holds_no_more_than_its_share() {
+    async fn reader_stays_within_its_budget() {
         let text = |len: usize| [&[0xdb][..], &(len as u32).to_be_bytes(), &vec![b'x'; len]].concat();
-        let mut reader = reader(4 * FREE);
-        for len in [10, 3 * FREE, 3 * FREE] {
+        let mut reader = reader(4 * EXEMPT_BYTES);
+        for len in [10, 3 * EXEMPT_BYTES, 3 * EXEMPT_BYTES] {
             let bytes = [&[0x80][..], &text(len)].concat();
             let (_, body) = reader.request(&mut &bytes[..], |_| 1 << 30).await.expect("it fits").expect("a request");
             assert_eq!(body.len(), len + 5, "completed requests release their reservation");
         }
-        assert!(reader.hold(2 * FREE).is_err(), "the response counts in addition to the request");
-        let bytes = [&[0x80][..], &text(5 * FREE)].concat();
+        assert!(reader.hold(2 * EXEMPT_BYTES).is_err(), "the response counts in addition to the request");
+        let bytes = [&[0x80][..], &text(5 * EXEMPT_BYTES)].concat();
         let error = reader.request(&mut &bytes[..], |_| 1 << 30).await.expect_err("too much");
         assert_eq!(error.to_string(), "session exceeded its memory budget for requests and responses");
     }
 
     #[tokio::test]
     async fn a_request_must_arrive_in_time() {
-        let (mut here, mut there) = duplex(100);
-        let mut reader = ValueReader { patience: Duration::from_millis(300), ..reader(1 << 20) };
-        let idle = tokio::time::timeout(Duration::from_millis(400), reader.value(&mut here, 100)).await;
+        let (mut local, mut remote) = duplex(100);
+        let mut reader = ValueReader { read_timeout: Duration::from_millis(300), ..reader(1 << 20) };
+        let idle = tokio::time::timeout(Duration::from_millis(400), reader.value(&mut local, 100)).await;
         assert!(idle.is_err(), "there is no deadline before the first byte");
         let slow = tokio::spawn(async move {
             for byte in [0x93, 1, 2].into_iter().chain(std::iter::repeat(0x91)) {
-                if there.write_all(&[byte]).await.is_err() {
+                if remote.write_all(&[byte]).await.is_err() {
                     return;
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         });
-        let error = reader.value(&mut here, 100).await.expect_err("too slow");
+        let error = reader.value(&mut local, 100).await.expect_err("too slow");
         assert_eq!(error.to_string(), "the request did not arrive in time");
         slow.abort();
     }

@@ -1,7 +1,7 @@
 //! Connection pool: one yamux session per remote server.
 
 use super::codec::{self, ValueReader};
-use super::error::{CallError, io_text};
+use super::error::{CallError, io_message};
 use super::gateways::Gateways;
 use super::method::{Method, request_limit};
 use super::port::{self, prepare};
@@ -106,16 +106,16 @@ struct Pooled {
 }
 
 /// Guard that counts a call as in flight.
-struct Using(Arc<Pooled>);
+struct CallGuard(Arc<Pooled>);
 
-impl Using {
-    fn new(pooled: Arc<Pooled>) -> Using {
+impl CallGuard {
+    fn new(pooled: Arc<Pooled>) -> CallGuard {
         pooled.calls.fetch_add(1, Relaxed);
-        Using(pooled)
+        CallGuard(pooled)
     }
 }
 
-impl Drop for Using {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         *self.0.used.lock() = Instant::now();
         self.0.calls.fetch_sub(1, Relaxed);
@@ -137,7 +137,7 @@ impl Pooled {
 
     /// Makes one call.
     async fn call(&self, seq: u64, request: &[u8], keep: usize) -> Result<Bytes, CallError> {
-        let broken = |error: io::Error| CallError::Broken(io_text(&error));
+        let broken = |error: io::Error| CallError::Broken(io_message(&error));
         let (mut stream, mut reader) = self.stream().await?;
         stream.write_all(request).await.map_err(broken)?;
         let (header, body) = reader.response(&mut stream, REPLY_LIMIT).await.map_err(broken)?;
@@ -208,7 +208,7 @@ impl Connections {
     ) -> Result<Bytes, CallError> {
         let limit = request_limit(method);
         if body.len() > limit {
-            return Err(CallError::Refused(format!("longer than {limit} bytes")));
+            return Err(CallError::TooLarge(format!("longer than {limit} bytes")));
         }
         let seq = self.0.next_seq.fetch_add(1, Relaxed);
         let mut request = Vec::with_capacity(64 + body.len());
@@ -225,7 +225,7 @@ impl Connections {
         limit: Duration,
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
         Box::pin(async move {
-            let using = Using::new(self.session(&to).await?);
+            let using = CallGuard::new(self.session(&to).await?);
             let keep = self.0.settings.idle_streams;
             let called = timeout(limit, using.0.call(seq, request, keep)).await.unwrap_or(Err(CallError::Timeout));
             if called.as_ref().is_err_and(CallError::is_broken) {
@@ -282,7 +282,7 @@ impl Connections {
     }
 
     /// Closes the session to a server that has left the local datacenter.
-    pub fn forget(&self, to: SocketAddr) {
+    pub fn evict(&self, to: SocketAddr) {
         if let Some(Slot::Ready(pooled)) = self.0.sessions.lock().remove(&Destination::from(to)) {
             pooled.session.close();
         }
@@ -328,7 +328,7 @@ async fn make_session(
     sender: watch::Sender<Option<Dialed>>,
 ) {
     let opened = open(&settings, &to, port::MULTI).await;
-    let settle = |slot: Option<Slot>| {
+    let set_slot = |slot: Option<Slot>| {
         let Some(pool) = pool.upgrade() else { return };
         let mut sessions = pool.sessions.lock();
         if pool.closed.load(Relaxed) {
@@ -342,7 +342,7 @@ async fn make_session(
     let stream = match opened {
         Ok(stream) => stream,
         Err(text) => {
-            settle(None);
+            set_slot(None);
             let _ = sender.send(Some(Err(text)));
             return;
         }
@@ -354,7 +354,7 @@ async fn make_session(
         calls: AtomicUsize::new(0),
         used: Mutex::new(Instant::now()),
     });
-    settle(Some(Slot::Ready(pooled.clone())));
+    set_slot(Some(Slot::Ready(pooled.clone())));
     let _ = sender.send(Some(Ok(pooled.clone())));
     drop(sender);
     tokio::select! {
@@ -386,14 +386,14 @@ fn open<'a>(
 ) -> BoxFuture<'a, Result<AnyStream, String>> {
     Box::pin(async move {
         if let (Some(gateways), Some(datacenter), Some(node)) = (&settings.gateways, &to.datacenter, &to.node)
-            && gateways.lead_to(datacenter)
+            && gateways.routes_to(datacenter)
         {
             return gateways.connect(datacenter, node, kind).await;
         }
         let mut stream = dial(settings, to).await?;
         match timeout(settings.dial_timeout, stream.write_all(&[kind])).await {
             Ok(Ok(())) => Ok(stream),
-            Ok(Err(error)) => Err(io_text(&error)),
+            Ok(Err(error)) => Err(io_message(&error)),
             Err(_) => Err("i/o timeout".to_owned()),
         }
     })
@@ -415,7 +415,7 @@ pub(super) fn dial<'a>(
         };
         match timeout(settings.dial_timeout, connect).await {
             Ok(Ok(stream)) => Ok(stream),
-            Ok(Err(error)) => Err(format!("dial tcp {from}->{to}: connect: {}", io_text(&error))),
+            Ok(Err(error)) => Err(format!("dial tcp {from}->{to}: connect: {}", io_message(&error))),
             Err(_) => Err(format!("dial tcp {from}->{to}: i/o timeout")),
         }
     })

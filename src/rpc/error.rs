@@ -1,7 +1,7 @@
 //! Errors of outgoing RPCs.
 
 use tribune_types::bounds::NOT_STORED;
-use tribune_types::error::os_text;
+use tribune_types::error::os_message;
 use tribune_types::{Error, ErrorKind};
 
 /// A failed call.
@@ -24,7 +24,7 @@ pub enum CallError {
     Broken(String),
     /// The request exceeds the servers' size or nesting limit: nothing was sent.
     #[error("{NOT_STORED}{0}")]
-    Refused(String),
+    TooLarge(String),
     /// The reply could not be decoded.
     #[error("rpc error making call: {0}")]
     Undecodable(String),
@@ -43,16 +43,16 @@ impl CallError {
         match self {
             CallError::Unreachable(_) | CallError::LeadFailed | CallError::NoStream(_) => true,
             CallError::Broken(_) => read,
-            CallError::Timeout | CallError::Closed | CallError::Refused(_) | CallError::Undecodable(_) => false,
-            CallError::Remote(_) => self.kind().is_some_and(ErrorKind::passes_elsewhere),
+            CallError::Timeout | CallError::Closed | CallError::TooLarge(_) | CallError::Undecodable(_) => false,
+            CallError::Remote(_) => self.kind().is_some_and(ErrorKind::is_retryable_elsewhere),
         }
     }
 
     /// Classifies an error returned by the server, or a local rejection of the request.
     pub fn kind(&self) -> Option<ErrorKind> {
         match self {
-            CallError::Remote(text) => ErrorKind::of_text(text),
-            CallError::Refused(_) => Some(ErrorKind::BadRequest),
+            CallError::Remote(text) => ErrorKind::from_message(text),
+            CallError::TooLarge(_) => Some(ErrorKind::BadRequest),
             _ => None,
         }
     }
@@ -64,10 +64,10 @@ impl CallError {
 }
 
 /// Formats an I/O error as Consul does.
-pub(super) fn io_text(error: &std::io::Error) -> String {
+pub(super) fn io_message(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::UnexpectedEof => "EOF".into(),
-        _ => os_text(error),
+        _ => os_message(error),
     }
 }
 

@@ -3,8 +3,8 @@
 use super::auto_config::{AutoConfigRequest, AutoConfigResponse, CaRoots};
 use super::budget::{Budget, Share};
 use super::codec::ValueReader;
-use super::links::wire::{Chunks, Messages, greeted};
-use super::service::{Archive, Called, HealthView, Service};
+use super::links::wire::{Chunks, Messages, read_hello};
+use super::service::{Archive, CallOutcome, HealthView, Service};
 use super::snapshot::{self, SnapshotReply, SnapshotRequest};
 use super::subscribe::messages::SubscribeRequest;
 use super::{method, serve, yamux};
@@ -35,17 +35,17 @@ fn run<F: Future>(future: F) -> F::Output {
 }
 
 /// A service that only decodes and re-encodes requests.
-struct Decoding;
+struct DecodingService;
 
-impl Service for Decoding {
-    fn call<'a>(&'a self, method: &'a str, body: Bytes, _from: SocketAddr) -> BoxFuture<'a, Called> {
+impl Service for DecodingService {
+    fn call<'a>(&'a self, method: &'a str, body: Bytes, _from: SocketAddr) -> BoxFuture<'a, CallOutcome> {
         let called = match method::recode_args(method, &body) {
-            None => Called::Unknown,
-            Some(Err(error)) => Called::Undecodable(error.to_string()),
+            None => CallOutcome::Unknown,
+            Some(Err(error)) => CallOutcome::Undecodable(error.to_string()),
             Some(Ok(bytes)) => {
                 let again = method::recode_args(method, &bytes).and_then(|again| again.ok());
                 assert_eq!(again.as_deref(), Some(&bytes[..]), "a request of {method} does not round-trip");
-                Called::Reply(bytes.into())
+                CallOutcome::Reply(bytes.into())
             }
         };
         async { called }.boxed()
@@ -78,7 +78,7 @@ impl Service for Decoding {
 pub fn calls(data: &[u8]) {
     let io = join(data, sink());
     let share = Share::of(&Budget::of_port(BUDGET));
-    let _ = run(serve::requests(io, pending(), &Decoding, FROM, share, false));
+    let _ = run(serve::requests(io, pending(), &DecodingService, FROM, share, false));
 }
 
 /// Decodes the reply of a method.
@@ -92,7 +92,7 @@ pub fn reply(name: &str, body: &[u8]) {
 /// Serves a snapshot exchange.
 pub fn snapshot(data: &[u8]) {
     let stream = Box::new(join(std::io::Cursor::new(data.to_vec()), sink()));
-    run(snapshot::serve(stream, &Decoding, FROM));
+    run(snapshot::serve(stream, &DecodingService, FROM));
 }
 
 /// Decodes the request for an event stream.
@@ -121,7 +121,7 @@ pub fn auto_config(what: &str, data: &[u8]) {
 pub fn link(data: &[u8]) {
     let read = async {
         let mut stream = data;
-        let Ok(Some(_)) = greeted(&mut stream).await else { return };
+        let Ok(Some(_)) = read_hello(&mut stream).await else { return };
         let rest = stream;
         let mut messages = Messages::new(rest);
         while let Ok(Some((_, payload))) = messages.next().await {
@@ -152,6 +152,6 @@ pub fn values(data: &[u8]) {
 }
 
 /// Converts an agent's persisted response to protobuf, for the seed corpus.
-pub fn response_of(kept: &str) -> Vec<u8> {
-    serde_json::from_str::<AutoConfigResponse>(kept).expect("recorded").encode_to_vec()
+pub fn response_of(persisted: &str) -> Vec<u8> {
+    serde_json::from_str::<AutoConfigResponse>(persisted).expect("recorded").encode_to_vec()
 }

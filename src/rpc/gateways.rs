@@ -16,10 +16,10 @@ use tribune_tls::{Configurator, native_protocol};
 use tribune_types::Error;
 
 /// Timeout for connecting through one gateway before trying the next.
-const ATTEMPT: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long a gateway that failed is ordered last.
-const AVOIDED: Duration = Duration::from_secs(30);
+const FAILURE_PENALTY: Duration = Duration::from_secs(30);
 
 /// Wildcard node name that matches any server of a datacenter.
 pub const ANY_NODE: &str = "*";
@@ -28,7 +28,7 @@ pub const ANY_NODE: &str = "*";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayAddresses {
     /// Gateways of the local datacenter.
-    pub own: Vec<String>,
+    pub local: Vec<String>,
     /// Gateways of the primary datacenter, as reachable from other datacenters.
     pub primary: Vec<String>,
 }
@@ -38,13 +38,13 @@ pub struct Gateways {
     tls: Arc<Configurator>,
     datacenter: String,
     primary_datacenter: String,
-    known: Mutex<Known>,
+    state: Mutex<GatewayState>,
 }
 
 #[derive(Default)]
-struct Known {
+struct GatewayState {
     /// Gateways listed in the federation states.
-    stated: GatewayAddresses,
+    federated: GatewayAddresses,
     /// Gateways of the primary datacenter from the configuration.
     configured: Vec<String>,
     /// Time of each gateway's last failure.
@@ -55,46 +55,46 @@ impl Gateways {
     /// Creates the dialer for a server in `datacenter`.
     pub fn new(tls: Arc<Configurator>, datacenter: &str, primary_datacenter: &str) -> Gateways {
         let (datacenter, primary_datacenter) = (datacenter.to_owned(), primary_datacenter.to_owned());
-        Gateways { tls, datacenter, primary_datacenter, known: Mutex::default() }
+        Gateways { tls, datacenter, primary_datacenter, state: Mutex::default() }
     }
 
     /// Returns whether servers of `datacenter` must be reached through gateways.
-    pub fn lead_to(&self, datacenter: &str) -> bool {
+    pub fn routes_to(&self, datacenter: &str) -> bool {
         datacenter != self.datacenter
     }
 
     /// Replaces the gateways from the federation states. Returns whether they changed.
-    pub fn update(&self, stated: GatewayAddresses) -> bool {
-        let mut known = self.known.lock();
-        let new = known.stated != stated;
-        known.stated = stated;
+    pub fn update(&self, federated: GatewayAddresses) -> bool {
+        let mut state = self.state.lock();
+        let new = state.federated != federated;
+        state.federated = federated;
         new
     }
 
     /// Replaces the configured gateways of the primary datacenter.
     pub fn configure(&self, primary: Vec<String>) {
-        self.known.lock().configured = primary;
+        self.state.lock().configured = primary;
     }
 
     /// Returns the gateways to try for a datacenter, in order. Local gateways can route to any
     /// datacenter. Only the primary's gateways are also dialed directly, because a new datacenter
     /// has no gateways until it has contacted the primary.
-    fn ways(&self, datacenter: &str) -> Vec<String> {
-        let mut known = self.known.lock();
-        known.failed.retain(|_, at| at.elapsed() < AVOIDED);
-        let mut ways = known.stated.own.clone();
-        ways.shuffle(&mut tribune_env::rng());
+    fn candidates(&self, datacenter: &str) -> Vec<String> {
+        let mut state = self.state.lock();
+        state.failed.retain(|_, at| at.elapsed() < FAILURE_PENALTY);
+        let mut candidates = state.federated.local.clone();
+        candidates.shuffle(&mut tribune_env::rng());
         if datacenter == self.primary_datacenter && self.datacenter != self.primary_datacenter {
-            let mut direct: Vec<&String> = known.stated.primary.iter().chain(&known.configured).collect();
+            let mut direct: Vec<&String> = state.federated.primary.iter().chain(&state.configured).collect();
             direct.shuffle(&mut tribune_env::rng());
-            for way in direct {
-                if !ways.contains(way) {
-                    ways.push(way.clone());
+            for gateway in direct {
+                if !candidates.contains(gateway) {
+                    candidates.push(gateway.clone());
                 }
             }
         }
-        ways.sort_by_key(|way| known.failed.contains_key(way));
-        ways
+        candidates.sort_by_key(|gateway| state.failed.contains_key(gateway));
+        candidates
     }
 
     /// Connects to a server, or to [`ANY_NODE`], for the protocol with type byte `kind`. The
@@ -112,8 +112,8 @@ impl Gateways {
             let protocol = native_protocol(kind)
                 .ok_or_else(|| format!("rpc type {kind} cannot be routed through a mesh gateway"))?;
             let node = if node == ANY_NODE { "" } else { node };
-            let mut failure = Error::datacenter_away().text;
-            for gateway in self.ways(datacenter) {
+            let mut failure = Error::datacenter_unreachable().message;
+            for gateway in self.candidates(datacenter) {
                 let Some((config, name)) = self.tls.through_gateways(datacenter, node, protocol) else {
                     return Err("cannot dial via a mesh gateway when outgoing TLS is disabled".into());
                 };
@@ -123,16 +123,16 @@ impl Gateways {
                     prepare(&stream);
                     TlsConnector::from(config).connect(name, stream).await
                 };
-                let error = match timeout(ATTEMPT, connect).await {
+                let error = match timeout(CONNECT_TIMEOUT, connect).await {
                     Ok(Ok(stream)) => {
-                        self.known.lock().failed.remove(&gateway);
+                        self.state.lock().failed.remove(&gateway);
                         return Ok(Box::new(stream) as AnyStream);
                     }
-                    Ok(Err(error)) => super::error::io_text(&super::tls::worded(error, &expected)),
+                    Ok(Err(error)) => super::error::io_message(&super::tls::to_go_error(error, &expected)),
                     Err(_) => "i/o timeout".to_owned(),
                 };
                 failure = format!("dial {expected} through mesh gateway {gateway}: {error}");
-                self.known.lock().failed.insert(gateway, Instant::now());
+                self.state.lock().failed.insert(gateway, Instant::now());
             }
             Err(failure)
         })
@@ -146,30 +146,30 @@ mod tests {
     fn gateways(datacenter: &str) -> Gateways {
         let gateways = Gateways::new(Arc::new(Configurator::plain()), datacenter, "dc1");
         let list = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        gateways.update(GatewayAddresses { own: list(&["own:1"]), primary: list(&["primary:1"]) });
+        gateways.update(GatewayAddresses { local: list(&["own:1"]), primary: list(&["primary:1"]) });
         gateways.configure(list(&["primary:1", "old:1"]));
         gateways
     }
 
     #[test]
-    fn own_gateways_come_first_and_those_of_the_primary_help_out() {
+    fn local_gateways_are_tried_before_those_of_the_primary() {
         let secondary = gateways("dc2");
-        let ways = secondary.ways("dc1");
-        assert_eq!((ways[0].as_str(), ways.len()), ("own:1", 3));
-        assert_eq!(secondary.ways("dc3"), ["own:1"]);
-        assert_eq!(gateways("dc1").ways("dc2"), ["own:1"]);
-        assert!(secondary.lead_to("dc1") && !secondary.lead_to("dc2"));
+        let candidates = secondary.candidates("dc1");
+        assert_eq!((candidates[0].as_str(), candidates.len()), ("own:1", 3));
+        assert_eq!(secondary.candidates("dc3"), ["own:1"]);
+        assert_eq!(gateways("dc1").candidates("dc2"), ["own:1"]);
+        assert!(secondary.routes_to("dc1") && !secondary.routes_to("dc2"));
     }
 
     #[test]
     fn a_gateway_that_failed_is_tried_last() {
         let secondary = gateways("dc2");
-        secondary.known.lock().failed.insert("own:1".into(), Instant::now());
-        assert_eq!(secondary.ways("dc1")[2], "own:1");
+        secondary.state.lock().failed.insert("own:1".into(), Instant::now());
+        assert_eq!(secondary.candidates("dc1")[2], "own:1");
     }
 
     #[tokio::test]
-    async fn without_certificates_and_without_gateways_there_is_no_way() {
+    async fn connect_fails_without_tls_or_gateways() {
         let error = gateways("dc2").connect("dc1", ANY_NODE, 4).await.err();
         assert_eq!(error.as_deref(), Some("cannot dial via a mesh gateway when outgoing TLS is disabled"));
         let nowhere = Gateways::new(Arc::new(Configurator::plain()), "dc2", "dc1");

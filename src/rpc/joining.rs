@@ -3,9 +3,9 @@
 
 use super::codec::{self, ValueReader};
 use super::connections::{ConnectionSettings, Destination, dial};
-use super::error::{CallError, io_text};
+use super::error::{CallError, io_message};
 use super::method::Method;
-use super::tls::Asking;
+use super::tls::BootstrapSecurity;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,17 +17,23 @@ use tribune_tls::Configurator;
 const REPLY_LIMIT: usize = 4 << 20;
 
 /// Timeout for sending the request and receiving the response.
-const PATIENCE: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// RPC client that a new agent uses to obtain its certificate and configuration.
-pub struct Joining {
+pub struct BootstrapClient {
     settings: ConnectionSettings,
 }
 
-impl Joining {
+impl BootstrapClient {
     /// Creates a client with the agent's TLS configuration and an optional source address.
-    pub fn new(tls: Arc<Configurator>, source: Option<IpAddr>) -> Joining {
-        Joining { settings: ConnectionSettings { source, security: Arc::new(Asking::new(tls)), ..Default::default() } }
+    pub fn new(tls: Arc<Configurator>, source: Option<IpAddr>) -> BootstrapClient {
+        BootstrapClient {
+            settings: ConnectionSettings {
+                source,
+                security: Arc::new(BootstrapSecurity::new(tls)),
+                ..Default::default()
+            },
+        }
     }
 
     /// Calls a method that does not require a client certificate.
@@ -42,8 +48,8 @@ impl Joining {
             stream.flush().await?;
             ValueReader::default().response(&mut stream, REPLY_LIMIT).await
         };
-        let answered = timeout(PATIENCE, exchange).await.map_err(|_| CallError::Timeout)?;
-        let (header, body) = answered.map_err(|error| CallError::Broken(io_text(&error)))?;
+        let result = timeout(CALL_TIMEOUT, exchange).await.map_err(|_| CallError::Timeout)?;
+        let (header, body) = result.map_err(|error| CallError::Broken(io_message(&error)))?;
         if !header.error.is_empty() {
             return Err(CallError::Remote(header.error));
         }

@@ -223,7 +223,7 @@ methods! {
 }
 
 /// Methods that accept large requests: KV values, and the ID lists used by ACL replication.
-const LONG: [&str; 6] = [
+const LARGE_REQUEST_METHODS: [&str; 6] = [
     KvsApply::NAME,
     TxnApply::NAME,
     TxnRead::NAME,
@@ -234,7 +234,7 @@ const LONG: [&str; 6] = [
 
 /// Returns the maximum request body size of a method, in bytes.
 pub fn request_limit(method: &str) -> usize {
-    if LONG.contains(&method) { super::serve::REQUEST_LIMIT } else { REQUEST_BYTES }
+    if LARGE_REQUEST_METHODS.contains(&method) { super::serve::REQUEST_LIMIT } else { REQUEST_BYTES }
 }
 
 /// Memory that the values of any write may take once decoded, in bytes, in addition to the length of the request.
@@ -254,7 +254,7 @@ pub const READ_EXPANSION: usize = 16;
 /// budget.
 pub fn decode_request<M: Method>(body: &[u8], read: bool) -> Result<M::Args, msgpack::Error> {
     let mut budget = WRITE_BUDGET_BYTES + body.len();
-    if read && !LONG.contains(&M::NAME) {
+    if read && !LARGE_REQUEST_METHODS.contains(&M::NAME) {
         budget = budget.min(READ_BUDGET_BYTES + READ_EXPANSION * body.len());
     }
     msgpack::with_budget(budget, || msgpack::from_slice(body)).inspect_err(|error| {

@@ -1,6 +1,6 @@
 //! The RPC listener: connection limits, and protocol selection by the first byte (`spec/rpc.md` 1).
 
-use super::budget::{Budget, FREE_STREAMS, PORT_BYTES, PORT_STREAMS, Share};
+use super::budget::{Budget, EXEMPT_STREAMS, PORT_BYTES, PORT_STREAMS, Share};
 use super::security::{Accepted, AnyStream, Plain, Security, Trust};
 use super::service::Service;
 use super::{links, serve, snapshot, subscribe};
@@ -36,13 +36,13 @@ const GOSSIP_PACKETS: u8 = tribune_tls::GOSSIP_PACKETS;
 const GOSSIP_STREAM: u8 = tribune_tls::GOSSIP_STREAM;
 
 /// Backoff after a failed accept, which usually means that file descriptors ran out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A timeout that effectively never expires.
-const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
+const NO_TIMEOUT: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Idle time before the first TCP keepalive probe, and the interval between probes.
-const PROBE_AFTER: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 static ACCEPTED: Counter = Counter::new("rpc.accept_conn");
 
@@ -106,7 +106,7 @@ impl Port {
         Box::pin(async move {
             let Port { listener, limits, max_conns_per_client, security } = self;
             let budget = Budget::of_port(PORT_BYTES);
-            let streams = Budget::new(PORT_STREAMS, FREE_STREAMS, &limits::RPC_PORT_STREAMS);
+            let streams = Budget::new(PORT_STREAMS, EXEMPT_STREAMS, &limits::RPC_PORT_STREAMS);
             let events = subscribe::Streams::new(service.clone(), limits.streaming);
             let context = Arc::new(ConnectionContext {
                 limits,
@@ -127,10 +127,10 @@ impl Port {
                 };
                 match accepted {
                     Ok((stream, from)) => match slots.take(from.ip(), context.max_conns_per_client.load(Relaxed)) {
-                        Some(place) => {
+                        Some(slot) => {
                             let context = context.clone();
                             connections.spawn(async move {
-                                let _place = place;
+                                let _slot = slot;
                                 serve_connection(&context, stream, from).await;
                             });
                         }
@@ -145,7 +145,7 @@ impl Port {
                     },
                     Err(error) => {
                         tracing::error!(target: "agent.server.rpc", %error, "failed to accept RPC conn");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                        tokio::time::sleep(ACCEPT_BACKOFF).await;
                     }
                 }
             }
@@ -170,7 +170,7 @@ async fn serve_connection(context: &ConnectionContext, stream: TcpStream, from: 
     ACCEPTED.add(1);
     prepare(&stream);
     let limit = match context.limits.handshake_timeout {
-        Duration::ZERO => FOR_EVER,
+        Duration::ZERO => NO_TIMEOUT,
         limit => limit,
     };
     let Accepted { kind, stream, trust } = match timeout(limit, handshake(context, stream, from)).await {
@@ -223,5 +223,5 @@ async fn handshake(
 /// Enables `TCP_NODELAY` and TCP keepalive.
 pub(super) fn prepare(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
-    let _ = stream.set_keepalive(PROBE_AFTER);
+    let _ = stream.set_keepalive(KEEPALIVE_INTERVAL);
 }

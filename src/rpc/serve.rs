@@ -3,7 +3,7 @@
 use super::budget::{Budget, SESSION_BYTES, Share};
 use super::codec::{self, ValueReader};
 use super::method::request_limit;
-use super::service::{Called, Service};
+use super::service::{CallOutcome, Service};
 use super::yamux::{Limits, Session};
 use std::future::Future;
 use std::io::{self, ErrorKind};
@@ -32,13 +32,13 @@ const JOINING: [&str; 2] = ["AutoEncrypt.Sign", "AutoConfig.InitialConfiguration
 static REQUEST_ERROR: Counter = Counter::new("rpc.request_error");
 
 /// Serves every stream of a multiplexed connection until it ends.
-pub async fn session<T>(io: T, service: &Arc<dyn Service>, from: SocketAddr, budget: &Arc<Budget>, places: Share)
+pub async fn session<T>(io: T, service: &Arc<dyn Service>, from: SocketAddr, budget: &Arc<Budget>, stream_share: Share)
 where
     T: AsyncRead + AsyncWrite + Send + Unpin,
 {
     let (session, driver) = Session::server(io, Limits::default());
-    let session = session.within(places);
-    let budget = Budget::part(budget, SESSION_BYTES);
+    let session = session.within(stream_share);
+    let budget = Budget::child(budget, SESSION_BYTES);
     let mut driver = pin!(driver);
     let mut streams = JoinSet::new();
     loop {
@@ -65,7 +65,7 @@ pub async fn single<T>(io: T, service: &Arc<dyn Service>, from: SocketAddr, budg
 where
     T: AsyncRead + AsyncWrite + Send + Unpin,
 {
-    let share = Share::of(&Budget::part(budget, SESSION_BYTES));
+    let share = Share::of(&Budget::child(budget, SESSION_BYTES));
     report(from, requests(io, std::future::pending(), &**service, from, share, false).await);
 }
 
@@ -74,7 +74,7 @@ pub async fn joining<T>(io: T, service: &Arc<dyn Service>, from: SocketAddr, bud
 where
     T: AsyncRead + AsyncWrite + Send + Unpin,
 {
-    let share = Share::of(&Budget::part(budget, SESSION_BYTES));
+    let share = Share::of(&Budget::child(budget, SESSION_BYTES));
     let served = requests(io, std::future::pending(), &**service, from, share, true);
     match timeout(limit, served).await {
         Ok(served) => report(from, served),
@@ -122,14 +122,14 @@ where
                 () = &mut gone, if !half_closed => return Ok(()),
             }
         } else {
-            Called::Unknown
+            CallOutcome::Unknown
         };
-        let last = matches!(called, Called::Unknown | Called::Undecodable(_));
-        let answer =
+        let last = matches!(called, CallOutcome::Unknown | CallOutcome::Undecodable(_));
+        let response =
             codec::response(&header, &called).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
         drop(called);
-        reader.hold(answer.len())?;
-        stream.write_all(&answer).await?;
+        reader.hold(response.len())?;
+        stream.write_all(&response).await?;
         stream.flush().await?;
         if half_closed || last {
             break;

@@ -22,14 +22,14 @@ use tribune_types::{Error, ErrorKind, QueryOptions, Result};
 
 /// Default and maximum wait time of a blocking query.
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
-const LONGEST_WAIT: Duration = Duration::from_secs(600);
+const MAX_WAIT: Duration = Duration::from_secs(600);
 
 /// Maximum backoff between attempts, which bounds the delay after a server recovers.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Minimum interval between rebalances, and the jitter added to it.
-const REBALANCE: Duration = Duration::from_secs(120);
-const REBALANCE_SPREAD: Duration = Duration::from_secs(60);
+const REBALANCE_INTERVAL: Duration = Duration::from_secs(120);
+const REBALANCE_JITTER: Duration = Duration::from_secs(60);
 
 /// Rebalance interval per node, which limits all nodes together to 64 rebalances per second.
 const REBALANCE_PER_NODE: Duration = Duration::from_nanos(15_625_000);
@@ -80,7 +80,7 @@ impl CallSettings {
         match options.max_query_time.to_std() {
             _ if options.min_query_index == 0 => Duration::ZERO,
             Duration::ZERO => DEFAULT_WAIT,
-            wait => wait.min(LONGEST_WAIT),
+            wait => wait.min(MAX_WAIT),
         }
     }
 
@@ -92,13 +92,13 @@ impl CallSettings {
     }
 
     /// Pairs the settings with a full token bucket.
-    fn pace(self) -> (Arc<CallSettings>, Bucket) {
+    fn into_limiter(self) -> (Arc<CallSettings>, Bucket) {
         let bucket = Bucket::full(self.burst as f64, Instant::now());
         (Arc::new(self), bucket)
     }
 
     /// Returns the response timeout of a call that may block for `blocking`.
-    pub fn answer_timeout(&self, blocking: Duration) -> Duration {
+    pub fn response_timeout(&self, blocking: Duration) -> Duration {
         if blocking.is_zero() { self.timeout } else { blocking + self.hold }
     }
 }
@@ -126,9 +126,9 @@ impl Retry {
         if left.is_zero() {
             return false;
         }
-        let most = (self.hold / 16).saturating_mul(1 << self.attempt.min(16)).min(LONGEST_PAUSE).max(self.previous);
+        let max_delay = (self.hold / 16).saturating_mul(1 << self.attempt.min(16)).min(MAX_BACKOFF).max(self.previous);
         self.attempt += 1;
-        self.previous = tribune_env::rng().random_range(self.previous..=most);
+        self.previous = tribune_env::rng().random_range(self.previous..=max_delay);
         sleep(self.previous.min(left)).await;
         true
     }
@@ -141,22 +141,22 @@ pub struct Servers(Arc<Inner>);
 struct Inner {
     list: Mutex<Vec<Arc<ServerAddress>>>,
     /// Counts the changes of the list.
-    news: watch::Sender<u64>,
-    pace: Mutex<(Arc<CallSettings>, Bucket)>,
+    changes: watch::Sender<u64>,
+    limiter: Mutex<(Arc<CallSettings>, Bucket)>,
     offline: AtomicBool,
 }
 
 impl Servers {
     /// An empty list.
     pub fn new(settings: CallSettings) -> Servers {
-        let pace = Mutex::new(settings.pace());
-        let news = watch::Sender::new(0);
-        Servers(Arc::new(Inner { list: Mutex::default(), news, pace, offline: AtomicBool::new(false) }))
+        let limiter = Mutex::new(settings.into_limiter());
+        let changes = watch::Sender::new(0);
+        Servers(Arc::new(Inner { list: Mutex::default(), changes, limiter, offline: AtomicBool::new(false) }))
     }
 
     /// Applies new settings.
     pub fn configure(&self, settings: CallSettings) {
-        *self.0.pace.lock() = settings.pace();
+        *self.0.limiter.lock() = settings.into_limiter();
     }
 
     /// Inserts a server at a random position, or replaces the one with the same name.
@@ -171,7 +171,7 @@ impl Servers {
             }
         }
         drop(list);
-        self.0.news.send_modify(|count| *count += 1);
+        self.0.changes.send_modify(|count| *count += 1);
     }
 
     /// Removes a server and returns whether it was in the list.
@@ -181,7 +181,7 @@ impl Servers {
         list.retain(|known| known.name != name);
         let removed = list.len() != before;
         drop(list);
-        self.0.news.send_modify(|count| *count += 1);
+        self.0.changes.send_modify(|count| *count += 1);
         removed
     }
 
@@ -202,9 +202,9 @@ impl Servers {
 
     /// Completes when no server is known.
     pub async fn lost(&self) {
-        let mut news = self.0.news.subscribe();
+        let mut changes = self.0.changes.subscribe();
         // the sender lives as long as this list
-        let _ = news.wait_for(|_| self.is_empty()).await;
+        let _ = changes.wait_for(|_| self.is_empty()).await;
     }
 
     /// Returns the server to use for the next call.
@@ -234,12 +234,12 @@ impl Servers {
                 return;
             }
             order.shuffle(&mut tribune_env::rng());
-            let patience = self.settings().timeout;
-            let mut answering = None;
+            let ping_timeout = self.settings().timeout;
+            let mut responsive = None;
             for (at, server) in order.iter().enumerate() {
-                match connections.call::<StatusPing>(server.address, &Empty {}, patience).await {
+                match connections.call::<StatusPing>(server.address, &Empty {}, ping_timeout).await {
                     Ok(()) => {
-                        answering = Some(at);
+                        responsive = Some(at);
                         break;
                     }
                     Err(error) => {
@@ -252,16 +252,16 @@ impl Servers {
                     }
                 }
             }
-            self.0.offline.store(answering.is_none(), Relaxed);
-            let Some(answering) = answering else {
+            self.0.offline.store(responsive.is_none(), Relaxed);
+            let Some(responsive) = responsive else {
                 tracing::debug!(target: "agent.router.manager", "No healthy servers during rebalance, aborting");
                 return;
             };
-            order.swap(0, answering);
-            let place = |server: &ServerAddress| {
+            order.swap(0, responsive);
+            let position = |server: &ServerAddress| {
                 order.iter().position(|known| known.name == server.name).unwrap_or(order.len())
             };
-            self.0.list.lock().sort_by_key(|server| place(server));
+            self.0.list.lock().sort_by_key(|server| position(server));
         })
     }
 
@@ -270,8 +270,8 @@ impl Servers {
     pub async fn keep_balanced(&self, connections: &Connections, nodes: impl Fn() -> usize) {
         loop {
             let scaled = REBALANCE_PER_NODE * nodes() as u32 / self.len().max(1) as u32;
-            let spread = tribune_env::rng().random_range(Duration::ZERO..REBALANCE_SPREAD);
-            sleep((REBALANCE + spread).max(scaled)).await;
+            let spread = tribune_env::rng().random_range(Duration::ZERO..REBALANCE_JITTER);
+            sleep((REBALANCE_INTERVAL + spread).max(scaled)).await;
             self.rebalance(connections).await;
         }
     }
@@ -303,15 +303,15 @@ impl Servers {
         Box::pin(async move {
             let settings = self.settings();
             let blocking = settings.blocking(options);
-            let limit = settings.answer_timeout(blocking);
+            let limit = settings.response_timeout(blocking);
             let start = Instant::now();
             let mut retry = Retry::new(settings.hold, blocking);
-            let mut news = self.0.news.subscribe();
+            let mut changes = self.0.changes.subscribe();
             loop {
-                news.borrow_and_update();
+                changes.borrow_and_update();
                 let Some(server) = self.pick() else {
                     let left = blocking.saturating_sub(start.elapsed());
-                    match timeout(left, news.changed()).await {
+                    match timeout(left, changes.changed()).await {
                         Ok(Ok(())) => continue,
                         _ => return Err(Error::new("No known Consul servers")),
                     }
@@ -326,7 +326,7 @@ impl Servers {
                 let again = async {
                     tokio::select! {
                         more = retry.again() => more,
-                        Ok(()) = news.changed() => true,
+                        Ok(()) = changes.changed() => true,
                     }
                 };
                 if !error.is_retryable(options.is_some()) || !again.await {
@@ -346,15 +346,15 @@ impl Servers {
     }
 
     fn settings(&self) -> Arc<CallSettings> {
-        self.0.pace.lock().0.clone()
+        self.0.limiter.lock().0.clone()
     }
 
     fn admit(&self) -> Result<()> {
         CALLS.add(1);
         let passes = {
-            let (settings, bucket) = &mut *self.0.pace.lock();
+            let (settings, bucket) = &mut *self.0.limiter.lock();
             let limited = settings.rate.is_finite() && settings.rate > 0.0;
-            !limited || bucket.pass(settings.rate, settings.burst as f64, Instant::now())
+            !limited || bucket.try_acquire(settings.rate, settings.burst as f64, Instant::now())
         };
         if !passes {
             EXCEEDED.add(1);

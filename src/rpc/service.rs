@@ -16,7 +16,7 @@ pub type Archive = Box<dyn AsyncRead + Send + Unpin>;
 
 /// The outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Called {
+pub enum CallOutcome {
     /// The encoded reply.
     Reply(Bytes),
     /// The method returned an error; the stream stays usable.
@@ -39,7 +39,7 @@ pub struct HealthView {
 /// Handles the requests that arrive on the RPC port.
 pub trait Service: Send + Sync + 'static {
     /// Serves one call. Dropping the future abandons it: the caller is gone.
-    fn call<'a>(&'a self, method: &'a str, body: Bytes, from: SocketAddr) -> BoxFuture<'a, Called>;
+    fn call<'a>(&'a self, method: &'a str, body: Bytes, from: SocketAddr) -> BoxFuture<'a, CallOutcome>;
 
     /// Serves one snapshot exchange. For a restore `archive` yields the archive up to its end; a save must not read it.
     ///
@@ -65,7 +65,7 @@ pub trait Service: Send + Sync + 'static {
 
     /// Called when another server opens a Raft link and announces its address, which gossip may not
     /// know yet.
-    fn met(&self, id: &str, address: SocketAddr) {
+    fn on_server_connected(&self, id: &str, address: SocketAddr) {
         let _ = (id, address);
     }
 

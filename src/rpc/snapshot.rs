@@ -23,7 +23,7 @@ const MAP_LIMIT: usize = 64 << 10;
 
 /// Timeout for receiving the request, and for draining a rejected archive so that the client can
 /// read the response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Buffer size for copying archives, in bytes.
 const CHUNK: usize = 64 << 10;
@@ -114,7 +114,7 @@ pub(super) async fn serve(stream: AnyStream, service: &dyn Service, from: Socket
     // Closing with unread input would reset the connection before the client reads the response.
     let mut nowhere = tokio::io::sink();
     let drain = tokio::io::copy(&mut incoming, &mut nowhere);
-    let _ = timeout(PATIENCE, async { (writer.shutdown().await, drain.await) }).await;
+    let _ = timeout(READ_TIMEOUT, async { (writer.shutdown().await, drain.await) }).await;
 }
 
 async fn exchange(
@@ -124,18 +124,18 @@ async fn exchange(
     from: SocketAddr,
 ) -> io::Result<()> {
     let mut values = ValueReader::default();
-    let request = timeout(PATIENCE, values.value(incoming, MAP_LIMIT)).await.map_err(|_| ErrorKind::TimedOut)??;
+    let request = timeout(READ_TIMEOUT, values.value(incoming, MAP_LIMIT)).await.map_err(|_| ErrorKind::TimedOut)??;
     let request = request.ok_or(ErrorKind::UnexpectedEof)?;
     let request: SnapshotRequest = msgpack::from_slice(&request).map_err(invalid)?;
     let archive = Box::new(Cursor::new(values.rest()).chain(incoming.clone()));
-    let answered = match request.op {
+    let result = match request.op {
         SnapshotOp::Other(op) => Err(Error::new(format!("unrecognized snapshot op {}", quoted_rune(op)))),
         SnapshotOp::Restore if request.allow_stale => Err(Error::new("stale not allowed for restore")),
         _ => service.snapshot(request, archive, from).await,
     };
-    let (response, archive) = match answered {
+    let (response, archive) = match result {
         Ok(reply) => (SnapshotResponse { error: String::new(), meta: reply.meta }, reply.archive),
-        Err(error) => (SnapshotResponse { error: error.text, ..SnapshotResponse::default() }, None),
+        Err(error) => (SnapshotResponse { error: error.message, ..SnapshotResponse::default() }, None),
     };
     writer.write_all(&msgpack::to_vec(&response).map_err(invalid)?).await?;
     if let Some(archive) = archive {
@@ -178,7 +178,7 @@ pub(super) fn call(
     archive: Option<Archive>,
 ) -> BoxFuture<'_, Result<(SnapshotResponse, Archive), CallError>> {
     Box::pin(async move {
-        let broken = |error: io::Error| CallError::Broken(super::error::io_text(&error));
+        let broken = |error: io::Error| CallError::Broken(super::error::io_message(&error));
         let head = msgpack::to_vec(request).map_err(|error| CallError::Undecodable(error.to_string()))?;
         let (mut reader, mut writer) = split(stream);
         let send = async {
@@ -206,18 +206,18 @@ pub(super) fn call(
         if !response.error.is_empty() {
             return Err(CallError::Remote(response.error));
         }
-        let archive: Archive = Box::new(Cursor::new(values.rest()).chain(Whole { reader, _writer: writer }));
+        let archive: Archive = Box::new(Cursor::new(values.rest()).chain(ArchiveReader { reader, _writer: writer }));
         Ok((response, archive))
     })
 }
 
 /// A read half that keeps its write half alive.
-struct Whole {
+struct ArchiveReader {
     reader: ReadHalf<AnyStream>,
     _writer: WriteHalf<AnyStream>,
 }
 
-impl AsyncRead for Whole {
+impl AsyncRead for ArchiveReader {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.reader).poll_read(cx, into)
     }

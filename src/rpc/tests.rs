@@ -47,16 +47,16 @@ impl Drop for Abandoned<'_> {
 }
 
 impl Fake {
-    async fn answer(&self, method: &str, body: Bytes) -> Called {
-        let encode = |value: &dyn Fn() -> Vec<u8>| Called::Reply(value().into());
+    async fn handle(&self, method: &str, body: Bytes) -> CallOutcome {
+        let encode = |value: &dyn Fn() -> Vec<u8>| CallOutcome::Reply(value().into());
         match method {
             "Status.Ping" => encode(&|| msgpack::to_vec(&()).unwrap()),
             "Status.Leader" => encode(&|| msgpack::to_vec(&self.name).unwrap()),
-            "Catalog.ListDatacenters" => Called::Failed("No path to datacenter".into()),
+            "Catalog.ListDatacenters" => CallOutcome::Failed("No path to datacenter".into()),
             "KVS.Get" => {
                 let request: KeyRequest = match msgpack::from_slice(&body) {
                     Ok(request) => request,
-                    Err(error) => return Called::Undecodable(error.to_string()),
+                    Err(error) => return CallOutcome::Undecodable(error.to_string()),
                 };
                 let mut waiting = Abandoned(self, true);
                 self.started.fetch_add(1, SeqCst);
@@ -73,14 +73,14 @@ impl Fake {
                 let reply = IndexedDirEntries { entries: Some(vec![Arc::new(entry)]), meta: QueryMeta::default() };
                 encode(&|| msgpack::to_vec(&reply).unwrap())
             }
-            _ => Called::Unknown,
+            _ => CallOutcome::Unknown,
         }
     }
 }
 
 impl Service for Fake {
-    fn call<'a>(&'a self, method: &'a str, body: Bytes, _from: SocketAddr) -> BoxFuture<'a, Called> {
-        Box::pin(self.answer(method, body))
+    fn call<'a>(&'a self, method: &'a str, body: Bytes, _from: SocketAddr) -> BoxFuture<'a, CallOutcome> {
+        Box::pin(self.handle(method, body))
     }
 
     fn snapshot<'a>(
@@ -109,7 +109,7 @@ impl Service for Fake {
         self.raft.lock().clone()
     }
 
-    fn met(&self, id: &str, address: SocketAddr) {
+    fn on_server_connected(&self, id: &str, address: SocketAddr) {
         self.met.lock().push((id.to_owned(), address));
     }
 
@@ -160,14 +160,14 @@ fn get(key: &str, index: u64) -> KeyRequest {
 }
 
 #[tokio::test]
-async fn calls_are_answered_refused_or_unknown() {
+async fn calls_return_replies_errors_or_unknown_method() {
     let served = Served::one().await;
     let pool = pool();
     assert_eq!(leader(&pool, served.address).await.unwrap(), "one");
     pool.call::<StatusPing>(served.address, &Empty {}, LIMIT).await.unwrap();
-    let refused = pool.call::<CatalogListDatacenters>(served.address, &DcRequest::default(), LIMIT).await.unwrap_err();
-    assert_eq!(refused, CallError::Remote("No path to datacenter".into()));
-    assert_eq!(refused.to_string(), "rpc error making call: No path to datacenter");
+    let error = pool.call::<CatalogListDatacenters>(served.address, &DcRequest::default(), LIMIT).await.unwrap_err();
+    assert_eq!(error, CallError::Remote("No path to datacenter".into()));
+    assert_eq!(error.to_string(), "rpc error making call: No path to datacenter");
     for (method, text) in [
         ("Nope.X", "rpc: can't find service Nope.X"),
         ("Status.Nope", "rpc: can't find method Status.Nope"),
@@ -183,7 +183,7 @@ async fn calls_are_answered_refused_or_unknown() {
 }
 
 #[tokio::test]
-async fn many_calls_at_once_share_one_connection() {
+async fn concurrent_calls_share_one_connection() {
     let served =
         Served::start("127.0.0.1:0", "one", PortLimits { max_conns_per_client: 1, ..PortLimits::default() }).await;
     let pool = pool();
@@ -204,15 +204,15 @@ async fn many_calls_at_once_share_one_connection() {
 }
 
 #[tokio::test]
-async fn a_refused_request_ends_its_call_while_it_is_still_written() {
+async fn rejected_request_fails_while_it_is_still_being_written() {
     let served = Served::one().await;
     let pool = pool();
     let nested = vec![0x91; 2 << 20];
-    let refused = pool.call_bytes(served.address, "Status.Ping", &nested, LIMIT).await.unwrap_err();
-    assert_eq!(refused, CallError::Broken("stream reset".into()));
+    let error = pool.call_bytes(served.address, "Status.Ping", &nested, LIMIT).await.unwrap_err();
+    assert_eq!(error, CallError::Broken("stream reset".into()));
     let long = vec![0x91; 5 << 20];
-    let refused = pool.call_bytes(served.address, "Status.Ping", &long, LIMIT).await.unwrap_err();
-    assert_eq!(refused, CallError::Refused("longer than 4194304 bytes".into()));
+    let error = pool.call_bytes(served.address, "Status.Ping", &long, LIMIT).await.unwrap_err();
+    assert_eq!(error, CallError::TooLarge("longer than 4194304 bytes".into()));
     served.stop().await;
 }
 
@@ -241,9 +241,9 @@ async fn a_broken_session_is_replaced() {
     served.stop().await;
     let gone = leader(&pool, address).await.unwrap_err();
     assert!(!matches!(gone, CallError::Remote(_)), "{gone:?}");
-    let refused = leader(&pool, address).await.unwrap_err();
+    let error = leader(&pool, address).await.unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        error.to_string(),
         format!("rpc error getting client: failed to get conn: dial tcp <nil>->{address}: connect: connection refused")
     );
     let again = Served::start(&address.to_string(), "two", PortLimits::default()).await;
@@ -267,7 +267,7 @@ async fn an_unused_session_is_closed() {
 }
 
 #[tokio::test]
-async fn first_bytes_choose_and_others_are_closed() {
+async fn first_byte_selects_the_protocol_or_closes_the_connection() {
     let served = Served::one().await;
     for first in [1, 2, 3, 6, 7, 9, 20, 22, 255] {
         let mut stream = TcpStream::connect(served.address).await.unwrap();
@@ -284,10 +284,10 @@ async fn first_bytes_choose_and_others_are_closed() {
     let request = b"\x82\xa3Seq\x01\xadServiceMethod\xadStatus.Leader\x80";
     single.write_all(&[&[0][..], request, request].concat()).await.unwrap();
     single.shutdown().await.unwrap();
-    let mut answers = Vec::new();
-    timeout(LIMIT, single.read_to_end(&mut answers)).await.unwrap().unwrap();
-    let answer = b"\x83\xa5Error\xa0\xa3Seq\x01\xadServiceMethod\xadStatus.Leader\xa3one";
-    assert_eq!(answers, [&answer[..], answer].concat());
+    let mut responses = Vec::new();
+    timeout(LIMIT, single.read_to_end(&mut responses)).await.unwrap().unwrap();
+    let response = b"\x83\xa5Error\xa0\xa3Seq\x01\xadServiceMethod\xadStatus.Leader\xa3one";
+    assert_eq!(responses, [&response[..], response].concat());
     served.stop().await;
 }
 
@@ -312,21 +312,21 @@ async fn snapshots_are_saved_and_restored() {
         (SnapshotRequest { op: SnapshotOp::Other(7), ..request.clone() }, "unrecognized snapshot op '\\a'"),
         (SnapshotRequest { datacenter: "dc7".into(), ..restore.clone() }, "No path to datacenter"),
     ] {
-        let refused = pool.snapshot(served.address, &request, send(bytes.clone())).await.err().unwrap();
-        assert_eq!(refused, CallError::Remote(text.into()));
+        let error = pool.snapshot(served.address, &request, send(bytes.clone())).await.err().unwrap();
+        assert_eq!(error, CallError::Remote(text.into()));
     }
     served.stop().await;
 }
 
 #[tokio::test]
-async fn servers_take_turns_when_they_fail() {
+async fn calls_fail_over_to_the_next_server() {
     let (one, two) = (Served::one().await, Served::start("127.0.0.1:0", "two", PortLimits::default()).await);
     let hold = Duration::from_millis(200);
     let servers = Servers::new(CallSettings { hold, ..CallSettings::default() });
     let pool = pool();
     let request = DcRequest::default();
     let call = || servers.call::<StatusLeader>(&pool, &request);
-    assert_eq!(call().await.unwrap_err().text, "No known Consul servers");
+    assert_eq!(call().await.unwrap_err().message, "No known Consul servers");
     for served in [&one, &two] {
         servers.add(ServerAddress {
             name: served.service.name.clone(),
@@ -336,8 +336,8 @@ async fn servers_take_turns_when_they_fail() {
         });
     }
     assert_eq!(call().await.unwrap(), servers.pick().unwrap().name);
-    let refused = servers.call::<CatalogListDatacenters>(&pool, &DcRequest::default()).await.unwrap_err();
-    assert_eq!(refused.text, "rpc error making call: No path to datacenter");
+    let error = servers.call::<CatalogListDatacenters>(&pool, &DcRequest::default()).await.unwrap_err();
+    assert_eq!(error.message, "rpc error making call: No path to datacenter");
     let first = servers.pick().unwrap().name.clone();
     let (gone, left) = if first == "one" { (one, two) } else { (two, one) };
     gone.stop().await;
@@ -352,11 +352,11 @@ async fn servers_take_turns_when_they_fail() {
     assert!(!servers.is_online());
 
     servers.configure(CallSettings { hold, rate: 0.001, burst: 0, ..CallSettings::default() });
-    assert_eq!(call().await.unwrap_err().text, "RPC rate limit exceeded");
+    assert_eq!(call().await.unwrap_err().message, "RPC rate limit exceeded");
 }
 
 #[tokio::test]
-async fn a_connection_for_a_first_certificate_has_its_time() {
+async fn unauthenticated_connection_times_out() {
     let (io, silent) = tokio::io::duplex(64);
     let service: Arc<dyn Service> = Arc::new(Fake::default());
     let from = SocketAddr::from(([127, 0, 0, 1], 1));
@@ -367,7 +367,7 @@ async fn a_connection_for_a_first_certificate_has_its_time() {
 }
 
 #[tokio::test]
-async fn a_read_that_waits_for_a_change_waits_for_servers_as_well() {
+async fn blocking_query_waits_for_a_server_to_appear() {
     let served = Served::one().await;
     let servers = Servers::new(CallSettings::default());
     let pool = pool();
@@ -377,7 +377,7 @@ async fn a_read_that_waits_for_a_change_waits_for_servers_as_well() {
         datacenter: "dc1".into(),
         address: served.address,
     };
-    let ask = async |wait: Duration| {
+    let query = async |wait: Duration| {
         let options = QueryOptions {
             min_query_index: u64::from(!wait.is_zero()),
             max_query_time: wait.into(),
@@ -386,14 +386,14 @@ async fn a_read_that_waits_for_a_change_waits_for_servers_as_well() {
         let request = codec::body::<StatusLeader>(&DcRequest::default()).unwrap();
         servers.call_bytes(&pool, StatusLeader::NAME, &|_| Ok(request.clone()), Some(&options)).await
     };
-    let (answer, ()) = tokio::join!(ask(LIMIT), async {
+    let (response, ()) = tokio::join!(query(LIMIT), async {
         tokio::task::yield_now().await;
         servers.add(address.clone());
     });
-    assert_eq!(codec::reply::<String>(&answer.unwrap()).unwrap(), served.service.name);
+    assert_eq!(codec::reply::<String>(&response.unwrap()).unwrap(), served.service.name);
     servers.remove(&address.name);
     for wait in [Duration::ZERO, Duration::from_millis(20)] {
-        assert_eq!(ask(wait).await.unwrap_err().text, "No known Consul servers", "{wait:?}");
+        assert_eq!(query(wait).await.unwrap_err().message, "No known Consul servers", "{wait:?}");
     }
     served.stop().await;
 }

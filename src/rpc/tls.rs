@@ -16,7 +16,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tribune_env::net::TcpStream;
 use tribune_telemetry::metrics::Counter;
-use tribune_tls::{Configurator, GOSSIP_PACKETS, GOSSIP_STREAM, native_kind, text};
+use tribune_tls::{Configurator, GOSSIP_PACKETS, GOSSIP_STREAM, go_errors, native_kind};
 
 /// Type byte that announces a TLS handshake. The protocol's type byte follows inside TLS.
 const UPGRADE: u8 = 3;
@@ -27,19 +27,19 @@ const JOINING: u8 = 7;
 static REFUSED: Counter = Counter::new("rpc.tls.refused");
 
 /// TLS transport security that follows the current TLS configuration.
-pub struct Secured {
+pub struct TlsSecurity {
     tls: Arc<Configurator>,
 }
 
-impl Secured {
+impl TlsSecurity {
     /// Creates the transport security from a TLS configurator.
-    pub fn new(tls: Arc<Configurator>) -> Secured {
-        Secured { tls }
+    pub fn new(tls: Arc<Configurator>) -> TlsSecurity {
+        TlsSecurity { tls }
     }
 
     async fn dial(&self, stream: TcpStream, to: SocketAddr, datacenter: &str) -> io::Result<AnyStream> {
         match self.tls.outgoing(datacenter, to.ip()) {
-            Some(way) => connect(stream, UPGRADE, way).await,
+            Some(tls_config) => connect(stream, UPGRADE, tls_config).await,
             None => Ok(Box::new(stream)),
         }
     }
@@ -47,44 +47,44 @@ impl Secured {
     /// Performs the TLS handshake and reads the inner type byte.
     async fn upgrade(&self, stream: TcpStream) -> io::Result<Option<Accepted>> {
         let Some(config) = self.tls.internal_rpc().tls else {
-            return refuse("TLS connection attempted, server not configured for TLS");
+            return reject("TLS connection attempted, server not configured for TLS");
         };
-        let mut stream = shake(config, stream).await?;
+        let mut stream = accept_tls(config, stream).await?;
         let kind = stream.read_u8().await?;
         if announces_tls(kind) {
-            return refuse("TLS connection attempting to establish inner TLS connection");
+            return reject("TLS connection attempting to establish inner TLS connection");
         }
-        Ok(Some(self.known(kind, stream)))
+        Ok(Some(self.with_trust(kind, stream)))
     }
 
     async fn join(&self, stream: TcpStream) -> io::Result<Option<Accepted>> {
-        let Some(config) = self.tls.joining() else {
-            return refuse("this server does not issue certificates: auto_encrypt and auto_config are disabled");
+        let Some(config) = self.tls.insecure_incoming() else {
+            return reject("this server does not issue certificates: auto_encrypt and auto_config are disabled");
         };
-        let stream = shake(config, stream).await?;
+        let stream = accept_tls(config, stream).await?;
         Ok(Some(Accepted { kind: port::SINGLE, stream: Box::new(stream), trust: Trust::Joining }))
     }
 
     /// Accepts a connection that starts with a TLS record. ALPN selects the protocol.
     async fn native(&self, first: u8, stream: TcpStream) -> io::Result<Option<Accepted>> {
         let Some(config) = self.tls.native() else {
-            return refuse("TLS connection attempted, server not configured for TLS");
+            return reject("TLS connection attempted, server not configured for TLS");
         };
-        let stream = shake(config, Again { first: Some(first), stream }).await?;
+        let stream = accept_tls(config, ReplayFirstByte { first: Some(first), stream }).await?;
         let connection: &ServerConnection = stream.get_ref().1;
         match connection.alpn_protocol().and_then(native_kind) {
             Some(GOSSIP_PACKETS | GOSSIP_STREAM)
                 if !self.tls.is_from_operator(connection.peer_certificates().unwrap_or_default()) =>
             {
-                refuse("WAN gossip is not accepted with a certificate signed by the built-in CA")
+                reject("WAN gossip is not accepted with a certificate signed by the built-in CA")
             }
-            Some(kind) => Ok(Some(self.known(kind, stream))),
-            None => refuse("TLS connection did not negotiate a supported ALPN protocol"),
+            Some(kind) => Ok(Some(self.with_trust(kind, stream))),
+            None => reject("TLS connection did not negotiate a supported ALPN protocol"),
         }
     }
 
     /// Derives the trust level of a TLS connection from its client certificate.
-    fn known<T>(&self, kind: u8, stream: TlsStream<T>) -> Accepted
+    fn with_trust<T>(&self, kind: u8, stream: TlsStream<T>) -> Accepted
     where
         T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
@@ -107,32 +107,32 @@ async fn connect(
     let expected = name.to_str().into_owned();
     match TlsConnector::from(config).connect(name, stream).await {
         Ok(stream) => Ok(Box::new(stream)),
-        Err(error) => Err(worded(error, &expected)),
+        Err(error) => Err(to_go_error(error, &expected)),
     }
 }
 
-async fn shake<T>(config: Arc<ServerConfig>, stream: T) -> io::Result<TlsStream<T>>
+async fn accept_tls<T>(config: Arc<ServerConfig>, stream: T) -> io::Result<TlsStream<T>>
 where
     T: AsyncRead + AsyncWrite + Unpin,
 {
     TlsAcceptor::from(config).accept(stream).await.map_err(|error| {
         REFUSED.add(1);
-        worded(error, "")
+        to_go_error(error, "")
     })
 }
 
-fn refuse(text: &str) -> io::Result<Option<Accepted>> {
+fn reject(message: &str) -> io::Result<Option<Accepted>> {
     REFUSED.add(1);
-    Err(io::Error::new(ErrorKind::InvalidData, text))
+    Err(io::Error::new(ErrorKind::InvalidData, message))
 }
 
 /// Rewrites a TLS error to match Go's message.
-pub(super) fn worded(error: io::Error, name: &str) -> io::Error {
-    let text = text::tls_error(&error).map(|failed| text::error_text(failed, name));
+pub(super) fn to_go_error(error: io::Error, name: &str) -> io::Error {
+    let text = go_errors::tls_error(&error).map(|failed| go_errors::error_message(failed, name));
     text.map(|text| io::Error::new(ErrorKind::InvalidData, text)).unwrap_or(error)
 }
 
-impl Security for Secured {
+impl Security for TlsSecurity {
     fn dialed<'a>(
         &'a self,
         stream: TcpStream,
@@ -153,7 +153,7 @@ impl Security for Secured {
                 UPGRADE => self.upgrade(stream).await,
                 JOINING => self.join(stream).await,
                 first if announces_tls(first) => self.native(first, stream).await,
-                _ if self.tls.internal_rpc().verify => refuse("Non-TLS connection attempted with VerifyIncoming set"),
+                _ if self.tls.internal_rpc().verify => reject("Non-TLS connection attempted with VerifyIncoming set"),
                 kind => Ok(Some(Accepted { kind, stream: Box::new(stream), trust: Trust::Server })),
             }
         })
@@ -161,18 +161,18 @@ impl Security for Secured {
 }
 
 /// Transport security of an agent that requests its first certificate. It accepts no connections.
-pub struct Asking {
+pub struct BootstrapSecurity {
     tls: Arc<Configurator>,
 }
 
-impl Asking {
+impl BootstrapSecurity {
     /// Creates the transport security from a TLS configurator.
-    pub fn new(tls: Arc<Configurator>) -> Asking {
-        Asking { tls }
+    pub fn new(tls: Arc<Configurator>) -> BootstrapSecurity {
+        BootstrapSecurity { tls }
     }
 }
 
-impl Security for Asking {
+impl Security for BootstrapSecurity {
     fn dialed<'a>(
         &'a self,
         stream: TcpStream,
@@ -180,9 +180,11 @@ impl Security for Asking {
         _datacenter: &'a str,
     ) -> BoxFuture<'a, io::Result<AnyStream>> {
         Box::pin(async move {
-            match self.tls.asking(to.ip()) {
-                Some(way) => connect(stream, JOINING, way).await,
-                None => Err(io::Error::new(ErrorKind::Unsupported, "this agent is not configured to request certificates")),
+            match self.tls.bootstrap_outgoing(to.ip()) {
+                Some(tls_config) => connect(stream, JOINING, tls_config).await,
+                None => {
+                    Err(io::Error::new(ErrorKind::Unsupported, "this agent is not configured to request certificates"))
+                }
             }
         })
     }
@@ -198,12 +200,12 @@ impl Security for Asking {
 }
 
 /// A stream that replays its already consumed first byte.
-struct Again {
+struct ReplayFirstByte {
     first: Option<u8>,
     stream: TcpStream,
 }
 
-impl AsyncRead for Again {
+impl AsyncRead for ReplayFirstByte {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if into.remaining() > 0
             && let Some(first) = self.first.take()
@@ -215,7 +217,7 @@ impl AsyncRead for Again {
     }
 }
 
-impl AsyncWrite for Again {
+impl AsyncWrite for ReplayFirstByte {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

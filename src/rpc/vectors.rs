@@ -2,7 +2,7 @@
 
 use super::codec::{self, RequestHeader, ResponseHeader, ValueReader};
 use super::method::{METHODS, recode_args, recode_reply};
-use super::service::Called;
+use super::service::CallOutcome;
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 use tribune_types::msgpack;
@@ -102,7 +102,7 @@ fn canonical(bytes: &[u8]) -> Value {
 
 /// Parses the body of a config entry method: a byte string of concatenated values, in which each
 /// entry is again a byte string.
-fn opened(bytes: &[u8]) -> Value {
+fn parse_packed(bytes: &[u8]) -> Value {
     let (mut input, mut values) = (bytes, Vec::new());
     while !input.is_empty() {
         values.push(open_maps(parse(&mut input)));
@@ -112,7 +112,7 @@ fn opened(bytes: &[u8]) -> Value {
 
 fn open_maps(value: Value) -> Value {
     match value {
-        Value::Bytes(bytes) if matches!(bytes[0], 0x80..=0x8f | 0xde) => opened(&bytes),
+        Value::Bytes(bytes) if matches!(bytes[0], 0x80..=0x8f | 0xde) => parse_packed(&bytes),
         Value::Array(values) => Value::Array(values.into_iter().map(open_maps).collect()),
         Value::Map(map) => Value::Map(map.into_iter().map(|(key, value)| (key, open_maps(value))).collect()),
         other => other,
@@ -157,7 +157,7 @@ fn recorded_requests_and_replies_survive_our_types() {
         let mut check = |what: &str, name: &str, recode: fn(&str, &[u8]) -> Option<super::method::Recoded>| {
             let recorded = bytes(call, name);
             let content = |bytes: &[u8]| match canonical(bytes) {
-                Value::Bytes(packed) if method.starts_with("ConfigEntry.") => opened(&packed),
+                Value::Bytes(packed) if method.starts_with("ConfigEntry.") => parse_packed(&packed),
                 value => value,
             };
             match recode(method, &recorded).expect("it has a row") {
@@ -165,14 +165,14 @@ fn recorded_requests_and_replies_survive_our_types() {
                 Err(error) => wrong.push(format!("{method} {what}: {error}")),
             }
         };
-        let refusal = call["error"].as_str().unwrap();
-        if refusal.starts_with("codec.decoder") {
+        let recorded_error = call["error"].as_str().unwrap();
+        if recorded_error.starts_with("codec.decoder") {
             let ours = recode_args(method, &bytes(call, "request_body_hex")).expect("it has a row");
             // We also accept msgpack's newer `bin` type as a string.
-            assert!(ours.is_err() || refusal.contains("hex: c4"), "{method}: {refusal}");
+            assert!(ours.is_err() || recorded_error.contains("hex: c4"), "{method}: {recorded_error}");
             continue;
         }
-        if refusal.starts_with("Invalid KVS operation") {
+        if recorded_error.starts_with("Invalid KVS operation") {
             let ours = recode_args(method, &bytes(call, "request_body_hex")).expect("it has a row");
             assert!(ours.is_err(), "an unknown operation must fail to decode");
             continue;
@@ -218,9 +218,9 @@ async fn recorded_headers_are_read_and_written() {
         let response: ResponseHeader = msgpack::from_slice(&header).unwrap();
         assert_eq!(response.error, call["error"].as_str().unwrap());
         let called = match response.error.as_str() {
-            "" => Called::Reply(body.clone().into()),
-            text if text.starts_with("rpc: can't find") => Called::Unknown,
-            text => Called::Failed(text.into()),
+            "" => CallOutcome::Reply(body.clone().into()),
+            text if text.starts_with("rpc: can't find") => CallOutcome::Unknown,
+            text => CallOutcome::Failed(text.into()),
         };
         assert_eq!(codec::response(&request, &called).unwrap(), [header, body].concat());
     }
@@ -232,7 +232,7 @@ async fn read(bytes: &[u8], limit: usize) -> std::io::Result<Option<(RequestHead
 }
 
 #[tokio::test]
-async fn broken_requests_are_refused_and_large_ones_cost_nothing() {
+async fn malformed_and_oversized_requests_are_rejected_early() {
     let header = b"\x82\xa3Seq\x01\xadServiceMethod\xa1x";
     let with = |body: &[u8]| [&header[..], body].concat();
     assert!(read(b"", 100).await.unwrap().is_none());

@@ -3,7 +3,7 @@
 //! Servers advertise the versions that they support through `Status.ClusterVersion`. Gossip tags would not do: they outlive a
 //! server that is down, and that server may come back with an older release.
 
-use crate::{AnsweredBy, Endpoint, Member, Server};
+use crate::{Endpoint, Member, ServedBy, Server};
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl ProbeError {
 }
 
 impl Endpoint for StatusClusterVersion {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Here;
+    const SERVED_BY: ServedBy = ServedBy::Here;
 
     fn serve(server: &Server, _args: Empty) -> BoxFuture<'_, Result<ServerVersions>> {
         Box::pin(async move {
@@ -117,7 +117,7 @@ pub(crate) async fn raise(server: &Server) {
     match propose(server, version).await {
         Ok(()) => tracing::info!(target: "agent.server", version, "raised the cluster version"),
         Err(error) => {
-            tracing::warn!(target: "agent.server", version, error = %error.text, "failed to raise the cluster version");
+            tracing::warn!(target: "agent.server", version, error = %error.message, "failed to raise the cluster version");
         }
     }
 }
@@ -172,7 +172,7 @@ pub(crate) async fn admit<'a>(server: &'a Server, member: &Member) -> Result<Opt
 pub(crate) fn faults(server: &Server) -> Vec<Fault> {
     let (servers, (_, peers)) = (server.inner.directory.servers(), server.raft().configuration());
     let waiting =
-        |id: &String| servers.get(id).filter(|it| it.status.is_here() && peers.iter().all(|peer| peer.id != *id));
+        |id: &String| servers.get(id).filter(|it| it.status.is_active() && peers.iter().all(|peer| peer.id != *id));
     let mut rejected = server.inner.negotiation.rejected.lock();
     rejected.retain(|id, _| waiting(id).is_some());
     let cluster = server.raft().cluster_version();
@@ -207,7 +207,7 @@ async fn unsupported(server: &Server) -> Option<UnsupportedVersion> {
     let (members, (_, peers)) = (server.members().list(), server.raft().configuration());
     // The leader of another cluster must not be able to stop a server that has one.
     let is_ours = |member: &Member| peers.is_empty() || peers.iter().any(|peer| peer.id == member.id);
-    let others = members.iter().filter(|member| member.status.is_here() && member.id != server.config().node_id);
+    let others = members.iter().filter(|member| member.status.is_active() && member.id != server.config().node_id);
     let addresses = others.filter(|member| is_ours(member)).filter_map(|member| member.server_address());
     let responses = join_all(addresses.map(|to| probe::<StatusClusterVersion>(server, Some(to), &Empty {}))).await;
     let supported = server.config().cluster_versions;

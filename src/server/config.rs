@@ -199,7 +199,7 @@ impl ServerConfig {
     }
 
     /// Returns true if the RPC port accepts client certificates issued by the Connect CA.
-    pub(super) fn trusts_own_authority(&self) -> bool {
+    pub(super) fn trusts_connect_ca(&self) -> bool {
         self.connect.is_some() && (self.auto_encrypt || self.auto_config.is_some())
     }
 }

@@ -16,7 +16,7 @@ use tribune_types::{Index, QueryMeta, Result};
 /// Which server handles a method (`spec/semantics.md` 11.2). Except with `Here`, a request for
 /// another datacenter is forwarded there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AnsweredBy {
+pub enum ServedBy {
     /// The leader, or for a stale read any server that has state.
     Leader,
     /// The leader, even for stale requests.
@@ -30,7 +30,7 @@ pub enum AnsweredBy {
 /// An RPC method with a handler.
 pub trait Endpoint: Method {
     /// Which server handles the method. [`Server::call`] forwards the request to it.
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Leader;
+    const SERVED_BY: ServedBy = ServedBy::Leader;
 
     /// Returns whether a server in a secondary datacenter forwards this request to the primary.
     fn for_primary(server: &Server, args: &Self::Args) -> bool {
@@ -42,7 +42,7 @@ pub trait Endpoint: Method {
     const WITHOUT_ACL: bool = false;
 
     /// Adjusts a request before it is forwarded to the primary datacenter.
-    fn fit_primary(args: &mut Self::Args) {
+    fn adjust_for_primary(args: &mut Self::Args) {
         let _ = args;
     }
 
@@ -54,7 +54,7 @@ pub trait Endpoint: Method {
 /// identical requests can share its result.
 pub trait ReadEndpoint: Method<Args: ReadRequest + Hash + Eq, Reply: ReadReply + Clone> {
     /// Maximum size of a body that is cached for later readers.
-    const KEPT_BYTES: usize = 2 << 20;
+    const MAX_CACHED_BYTES: usize = 2 << 20;
 
     /// HTTP honours `?cached` (`spec/semantics.md` 24.1).
     const CACHED: bool = false;
@@ -78,7 +78,7 @@ pub trait ReadEndpoint: Method<Args: ReadRequest + Hash + Eq, Reply: ReadReply +
 
     /// Returns whether a reply from another server maps to HTTP 404. This mirrors what `read`
     /// reports through [`ReadContext::found`].
-    fn nothing(args: &Self::Args, reply: &Self::Reply) -> bool {
+    fn is_not_found(args: &Self::Args, reply: &Self::Reply) -> bool {
         let _ = (args, reply);
         false
     }
@@ -90,7 +90,7 @@ pub trait ReadEndpoint: Method<Args: ReadRequest + Hash + Eq, Reply: ReadReply +
     }
 
     /// Adjusts a read before it is forwarded to the primary datacenter.
-    fn reads_fit_primary(args: &mut Self::Args) {
+    fn adjust_read_for_primary(args: &mut Self::Args) {
         let _ = args;
     }
 
@@ -134,7 +134,7 @@ impl ReadContext<'_> {
     /// Removes the rows that the caller may not read. `all` is true if the caller may read every
     /// possible row. Otherwise the result is marked as filtered even if nothing was removed, so
     /// that the flag does not reveal hidden rows.
-    pub(super) fn permit<T>(&mut self, rows: &mut Vec<T>, all: bool, may_see: impl Fn(&Authorizer, &T) -> bool) {
+    pub(super) fn filter_by_acl<T>(&mut self, rows: &mut Vec<T>, all: bool, may_see: impl Fn(&Authorizer, &T) -> bool) {
         if self.authorizer.allows_everything() {
             return;
         }
@@ -162,7 +162,7 @@ impl ReadContext<'_> {
         if text.is_empty() {
             return Ok(());
         }
-        Filter::<T>::parse(text)?.keep(rows)
+        Filter::<T>::parse(text)?.retain(rows)
     }
 
     /// Returns whether the caller has this permission.
@@ -182,7 +182,7 @@ pub struct Encoding<R> {
 
 /// A typed or encoded reply, with the metadata that the HTTP layer needs.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer<V> {
+pub struct ReadResponse<V> {
     /// Query metadata.
     pub meta: QueryMeta,
     /// The reply; also filled when `not_found`.
@@ -191,15 +191,15 @@ pub struct Answer<V> {
     pub not_found: bool,
 }
 
-impl<V> Answer<V> {
+impl<V> ReadResponse<V> {
     /// Maps the body and keeps the metadata.
-    pub fn map<W>(self, body: impl FnOnce(V) -> W) -> Answer<W> {
-        Answer { meta: self.meta, body: body(self.body), not_found: self.not_found }
+    pub fn map<W>(self, body: impl FnOnce(V) -> W) -> ReadResponse<W> {
+        ReadResponse { meta: self.meta, body: body(self.body), not_found: self.not_found }
     }
 }
 
 /// A response with an encoded body.
-pub type Encoded = Answer<Bytes>;
+pub type Encoded = ReadResponse<Bytes>;
 
 /// A typed response that identical requests share.
-pub type Shared<R> = Answer<Arc<R>>;
+pub type Shared<R> = ReadResponse<Arc<R>>;

@@ -31,17 +31,17 @@ mod tests;
 
 pub use ca::{AutoConfig, CaSettings};
 pub use config::{Reconfiguration, ServerConfig};
-pub use endpoint::{Answer, AnsweredBy, Encoded, Encoding, Endpoint, Found, ReadContext, ReadEndpoint, Shared};
+pub use endpoint::{Encoded, Encoding, Endpoint, Found, ReadContext, ReadEndpoint, ReadResponse, ServedBy, Shared};
 pub use endpoints::overview::overview;
-pub use membership::detour::ThroughGateways;
+pub use membership::gateway_transport::ThroughGateways;
 pub use membership::gossip::{Gossip, GossipMembers};
 pub use membership::members::{Member, Members, ServerDetails, StaticMembers};
 pub use mesh::check_entry_write;
 pub use outage::RecoveryPlan;
-pub use peering::REFUSED_TOKEN;
+pub use peering::REJECTED_TOKEN_PREFIX;
 pub use port::audit;
 pub use port::limits::{Mode, RequestLimits};
-pub use reads::costly::{beside_others, with_filter};
+pub use reads::offload::{run_offloaded, with_filter};
 pub use reads::{AnyRead, Body, SingleFlight, Standing, any_read};
 pub use routing::router::{RemoteServer, Router};
 pub use tribune_gossip::MemberStatus;
@@ -49,7 +49,7 @@ pub use tribune_raft::SnapshotRules;
 
 use endpoints::coordinate;
 use futures::future::BoxFuture;
-use membership::{bootstrap, detour, wan};
+use membership::{bootstrap, gateway_transport, wan};
 use port::limits;
 use routing::directory::Directory;
 use std::collections::BTreeMap;
@@ -112,7 +112,7 @@ struct Inner {
     /// State of the peering streams.
     peers: peering::Links,
     /// Limits certificate signing.
-    ca_pace: ca::Pace,
+    ca_limiter: ca::SigningLimiter,
     /// Held from the check of a config entry or intention write until it is applied.
     entry_writes: Arc<tokio::sync::Mutex<()>>,
     /// Signals a restart of the leader tasks.
@@ -138,7 +138,7 @@ impl Server {
                     let directory = Arc::clone(&directory);
                     let lookup = Arc::new(move |id: &str| directory.address(id));
                     let settings = config.connections.clone();
-                    let links = RaftLinks::introduced(lookup, settings, &config.node_id, config.address);
+                    let links = RaftLinks::with_identity(lookup, settings, &config.node_id, config.address);
                     Raft::start_with(raft_config(&config), Arc::clone(&store), Arc::new(links)).await
                 }
             };
@@ -171,7 +171,7 @@ impl Server {
                     acl_replication: acl::Replication::default(),
                     validators: acl::Validators::default(),
                     peers: peering::Links::default(),
-                    ca_pace: ca::Pace::default(),
+                    ca_limiter: ca::SigningLimiter::default(),
                     entry_writes: Arc::default(),
                     restart: tokio::sync::Notify::new(),
                     tasks: parking_lot::Mutex::default(),
@@ -196,14 +196,14 @@ impl Server {
             if server.config().looks_for_cluster() {
                 server.spawn(bootstrap::unless_cluster_exists(server.clone()));
             }
-            if server.config().trusts_own_authority() {
+            if server.config().trusts_connect_ca() {
                 server.spawn(ca::follow(server.clone()));
             }
             if server.config().peering && server.config().grpc_tls {
                 server.spawn(peering::keep_certificate(server.clone()));
             }
             if let Some(gateways) = server.config().connections.gateways.clone() {
-                server.spawn(detour::follow(server.clone(), gateways));
+                server.spawn(gateway_transport::follow(server.clone(), gateways));
             }
             if let Some(wan) = server.gossip().wan.clone() {
                 server.spawn(wan::flood(server.clone(), wan));

@@ -130,7 +130,7 @@ impl Server {
         }
         let Ok(address) = server.address.parse::<std::net::SocketAddr>() else { return server };
         // A replacement at the same address must not respond on behalf of the lost server.
-        let mut others = members.values().filter(|member| member.id != peer.id && member.status.is_here());
+        let mut others = members.values().filter(|member| member.id != peer.id && member.status.is_active());
         if others.any(|member| member.server_address() == Some(address)) {
             return server;
         }
@@ -240,11 +240,11 @@ mod tests {
 
     #[test]
     fn recovery_requires_a_lost_quorum() {
-        assert!(require_outage(&servers(&[Some(9), Some(9), None]), true).unwrap_err().text.contains("quorum"));
+        assert!(require_outage(&servers(&[Some(9), Some(9), None]), true).unwrap_err().message.contains("quorum"));
         let mut wiped = servers(&[Some(9), Some(0), None]);
         require_outage(&wiped, false).unwrap();
         wiped[1].leader = "127.0.0.3:8300".into();
-        assert!(require_outage(&wiped, false).unwrap_err().text.contains("has a leader"));
+        assert!(require_outage(&wiped, false).unwrap_err().message.contains("has a leader"));
         wiped[0].address = wiped[1].leader.clone();
         require_outage(&wiped, false).expect("the leader itself reports that it has no quorum");
     }
@@ -253,7 +253,8 @@ mod tests {
     fn survivors_are_validated_and_risks_reported() {
         let plan = |survivors: &[&str]| {
             let mut servers = servers(&[Some(7), Some(9), Some(0), None, None]);
-            choose(&mut servers, survivors, "id1").map_or_else(|error| error.text, |()| warnings(&servers).join("\n"))
+            choose(&mut servers, survivors, "id1")
+                .map_or_else(|error| error.message, |()| warnings(&servers).join("\n"))
         };
         for (survivors, expected) in [
             (&["s2"][..], "must include this server"),

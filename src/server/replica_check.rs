@@ -6,7 +6,7 @@
 
 use crate::cluster_version::{self, ProbeError, probe};
 use crate::endpoints::kvs::RAFT_APPLY;
-use crate::{AnsweredBy, Endpoint, Server};
+use crate::{Endpoint, ServedBy, Server};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
@@ -67,7 +67,7 @@ pub(crate) async fn hash_checkpoints(server: Server) {
 }
 
 impl Endpoint for StatusReplicaHash {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Here;
+    const SERVED_BY: ServedBy = ServedBy::Here;
 
     fn serve(server: &Server, args: ReplicaHashRequest) -> BoxFuture<'_, Result<ReplicaHashResponse>> {
         Box::pin(async move { Ok(server.inner.replica_check.response(&server.config().node_id, &args.nonce)) })
@@ -97,7 +97,7 @@ pub(crate) async fn run(server: Server) {
         }
         match check(&server).await {
             Ok(report) => verified = report.is_ok().then_some(report.index),
-            Err(error) => tracing::warn!(target: "agent.server", error = %error.text, "replica check failed"),
+            Err(error) => tracing::warn!(target: "agent.server", error = %error.message, "replica check failed"),
         }
     }
 }
@@ -130,41 +130,41 @@ async fn check(server: &Server) -> Result<ReplicaReport> {
 }
 
 /// Why a server's hash is unavailable.
-struct Missing {
+struct MissingHash {
     status: ReplicaStatus,
     detail: String,
 }
 
-impl Missing {
-    fn new(status: ReplicaStatus, detail: impl Into<String>) -> Missing {
-        Missing { status, detail: detail.into() }
+impl MissingHash {
+    fn new(status: ReplicaStatus, detail: impl Into<String>) -> MissingHash {
+        MissingHash { status, detail: detail.into() }
     }
 }
 
-impl From<ProbeError> for Missing {
-    fn from(error: ProbeError) -> Missing {
+impl From<ProbeError> for MissingHash {
+    fn from(error: ProbeError) -> MissingHash {
         match error.is_unknown_method() {
-            true => Missing::new(ReplicaStatus::Unsupported, "its release has no replica check"),
-            false => Missing::new(ReplicaStatus::Unreachable, error.to_string()),
+            true => MissingHash::new(ReplicaStatus::Unsupported, "its release has no replica check"),
+            false => MissingHash::new(ReplicaStatus::Unreachable, error.to_string()),
         }
     }
 }
 
 /// Reports whether a server is the reason that the cluster version is too low for a check.
-async fn explain_version(server: &Server, peer: &Peer) -> Missing {
+async fn explain_version(server: &Server, peer: &Peer) -> MissingHash {
     match cluster_version::supported_by(server, peer).await {
         Ok(supported) if supported.max < version::REPLICA_CHECK => {
-            Missing::new(ReplicaStatus::Unsupported, format!("supports only cluster {supported}"))
+            MissingHash::new(ReplicaStatus::Unsupported, format!("supports only cluster {supported}"))
         }
         Ok(_) => {
             let detail = format!("the check requires cluster version {}", version::REPLICA_CHECK);
-            Missing::new(ReplicaStatus::NotCompared, detail)
+            MissingHash::new(ReplicaStatus::NotCompared, detail)
         }
         Err(error) => error.into(),
     }
 }
 
-async fn fetch_hash(server: &Server, peer: &Peer, request: &ReplicaHashRequest) -> Result<StateHash, Missing> {
+async fn fetch_hash(server: &Server, peer: &Peer, request: &ReplicaHashRequest) -> Result<StateHash, MissingHash> {
     let start = Instant::now();
     loop {
         let response = match peer.id == server.config().node_id {
@@ -175,10 +175,10 @@ async fn fetch_hash(server: &Server, peer: &Peer, request: &ReplicaHashRequest) 
             ReplicaHashResponse { id, .. } if id != peer.id => return Err(ProbeError::OtherServer(id).into()),
             ReplicaHashResponse { hash: Some(hash), .. } => return Ok(hash),
             ReplicaHashResponse { started: false, .. } if start.elapsed() >= APPLY_TIMEOUT => {
-                return Err(Missing::new(ReplicaStatus::Lagging, "did not apply the check's log entry in time"));
+                return Err(MissingHash::new(ReplicaStatus::Lagging, "did not apply the check's log entry in time"));
             }
             _ if start.elapsed() >= HASH_TIMEOUT => {
-                return Err(Missing::new(ReplicaStatus::Lagging, "did not finish hashing in time"));
+                return Err(MissingHash::new(ReplicaStatus::Lagging, "did not finish hashing in time"));
             }
             _ => sleep(POLL_INTERVAL).await,
         }
@@ -186,7 +186,7 @@ async fn fetch_hash(server: &Server, peer: &Peer, request: &ReplicaHashRequest) 
 }
 
 /// Judges each response against the others. The leader's hash has no special weight: it can be the one that diverged.
-fn compare(responses: &[Result<StateHash, Missing>]) -> Vec<ReplicaResult> {
+fn compare(responses: &[Result<StateHash, MissingHash>]) -> Vec<ReplicaResult> {
     let hashes: Vec<&StateHash> = responses.iter().flatten().collect();
     let format = hashes.iter().map(|hash| hash.format).max().unwrap_or_default();
     let comparable: Vec<&StateHash> = hashes.into_iter().filter(|hash| hash.format == format).collect();
@@ -212,7 +212,7 @@ fn compare(responses: &[Result<StateHash, Missing>]) -> Vec<ReplicaResult> {
     };
     let results = responses.iter().map(|response| match response {
         Ok(hash) => judge(hash),
-        Err(Missing { status, detail }) => {
+        Err(MissingHash { status, detail }) => {
             ReplicaResult { status: *status, detail: detail.clone(), ..ReplicaResult::default() }
         }
     });
@@ -267,7 +267,7 @@ async fn record(server: &Server, report: &ReplicaReport) {
     if mismatches != recorded
         && let Err(error) = server.apply(Command::ReplicaMismatches(mismatches), RAFT_APPLY).await
     {
-        tracing::error!(target: "agent.server", error = %error.text, "failed to record the result of a replica check");
+        tracing::error!(target: "agent.server", error = %error.message, "failed to record the result of a replica check");
     }
     report_gauges(&server.store().snapshot());
 }
@@ -296,12 +296,12 @@ mod tests {
 
     const OK: ReplicaStatus = ReplicaStatus::Ok;
 
-    fn hash(format: u32, kv: &str) -> Result<StateHash, Missing> {
+    fn hash(format: u32, kv: &str) -> Result<StateHash, MissingHash> {
         let tables = [("catalog".into(), "same".into()), ("kv".into(), kv.into())].into();
         Ok(StateHash { format, total: kv.into(), tables })
     }
 
-    fn statuses(responses: &[Result<StateHash, Missing>]) -> Vec<ReplicaStatus> {
+    fn statuses(responses: &[Result<StateHash, MissingHash>]) -> Vec<ReplicaStatus> {
         compare(responses).iter().map(|result| result.status).collect()
     }
 
@@ -316,7 +316,7 @@ mod tests {
 
     #[test]
     fn a_missing_or_incomparable_hash_is_no_mismatch() {
-        let missing = |status| Err(Missing::new(status, ""));
+        let missing = |status| Err(MissingHash::new(status, ""));
         assert_eq!(statuses(&[hash(1, "a")]), [OK]);
         assert_eq!(statuses(&[hash(1, "a"), missing(Lagging), hash(1, "a")]), [OK, Lagging, OK]);
         assert_eq!(statuses(&[hash(1, "a"), missing(Unreachable)]), [NotCompared, Unreachable]);

@@ -1,10 +1,10 @@
 //! Proxy configuration for API gateways. Their routes and certificates are separate config entries,
 //! which the leader binds to listeners (`spec/mesh.md` 2.11, 14).
 
-use crate::compute::{Own, Parts, State, complete, identity};
-use crate::facts::{Facts, Missing};
-use crate::gateway::{listener, name_at, places, public};
-use crate::routes::{Clusters, Way, changes, retry, time};
+use crate::compute::{LocalIdentity, Parts, StateBuilder, identity, merged_registration};
+use crate::data_sources::{Inputs, Missing};
+use crate::gateway::{listen_addresses, listener, name_at, public};
+use crate::routes::{Clusters, RouteBuilder, changes, retry, time};
 use crate::upstream::chain_of;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -22,36 +22,36 @@ use tribune_mesh::proxy_state::{self as model, *};
 use tribune_types::NodeService;
 
 /// The total to which the weights of a rule's services are scaled.
-const WEIGHTS: f64 = 1e8;
+const TOTAL_WEIGHT: f64 = 1e8;
 
 /// Computes the configuration of an API gateway.
-pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
+pub fn compute(inputs: &Inputs<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
     let name = &gateway.service;
     // Request all inputs before returning early, so that their queries run concurrently.
-    let (complete, identity) = (complete(facts, gateway), identity(facts, name, facts.leaf(name.clone())));
-    let entry = facts.about(Kind::ApiGateway, name, ApiGateway::of);
-    let bound = facts.about(Kind::BoundApiGateway, name, BoundApiGateway::of);
-    let (complete, (identity, own), entry, bound) = (complete.ok()?, identity.ok()?, entry.ok()?, bound.ok()?);
-    let (mut state, places) = (State::new(before), places(&complete));
+    let (merged, identity) = (merged_registration(inputs, gateway), identity(inputs, name, inputs.leaf(name.clone())));
+    let entry = inputs.typed_entry(Kind::ApiGateway, name, ApiGateway::of);
+    let bound = inputs.typed_entry(Kind::BoundApiGateway, name, BoundApiGateway::of);
+    let (merged, (identity, own), entry, bound) = (merged.ok()?, identity.ok()?, entry.ok()?, bound.ok()?);
+    let (mut state, bind_addresses) = (StateBuilder::new(before), listen_addresses(&merged));
     let ports: BTreeSet<i64> = entry.listeners.iter().map(|port| port.port).collect();
     for port in &ports {
         // Listeners on the same port share their hostname and protocol.
         let all: Vec<&ApiListener> = entry.listeners.iter().filter(|listener| listener.port == *port).collect();
-        state.add(&port.to_string(), at_port(facts, &own, &all, bound, &places));
+        state.add(&port.to_string(), at_port(inputs, &own, &all, bound, &bind_addresses));
     }
     let ready: Vec<SocketAddr> =
-        places.iter().filter(|place| !ports.contains(&i64::from(place.port()))).copied().collect();
+        bind_addresses.iter().filter(|address| !ports.contains(&i64::from(address.port()))).copied().collect();
     state.add("", Ok(public(&ready, &Accept::Plain, Protocol::Http)));
-    Some(state.told(Some(identity), &complete))
+    Some(state.into_proxy_state(Some(identity), &merged))
 }
 
 /// Builds the listeners and clusters for one port from its bound routes.
 fn at_port(
-    facts: &Facts<'_>,
-    own: &Own,
+    inputs: &Inputs<'_>,
+    own: &LocalIdentity,
     listeners: &[&ApiListener],
     bound: &BoundApiGateway,
-    places: &[SocketAddr],
+    bind_addresses: &[SocketAddr],
 ) -> Result<Parts, Missing> {
     let Some(first) = listeners.first() else { return Ok(Parts::default()) };
     let Ok(number @ 1..) = u16::try_from(first.port) else { return Ok(Parts::default()) };
@@ -61,22 +61,22 @@ fn at_port(
     let mut parts = Parts::default();
     let mut routes = Vec::new();
     for route in bound.iter().flat_map(|bound| &bound.routes) {
-        let way = Ways { facts, own, port: first.port, protocol: &first.protocol };
+        let builder = PortRouteBuilder { inputs, own, port: first.port, protocol: &first.protocol };
         let found = match route.kind.as_str() {
-            "tcp-route" => way.tcp(&route.name, &mut parts.clusters),
-            _ => way.http(&route.name, &first.hostname, &mut parts.clusters),
+            "tcp-route" => builder.tcp(&route.name, &mut parts.clusters),
+            _ => builder.http(&route.name, &first.hostname, &mut parts.clusters),
         };
         match found {
-            Err(Missing::Refused) => {}
+            Err(Missing::Unavailable) => {}
             found => routes.extend(found?),
         }
     }
-    routes.sort_by_key(|route| std::cmp::Reverse(exactness(&route.matches)));
-    let accept = accept(facts, listeners, &bound)?;
-    let addresses: BTreeSet<SocketAddr> = places.iter().map(|place| (place.ip(), number).into()).collect();
-    for (at, place) in addresses.into_iter().enumerate() {
+    routes.sort_by_key(|route| std::cmp::Reverse(specificity(&route.matches)));
+    let accept = accept(inputs, listeners, &bound)?;
+    let addresses: BTreeSet<SocketAddr> = bind_addresses.iter().map(|address| (address.ip(), number).into()).collect();
+    for (at, address) in addresses.into_iter().enumerate() {
         let listener =
-            listener(name_at(&first.port.to_string(), at, place), Bind::Tcp(place), accept.clone(), protocol);
+            listener(name_at(&first.port.to_string(), at, address), Bind::Tcp(address), accept.clone(), protocol);
         parts.listeners.push(Listener { routes: routes.clone(), ..listener });
     }
     Ok(parts)
@@ -84,44 +84,44 @@ fn at_port(
 
 /// Returns the TLS mode of a port. A listener that references certificates uses TLS even while none
 /// is bound.
-fn accept(facts: &Facts<'_>, listeners: &[&ApiListener], bound: &[&BoundListener]) -> Result<Accept, Missing> {
-    let Some(asking) = listeners.iter().find(|listener| !listener.tls.certificates.is_empty()) else {
+fn accept(inputs: &Inputs<'_>, listeners: &[&ApiListener], bound: &[&BoundListener]) -> Result<Accept, Missing> {
+    let Some(tls_listener) = listeners.iter().find(|listener| !listener.tls.certificates.is_empty()) else {
         return Ok(Accept::Plain);
     };
     let mut certificates = Vec::new();
     for Reference { kind, name, .. } in bound.iter().flat_map(|bound| &bound.certificates) {
         let pair = if kind == Kind::FileSystemCertificate.name() {
-            let files = facts.about(Kind::FileSystemCertificate, name, FileSystemCertificate::of)?;
+            let files = inputs.typed_entry(Kind::FileSystemCertificate, name, FileSystemCertificate::of)?;
             KeyPair { chain: Pem::File((&files.certificate).into()), key: Pem::File((&files.private_key).into()) }
         } else {
-            let texts = facts.about(Kind::InlineCertificate, name, InlineCertificate::of)?;
-            KeyPair { chain: Pem::Text(texts.certificate.clone()), key: Pem::Text(texts.private_key.clone()) }
+            let inline = inputs.typed_entry(Kind::InlineCertificate, name, InlineCertificate::of)?;
+            KeyPair { chain: Pem::Text(inline.certificate.clone()), key: Pem::Text(inline.private_key.clone()) }
         };
         let certificate = Certificate::Pem(pair);
         if !certificates.contains(&certificate) {
             certificates.push(certificate);
         }
     }
-    let ApiTls { min_version, max_version, cipher_suites, .. } = &asking.tls;
+    let ApiTls { min_version, max_version, cipher_suites, .. } = &tls_listener.tls;
     Ok(Accept::Tls(Arc::new(ServerTls {
         certificates,
-        oldest: min_version.clone(),
-        newest: max_version.clone(),
+        min_version: min_version.clone(),
+        max_version: max_version.clone(),
         ciphers: cipher_suites.clone(),
     })))
 }
 
 /// Builds the routes of one port.
-struct Ways<'a> {
-    facts: &'a Facts<'a>,
-    own: &'a Own,
+struct PortRouteBuilder<'a> {
+    inputs: &'a Inputs<'a>,
+    own: &'a LocalIdentity,
     port: i64,
     protocol: &'a str,
 }
 
 /// Returns the precedence of a match, as in the Kubernetes Gateway API: longer path, then more
 /// headers, then more query parameters.
-fn exactness(matches: &model::RequestMatch) -> (usize, usize, usize) {
+fn specificity(matches: &model::RequestMatch) -> (usize, usize, usize) {
     let path = match &matches.path {
         model::PathMatch::Any => 0,
         model::PathMatch::Exact(text) | model::PathMatch::Prefix(text) | model::PathMatch::Regex(text) => text.len(),
@@ -129,26 +129,26 @@ fn exactness(matches: &model::RequestMatch) -> (usize, usize, usize) {
     (path, matches.headers.len(), matches.query.len())
 }
 
-impl Ways<'_> {
+impl PortRouteBuilder<'_> {
     /// Builds the route to a service from its splitter and resolver. Routers apply only to callers
     /// in the mesh.
     fn service(&self, name: &str, clusters: &mut Clusters) -> Result<Route, Missing> {
         let settings = UpstreamSettings { protocol: self.protocol.to_owned(), ..UpstreamSettings::default() };
-        let chain = self.facts.chain(chain_of(name, "", &settings))?;
+        let chain = self.inputs.chain(chain_of(name, "", &settings))?;
         let cluster = format!("{}/{name}", self.port);
-        let way = Way { facts: self.facts, own: self.own, name: &cluster, chain, settings: &settings };
-        let (route, found) = way.default_route()?;
+        let builder = RouteBuilder { inputs: self.inputs, own: self.own, name: &cluster, chain, settings: &settings };
+        let (route, found) = builder.default_route()?;
         clusters.extend(found);
         Ok(route)
     }
 
     fn tcp(&self, name: &str, clusters: &mut Clusters) -> Result<Vec<Route>, Missing> {
-        let entry = self.facts.about(Kind::TcpRoute, name, TcpRoute::of)?;
+        let entry = self.inputs.typed_entry(Kind::TcpRoute, name, TcpRoute::of)?;
         entry.services.iter().take(1).map(|service| self.service(&service.name, clusters)).collect()
     }
 
     fn http(&self, name: &str, host: &str, clusters: &mut Clusters) -> Result<Vec<Route>, Missing> {
-        let entry = self.facts.about(Kind::HttpRoute, name, HttpRoute::of)?;
+        let entry = self.inputs.typed_entry(Kind::HttpRoute, name, HttpRoute::of)?;
         let hosts: Vec<String> = match (host, &entry.hostnames[..]) {
             ("", names) => names.iter().map(|name| name.to_lowercase()).collect(),
             (host, []) => vec![host.to_lowercase()],
@@ -179,7 +179,7 @@ impl Ways<'_> {
             let own = headers(&service.filters.headers, &service.response_filters.headers);
             for mut split in found.splits {
                 let part = weight(service) / all * f64::from(split.weight) / within.max(1.0);
-                split.weight = (part * WEIGHTS).round() as u32;
+                split.weight = (part * TOTAL_WEIGHT).round() as u32;
                 split.headers.request.extend(&own.request);
                 split.headers.response.extend(&own.response);
                 splits.push(split);
@@ -190,12 +190,12 @@ impl Ways<'_> {
         let filters = &rule.filters;
         let rewrite = filters.url_rewrite.as_ref().or(only.and_then(|only| only.url_rewrite.as_ref()));
         let times = filters.timeout_filter.as_ref().or(only.and_then(|only| only.timeout_filter.as_ref()));
-        let again = filters.retry_filter.as_ref().or(only.and_then(|only| only.retry_filter.as_ref()));
-        let again = again.map(|again| RouteDestination {
-            num_retries: again.num_retries,
-            retry_on: again.retry_on.clone(),
-            retry_on_status_codes: again.retry_on_status_codes.clone(),
-            retry_on_connect_failure: again.retry_on_connect_failure,
+        let retry_filter = filters.retry_filter.as_ref().or(only.and_then(|only| only.retry_filter.as_ref()));
+        let retry_filter = retry_filter.map(|retry_filter| RouteDestination {
+            num_retries: retry_filter.num_retries,
+            retry_on: retry_filter.retry_on.clone(),
+            retry_on_status_codes: retry_filter.retry_on_status_codes.clone(),
+            retry_on_connect_failure: retry_filter.retry_on_connect_failure,
             ..RouteDestination::default()
         });
         Ok(Route {
@@ -203,7 +203,7 @@ impl Ways<'_> {
             rewrite: rewrite.map(|rewrite| rewrite.path.clone()).filter(|path| !path.is_empty()),
             timeout: times.and_then(|times| time(times.request_timeout.0)).or(timeout),
             idle_timeout: times.and_then(|times| time(times.idle_timeout.0)),
-            retry: again.as_ref().map(retry).unwrap_or_default(),
+            retry: retry_filter.as_ref().map(retry).unwrap_or_default(),
             headers: headers(&filters.headers, &rule.response_filters.headers),
             ..Route::default()
         })
@@ -223,30 +223,30 @@ fn headers(request: &[HeaderFilter], response: &[HeaderFilter]) -> Headers {
     Headers { request: all(request), response: all(response) }
 }
 
-fn field(wanted: &TextMatch) -> FieldMatch {
-    let text = wanted.value.clone();
-    let value = match wanted.kind.as_str() {
+fn field(condition: &StringMatch) -> FieldMatch {
+    let text = condition.value.clone();
+    let value = match condition.kind.as_str() {
         "exact" => ValueMatch::Exact(text),
         "prefix" => ValueMatch::Prefix(text),
         "suffix" => ValueMatch::Suffix(text),
         "regex" => ValueMatch::Regex(text),
         _ => ValueMatch::Present,
     };
-    FieldMatch { name: wanted.name.clone(), value, ignore_case: false, invert: false }
+    FieldMatch { name: condition.name.clone(), value, ignore_case: false, invert: false }
 }
 
-fn request(wanted: &tribune_mesh::entries::api_gateway::RequestMatch) -> model::RequestMatch {
-    let text = wanted.path.value.clone();
+fn request(condition: &tribune_mesh::entries::api_gateway::RequestMatch) -> model::RequestMatch {
+    let text = condition.path.value.clone();
     model::RequestMatch {
-        path: match wanted.path.kind.as_str() {
+        path: match condition.path.kind.as_str() {
             "exact" => model::PathMatch::Exact(text),
             "prefix" => model::PathMatch::Prefix(text),
             "regex" => model::PathMatch::Regex(text),
             _ => model::PathMatch::Any,
         },
-        headers: wanted.headers.iter().map(field).collect(),
-        query: wanted.query.iter().map(field).collect(),
-        methods: Some(wanted.method.clone()).filter(|method| !method.is_empty()).into_iter().collect(),
+        headers: condition.headers.iter().map(field).collect(),
+        query: condition.query.iter().map(field).collect(),
+        methods: Some(condition.method.clone()).filter(|method| !method.is_empty()).into_iter().collect(),
         ignore_case: false,
     }
 }

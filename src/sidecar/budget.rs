@@ -3,9 +3,9 @@
 //! A registration can name a large chain many times. An upstream that does not fit keeps its listener
 //! and loses its destinations, so it rejects traffic. Inbound listeners are never charged.
 
+use crate::data_sources::{DataQuery, DataResult};
 use crate::error::QueryError;
-use crate::facts::{Answer, Question};
-use crate::follow::{POLL, Seen, Source};
+use crate::follow::{Cursor, POLL_INTERVAL, Source};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -85,8 +85,8 @@ impl ChainBudget {
     }
 
     /// Returns the source for one query. It charges the results if they are chains.
-    pub(crate) fn source(&mut self, source: &Arc<dyn Source>, question: &Question) -> Arc<dyn Source> {
-        let Question::Chain(of) = question else { return source.clone() };
+    pub(crate) fn source(&mut self, source: &Arc<dyn Source>, query: &DataQuery) -> Arc<dyn Source> {
+        let DataQuery::Chain(of) = query else { return source.clone() };
         let service = self.services.entry(of.service.clone()).or_insert_with(|| {
             Arc::new(Service {
                 account: Account::new(MAX_SERVICE_CHAIN_BYTES, MAX_SERVICE_READS),
@@ -94,7 +94,7 @@ impl ChainBudget {
                 changes: watch::Sender::new(()),
             })
         });
-        let query = ChainQuery {
+        let chain_query = ChainQuery {
             source: source.clone(),
             proxy: self.proxy.clone(),
             total: self.total.clone(),
@@ -104,7 +104,7 @@ impl ChainBudget {
             bytes: 0,
             is_rejected: false,
         };
-        Arc::new(Mutex::new(query))
+        Arc::new(Mutex::new(chain_query))
     }
 
     /// Removes the services that no query uses.
@@ -127,24 +127,28 @@ struct ChainQuery {
 }
 
 impl Source for Mutex<ChainQuery> {
-    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>> {
-        Box::pin(async move { self.lock().await.next(question, seen).await })
+    fn fetch<'a>(
+        &'a self,
+        query: &'a DataQuery,
+        seen: &'a Cursor,
+    ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
+        Box::pin(async move { self.lock().await.next(query, seen).await })
     }
 }
 
 impl ChainQuery {
-    async fn next(&mut self, question: &Question, seen: &Seen) -> Result<(Answer, Seen), QueryError> {
+    async fn next(&mut self, query: &DataQuery, seen: &Cursor) -> Result<(DataResult, Cursor), QueryError> {
         if !seen.is_empty() {
             if self.watch.is_some() {
-                let (answer, next) = self.source.ask(question, seen).await?;
+                let (result, next) = self.source.fetch(query, seen).await?;
                 if next != *seen {
                     self.service.changes.send_replace(());
                 }
-                return Ok((self.admit(answer), next));
+                return Ok((self.admit(result), next));
             }
             // Overrides can make this chain depend on entries that the watched ones do not, so it
             // is also polled.
-            let _ = timeout(POLL, self.changes.changed()).await;
+            let _ = timeout(POLL_INTERVAL, self.changes.changed()).await;
         }
         let (service, total) = (self.service.clone(), self.total.clone());
         let _permits = (service.account.reads.acquire().await, total.reads.acquire().await);
@@ -152,16 +156,16 @@ impl ChainQuery {
         if self.watch.is_none() && total.rejected.load(Relaxed) < MAX_REJECTED {
             self.watch = service.watches.clone().try_acquire_owned().ok();
         }
-        let (answer, next) = match self.watch {
-            Some(_) => self.source.ask(question, &Seen::new()).await?,
-            None => (self.source.ask_uncached(question).await?, POLLED.to_owned()),
+        let (result, next) = match self.watch {
+            Some(_) => self.source.fetch(query, &Cursor::new()).await?,
+            None => (self.source.fetch_uncached(query).await?, POLLED.to_owned()),
         };
-        Ok((self.admit(answer), next))
+        Ok((self.admit(result), next))
     }
 
     /// Charges a chain. One that does not fit is replaced with a chain that has no targets.
-    fn admit(&mut self, answer: Answer) -> Answer {
-        let Answer::Chain(chain) = &answer else { return answer };
+    fn admit(&mut self, result: DataResult) -> DataResult {
+        let DataResult::Chain(chain) = &result else { return result };
         let fits = self.charge(chain.heap_bytes());
         if self.set_rejected(!fits) {
             tracing::error!(
@@ -172,10 +176,10 @@ impl ChainQuery {
             );
         }
         if fits {
-            return answer;
+            return result;
         }
         // Without its virtual IPs, a transparent proxy would pass the service's traffic through.
-        Answer::Chain(Arc::new(Chain {
+        DataResult::Chain(Arc::new(Chain {
             service_name: chain.service_name.clone(),
             protocol: chain.protocol.clone(),
             auto_virtual_ips: chain.auto_virtual_ips.clone(),

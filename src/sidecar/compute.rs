@@ -1,8 +1,8 @@
 //! Computes a proxy's configuration from its inputs.
 
-use crate::facts::{Facts, Missing};
+use crate::data_sources::{Inputs, Missing};
 use crate::routes::Clusters;
-use crate::{api_gateway, inbound, ingress, mesh_gateway, peers, redirected, terminating, upstream};
+use crate::{api_gateway, inbound, ingress, mesh_gateway, peers, terminating, transparent, upstream};
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tribune_mesh::ConfigEntry;
 use tribune_mesh::entries::defaults::GLOBAL;
 use tribune_mesh::entries::{MeshDefaults, ProxyDefaults, ServiceDefaults};
 use tribune_mesh::proxy_state::{Cluster, Identity, Listener, ProxyState};
-use tribune_mesh::resolve::{merge, question, resolve};
+use tribune_mesh::resolve::{config_request, merge, resolve};
 use tribune_types::NodeService;
 use tribune_types::ca::IssuedCert;
 use tribune_types::service::{
@@ -20,7 +20,7 @@ use tribune_types::spiffe::{SpiffeId, Subject};
 
 /// The proxy's own service identity.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Own {
+pub struct LocalIdentity {
     /// Service that the proxy represents.
     pub service: String,
     /// Trust domain of the local cluster.
@@ -29,7 +29,7 @@ pub struct Own {
     pub datacenter: String,
 }
 
-impl Own {
+impl LocalIdentity {
     /// Returns the SPIFFE ID of a service in this cluster.
     pub fn id_of(&self, service: &str, datacenter: &str) -> String {
         let subject = Subject::Service(service.to_owned());
@@ -54,51 +54,53 @@ pub struct Parts {
 /// Computes a proxy's configuration. Returns `None` while essential inputs are missing, in which
 /// case the current configuration stays in effect. A part with missing inputs is copied from
 /// `before`.
-pub fn compute(facts: &Facts<'_>, proxy: &str, before: &ProxyState) -> Option<ProxyState> {
-    let registration = facts.registration(proxy.to_owned()).ok()?;
+pub fn compute(inputs: &Inputs<'_>, proxy: &str, before: &ProxyState) -> Option<ProxyState> {
+    let registration = inputs.registration(proxy.to_owned()).ok()?;
     // Request all inputs before returning early, so that their queries run concurrently.
-    let mesh = facts.mesh_defaults(());
+    let mesh = inputs.mesh_defaults(());
     let state = match registration.kind.as_str() {
-        CONNECT_PROXY => sidecar(facts, registration, before),
-        API_GATEWAY => api_gateway::compute(facts, registration, before),
-        INGRESS_GATEWAY => ingress::compute(facts, registration, before),
-        MESH_GATEWAY => mesh_gateway::compute(facts, registration, before),
-        TERMINATING_GATEWAY => terminating::compute(facts, registration, before),
+        CONNECT_PROXY => sidecar(inputs, registration, before),
+        API_GATEWAY => api_gateway::compute(inputs, registration, before),
+        INGRESS_GATEWAY => ingress::compute(inputs, registration, before),
+        MESH_GATEWAY => mesh_gateway::compute(inputs, registration, before),
+        TERMINATING_GATEWAY => terminating::compute(inputs, registration, before),
         _ => None,
     }?;
-    let mesh =
-        mesh.ok().map(|mesh| (*mesh != MeshDefaults::default()).then(|| kept(mesh.clone(), before.mesh.as_ref())))?;
+    let mesh = mesh
+        .ok()
+        .map(|mesh| (*mesh != MeshDefaults::default()).then(|| reuse_arc(mesh.clone(), before.mesh.as_ref())))?;
     Some(ProxyState { mesh, ..state })
 }
 
 /// Computes the configuration of a sidecar proxy.
-fn sidecar(facts: &Facts<'_>, registration: &NodeService, before: &ProxyState) -> Option<ProxyState> {
+fn sidecar(inputs: &Inputs<'_>, registration: &NodeService, before: &ProxyState) -> Option<ProxyState> {
     let service = &registration.proxy.destination_service_name;
     // Request all inputs before returning early, so that their queries run concurrently.
-    let (complete, identity) = (complete(facts, registration), identity(facts, service, facts.leaf(service.clone())));
-    let _ = (facts.intentions(service.clone()), facts.open_by_default(service.clone()));
-    let (complete, (identity, own)) = (complete.ok()?, identity.ok()?);
-    let mut state = State::new(before);
-    state.add(inbound::PUBLIC, inbound::public(facts, &own, &identity, &complete));
-    state.add("", Ok(inbound::exposed(&complete)));
-    for wanted in complete.proxy.upstreams.iter().filter(|wanted| upstream::has_place(wanted)) {
-        state.add(&upstream::name(wanted), upstream::listener(facts, &own, &complete, wanted));
+    let (merged, identity) =
+        (merged_registration(inputs, registration), identity(inputs, service, inputs.leaf(service.clone())));
+    let _ = (inputs.intentions(service.clone()), inputs.open_by_default(service.clone()));
+    let (merged, (identity, own)) = (merged.ok()?, identity.ok()?);
+    let mut state = StateBuilder::new(before);
+    state.add(inbound::PUBLIC, inbound::public(inputs, &own, &identity, &merged));
+    state.add("", Ok(inbound::exposed(&merged)));
+    for configured in merged.proxy.upstreams.iter().filter(|configured| upstream::has_local_bind(configured)) {
+        state.add(&upstream::name(configured), upstream::listener(inputs, &own, &merged, configured));
     }
-    let outbound = redirected::outbound(facts, &complete);
+    let outbound = transparent::outbound(inputs, &merged);
     if outbound.is_some() {
-        for name in redirected::callable(facts, &own) {
-            state.add(&name, redirected::listener(facts, &own, &complete, &name));
+        for name in transparent::allowed_upstreams(inputs, &own) {
+            state.add(&name, transparent::listener(inputs, &own, &merged, &name));
         }
-        for (peer, service) in redirected::abroad(facts) {
+        for (peer, service) in transparent::imported_services(inputs) {
             let name = upstream::named(&service, "", &peer);
-            state.add(&name, redirected::listener_abroad(facts, &own, &complete, (&peer, &service)));
+            state.add(&name, transparent::imported_listener(inputs, &own, &merged, (&peer, &service)));
         }
     }
-    Some(ProxyState { outbound, ..state.told(Some(identity), &complete) })
+    Some(ProxyState { outbound, ..state.into_proxy_state(Some(identity), &merged) })
 }
 
 /// Returns the old `Arc` if the value is unchanged, so that consumers can compare pointers.
-fn kept<T: PartialEq>(new: T, old: Option<&Arc<T>>) -> Arc<T> {
+fn reuse_arc<T: PartialEq>(new: T, old: Option<&Arc<T>>) -> Arc<T> {
     match old {
         Some(old) if **old == new => old.clone(),
         _ => Arc::new(new),
@@ -110,27 +112,27 @@ fn same(new: Arc<Cluster>, old: Option<&Arc<Cluster>>) -> Arc<Cluster> {
 }
 
 /// A builder for a [`ProxyState`].
-pub struct State<'a> {
+pub struct StateBuilder<'a> {
     parts: Parts,
     before: &'a ProxyState,
     /// Names whose previous parts were copied. Upstreams may share a name, and one copy covers all of them.
     restored: HashSet<String>,
 }
 
-impl State<'_> {
+impl StateBuilder<'_> {
     /// Creates an empty builder. `before` is the previous state.
-    pub fn new(before: &ProxyState) -> State<'_> {
-        State { parts: Parts::default(), before, restored: HashSet::new() }
+    pub fn new(before: &ProxyState) -> StateBuilder<'_> {
+        StateBuilder { parts: Parts::default(), before, restored: HashSet::new() }
     }
 
     /// Builds the state for a proxy with this registration.
-    pub fn told(self, identity: Option<Identity>, proxy: &NodeService) -> ProxyState {
+    pub fn into_proxy_state(self, identity: Option<Identity>, proxy: &NodeService) -> ProxyState {
         let before = self.before;
         let known: HashMap<&str, &Arc<Listener>> =
             before.listeners.iter().map(|listener| (listener.name.as_str(), listener)).collect();
         let listener = |listener: Listener| {
             let old = known.get(listener.name.as_str()).copied();
-            kept(listener, old)
+            reuse_arc(listener, old)
         };
         let cluster = |(name, new)| {
             let old = before.clusters.get(&name);
@@ -138,13 +140,13 @@ impl State<'_> {
         };
         ProxyState {
             kind: proxy.kind.as_str().to_owned(),
-            identity: identity.map(|identity| kept(identity, before.identity.as_ref())),
+            identity: identity.map(|identity| reuse_arc(identity, before.identity.as_ref())),
             listeners: self.parts.listeners.into_iter().map(listener).collect(),
             outbound: None,
             mesh: None,
             clusters: self.parts.clusters.into_iter().map(cluster).collect(),
             access_log: is_logged(proxy),
-            settings: kept(ConnectProxyConfig::clone(&proxy.proxy), Some(&before.settings)),
+            settings: reuse_arc(ConnectProxyConfig::clone(&proxy.proxy), Some(&before.settings)),
         }
     }
 
@@ -155,10 +157,10 @@ impl State<'_> {
             return;
         }
         let parts = found.unwrap_or_else(|_| {
-            let of_it =
+            let belongs =
                 |other: &str| other.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-            let listeners = self.before.listeners.iter().filter(|listener| of_it(&listener.name));
-            let clusters = self.before.clusters.iter().filter(|(cluster, _)| of_it(cluster));
+            let listeners = self.before.listeners.iter().filter(|listener| belongs(&listener.name));
+            let clusters = self.before.clusters.iter().filter(|(cluster, _)| belongs(cluster));
             Parts {
                 listeners: listeners.map(|listener| Listener::clone(listener)).collect(),
                 clusters: clusters.map(|(name, cluster)| (name.clone(), cluster.clone())).collect(),
@@ -174,9 +176,9 @@ impl State<'_> {
 /// # Errors
 /// Returns an error if an entry is unknown. A failed query never counts as an absent entry, which
 /// could drop a required filter.
-pub fn complete(facts: &Facts<'_>, registration: &NodeService) -> Result<NodeService, Missing> {
-    let name = &question(registration).name;
-    let (proxies, service) = (facts.proxy_defaults(()), facts.service_defaults(name.clone()));
+pub fn merged_registration(inputs: &Inputs<'_>, registration: &NodeService) -> Result<NodeService, Missing> {
+    let name = &config_request(registration).name;
+    let (proxies, service) = (inputs.proxy_defaults(()), inputs.service_defaults(name.clone()));
     let (proxies, service) = (proxies?.clone(), service?.clone());
     // Leave upstream protocols to the discovery chains, which consider more entries than these two.
     let protocol = proxies.config.get("protocol").cloned();
@@ -185,12 +187,12 @@ pub fn complete(facts: &Facts<'_>, registration: &NodeService) -> Result<NodeSer
     let proxies = ProxyDefaults { name: GLOBAL.to_owned(), config, ..proxies };
     let service = ServiceDefaults { name: name.clone(), ..service };
     let entries = vec![Arc::new(ConfigEntry::from(proxies)), Arc::new(ConfigEntry::from(service))];
-    let (config, _) = resolve(&entries, &question(registration));
-    let mut complete = merge(&config, registration);
+    let (config, _) = resolve(&entries, &config_request(registration));
+    let mut merged = merge(&config, registration);
     if let Some(protocol) = protocol {
-        complete.proxy.config.get_or_insert_default().entry("protocol".to_owned()).or_insert(protocol);
+        merged.proxy.config.get_or_insert_default().entry("protocol".to_owned()).or_insert(protocol);
     }
-    Ok(complete)
+    Ok(merged)
 }
 
 /// Builds the proxy's mTLS identity for a service from its leaf certificate.
@@ -198,21 +200,21 @@ pub fn complete(facts: &Facts<'_>, registration: &NodeService) -> Result<NodeSer
 /// # Errors
 /// Returns an error if the leaf, the roots or the peers are unknown.
 pub fn identity(
-    facts: &Facts<'_>,
+    inputs: &Inputs<'_>,
     service: &str,
     leaf: Result<&IssuedCert, Missing>,
-) -> Result<(Identity, Own), Missing> {
-    let (roots, peers) = (facts.roots(()), peers::known(facts));
+) -> Result<(Identity, LocalIdentity), Missing> {
+    let (roots, peers) = (inputs.roots(()), peers::known(inputs));
     let (leaf, roots, peers) = (leaf?, roots?, peers?);
-    let id = SpiffeId::parse(&leaf.service_uri).map_err(|_| Missing::Refused)?;
+    let id = SpiffeId::parse(&leaf.service_uri).map_err(|_| Missing::Unavailable)?;
     let trusted = roots.roots.iter().map(|root| root.root_cert.clone()).collect();
     let trust_domain = id.host.to_lowercase();
     let identity = Identity {
         chain: leaf.cert_pem.clone(),
         key: leaf.private_key_pem.clone(),
-        roots: peers::trusted((&trust_domain, trusted), peers),
+        roots: peers::trust_bundles((&trust_domain, trusted), peers),
     };
-    Ok((identity, Own { service: service.to_owned(), trust_domain, datacenter: id.datacenter }))
+    Ok((identity, LocalIdentity { service: service.to_owned(), trust_domain, datacenter: id.datacenter }))
 }
 
 fn is_logged(proxy: &NodeService) -> bool {

@@ -32,12 +32,12 @@ impl QueryError {
 impl From<Error> for QueryError {
     fn from(error: Error) -> QueryError {
         match error.kind {
-            Some(ErrorKind::PermissionDenied) => QueryError::Denied(error.text),
-            Some(ErrorKind::UnknownToken | ErrorKind::AclNotFound) => QueryError::UnknownToken(error.text),
+            Some(ErrorKind::PermissionDenied) => QueryError::Denied(error.message),
+            Some(ErrorKind::UnknownToken | ErrorKind::AclNotFound) => QueryError::UnknownToken(error.message),
             Some(ErrorKind::NotFound | ErrorKind::BadRequest | ErrorKind::UnknownMethod) => {
-                QueryError::Rejected(error.text)
+                QueryError::Rejected(error.message)
             }
-            _ => QueryError::Failed(error.text),
+            _ => QueryError::Failed(error.message),
         }
     }
 }

@@ -10,8 +10,8 @@
 
 use crate::budget::ChainBudget;
 use crate::compute::compute;
+use crate::data_sources::{DataQuery, DataResult, Input, Inputs};
 use crate::error::QueryError;
-use crate::facts::{Answer, Fact, Facts, Question};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tribune_mesh::proxy_state::ProxyState;
 
 /// Poll interval for queries that cannot block.
-pub const POLL: Duration = Duration::from_secs(10);
+pub const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Initial backoff after a failure. It doubles with each further failure.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Maximum backoff after a failure.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// How long the first state waits for other datacenters once all local inputs are known. It exceeds
 /// the maximum backoff, so a query that failed while the local servers were down is retried in time.
@@ -39,14 +39,14 @@ const REMOTE_TIMEOUT: Duration = Duration::from_secs(7);
 const DENIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An unchanged result that arrives sooner than this did not block, so the next query is delayed.
-const SHORTEST_WAIT: Duration = Duration::from_secs(1);
+const MIN_QUERY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Capacity of the channel for unprocessed updates.
-const WAITING: usize = 64;
+const UPDATE_QUEUE_LEN: usize = 64;
 
 /// The position of a result for a blocking query, such as an index or hash, in the source's own
 /// format. It is empty before the first result.
-pub type Seen = String;
+pub type Cursor = String;
 
 /// A data source that executes queries.
 pub trait Source: Send + Sync + 'static {
@@ -55,25 +55,29 @@ pub trait Source: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns an error if the query is rejected or fails.
-    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>>;
+    fn fetch<'a>(
+        &'a self,
+        query: &'a DataQuery,
+        seen: &'a Cursor,
+    ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>>;
 
     /// Returns the current result of a query, and leaves no cache entry that stores or refreshes it.
     ///
     /// # Errors
     /// Returns an error if the query is rejected or fails.
-    fn ask_uncached<'a>(&'a self, question: &'a Question) -> BoxFuture<'a, Result<Answer, QueryError>> {
-        Box::pin(async move { Ok(self.ask(question, &Seen::new()).await?.0) })
+    fn fetch_uncached<'a>(&'a self, query: &'a DataQuery) -> BoxFuture<'a, Result<DataResult, QueryError>> {
+        Box::pin(async move { Ok(self.fetch(query, &Cursor::new()).await?.0) })
     }
 
     /// Receives the results and rejections that a running proxy currently uses, whenever they may have changed.
     /// There are none while its token is revoked.
-    fn record_inputs(&self, _inputs: &mut dyn Iterator<Item = (&Question, &Fact)>) {}
+    fn record_inputs(&self, _inputs: &mut dyn Iterator<Item = (&DataQuery, &Input)>) {}
 }
 
 /// A message from a query task to its follower.
 enum Update {
     /// A new result.
-    Result(Answer),
+    Result(DataResult),
     /// An error that leaves the last result in use.
     Error(QueryError),
     /// A denial that invalidates the last result.
@@ -81,11 +85,11 @@ enum Update {
 }
 
 /// An update and its query.
-type Told = (Question, Update);
+type QueryUpdate = (DataQuery, Update);
 
 /// A running query. Dropping it cancels the task.
-struct Open {
-    fact: Option<Fact>,
+struct RunningQuery {
+    input: Option<Input>,
     /// There has been a result or a rejection, so the first state does not wait for this query.
     is_resolved: bool,
     /// The denial that invalidated the last result, until there is a new one.
@@ -93,7 +97,7 @@ struct Open {
     task: JoinHandle<()>,
 }
 
-impl Drop for Open {
+impl Drop for RunningQuery {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -116,7 +120,7 @@ impl Drop for Follower {
 impl Follower {
     /// Starts watching the proxy with this ID. Results in `known` are used as given and never
     /// queried.
-    pub fn start(source: Arc<dyn Source>, proxy: &str, known: Vec<(Question, Answer)>) -> Follower {
+    pub fn start(source: Arc<dyn Source>, proxy: &str, known: Vec<(DataQuery, DataResult)>) -> Follower {
         let (publish, state) = watch::channel(Arc::default());
         let (publish_kind, kind) = watch::channel(String::new());
         let (publish_revocation, revocation) = watch::channel(None);
@@ -144,44 +148,44 @@ impl Follower {
 async fn follow(
     source: Arc<dyn Source>,
     proxy: String,
-    known: Vec<(Question, Answer)>,
+    known: Vec<(DataQuery, DataResult)>,
     publish: watch::Sender<Arc<ProxyState>>,
     publish_kind: watch::Sender<String>,
     publish_revocation: watch::Sender<Option<String>>,
 ) {
-    let (tell, mut told) = mpsc::channel(WAITING);
-    let given: BTreeMap<Question, Fact> =
-        known.into_iter().map(|(question, answer)| (question, Fact::Known(answer))).collect();
-    let (mut open, mut failure) = (BTreeMap::<Question, Open>::new(), String::new());
+    let (update_tx, mut update_rx) = mpsc::channel(UPDATE_QUEUE_LEN);
+    let given: BTreeMap<DataQuery, Input> =
+        known.into_iter().map(|(query, result)| (query, Input::Known(result))).collect();
+    let (mut open, mut failure) = (BTreeMap::<DataQuery, RunningQuery>::new(), String::new());
     let (mut is_started, mut remote_deadline) = (false, None);
     let (mut chains, mut over_budget) = (ChainBudget::new(&proxy), BTreeSet::new());
     loop {
-        let answered = open.iter().filter_map(|(question, open)| Some((question.clone(), open.fact.clone()?)));
-        let facts: BTreeMap<Question, Fact> = given.clone().into_iter().chain(answered).collect();
+        let results = open.iter().filter_map(|(query, open)| Some((query.clone(), open.input.clone()?)));
+        let inputs: BTreeMap<DataQuery, Input> = given.clone().into_iter().chain(results).collect();
         let before = publish.borrow().clone();
-        let (state, kind, asked) = {
-            let facts = Facts::new(&facts);
-            let kind = facts.registration(proxy.clone()).map(|service| service.kind.clone()).unwrap_or_default();
-            let state = compute(&facts, &proxy, &before);
-            let rejected = facts.routes.take().rejected;
+        let (state, kind, requested) = {
+            let inputs = Inputs::new(&inputs);
+            let kind = inputs.registration(proxy.clone()).map(|service| service.kind.clone()).unwrap_or_default();
+            let state = compute(&inputs, &proxy, &before);
+            let rejected = inputs.routes.take().rejected;
             for service in rejected.difference(&over_budget) {
                 let message = "routes exceed the proxy's memory budget: upstreams that do not fit reject all traffic";
                 tracing::error!(target: "proxy", proxy, service, "{message}");
             }
             over_budget = rejected;
-            (state, kind, facts.asked())
+            (state, kind, inputs.requested())
         };
         // Without a state the computation ended early, and did not reach all queries that it needs.
         if state.is_some() {
-            open.retain(|question, _| asked.contains(question));
+            open.retain(|query, _| requested.contains(query));
         }
-        start(&mut open, &asked, &given, |question| {
-            tokio::spawn(keep_asking(chains.source(&source, &question), question, tell.clone()))
+        start(&mut open, &requested, &given, |query| {
+            tokio::spawn(watch_query(chains.source(&source, &query), query, update_tx.clone()))
         });
         chains.prune();
         if !is_started {
             let unresolved = || open.iter().filter(|(_, open)| !open.is_resolved);
-            let is_local_known = state.is_some() && unresolved().all(|(question, _)| question.is_remote());
+            let is_local_known = state.is_some() && unresolved().all(|(query, _)| query.is_remote());
             is_started = is_local_known && unresolved().next().is_none();
             remote_deadline = (is_local_known && !is_started)
                 .then(|| remote_deadline.unwrap_or_else(|| Instant::now() + REMOTE_TIMEOUT));
@@ -189,7 +193,7 @@ async fn follow(
         let revocation = revocation(&open);
         if is_started {
             let resolved = open.iter().filter(|(_, open)| open.is_resolved && revocation.is_none());
-            source.record_inputs(&mut resolved.filter_map(|(question, open)| Some((question, open.fact.as_ref()?))));
+            source.record_inputs(&mut resolved.filter_map(|(query, open)| Some((query, open.input.as_ref()?))));
         }
         if let Some(state) = state.filter(|state| is_started && *state != *before) {
             publish_kind.send_replace(kind);
@@ -199,101 +203,101 @@ async fn follow(
             publish_revocation.send_replace(revocation);
         }
         let received = match remote_deadline {
-            Some(deadline) => timeout_at(deadline, told.recv()).await,
-            None => Ok(told.recv().await),
+            Some(deadline) => timeout_at(deadline, update_rx.recv()).await,
+            None => Ok(update_rx.recv().await),
         };
         let Ok(first) = received else {
-            for (query, open) in open.iter_mut().filter(|(_, open)| !open.is_resolved) {
-                tracing::warn!(target: "proxy", proxy, query = ?query, "starting without a result from another datacenter");
-                (open.fact, open.is_resolved) = (Some(Fact::Refused), true);
+            for (pending_query, open) in open.iter_mut().filter(|(_, open)| !open.is_resolved) {
+                tracing::warn!(target: "proxy", proxy, query = ?pending_query, "starting without a result from another datacenter");
+                (open.input, open.is_resolved) = (Some(Input::Unavailable), true);
             }
             continue;
         };
         let Some(first) = first else { return };
         // Apply all queued updates before recomputing.
         let mut next = Some(first);
-        while let Some((question, answer)) = next {
-            if let Some(open) = open.get_mut(&question) {
-                note(&proxy, &question, open, answer, &mut failure);
+        while let Some((query, result)) = next {
+            if let Some(open) = open.get_mut(&query) {
+                apply_update(&proxy, &query, open, result, &mut failure);
             }
-            next = told.try_recv().ok();
+            next = update_rx.try_recv().ok();
         }
     }
 }
 
 /// Returns the denial if the proxy has lost its last intentions. A terminating gateway may still have those of other services.
-fn revocation(open: &BTreeMap<Question, Open>) -> Option<String> {
-    let has_intentions = open.values().any(|open| matches!(open.fact, Some(Fact::Known(Answer::Intentions(_)))));
+fn revocation(open: &BTreeMap<DataQuery, RunningQuery>) -> Option<String> {
+    let has_intentions = open.values().any(|open| matches!(open.input, Some(Input::Known(DataResult::Intentions(_)))));
     open.values().find_map(|open| open.revocation.clone()).filter(|_| !has_intentions)
 }
 
 /// Starts the queries that are not running yet.
 fn start(
-    open: &mut BTreeMap<Question, Open>,
-    asked: &BTreeSet<Question>,
-    given: &BTreeMap<Question, Fact>,
-    mut begin: impl FnMut(Question) -> JoinHandle<()>,
+    open: &mut BTreeMap<DataQuery, RunningQuery>,
+    requested: &BTreeSet<DataQuery>,
+    given: &BTreeMap<DataQuery, Input>,
+    mut begin: impl FnMut(DataQuery) -> JoinHandle<()>,
 ) {
-    for question in asked.iter().filter(|question| !given.contains_key(question)) {
-        open.entry(question.clone()).or_insert_with(|| Open {
-            fact: None,
+    for query in requested.iter().filter(|query| !given.contains_key(query)) {
+        open.entry(query.clone()).or_insert_with(|| RunningQuery {
+            input: None,
             is_resolved: false,
             revocation: None,
-            task: begin(question.clone()),
+            task: begin(query.clone()),
         });
     }
 }
 
 /// Applies an update to a query's state. After an error the last result stays in use. `failure` is
 /// the last logged error: an unreachable agent fails every query, and is logged only once.
-fn note(proxy: &str, question: &Question, open: &mut Open, update: Update, failure: &mut String) {
+fn apply_update(proxy: &str, query: &DataQuery, open: &mut RunningQuery, update: Update, failure: &mut String) {
     match update {
-        Update::Result(answer) => {
+        Update::Result(result) => {
             failure.clear();
-            (open.fact, open.is_resolved, open.revocation) = (Some(Fact::Known(answer)), true, None);
+            (open.input, open.is_resolved, open.revocation) = (Some(Input::Known(result)), true, None);
         }
         Update::Revoked(error) => {
-            tracing::error!(target: "proxy", proxy, ?question, %error, "the token may no longer read intentions");
-            (open.fact, open.revocation) = (Some(Fact::Refused), Some(error.to_string()));
+            tracing::error!(target: "proxy", proxy, ?query, %error, "the token may no longer read intentions");
+            (open.input, open.revocation) = (Some(Input::Unavailable), Some(error.to_string()));
         }
         Update::Error(error) => {
             open.is_resolved |= error.is_rejection();
             let error = error.to_string();
             if *failure != error {
-                tracing::warn!(target: "proxy", proxy, ?question, error, "query failed, keeping the current configuration");
+                tracing::warn!(target: "proxy", proxy, ?query, error, "query failed, keeping the current configuration");
                 *failure = error;
             }
-            open.fact.get_or_insert(Fact::Refused);
+            open.input.get_or_insert(Input::Unavailable);
         }
     }
 }
 
 /// Runs one query in a loop and reports changes: new results, the first of consecutive errors, a
 /// rejection after failures, and a lasting denial of intentions.
-async fn keep_asking(source: Arc<dyn Source>, question: Question, tell: mpsc::Sender<Told>) {
-    let (mut seen, mut last, mut pause) = (Seen::new(), None, FIRST_PAUSE);
+async fn watch_query(source: Arc<dyn Source>, query: DataQuery, update_tx: mpsc::Sender<QueryUpdate>) {
+    let (mut seen, mut last, mut backoff) = (Cursor::new(), None, INITIAL_BACKOFF);
     let (mut last_error, mut denied_since) = (None, None);
     loop {
         let begun = Instant::now();
-        match source.ask(&question, &seen).await {
-            Ok((answer, next)) => {
-                let is_same = next == seen && begun.elapsed() < SHORTEST_WAIT;
-                (seen, pause) = (next, FIRST_PAUSE);
+        match source.fetch(&query, &seen).await {
+            Ok((result, next)) => {
+                let is_same = next == seen && begun.elapsed() < MIN_QUERY_INTERVAL;
+                (seen, backoff) = (next, INITIAL_BACKOFF);
                 (last_error, denied_since) = (None, None);
-                if last.as_ref() != Some(&answer) {
-                    last = Some(answer.clone());
-                    if tell.send((question.clone(), Update::Result(answer))).await.is_err() {
+                if last.as_ref() != Some(&result) {
+                    last = Some(result.clone());
+                    if update_tx.send((query.clone(), Update::Result(result))).await.is_err() {
                         return;
                     }
                 } else if is_same {
-                    sleep(SHORTEST_WAIT).await;
+                    sleep(MIN_QUERY_INTERVAL).await;
                 }
             }
             Err(error) => {
                 let is_new = last_error.replace(error.is_rejection()) != Some(error.is_rejection());
-                let is_denied = error.is_denial() && matches!(last, Some(Answer::Intentions(_)));
+                let is_denied = error.is_denial() && matches!(last, Some(DataResult::Intentions(_)));
                 if is_denied && denied_since.is_none() {
-                    (denied_since, pause) = (Some(Instant::now()), FIRST_PAUSE);
+                    (denied_since, backoff) = (Some(Instant::now()), INITIAL_BACKOFF);
                 }
                 let update = if is_denied && denied_since.is_some_and(|since| since.elapsed() >= DENIAL_TIMEOUT) {
                     last = None;
@@ -302,14 +306,14 @@ async fn keep_asking(source: Arc<dyn Source>, question: Question, tell: mpsc::Se
                     is_new.then_some(Update::Error(error))
                 };
                 if let Some(update) = update
-                    && tell.send((question.clone(), update)).await.is_err()
+                    && update_tx.send((query.clone(), update)).await.is_err()
                 {
                     return;
                 }
                 // Add jitter, so that the clients of a restarted agent do not all retry together.
-                let spread = rand::random_range(0.5..1.0);
-                sleep(pause.mul_f64(spread)).await;
-                (seen, pause) = (Seen::new(), (pause * 2).min(LONGEST_PAUSE));
+                let jitter = rand::random_range(0.5..1.0);
+                sleep(backoff.mul_f64(jitter)).await;
+                (seen, backoff) = (Cursor::new(), (backoff * 2).min(MAX_BACKOFF));
             }
         }
     }

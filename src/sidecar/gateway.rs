@@ -1,7 +1,7 @@
 //! Helpers shared by all gateway kinds: bind addresses, listeners and service subsets
 //! (`spec/mesh.md` 13.5).
 
-use crate::compute::{Own, Parts};
+use crate::compute::{LocalIdentity, Parts};
 use crate::inbound::{HANDSHAKE_TIMEOUT, PUBLIC};
 use crate::opaque::Opaque;
 use serde_json::Value;
@@ -13,14 +13,14 @@ use tribune_mesh::proxy_state::*;
 use tribune_types::NodeService;
 
 /// Maximum number of services per gateway or per gateway port.
-pub const MOST: usize = 1000;
+pub const MAX_SERVICES: usize = 1000;
 
 /// Returns the current and the legacy key of a gateway setting.
 fn setting(name: &str) -> [String; 2] {
     ["envoy_gateway", "envoy_mesh_gateway"].map(|prefix| format!("{prefix}_{name}"))
 }
 
-fn place(address: &str, port: i64) -> Option<SocketAddr> {
+fn socket_address(address: &str, port: i64) -> Option<SocketAddr> {
     // A host name identifies the machine and not one address, so bind to all.
     let address = address.parse().unwrap_or(IpAddr::from(Ipv4Addr::UNSPECIFIED));
     Some((address, u16::try_from(port).ok()?).into())
@@ -28,16 +28,16 @@ fn place(address: &str, port: i64) -> Option<SocketAddr> {
 
 /// Returns the addresses that a gateway binds to: its registered address, its tagged addresses and
 /// those in its settings. A port may be 0.
-pub fn places(gateway: &NodeService) -> Vec<SocketAddr> {
+pub fn listen_addresses(gateway: &NodeService) -> Vec<SocketAddr> {
     let settings = Opaque(gateway.proxy.config.as_ref());
     let is_set = |name: &str| setting(name).iter().any(|name| settings.flag(name));
     let mut found = Vec::new();
     if !is_set("no_default_bind") {
-        found.extend(place(&gateway.address, gateway.port));
+        found.extend(socket_address(&gateway.address, gateway.port));
     }
     if is_set("bind_tagged_addresses") {
         let tagged = gateway.tagged_addresses.iter().flatten();
-        found.extend(tagged.filter_map(|(_, tagged)| place(&tagged.address, tagged.port)));
+        found.extend(tagged.filter_map(|(_, tagged)| socket_address(&tagged.address, tagged.port)));
     }
     for name in setting("bind_addresses") {
         for (_, given) in settings.object(&name) {
@@ -46,16 +46,16 @@ pub fn places(gateway: &NodeService) -> Vec<SocketAddr> {
                 fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
             };
             let address = field("address").and_then(Value::as_str).unwrap_or_default();
-            found.extend(place(address, field("port").and_then(Value::as_i64).unwrap_or(0)));
+            found.extend(socket_address(address, field("port").and_then(Value::as_i64).unwrap_or(0)));
         }
     }
     let mut seen = BTreeSet::new();
-    found.retain(|place| seen.insert(*place));
+    found.retain(|addr| seen.insert(*addr));
     // A wildcard address already covers the specific ones on its port.
-    let everywhere: Vec<SocketAddr> = found.iter().filter(|place| place.ip().is_unspecified()).copied().collect();
-    found.retain(|place| {
-        place.ip().is_unspecified()
-            || !everywhere.iter().any(|all| all.port() == place.port() && all.is_ipv4() == place.is_ipv4())
+    let everywhere: Vec<SocketAddr> = found.iter().filter(|addr| addr.ip().is_unspecified()).copied().collect();
+    found.retain(|addr| {
+        addr.ip().is_unspecified()
+            || !everywhere.iter().any(|all| all.port() == addr.port() && all.is_ipv4() == addr.is_ipv4())
     });
     found
 }
@@ -75,28 +75,28 @@ pub fn listener(name: String, bind: Bind, accept: Accept, protocol: Protocol) ->
 }
 
 /// Returns a unique name for a listener that exists once per address.
-pub fn name_at(name: &str, number: usize, place: SocketAddr) -> String {
-    if number == 0 { name.to_owned() } else { format!("{name}/{place}") }
+pub fn name_at(name: &str, number: usize, addr: SocketAddr) -> String {
+    if number == 0 { name.to_owned() } else { format!("{name}/{addr}") }
 }
 
 /// Builds the listeners at a gateway's own addresses, which its health checks connect to. There is
 /// always at least one, even without an address, to signal that the gateway is configured.
-pub fn public(places: &[SocketAddr], accept: &Accept, protocol: Protocol) -> Parts {
-    let mut binds: Vec<(String, Bind)> = places
+pub fn public(addresses: &[SocketAddr], accept: &Accept, protocol: Protocol) -> Parts {
+    let mut binds: Vec<(String, Bind)> = addresses
         .iter()
-        .filter(|place| place.port() > 0)
+        .filter(|addr| addr.port() > 0)
         .enumerate()
-        .map(|(number, place)| (name_at(PUBLIC, number, *place), Bind::Tcp(*place)))
+        .map(|(number, addr)| (name_at(PUBLIC, number, *addr), Bind::Tcp(*addr)))
         .collect();
     if binds.is_empty() {
-        binds.push((PUBLIC.to_owned(), Bind::Names(Vec::new())));
+        binds.push((PUBLIC.to_owned(), Bind::Sni(Vec::new())));
     }
     let listener = |(name, bind)| listener(name, bind, accept.clone(), protocol);
     Parts { listeners: binds.into_iter().map(listener).collect(), ..Parts::default() }
 }
 
 /// A service, or one of its subsets, as it is addressed through a gateway.
-pub struct Part {
+pub struct ServiceSubset {
     /// Name in logs and metrics: `db`, `db/v1`.
     pub name: String,
     /// SNI name that selects it.
@@ -106,14 +106,14 @@ pub struct Part {
 }
 
 /// Returns the whole service followed by each of its subsets.
-pub fn parts(own: &Own, service: &str, resolver: &ServiceResolver) -> Vec<Part> {
+pub fn service_subsets(own: &LocalIdentity, service: &str, resolver: &ServiceResolver) -> Vec<ServiceSubset> {
     let whole = own.sni(service, &own.datacenter).to_lowercase();
-    let of_subset = |(name, subset): (&String, &Subset)| Part {
+    let of_subset = |(name, subset): (&String, &Subset)| ServiceSubset {
         name: format!("{service}/{name}"),
         sni: format!("{}.{whole}", name.to_lowercase()),
         subset: subset.clone(),
     };
-    let subsets: Vec<Part> = resolver.subsets.iter().map(of_subset).collect();
-    let whole = Part { name: service.to_owned(), sni: whole, subset: Subset::default() };
+    let subsets: Vec<ServiceSubset> = resolver.subsets.iter().map(of_subset).collect();
+    let whole = ServiceSubset { name: service.to_owned(), sni: whole, subset: Subset::default() };
     std::iter::once(whole).chain(subsets).collect()
 }

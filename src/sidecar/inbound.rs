@@ -1,10 +1,10 @@
 //! Inbound listeners of a sidecar: the mTLS public listener, and listeners for exposed paths.
 
-use crate::compute::{Own, Parts};
-use crate::facts::{Facts, Missing};
+use crate::compute::{LocalIdentity, Parts};
+use crate::data_sources::{Inputs, Missing};
 use crate::opaque::Opaque;
 use crate::routes::{Clusters, address};
-use crate::{peers, rules};
+use crate::{peers, rbac};
 use std::iter;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ fn listening(proxy: &NodeService, settings: Opaque<'_>) -> IpAddr {
         Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
         _ => Ipv4Addr::UNSPECIFIED.into(),
     };
-    settings.text("bind_address").parse().unwrap_or(default)
+    settings.string("bind_address").parse().unwrap_or(default)
 }
 
 /// Returns the address on which a proxy exposes health checks to the local agent.
@@ -55,7 +55,7 @@ fn application(proxy: &ConnectProxyConfig, port: i64) -> Option<Address> {
 }
 
 /// Builds the cluster for a local application.
-fn beside(name: &str, address: Address, protocol: Protocol, connect_timeout: Duration) -> Arc<Cluster> {
+fn local_cluster(name: &str, address: Address, protocol: Protocol, connect_timeout: Duration) -> Arc<Cluster> {
     let endpoints = vec![Endpoint { address, weight: 1, healthy: true }];
     Arc::new(Cluster {
         targets: vec![Arc::new(Target { name: name.to_owned(), endpoints, ..Target::default() })],
@@ -78,7 +78,12 @@ fn to(cluster: &str) -> Route {
 ///
 /// # Errors
 /// Returns an error if the inputs of the RBAC rules are not known.
-pub fn public(facts: &Facts<'_>, own: &Own, identity: &Identity, proxy: &NodeService) -> Result<Parts, Missing> {
+pub fn public(
+    inputs: &Inputs<'_>,
+    own: &LocalIdentity,
+    identity: &Identity,
+    proxy: &NodeService,
+) -> Result<Parts, Missing> {
     let settings = Opaque(proxy.proxy.config.as_ref());
     let port = settings.number("bind_port").and_then(|port| i64::try_from(port).ok()).unwrap_or(proxy.port);
     let bind = match u16::try_from(port) {
@@ -89,26 +94,26 @@ pub fn public(facts: &Facts<'_>, own: &Own, identity: &Identity, proxy: &NodeSer
     let Some(application) = application(&proxy.proxy, proxy.proxy.local_service_port) else {
         return Ok(Parts::default());
     };
-    let intentions = facts.intentions(own.service.clone())?;
-    let open = facts.open_by_default(own.service.clone())?;
-    let providers = rules::providers(facts, intentions)?;
-    let peers = peers::known(facts)?;
-    let protocol = Protocol::named(settings.text("protocol"));
+    let intentions = inputs.intentions(own.service.clone())?;
+    let open = inputs.open_by_default(own.service.clone())?;
+    let providers = rbac::providers(inputs, intentions)?;
+    let peers = peers::known(inputs)?;
+    let protocol = Protocol::named(settings.string("protocol"));
     let listener = Listener {
         name: PUBLIC.to_owned(),
         bind,
-        identity: peers::inbound(facts, own, identity)?,
-        accept: Accept::Mesh(Arc::new(rules::rules(intentions, &providers, *open, (&own.trust_domain, peers)))),
+        identity: peers::inbound(inputs, own, identity)?,
+        accept: Accept::Mesh(Arc::new(rbac::rules(intentions, &providers, *open, (&own.trust_domain, peers)))),
         protocol,
         routes: vec![Route {
             timeout: settings.millis("local_request_timeout_ms"),
             idle_timeout: settings.millis("local_idle_timeout_ms"),
             ..to(APPLICATION)
         }],
-        max_connections: settings.number("max_inbound_connections").map_or(0, |most| most as usize),
+        max_connections: settings.number("max_inbound_connections").map_or(0, |max| max as usize),
         handshake_timeout: settings.millis("handshake_timeout_ms").unwrap_or(HANDSHAKE_TIMEOUT),
     };
-    let open = open_port(proxy).map(|port| Listener {
+    let open = permissive_port(proxy).map(|port| Listener {
         name: format!("{PUBLIC}/permissive"),
         bind: Bind::Port(port),
         identity: None,
@@ -118,14 +123,14 @@ pub fn public(facts: &Facts<'_>, own: &Own, identity: &Identity, proxy: &NodeSer
         ..listener.clone()
     });
     let connect_timeout = settings.millis("local_connect_timeout_ms").unwrap_or(CONNECT_TIMEOUT);
-    let cluster = beside(APPLICATION, application, protocol, connect_timeout);
+    let cluster = local_cluster(APPLICATION, application, protocol, connect_timeout);
     let listeners = iter::once(listener).chain(open).collect();
     Ok(Parts { listeners, clusters: Clusters::from([(APPLICATION.to_owned(), cluster)]) })
 }
 
 /// Returns the application's port if permissive mTLS lets clients outside the mesh reach it
 /// (`spec/mesh.md` 15.3). The kernel redirects that port to the proxy.
-fn open_port(proxy: &NodeService) -> Option<u16> {
+fn permissive_port(proxy: &NodeService) -> Option<u16> {
     let port = u16::try_from(proxy.proxy.local_service_port).ok().filter(|port| *port > 0);
     port.filter(|_| proxy.proxy.mutual_tls_mode == PERMISSIVE)
 }
@@ -156,7 +161,7 @@ pub fn exposed(proxy: &NodeService) -> Parts {
             max_connections: 0,
             handshake_timeout: HANDSHAKE_TIMEOUT,
         });
-        parts.clusters.insert(name.clone(), beside(&name, application, protocol, CONNECT_TIMEOUT));
+        parts.clusters.insert(name.clone(), local_cluster(&name, application, protocol, CONNECT_TIMEOUT));
     }
     parts
 }

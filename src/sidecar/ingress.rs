@@ -1,10 +1,10 @@
 //! Proxy configuration for ingress gateways, through which external clients reach mesh services
 //! (`spec/mesh.md` 2.7, 14).
 
-use crate::compute::{Own, Parts, State, complete, identity};
-use crate::facts::{Facts, LeafFor, Missing};
-use crate::gateway::{MOST, listener, name_at, places, public};
-use crate::routes::{Way, changes};
+use crate::compute::{LocalIdentity, Parts, StateBuilder, identity, merged_registration};
+use crate::data_sources::{IngressLeafKey, Inputs, Missing};
+use crate::gateway::{MAX_SERVICES, listen_addresses, listener, name_at, public};
+use crate::routes::{RouteBuilder, changes};
 use crate::upstream::chain_of;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -19,26 +19,27 @@ use tribune_types::NodeService;
 use tribune_types::mesh::GatewayService;
 
 /// Computes the configuration of an ingress gateway.
-pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
+pub fn compute(inputs: &Inputs<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
     let name = &gateway.service;
     // Request all inputs before returning early, so that their queries run concurrently.
-    let (complete, entry) = (complete(facts, gateway), facts.about(Kind::IngressGateway, name, IngressGateway::of));
-    let rows = facts.gateway_services(name.clone());
-    let (complete, entry, rows) = (complete.ok()?, entry.ok()?, rows.ok()?);
+    let (merged, entry) =
+        (merged_registration(inputs, gateway), inputs.typed_entry(Kind::IngressGateway, name, IngressGateway::of));
+    let rows = inputs.gateway_services(name.clone());
+    let (merged, entry, rows) = (merged.ok()?, entry.ok()?, rows.ok()?);
     let leaf = match hosts(entry) {
-        Some(hosts) => facts.ingress_leaf(LeafFor { service: name.clone(), hosts }),
-        None => facts.leaf(name.clone()),
+        Some(hosts) => inputs.ingress_leaf(IngressLeafKey { service: name.clone(), hosts }),
+        None => inputs.leaf(name.clone()),
     };
-    let (identity, own) = identity(facts, name, leaf).ok()?;
-    let (mut state, places) = (State::new(before), places(&complete));
+    let (identity, own) = identity(inputs, name, leaf).ok()?;
+    let (mut state, bind_addresses) = (StateBuilder::new(before), listen_addresses(&merged));
     for port in &entry.listeners {
-        state.add(&port.port.to_string(), at_port(facts, &own, entry, port, rows, &places));
+        state.add(&port.port.to_string(), at_port(inputs, &own, entry, port, rows, &bind_addresses));
     }
     // Add listeners for health checks, unless a configured listener already uses the port.
-    let is_free = |place: &&SocketAddr| !entry.listeners.iter().any(|port| port.port == i64::from(place.port()));
-    let ready: Vec<SocketAddr> = places.iter().filter(is_free).copied().collect();
+    let is_free = |address: &&SocketAddr| !entry.listeners.iter().any(|port| port.port == i64::from(address.port()));
+    let ready: Vec<SocketAddr> = bind_addresses.iter().filter(is_free).copied().collect();
     state.add("", Ok(public(&ready, &Accept::Plain, Protocol::Http)));
-    Some(state.told(Some(identity), &complete))
+    Some(state.into_proxy_state(Some(identity), &merged))
 }
 
 /// The TLS settings of a listener, with the gateway's settings as the fallback.
@@ -51,24 +52,24 @@ struct Tls<'a> {
 impl<'a> Tls<'a> {
     fn of(entry: &'a IngressGateway, port: &'a IngressListener) -> Tls<'a> {
         let (own, all) = (port.tls.as_ref(), &entry.tls);
-        let asks = |tls: &GatewayTls| tls.enabled || tls.sds.is_some();
+        let uses_tls = |tls: &GatewayTls| tls.enabled || tls.sds.is_some();
         let of_services = port.services.iter().any(|service| sds_of(service).is_some());
-        Tls { enabled: asks(all) || own.is_some_and(asks) || of_services, own, all }
+        Tls { enabled: uses_tls(all) || own.is_some_and(uses_tls) || of_services, own, all }
     }
 
-    fn text(&self, field: fn(&GatewayTls) -> &String) -> String {
+    fn setting(&self, field: fn(&GatewayTls) -> &String) -> String {
         self.own.map(field).filter(|text| !text.is_empty()).unwrap_or_else(|| field(self.all)).clone()
     }
 
     /// Builds an SDS certificate. Unset fields are inherited from the listener and then from the
     /// gateway.
-    fn fetched(&self, sds: &Sds) -> Certificate {
+    fn sds_certificate(&self, sds: &Sds) -> Certificate {
         let of_port = self.own.and_then(|tls| tls.sds.as_ref());
         let levels = [Some(sds), of_port, self.all.sds.as_ref()];
         let first = |field: fn(&Sds) -> &String| {
             levels.iter().flatten().map(|sds| field(sds)).find(|text| !text.is_empty()).cloned().unwrap_or_default()
         };
-        Certificate::Fetched { cluster: first(|sds| &sds.cluster_name), resource: first(|sds| &sds.cert_resource) }
+        Certificate::Sds { cluster: first(|sds| &sds.cluster_name), resource: first(|sds| &sds.cert_resource) }
     }
 
     fn accept(&self, port: &IngressListener) -> Accept {
@@ -77,15 +78,15 @@ impl<'a> Tls<'a> {
         }
         let of_port = self.own.and_then(|tls| tls.sds.as_ref()).or(self.all.sds.as_ref());
         let mut certificates: Vec<Certificate> =
-            port.services.iter().filter_map(sds_of).chain(of_port).map(|sds| self.fetched(sds)).collect();
+            port.services.iter().filter_map(sds_of).chain(of_port).map(|sds| self.sds_certificate(sds)).collect();
         if of_port.is_none() {
             certificates.push(Certificate::Own);
         }
         let ciphers = self.own.map(|tls| &tls.cipher_suites).filter(|ciphers| !ciphers.is_empty());
         Accept::Tls(Arc::new(ServerTls {
             certificates,
-            oldest: self.text(|tls| &tls.tls_min_version),
-            newest: self.text(|tls| &tls.tls_max_version),
+            min_version: self.setting(|tls| &tls.tls_min_version),
+            max_version: self.setting(|tls| &tls.tls_max_version),
             ciphers: ciphers.unwrap_or(&self.all.cipher_suites).clone(),
         }))
     }
@@ -107,12 +108,12 @@ fn hosts(entry: &IngressGateway) -> Option<Vec<String>> {
 
 /// Builds the listeners and clusters for one port. Services that the token cannot read are skipped.
 fn at_port(
-    facts: &Facts<'_>,
-    own: &Own,
+    inputs: &Inputs<'_>,
+    own: &LocalIdentity,
     entry: &IngressGateway,
     port: &IngressListener,
     rows: &[GatewayService],
-    places: &[SocketAddr],
+    bind_addresses: &[SocketAddr],
 ) -> Result<Parts, Missing> {
     let protocol = Protocol::named(&port.protocol);
     let Ok(number @ 1..) = u16::try_from(port.port) else { return Ok(Parts::default()) };
@@ -125,10 +126,10 @@ fn at_port(
         all.chain(own).map(move |name| (service, name))
     });
     let found: Vec<_> =
-        behind.take(MOST).map(|(service, name)| of_service(facts, own, entry, port, service, &name)).collect();
+        behind.take(MAX_SERVICES).map(|(service, name)| of_service(inputs, own, entry, port, service, &name)).collect();
     for service in found {
         match service {
-            Err(Missing::Refused) => {}
+            Err(Missing::Unavailable) => {}
             service => {
                 let (more, clusters) = service?;
                 routes.extend(more);
@@ -137,10 +138,10 @@ fn at_port(
         }
     }
     let accept = Tls::of(entry, port).accept(port);
-    let addresses: BTreeSet<SocketAddr> = places.iter().map(|place| (place.ip(), number).into()).collect();
-    for (at, place) in addresses.into_iter().enumerate() {
-        let name = name_at(&port.port.to_string(), at, place);
-        let listener = listener(name, Bind::Tcp(place), accept.clone(), protocol);
+    let addresses: BTreeSet<SocketAddr> = bind_addresses.iter().map(|address| (address.ip(), number).into()).collect();
+    for (at, address) in addresses.into_iter().enumerate() {
+        let name = name_at(&port.port.to_string(), at, address);
+        let listener = listener(name, Bind::Tcp(address), accept.clone(), protocol);
         parts.listeners.push(Listener { routes: routes.clone(), ..listener });
     }
     Ok(parts)
@@ -148,29 +149,30 @@ fn at_port(
 
 /// Builds the routes and clusters for one service on a port.
 fn of_service(
-    facts: &Facts<'_>,
-    own: &Own,
+    inputs: &Inputs<'_>,
+    own: &LocalIdentity,
     entry: &IngressGateway,
     port: &IngressListener,
     service: &IngressService,
     name: &str,
 ) -> Result<(Vec<Route>, crate::routes::Clusters), Missing> {
     let defaults = entry.defaults.clone().unwrap_or_default();
-    let most = |own: u32, all: u32| Some(if own > 0 { own } else { all }).filter(|most| *most > 0).map(i64::from);
+    let limit = |own: u32, all: u32| Some(if own > 0 { own } else { all }).filter(|limit| *limit > 0).map(i64::from);
     let settings = UpstreamSettings {
         protocol: port.protocol.clone(),
         limits: Some(UpstreamLimits {
-            max_connections: most(service.max_connections, defaults.max_connections),
-            max_pending_requests: most(service.max_pending_requests, defaults.max_pending_requests),
-            max_concurrent_requests: most(service.max_concurrent_requests, defaults.max_concurrent_requests),
+            max_connections: limit(service.max_connections, defaults.max_connections),
+            max_pending_requests: limit(service.max_pending_requests, defaults.max_pending_requests),
+            max_concurrent_requests: limit(service.max_concurrent_requests, defaults.max_concurrent_requests),
         }),
         passive_health_check: service.passive_health_check.clone().or(defaults.passive_health_check),
         ..UpstreamSettings::default()
     };
-    let chain = facts.chain(chain_of(name, "", &settings))?;
+    let chain = inputs.chain(chain_of(name, "", &settings))?;
     let cluster = format!("{}/{name}", port.port);
-    let (mut routes, clusters) = Way { facts, own, name: &cluster, chain, settings: &settings }.walk()?;
-    if Protocol::named(&port.protocol).has_requests() {
+    let (mut routes, clusters) =
+        RouteBuilder { inputs, own, name: &cluster, chain, settings: &settings }.all_routes()?;
+    if Protocol::named(&port.protocol).is_http() {
         let hosts: Vec<String> = match service.hosts.is_empty() {
             true => vec![format!("{}.ingress.*", name.to_lowercase())],
             false => service.hosts.iter().map(|host| host.to_lowercase()).collect(),

@@ -28,8 +28,8 @@ mod api;
 mod api_gateway;
 mod budget;
 mod compute;
+mod data_sources;
 mod error;
-mod facts;
 mod follow;
 mod gateway;
 mod inbound;
@@ -37,15 +37,15 @@ mod ingress;
 mod mesh_gateway;
 mod opaque;
 mod peers;
-mod redirected;
+mod rbac;
 mod restrict;
 mod routes;
-mod rules;
 mod run;
 mod servers;
 mod terminating;
 #[cfg(test)]
 mod tests;
+mod transparent;
 mod upstream;
 
 /// Metadata key on a gateway's registration. It marks a gateway that runs as a separate process, so
@@ -54,12 +54,13 @@ pub const OWN_PROCESS: &str = "external-proxy";
 
 pub use api::Api;
 pub use compute::compute;
-pub use error::QueryError;
-pub use facts::{
-    ARE_MESH_GATEWAYS, Answer, ChainOf, EntryOf, Fact, Facts, InstancesOf, LeafFor, Missing, QueryOf, Question,
+pub use data_sources::{
+    ChainKey, DataQuery, DataResult, EntryKey, IngressLeafKey, Input, Inputs, InstancesKey, MESH_GATEWAY_FILTER,
+    Missing, PreparedQueryKey,
 };
-pub use follow::{Follower, POLL, Seen, Source};
+pub use error::QueryError;
+pub use follow::{Cursor, Follower, POLL_INTERVAL, Source};
 pub use inbound::check_address;
-pub use redirected::OUTBOUND_PORT;
 pub use restrict::{PathPolicy, Violation, socket_paths};
 pub use run::Sidecar;
+pub use transparent::OUTBOUND_PORT;

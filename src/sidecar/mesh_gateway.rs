@@ -2,10 +2,10 @@
 //! without decrypting them. The SNI selects either a local service or the gateways of another
 //! datacenter, and nothing else is reachable (`spec/mesh.md` 14).
 
-use crate::compute::{Own, Parts, State, complete, identity};
-use crate::facts::{Facts, InstancesOf, Missing};
-use crate::gateway::{Part, listener, parts, places, public};
-use crate::routes::{Clusters, Way, endpoint};
+use crate::compute::{LocalIdentity, Parts, StateBuilder, identity, merged_registration};
+use crate::data_sources::{Inputs, InstancesKey, Missing};
+use crate::gateway::{ServiceSubset, listen_addresses, listener, public, service_subsets};
+use crate::routes::{Clusters, RouteBuilder, endpoint};
 use crate::upstream::chain_of;
 use crate::{peers, servers};
 use std::collections::BTreeSet;
@@ -21,10 +21,10 @@ use tribune_types::service::{CONSUL_SERVICE, MESH_GATEWAY, PROXY_SUFFIX};
 use tribune_types::spiffe::peered_sni;
 
 /// Maximum number of services reachable through a gateway.
-const SERVICES: usize = 5000;
+const MAX_SERVICES: usize = 5000;
 
 /// Maximum number of mesh gateway service names queried per datacenter.
-const NAMES: usize = 20;
+const MAX_GATEWAY_NAMES: usize = 20;
 
 /// Timeout for connecting to an instance or gateway.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,61 +33,65 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// Returns an error if they are not known.
-pub fn gateways(facts: &Facts<'_>, own: &Own, datacenter: &str) -> Result<Vec<Endpoint>, Missing> {
-    let is_far = datacenter != own.datacenter;
-    let place = if is_far { datacenter.to_owned() } else { String::new() };
-    let names = facts.mesh_gateways(place.clone())?;
-    let asked =
-        |name: &String| InstancesOf { service: name.clone(), datacenter: place.clone(), ..InstancesOf::default() };
+pub fn gateways(inputs: &Inputs<'_>, own: &LocalIdentity, datacenter: &str) -> Result<Vec<Endpoint>, Missing> {
+    let is_remote = datacenter != own.datacenter;
+    let query_datacenter = if is_remote { datacenter.to_owned() } else { String::new() };
+    let names = inputs.mesh_gateways(query_datacenter.clone())?;
+    let key = |name: &String| InstancesKey {
+        service: name.clone(),
+        datacenter: query_datacenter.clone(),
+        ..InstancesKey::default()
+    };
     // Old agents ignore the filter and list all services, so try the default name first.
     let (usual, others): (Vec<_>, Vec<_>) = names.iter().partition(|name| *name == MESH_GATEWAY);
-    let found: Vec<_> = usual.into_iter().chain(others).take(NAMES).map(|name| facts.members(asked(name))).collect();
+    let found: Vec<_> =
+        usual.into_iter().chain(others).take(MAX_GATEWAY_NAMES).map(|name| inputs.members(key(name))).collect();
     let mut all = Vec::new();
     for rows in found {
         let gateways = rows?.iter().filter(|row| row.service.kind == MESH_GATEWAY);
-        all.extend(gateways.filter_map(|row| endpoint(row, is_far, false)));
+        all.extend(gateways.filter_map(|row| endpoint(row, is_remote, false)));
     }
     Ok(all)
 }
 
 /// Computes the configuration of a mesh gateway.
-pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
+pub fn compute(inputs: &Inputs<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
     let name = &gateway.service;
     // Request all inputs before returning early, so that their queries run concurrently.
-    let (complete, identity) = (complete(facts, gateway), identity(facts, name, facts.leaf(name.clone())));
-    let services = facts.services(String::new());
-    let (resolvers, datacenters) = (facts.resolvers(()), facts.datacenters(()));
+    let (merged, identity) = (merged_registration(inputs, gateway), identity(inputs, name, inputs.leaf(name.clone())));
+    let services = inputs.services(String::new());
+    let (resolvers, datacenters) = (inputs.resolvers(()), inputs.datacenters(()));
     let exposes_servers = exposes_servers(gateway);
     if exposes_servers {
-        servers::ask(facts);
+        servers::request_inputs(inputs);
     }
-    let (complete, (identity, own)) = (complete.ok()?, identity.ok()?);
+    let (merged, (identity, own)) = (merged.ok()?, identity.ok()?);
     let (services, resolvers) = (services.ok()?, resolvers.ok()?);
-    let mut state = State::new(before);
-    let is_asked_for = |name: &&String| *name != CONSUL_SERVICE && !is_proxy(name);
-    for service in services.iter().filter(is_asked_for).take(SERVICES) {
+    let mut state = StateBuilder::new(before);
+    let is_routable = |name: &&String| *name != CONSUL_SERVICE && !is_proxy(name);
+    for service in services.iter().filter(is_routable).take(MAX_SERVICES) {
         let resolver = resolvers.iter().find(|resolver| is_same(&resolver.name, service));
-        state.add(service, near(facts, &own, service, resolver));
+        state.add(service, local_service(inputs, &own, service, resolver));
     }
     for datacenter in datacenters.into_iter().flatten().filter(|datacenter| **datacenter != own.datacenter) {
-        state.add(&format!("*.{datacenter}"), far(facts, &own, datacenter, exposes_servers));
+        state.add(&format!("*.{datacenter}"), remote_datacenter(inputs, &own, datacenter, exposes_servers));
     }
     if exposes_servers {
-        state.add(servers::NAME, servers::behind(facts, &own));
+        state.add(servers::NAME, servers::server_routes(inputs, &own));
     }
-    for peer in peers::known(facts).unwrap_or_default() {
-        for service in peer.exported.iter().take(SERVICES) {
+    for peer in peers::known(inputs).unwrap_or_default() {
+        for service in peer.exported.iter().take(MAX_SERVICES) {
             let name = format!("exported~{service}.{}", peer.name);
-            state.add(&name, exported(facts, &own, &name, service, &peer.name));
+            state.add(&name, exported(inputs, &own, &name, service, &peer.name));
         }
-        let services = facts.services(peer.name.clone()).map_or(&[][..], Vec::as_slice);
-        for service in services.iter().filter(is_asked_for).take(SERVICES) {
+        let services = inputs.services(peer.name.clone()).map_or(&[][..], Vec::as_slice);
+        for service in services.iter().filter(is_routable).take(MAX_SERVICES) {
             let name = format!("imported~{service}.{}", peer.name);
-            state.add(&name, imported(facts, &own, &name, service, &peer.name));
+            state.add(&name, imported(inputs, &own, &name, service, &peer.name));
         }
     }
-    state.add("", Ok(public(&places(&complete), &Accept::ByName, Protocol::Tcp)));
-    Some(state.told(Some(identity), &complete))
+    state.add("", Ok(public(&listen_addresses(&merged), &Accept::BySni, Protocol::Tcp)));
+    Some(state.into_proxy_state(Some(identity), &merged))
 }
 
 /// Returns whether a service name is that of a sidecar proxy.
@@ -96,10 +100,10 @@ pub fn is_proxy(name: &str) -> bool {
 }
 
 /// Builds a TLS passthrough listener for these SNI names, and its cluster.
-pub fn passing(name: String, names: Vec<String>, endpoints: Vec<Endpoint>) -> Parts {
+pub fn passthrough(name: String, names: Vec<String>, endpoints: Vec<Endpoint>) -> Parts {
     let split = Split { cluster: name.clone(), weight: 1, ..Split::default() };
     let routes = vec![Route { splits: vec![split], ..Route::default() }];
-    let listener = listener(name.clone(), Bind::Names(names), Accept::Plain, Protocol::Tcp);
+    let listener = listener(name.clone(), Bind::Sni(names), Accept::Plain, Protocol::Tcp);
     let cluster = Cluster {
         targets: vec![Arc::new(Target { name: name.clone(), endpoints, ..Target::default() })],
         protocol: Protocol::Tcp,
@@ -113,17 +117,24 @@ pub fn passing(name: String, names: Vec<String>, endpoints: Vec<Endpoint>) -> Pa
 
 /// Builds the listeners for a local service and its subsets. Those without mesh instances are
 /// omitted.
-fn near(facts: &Facts<'_>, own: &Own, service: &str, resolver: Option<&ServiceResolver>) -> Result<Parts, Missing> {
+fn local_service(
+    inputs: &Inputs<'_>,
+    own: &LocalIdentity,
+    service: &str,
+    resolver: Option<&ServiceResolver>,
+) -> Result<Parts, Missing> {
     let mut all = Parts::default();
-    for Part { name, sni, subset } in parts(own, service, resolver.unwrap_or(&ServiceResolver::default())) {
-        let asked =
-            InstancesOf { service: service.to_owned(), filter: subset.filter.clone(), ..InstancesOf::default() };
-        let instances = facts.instances(asked)?;
+    for ServiceSubset { name, sni, subset } in
+        service_subsets(own, service, resolver.unwrap_or(&ServiceResolver::default()))
+    {
+        let key =
+            InstancesKey { service: service.to_owned(), filter: subset.filter.clone(), ..InstancesKey::default() };
+        let instances = inputs.instances(key)?;
         if instances.is_empty() {
             continue;
         }
         let endpoints = instances.iter().filter_map(|row| endpoint(row, false, subset.only_passing)).collect();
-        let Parts { listeners, clusters } = passing(name, vec![sni], endpoints);
+        let Parts { listeners, clusters } = passthrough(name, vec![sni], endpoints);
         all.listeners.extend(listeners);
         all.clusters.extend(clusters);
     }
@@ -133,26 +144,32 @@ fn near(facts: &Facts<'_>, own: &Own, service: &str, resolver: Option<&ServiceRe
 /// Builds the listener for a remote datacenter. With WAN federation through mesh gateways, that
 /// datacenter cannot be queried until its gateways are known, so they come from its federation
 /// state.
-fn far(facts: &Facts<'_>, own: &Own, datacenter: &str, is_federated: bool) -> Result<Parts, Missing> {
-    let told = if is_federated { facts.federated_gateways(())?.get(datacenter) } else { None };
-    let gateways = match told {
-        Some(told) => told.iter().filter_map(|row| endpoint(row, true, false)).collect(),
-        None => gateways(facts, own, datacenter)?,
+fn remote_datacenter(
+    inputs: &Inputs<'_>,
+    own: &LocalIdentity,
+    datacenter: &str,
+    is_federated: bool,
+) -> Result<Parts, Missing> {
+    let federated = if is_federated { inputs.federated_gateways(())?.get(datacenter) } else { None };
+    let gateways = match federated {
+        Some(federated) => federated.iter().filter_map(|row| endpoint(row, true, false)).collect(),
+        None => gateways(inputs, own, datacenter)?,
     };
     let sni = format!("*.{datacenter}.internal.{}", own.trust_domain).to_lowercase();
-    Ok(passing(format!("*.{datacenter}"), vec![sni], gateways))
+    Ok(passthrough(format!("*.{datacenter}"), vec![sni], gateways))
 }
 
 /// Builds the listener for a service exported to a peer. Callers perform the mTLS handshake with
 /// the service's own proxy, which sees their identity. The gateway therefore follows the chain only
 /// at L4, and routers do not apply.
-fn exported(facts: &Facts<'_>, own: &Own, name: &str, service: &str, peer: &str) -> Result<Parts, Missing> {
+fn exported(inputs: &Inputs<'_>, own: &LocalIdentity, name: &str, service: &str, peer: &str) -> Result<Parts, Missing> {
     let settings = UpstreamSettings::default();
-    let chain = facts.chain(chain_of(service, "", &settings))?;
-    let (Route { splits, .. }, clusters) = Way { facts, own, name, chain, settings: &settings }.default_route()?;
-    let near: BTreeSet<&str> = chain.near_targets().map(|target| target.id.as_str()).collect();
+    let chain = inputs.chain(chain_of(service, "", &settings))?;
+    let (Route { splits, .. }, clusters) =
+        RouteBuilder { inputs, own, name, chain, settings: &settings }.default_route()?;
+    let local_ids: BTreeSet<&str> = chain.local_targets().map(|target| target.id.as_str()).collect();
     let passed = |cluster: &Cluster| {
-        let targets = cluster.targets.iter().filter(|target| near.contains(target.name.as_str()));
+        let targets = cluster.targets.iter().filter(|target| local_ids.contains(target.name.as_str()));
         let bare = |target: &Arc<Target>| Arc::new(Target { peer: None, ..Target::clone(target) });
         Arc::new(Cluster { targets: targets.map(bare).collect(), protocol: Protocol::Tcp, ..cluster.clone() })
     };
@@ -161,17 +178,17 @@ fn exported(facts: &Facts<'_>, own: &Own, name: &str, service: &str, peer: &str)
         return Ok(Parts::default());
     }
     let sni = peered_sni(service, peer, &own.trust_domain).to_lowercase();
-    let listener = listener(name.to_owned(), Bind::Names(vec![sni]), Accept::Plain, Protocol::Tcp);
+    let listener = listener(name.to_owned(), Bind::Sni(vec![sni]), Accept::Plain, Protocol::Tcp);
     let routes = vec![Route { splits, ..Route::default() }];
     Ok(Parts { listeners: vec![Listener { routes, ..listener }], clusters })
 }
 
 /// Builds the listener for an imported service, for local callers that leave through this gateway.
-fn imported(facts: &Facts<'_>, own: &Own, name: &str, service: &str, peer: &str) -> Result<Parts, Missing> {
-    let found = peers::imported(facts, own, peer, service, "")?.target;
+fn imported(inputs: &Inputs<'_>, own: &LocalIdentity, name: &str, service: &str, peer: &str) -> Result<Parts, Missing> {
+    let found = peers::imported(inputs, own, peer, service, "")?.target;
     match found.peer {
         Some(Peer { sni, .. }) if !found.endpoints.is_empty() => {
-            Ok(passing(name.to_owned(), vec![sni], found.endpoints))
+            Ok(passthrough(name.to_owned(), vec![sni], found.endpoints))
         }
         _ => Ok(Parts::default()),
     }

@@ -25,7 +25,7 @@ impl<'a> Opaque<'a> {
     }
 
     /// Returns a string, or an empty one if the key is missing.
-    pub fn text(self, name: &str) -> &'a str {
+    pub fn string(self, name: &str) -> &'a str {
         self.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 
@@ -50,13 +50,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_come_in_several_forms_and_nonsense_is_none() {
+    fn numbers_are_parsed_leniently() {
         let settings: BTreeMap<String, Value> =
             serde_json::from_str(r#"{"a": 5, "b": "7", "c": 1.5e3, "d": -1, "e": 0, "f": [], "g": "x"}"#)
                 .expect("JSON");
         let found = |name: &str| Opaque(Some(&settings)).number(name);
         assert_eq!(["a", "b", "c"].map(found), [Some(5), Some(7), Some(1500)]);
         assert_eq!(["d", "e", "f", "g", "h"].map(found), [None; 5]);
-        assert_eq!(Opaque(Some(&settings)).text("g"), "x");
+        assert_eq!(Opaque(Some(&settings)).string("g"), "x");
     }
 }

@@ -2,8 +2,8 @@
 //! (`spec/mesh.md` 14, 16.7). A peer's metadata is trusted only within its own trust domain, so it
 //! cannot claim a service of this cluster or of a third one.
 
-use crate::compute::{Own, Parts};
-use crate::facts::{Facts, InstancesOf, Missing};
+use crate::compute::{LocalIdentity, Parts};
+use crate::data_sources::{Inputs, InstancesKey, Missing};
 use crate::gateway::listener;
 use crate::mesh_gateway::gateways;
 use crate::routes::{CONNECT_TIMEOUT, Clusters, ejection, endpoint, limits};
@@ -25,9 +25,9 @@ use tribune_types::{CheckServiceNode, CheckStatus};
 ///
 /// # Errors
 /// Returns an error while the query is pending.
-pub fn known<'a>(facts: &Facts<'a>) -> Result<&'a [MeshPeer], Missing> {
-    match facts.peers(()) {
-        Err(Missing::Refused) => Ok(&[]),
+pub fn known<'a>(inputs: &Inputs<'a>) -> Result<&'a [MeshPeer], Missing> {
+    match inputs.peers(()) {
+        Err(Missing::Unavailable) => Ok(&[]),
         found => found.map(Vec::as_slice),
     }
 }
@@ -35,7 +35,7 @@ pub fn known<'a>(facts: &Facts<'a>) -> Result<&'a [MeshPeer], Missing> {
 /// Returns the trusted roots by trust domain: the local roots, and each peer's roots for its own
 /// domain. If several peers claim the same domain, only the roots that all of them list are
 /// trusted, so that one peer cannot inject a root for another's domain.
-pub fn trusted(own: (&str, Vec<String>), peers: &[MeshPeer]) -> BTreeMap<String, Vec<String>> {
+pub fn trust_bundles(own: (&str, Vec<String>), peers: &[MeshPeer]) -> BTreeMap<String, Vec<String>> {
     let mut domains: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for peer in peers {
         let known = domains.entry(peer.trust_domain.clone()).or_insert_with(|| peer.root_pems.clone());
@@ -51,8 +51,12 @@ pub fn trusted(own: (&str, Vec<String>), peers: &[MeshPeer]) -> BTreeMap<String,
 ///
 /// # Errors
 /// Returns an error while the peers are not known.
-pub fn inbound(facts: &Facts<'_>, own: &Own, identity: &Identity) -> Result<Option<Arc<Identity>>, Missing> {
-    let peers = known(facts)?;
+pub fn inbound(
+    inputs: &Inputs<'_>,
+    own: &LocalIdentity,
+    identity: &Identity,
+) -> Result<Option<Arc<Identity>>, Missing> {
+    let peers = known(inputs)?;
     if peers.is_empty() {
         return Ok(None);
     }
@@ -84,8 +88,8 @@ pub struct Imported {
     pub addresses: Vec<IpAddr>,
 }
 
-fn instances_of(peer: &str, service: &str) -> InstancesOf {
-    InstancesOf { service: service.to_owned(), peer: peer.to_owned(), ..InstancesOf::default() }
+fn instances_of(peer: &str, service: &str) -> InstancesKey {
+    InstancesKey { service: service.to_owned(), peer: peer.to_owned(), ..InstancesKey::default() }
 }
 
 fn meta(row: &CheckServiceNode) -> Meta {
@@ -97,31 +101,37 @@ fn meta(row: &CheckServiceNode) -> Meta {
 ///
 /// # Errors
 /// Returns an error while the peer's data is not known.
-pub fn imported(facts: &Facts<'_>, own: &Own, peer: &str, service: &str, mode: &str) -> Result<Imported, Missing> {
+pub fn imported(
+    inputs: &Inputs<'_>,
+    own: &LocalIdentity,
+    peer: &str,
+    service: &str,
+    mode: &str,
+) -> Result<Imported, Missing> {
     // Request all inputs before returning early, so that their queries run concurrently.
-    let (peers, rows) = (known(facts), facts.instances(instances_of(peer, service)));
-    let behind = facts.members(instances_of(peer, service));
-    let near = (mode == "local").then(|| gateways(facts, own, &own.datacenter));
+    let (peers, rows) = (known(inputs), inputs.instances(instances_of(peer, service)));
+    let behind = inputs.members(instances_of(peer, service));
+    let local_gateways = (mode == "local").then(|| gateways(inputs, own, &own.datacenter));
     let domain = peers?.iter().find(|known| known.name == peer).map(|known| known.trust_domain.as_str());
     let domain = domain.unwrap_or_default();
     let rows = rows?;
     let Meta { sni, ids, protocol } = rows.first().map(meta).unwrap_or_default();
-    let is_there = |id: &String| SpiffeId::parse(id).is_ok_and(|id| id.host.eq_ignore_ascii_case(domain));
-    let ids: Vec<String> = ids.into_iter().filter(is_there).collect();
+    let is_in_peer_domain = |id: &String| SpiffeId::parse(id).is_ok_and(|id| id.host.eq_ignore_ascii_case(domain));
+    let ids: Vec<String> = ids.into_iter().filter(is_in_peer_domain).collect();
     let end = format!(".external.{domain}");
     let sni = sni.into_iter().map(|sni| sni.to_lowercase()).find(|sni| !domain.is_empty() && sni.ends_with(&end));
     let mut endpoints = Vec::new();
     if sni.is_some() && !ids.is_empty() {
-        endpoints = match near {
-            Some(near) => near?,
+        endpoints = match local_gateways {
+            Some(local_gateways) => local_gateways?,
             None => rows.iter().filter_map(|row| endpoint(row, true, false)).collect(),
         };
         // Mark the gateways unhealthy if all instances behind them are critical.
         let behind = behind.map_or(&[][..], Vec::as_slice);
         let status =
             |row: &CheckServiceNode| row.checks.iter().map(|check| check.known_status().unwrap_or_default()).max();
-        let is_ill = !behind.is_empty() && behind.iter().all(|row| status(row) == Some(CheckStatus::Critical));
-        endpoints.iter_mut().filter(|_| is_ill).for_each(|gateway| gateway.healthy = false);
+        let is_critical = !behind.is_empty() && behind.iter().all(|row| status(row) == Some(CheckStatus::Critical));
+        endpoints.iter_mut().filter(|_| is_critical).for_each(|gateway| gateway.healthy = false);
     }
     let sni = sni.unwrap_or_else(|| peered_sni(service, peer, domain));
     let tagged = rows.iter().filter_map(|row| row.service.tagged_addresses.as_ref()?.get(TAGGED)?.address.parse().ok());
@@ -143,16 +153,16 @@ impl Imported {
         let cluster = name.trim_end_matches("/virtual").to_owned();
         let split = Split { cluster: cluster.clone(), weight: 1, ..Split::default() };
         let routes = vec![Route { splits: vec![split], ..Route::default() }];
-        let wanted = u64::try_from(settings.connect_timeout_ms).ok().filter(|wanted| *wanted > 0);
-        let led_to = Cluster {
+        let timeout_ms = u64::try_from(settings.connect_timeout_ms).ok().filter(|timeout_ms| *timeout_ms > 0);
+        let destination = Cluster {
             targets: vec![Arc::new(self.target)],
             protocol: self.protocol,
-            connect_timeout: wanted.map_or(CONNECT_TIMEOUT, Duration::from_millis),
+            connect_timeout: timeout_ms.map_or(CONNECT_TIMEOUT, Duration::from_millis),
             balance: Balance::default(),
             limits: limits(settings.limits.as_ref()),
             ejection: Some(ejection(settings.passive_health_check.as_ref())),
         };
         let listener = Listener { routes, ..listener(name, bind, Accept::Plain, self.protocol) };
-        Parts { listeners: vec![listener], clusters: Clusters::from([(cluster, Arc::new(led_to))]) }
+        Parts { listeners: vec![listener], clusters: Clusters::from([(cluster, Arc::new(destination))]) }
     }
 }

@@ -159,13 +159,13 @@ impl PathFilter<'_> {
 
     fn allows_tls(&mut self, target: &Target) -> bool {
         let Some(tls) = &target.tls else { return true };
-        self.allows_pem(&tls.authorities) && tls.certificate.iter().all(|pair| self.allows_pair(pair))
+        self.allows_pem(&tls.ca_certs) && tls.certificate.iter().all(|pair| self.allows_pair(pair))
     }
 
     fn allows_certificate(&mut self, certificate: &Certificate) -> bool {
         match certificate {
             Certificate::Pem(pair) => self.allows_pair(pair),
-            Certificate::Own | Certificate::Fetched { .. } => true,
+            Certificate::Own | Certificate::Sds { .. } => true,
         }
     }
 
@@ -198,10 +198,10 @@ impl PathFilter<'_> {
         let is_allowed = match &listener.accept {
             Accept::Tls(tls) => tls.certificates.iter().all(|certificate| self.allows_certificate(certificate)),
             Accept::Mesh(rules) => rules.rules.iter().all(|rule| match &rule.verdict {
-                Verdict::Tokens(tokens) => tokens.providers.iter().all(|provider| self.allows_provider(provider)),
+                Verdict::Jwt(tokens) => tokens.providers.iter().all(|provider| self.allows_provider(provider)),
                 Verdict::Always(_) | Verdict::Requests(_) => true,
             }),
-            Accept::Plain | Accept::SameHost | Accept::ByName => true,
+            Accept::Plain | Accept::SameHost | Accept::BySni => true,
         };
         if is_allowed {
             return;
@@ -212,12 +212,12 @@ impl PathFilter<'_> {
             }
             Accept::Mesh(rules) => {
                 for rule in &mut Arc::make_mut(rules).rules {
-                    if let Verdict::Tokens(tokens) = &mut rule.verdict {
+                    if let Verdict::Jwt(tokens) = &mut rule.verdict {
                         Arc::make_mut(tokens).providers.retain(|provider| self.allows_provider(provider));
                     }
                 }
             }
-            Accept::Plain | Accept::SameHost | Accept::ByName => {}
+            Accept::Plain | Accept::SameHost | Accept::BySni => {}
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Translates discovery chains into routes and clusters (`spec/mesh.md` 10, 13.4).
 
-use crate::compute::Own;
-use crate::facts::{Facts, InstancesOf, Missing};
+use crate::compute::LocalIdentity;
+use crate::data_sources::{Inputs, InstancesKey, Missing};
 use crate::mesh_gateway::gateways;
 use crate::peers::imported;
-use crate::rules::{path, value};
+use crate::rbac::{path, value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use tribune_types::service::TERMINATING_GATEWAY;
 use tribune_types::{CheckServiceNode, CheckStatus, GoDuration, wan};
 
 /// Builds the routes and clusters of one upstream from its discovery chain.
-pub struct Way<'a> {
+pub struct RouteBuilder<'a> {
     /// Query results.
-    pub facts: &'a Facts<'a>,
+    pub inputs: &'a Inputs<'a>,
     /// The proxy's own identity.
-    pub own: &'a Own,
+    pub own: &'a LocalIdentity,
     /// Name of the upstream, which prefixes its cluster names.
     pub name: &'a str,
     /// Discovery chain of the upstream.
@@ -37,13 +37,13 @@ pub struct Way<'a> {
 /// Clusters by name.
 pub type Clusters = BTreeMap<String, Arc<Cluster>>;
 
-impl Way<'_> {
+impl RouteBuilder<'_> {
     /// Builds the chain's routes and their clusters.
     ///
     /// # Errors
     /// Returns an error if the instances of a primary target are not known yet. Those of failover
     /// targets may be missing.
-    pub fn walk(&self) -> Result<(Vec<Route>, Clusters), Missing> {
+    pub fn all_routes(&self) -> Result<(Vec<Route>, Clusters), Missing> {
         self.build(self.router())
     }
 
@@ -65,17 +65,17 @@ impl Way<'_> {
     /// Builds and charges routes. If they exceed the proxy's budget, the result is one route that rejects all traffic.
     fn build(&self, router: Option<&[ChainRoute]>) -> Result<(Vec<Route>, Clusters), Missing> {
         let (service, mut clusters) = (&self.chain.service_name, Clusters::new());
-        let available = self.facts.routes.borrow().available(service);
+        let available = self.inputs.routes.borrow().available(service);
         let Some(bytes) = self.estimate(router, available) else {
-            self.facts.routes.borrow_mut().rejected.insert(service.clone());
+            self.inputs.routes.borrow_mut().rejected.insert(service.clone());
             return Ok((vec![Route::default()], clusters));
         };
         // Charge even if instances are missing, because the upstream then keeps its previous
         // routes.
-        self.facts.routes.borrow_mut().charge(service, bytes);
+        self.inputs.routes.borrow_mut().charge(service, bytes);
         let routes = match router {
             Some(routes) => routes.iter().map(|route| self.route(route, &mut clusters)).collect::<Result<_, _>>()?,
-            None => vec![self.led_to(&self.chain.start_node, &mut clusters)?],
+            None => vec![self.route_to_node(&self.chain.start_node, &mut clusters)?],
         };
         Ok((routes, clusters))
     }
@@ -110,7 +110,7 @@ impl Way<'_> {
     }
 
     /// Builds a catch-all route to the splitter or resolver node with this key.
-    fn led_to(&self, key: &str, clusters: &mut Clusters) -> Result<Route, Missing> {
+    fn route_to_node(&self, key: &str, clusters: &mut Clusters) -> Result<Route, Missing> {
         let Some(node) = self.chain.nodes.get(key) else { return Ok(Route::default()) };
         let mut timeout = None;
         let mut split = |node: &Node, weight: u32, headers: Headers| -> Result<Split, Missing> {
@@ -134,21 +134,21 @@ impl Way<'_> {
     }
 
     fn route(&self, route: &ChainRoute, clusters: &mut Clusters) -> Result<Route, Missing> {
-        let led = self.led_to(&route.next_node, clusters)?;
+        let base = self.route_to_node(&route.next_node, clusters)?;
         let definition = route.definition.as_ref();
         let http = definition.and_then(|route| route.matching.as_ref()?.http.as_ref());
         let matches = http.map(request).unwrap_or_default();
         let Some(to) = definition.and_then(|route| route.destination.as_ref()) else {
-            return Ok(Route { matches, ..led });
+            return Ok(Route { matches, ..base });
         };
         Ok(Route {
             matches,
             rewrite: Some(to.prefix_rewrite.clone()).filter(|path| !path.is_empty()),
-            timeout: time(to.request_timeout).or(led.timeout),
+            timeout: time(to.request_timeout).or(base.timeout),
             idle_timeout: time(to.idle_timeout),
             retry: retry(to),
             headers: changes(to.request_headers.as_ref(), to.response_headers.as_ref()),
-            splits: led.splits,
+            splits: base.splits,
             ..Route::default()
         })
     }
@@ -164,11 +164,11 @@ impl Way<'_> {
             return Ok(name);
         }
         let mut targets = Vec::new();
-        let spare = resolved.failover.iter().flat_map(|failover| &failover.targets);
-        for (place, id) in std::iter::once(&resolved.target).chain(spare).enumerate() {
+        let failover_ids = resolved.failover.iter().flat_map(|failover| &failover.targets);
+        for (priority, id) in std::iter::once(&resolved.target).chain(failover_ids).enumerate() {
             let Some(target) = self.chain.targets.get(id) else { continue };
             match self.target(target) {
-                Err(Missing::Yet) if place == 0 => return Err(Missing::Yet),
+                Err(Missing::Pending) if priority == 0 => return Err(Missing::Pending),
                 found => targets.push(Arc::new(found.unwrap_or_else(|_| self.of_instances(target, &[])))),
             }
         }
@@ -187,42 +187,42 @@ impl Way<'_> {
     /// Returns the cluster name: `db` for the upstream itself, or with a suffix for another target,
     /// such as `db/v2.db` or `db/db.dc2`.
     fn name_of(&self, target: &chain::Target) -> String {
-        let is_near = target.datacenter == self.chain.datacenter && target.peer.is_empty();
-        if is_near && target.service == self.chain.service_name && target.service_subset.is_empty() {
+        let is_local = target.datacenter == self.chain.datacenter && target.peer.is_empty();
+        if is_local && target.service == self.chain.service_name && target.service_subset.is_empty() {
             return self.name.to_owned();
         }
         let subset = Some(format!("{}.", target.service_subset)).filter(|subset| subset.len() > 1).unwrap_or_default();
-        let place = match (is_near, target.peer.as_str()) {
+        let location = match (is_local, target.peer.as_str()) {
             (true, _) => String::new(),
             (false, "") => format!(".{}", target.datacenter),
             (false, peer) => format!(".{peer}"),
         };
-        format!("{}/{subset}{}{place}", self.name, target.service)
+        format!("{}/{subset}{}{location}", self.name, target.service)
     }
 
     fn target(&self, target: &chain::Target) -> Result<Target, Missing> {
         if !target.peer.is_empty() {
             let mode = &target.mesh_gateway.mode;
-            return Ok(imported(self.facts, self.own, &target.peer, &target.service, mode)?.target);
+            return Ok(imported(self.inputs, self.own, &target.peer, &target.service, mode)?.target);
         }
         let datacenter =
             if target.datacenter == self.own.datacenter { String::new() } else { target.datacenter.clone() };
-        let is_far = !datacenter.is_empty();
+        let is_remote = !datacenter.is_empty();
         let (service, filter) = (target.service.clone(), target.subset.filter.clone());
-        let asked = InstancesOf { service, datacenter, filter, ..InstancesOf::default() };
+        let key = InstancesKey { service, datacenter, filter, ..InstancesKey::default() };
         // Request both inputs before returning early, so that their queries run concurrently.
         let gateways = match target.mesh_gateway.mode.as_str() {
-            "local" if is_far => Some(gateways(self.facts, self.own, &self.own.datacenter)),
-            "remote" if is_far => Some(gateways(self.facts, self.own, &target.datacenter)),
+            "local" if is_remote => Some(gateways(self.inputs, self.own, &self.own.datacenter)),
+            "remote" if is_remote => Some(gateways(self.inputs, self.own, &target.datacenter)),
             _ => None,
         };
-        let instances = self.facts.instances(asked)?;
+        let instances = self.inputs.instances(key)?;
         let function = self.function(target, instances)?;
         let mut found = Target { function, ..self.of_instances(target, instances) };
         if let Some(gateways) = gateways {
             // A gateway counts as healthy only if an instance behind it is.
-            let is_there = found.endpoints.iter().any(|endpoint| endpoint.healthy);
-            let through = |gateway: Endpoint| Endpoint { healthy: gateway.healthy && is_there, ..gateway };
+            let has_healthy_instance = found.endpoints.iter().any(|endpoint| endpoint.healthy);
+            let through = |gateway: Endpoint| Endpoint { healthy: gateway.healthy && has_healthy_instance, ..gateway };
             found.endpoints = gateways?.into_iter().map(through).collect();
         }
         Ok(found)
@@ -234,12 +234,12 @@ impl Way<'_> {
         &self,
         target: &chain::Target,
         instances: &[CheckServiceNode],
-    ) -> Result<Option<Arc<Function>>, Missing> {
+    ) -> Result<Option<Arc<LambdaFunction>>, Missing> {
         let found = match instances {
             // A terminating gateway invokes the function itself.
             instances if instances.iter().any(|row| row.service.kind == TERMINATING_GATEWAY) => None,
             _ if target.service == self.chain.service_name => function(&self.chain.envoy_extensions),
-            [] => function(&self.facts.service_defaults(target.service.clone())?.envoy_extensions),
+            [] => function(&self.inputs.service_defaults(target.service.clone())?.envoy_extensions),
             _ => None,
         };
         Ok(found.map(Arc::new))
@@ -248,11 +248,14 @@ impl Way<'_> {
     fn of_instances(&self, target: &chain::Target, instances: &[CheckServiceNode]) -> Target {
         let (service, datacenter) = (&target.service, &target.datacenter);
         let sni = if target.sni.is_empty() { self.own.sni(service, datacenter) } else { target.sni.clone() };
-        let is_far = *datacenter != self.own.datacenter;
+        let is_remote = *datacenter != self.own.datacenter;
         Target {
             name: target.id.clone(),
             peer: Some(Peer { sni, ids: vec![self.own.id_of(service, datacenter)] }),
-            endpoints: instances.iter().filter_map(|row| endpoint(row, is_far, target.subset.only_passing)).collect(),
+            endpoints: instances
+                .iter()
+                .filter_map(|row| endpoint(row, is_remote, target.subset.only_passing))
+                .collect(),
             ..Target::default()
         }
     }
@@ -277,10 +280,10 @@ pub fn address(host: &str, port: i64) -> Option<Address> {
 
 /// Builds the endpoint for an instance. `is_remote` selects the WAN address, for instances in
 /// another datacenter.
-pub fn endpoint(row: &CheckServiceNode, is_far: bool, only_passing: bool) -> Option<Endpoint> {
+pub fn endpoint(row: &CheckServiceNode, is_remote: bool, only_passing: bool) -> Option<Endpoint> {
     let service = &row.service;
     let address = if service.socket_path.is_empty() {
-        let (host, port) = wan::instance_place(row, is_far);
+        let (host, port) = wan::instance_endpoint(row, is_remote);
         address(host, port)?
     } else {
         Address::Unix(service.socket_path.clone().into())
@@ -333,7 +336,7 @@ pub fn changes(request: Option<&HeaderModifiers>, response: Option<&HeaderModifi
 
 /// Retry conditions by their names in `service-router` entries. `envoy-ratelimited` is omitted
 /// because that response never occurs here.
-const REASONS: [(&str, RetryOn); 11] = [
+const RETRY_CONDITIONS: [(&str, RetryOn); 11] = [
     ("5xx", RetryOn::ServerError),
     ("gateway-error", RetryOn::GatewayError),
     ("reset", RetryOn::Reset),
@@ -349,15 +352,15 @@ const REASONS: [(&str, RetryOn); 11] = [
 
 /// Converts the retry settings of a route destination.
 pub fn retry(to: &RouteDestination) -> Retry {
-    let named = REASONS.iter().filter(|(name, _)| to.retry_on.iter().any(|wanted| wanted == name));
+    let named = RETRY_CONDITIONS.iter().filter(|(name, _)| to.retry_on.iter().any(|configured| configured == name));
     let mut on: Vec<RetryOn> = named.map(|(_, reason)| *reason).collect();
     if to.retry_on_connect_failure && !on.contains(&RetryOn::ConnectFailure) {
         on.push(RetryOn::ConnectFailure);
     }
     let statuses: Vec<u16> = to.retry_on_status_codes.iter().filter_map(|code| u16::try_from(*code).ok()).collect();
-    let is_wanted = !on.is_empty() || !statuses.is_empty();
+    let has_conditions = !on.is_empty() || !statuses.is_empty();
     // Conditions without a retry count imply one retry.
-    let attempts = if is_wanted { to.num_retries.max(1) } else { to.num_retries };
+    let attempts = if has_conditions { to.num_retries.max(1) } else { to.num_retries };
     Retry { attempts, on, statuses }
 }
 
@@ -390,22 +393,22 @@ fn hash_on(policy: &HashPolicy) -> Option<HashOn> {
 /// Converts the circuit breaker limits of an upstream.
 pub fn limits(limits: Option<&UpstreamLimits>) -> Limits {
     let Some(limits) = limits else { return Limits::default() };
-    let most = |limit: Option<i64>| limit.and_then(|limit| usize::try_from(limit).ok());
+    let to_usize = |limit: Option<i64>| limit.and_then(|limit| usize::try_from(limit).ok());
     Limits {
-        connections: most(limits.max_connections),
-        pending: most(limits.max_pending_requests),
-        requests: most(limits.max_concurrent_requests),
+        connections: to_usize(limits.max_connections),
+        pending: to_usize(limits.max_pending_requests),
+        requests: to_usize(limits.max_concurrent_requests),
     }
 }
 
 /// Converts the passive health check of an upstream into outlier detection settings.
 pub fn ejection(check: Option<&PassiveHealthCheck>) -> Ejection {
-    let usual = Ejection::default();
-    let Some(check) = check else { return usual };
+    let default = Ejection::default();
+    let Some(check) = check else { return default };
     Ejection {
-        failures: if check.max_failures == 0 { usual.failures } else { check.max_failures },
-        enforcing: check.enforcing_consecutive_5xx.unwrap_or(usual.enforcing),
-        time: check.base_ejection_time.and_then(|wanted| time(wanted.0)).unwrap_or(usual.time),
-        most: check.max_ejection_percent.unwrap_or(usual.most),
+        failures: if check.max_failures == 0 { default.failures } else { check.max_failures },
+        enforcing: check.enforcing_consecutive_5xx.unwrap_or(default.enforcing),
+        time: check.base_ejection_time.and_then(|base| time(base.0)).unwrap_or(default.time),
+        max_percent: check.max_ejection_percent.unwrap_or(default.max_percent),
     }
 }

@@ -1,6 +1,6 @@
 //! Runs the built-in proxy with a configuration that is kept up to date.
 
-use crate::facts::{Answer, Question};
+use crate::data_sources::{DataQuery, DataResult};
 use crate::follow::{Follower, Source};
 use crate::inbound::PUBLIC;
 use crate::restrict::{PathPolicy, Restricted, Violation, restrict};
@@ -22,7 +22,7 @@ pub struct Sidecar {
 
 impl Sidecar {
     /// Starts the proxy with this ID. Results in `known` are used as given and never queried.
-    pub fn start(source: Arc<dyn Source>, id: &str, known: Vec<(Question, Answer)>) -> Sidecar {
+    pub fn start(source: Arc<dyn Source>, id: &str, known: Vec<(DataQuery, DataResult)>) -> Sidecar {
         Sidecar::of(Follower::start(source, id, known), id, None)
     }
 

@@ -1,9 +1,9 @@
 //! Routes to servers for WAN federation through mesh gateways (`spec/mesh.md` 14). Local servers
 //! are selected by SNI, and remote ones are reached through their datacenter's gateways.
 
-use crate::compute::{Own, Parts};
-use crate::facts::{Facts, InstancesOf, Missing};
-use crate::mesh_gateway::passing;
+use crate::compute::{LocalIdentity, Parts};
+use crate::data_sources::{Inputs, InstancesKey, Missing};
+use crate::mesh_gateway::passthrough;
 use crate::routes::endpoint;
 use tribune_mesh::proxy_state::Endpoint;
 use tribune_types::federation::exposes_servers;
@@ -16,51 +16,55 @@ pub const NAME: &str = "servers~";
 const DOMAIN: &str = "consul";
 
 /// Returns the query key for the local servers.
-fn near() -> InstancesOf {
-    InstancesOf { service: CONSUL_SERVICE.to_owned(), ..InstancesOf::default() }
+fn local_servers() -> InstancesKey {
+    InstancesKey { service: CONSUL_SERVICE.to_owned(), ..InstancesKey::default() }
 }
 
 /// Requests all inputs, so that their queries start.
-pub fn ask(facts: &Facts<'_>) {
-    let _ = (facts.domain(()), facts.members(near()), facts.federated_gateways(()));
+pub fn request_inputs(inputs: &Inputs<'_>) {
+    let _ = (inputs.domain(()), inputs.members(local_servers()), inputs.federated_gateways(()));
 }
 
 /// Builds the listeners and clusters for the servers of all datacenters.
 ///
 /// # Errors
 /// Returns an error if the servers or the federation states are not known.
-pub fn behind(facts: &Facts<'_>, own: &Own) -> Result<Parts, Missing> {
-    let domain = match facts.domain(()) {
-        Err(Missing::Refused) => DOMAIN,
+pub fn server_routes(inputs: &Inputs<'_>, own: &LocalIdentity) -> Result<Parts, Missing> {
+    let domain = match inputs.domain(()) {
+        Err(Missing::Unavailable) => DOMAIN,
         found => found?,
     };
-    let (servers, gateways) = (facts.members(near())?, facts.federated_gateways(())?);
+    let (servers, gateways) = (inputs.members(local_servers())?, inputs.federated_gateways(())?);
     let name_in = |datacenter: &str| format!("server.{datacenter}.{domain}").to_lowercase();
     let mut all = Parts::default();
     let mut add = |what: &str, names: Vec<String>, endpoints: Vec<Endpoint>| {
         if !endpoints.is_empty() {
-            let Parts { listeners, clusters } = passing(format!("{NAME}/{what}"), names, endpoints);
+            let Parts { listeners, clusters } = passthrough(format!("{NAME}/{what}"), names, endpoints);
             all.listeners.extend(listeners);
             all.clusters.extend(clusters);
         }
     };
-    let here = name_in(&own.datacenter);
+    let local_name = name_in(&own.datacenter);
     for server in servers {
         let node = &server.node.node;
         // A client that names one server cannot use another, so ignore its health.
-        let place = endpoint(server, false, false).map(|place| Endpoint { healthy: true, ..place });
+        let target = endpoint(server, false, false).map(|target| Endpoint { healthy: true, ..target });
         add(
             &format!("{}/{node}", own.datacenter),
-            vec![format!("{node}.{here}").to_lowercase()],
-            place.into_iter().collect(),
+            vec![format!("{node}.{local_name}").to_lowercase()],
+            target.into_iter().collect(),
         );
     }
-    add(&own.datacenter, vec![here], servers.iter().filter_map(|server| endpoint(server, false, false)).collect());
+    add(
+        &own.datacenter,
+        vec![local_name],
+        servers.iter().filter_map(|server| endpoint(server, false, false)).collect(),
+    );
     for (datacenter, gateways) in gateways.iter().filter(|(datacenter, _)| **datacenter != own.datacenter) {
-        let ways = gateways.iter().filter(|gateway| exposes_servers(&gateway.service));
-        let there = name_in(datacenter);
-        let names = vec![format!("*.{there}"), there];
-        add(datacenter, names, ways.filter_map(|gateway| endpoint(gateway, true, false)).collect());
+        let exposing = gateways.iter().filter(|gateway| exposes_servers(&gateway.service));
+        let remote_name = name_in(datacenter);
+        let names = vec![format!("*.{remote_name}"), remote_name];
+        add(datacenter, names, exposing.filter_map(|gateway| endpoint(gateway, true, false)).collect());
     }
     Ok(all)
 }

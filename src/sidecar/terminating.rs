@@ -1,11 +1,11 @@
 //! Proxy configuration for terminating gateways, which represent external services in the mesh,
 //! each with its own identity and intentions (`spec/mesh.md` 2.8, 14).
 
-use crate::compute::{Parts, State, complete, identity};
-use crate::facts::{Facts, InstancesOf, Missing};
-use crate::gateway::{MOST, Part, listener, parts, places, public};
+use crate::compute::{Parts, StateBuilder, identity, merged_registration};
+use crate::data_sources::{Inputs, InstancesKey, Missing};
+use crate::gateway::{MAX_SERVICES, ServiceSubset, listen_addresses, listener, public, service_subsets};
 use crate::routes::{address, balance, endpoint, time};
-use crate::{peers, rules};
+use crate::{peers, rbac};
 use std::iter;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,19 +21,19 @@ use tribune_types::spiffe::peered_sni;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Computes the configuration of a terminating gateway.
-pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
-    let (complete, rows) = (complete(facts, gateway), facts.gateway_services(gateway.service.clone()));
-    let (complete, rows) = (complete.ok()?, rows.ok()?);
-    let mut state = State::new(before);
-    for row in rows.iter().take(MOST) {
-        let parts = behind(facts, row);
+pub fn compute(inputs: &Inputs<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
+    let (merged, rows) = (merged_registration(inputs, gateway), inputs.gateway_services(gateway.service.clone()));
+    let (merged, rows) = (merged.ok()?, rows.ok()?);
+    let mut state = StateBuilder::new(before);
+    for row in rows.iter().take(MAX_SERVICES) {
+        let parts = linked_service(inputs, row);
         // The previous listeners must not outlive the permission to read their intentions.
-        if !matches!(facts.intentions(row.service.name.clone()), Err(Missing::Refused)) {
+        if !matches!(inputs.intentions(row.service.name.clone()), Err(Missing::Unavailable)) {
             state.add(&row.service.name, parts);
         }
     }
-    state.add("", Ok(public(&places(&complete), &Accept::ByName, Protocol::Tcp)));
-    Some(state.told(None, &complete))
+    state.add("", Ok(public(&listen_addresses(&merged), &Accept::BySni, Protocol::Tcp)));
+    Some(state.into_proxy_state(None, &merged))
 }
 
 /// Refers to a PEM file on the gateway's host.
@@ -44,7 +44,7 @@ fn file(path: &str) -> Pem {
 fn tls(row: &GatewayService) -> Option<Arc<ClientTls>> {
     let own = || KeyPair { chain: file(&row.cert_file), key: file(&row.key_file) };
     let tls = || ClientTls {
-        authorities: file(&row.ca_file),
+        ca_certs: file(&row.ca_file),
         certificate: (!row.cert_file.is_empty()).then(own),
         name: row.sni.clone(),
     };
@@ -52,27 +52,27 @@ fn tls(row: &GatewayService) -> Option<Arc<ClientTls>> {
 }
 
 /// Builds the listeners and clusters for one linked service.
-fn behind(facts: &Facts<'_>, row: &GatewayService) -> Result<Parts, Missing> {
+fn linked_service(inputs: &Inputs<'_>, row: &GatewayService) -> Result<Parts, Missing> {
     let name = &row.service.name;
     // Request all inputs before returning early, so that their queries run concurrently.
-    let identity = identity(facts, name, facts.leaf(name.clone()));
-    let (intentions, open) = (facts.intentions(name.clone()), facts.open_by_default(name.clone()));
-    let (defaults, proxies) = (facts.service_defaults(name.clone()), facts.proxy_defaults(()));
-    let resolvers = facts.resolvers(());
+    let identity = identity(inputs, name, inputs.leaf(name.clone()));
+    let (intentions, open) = (inputs.intentions(name.clone()), inputs.open_by_default(name.clone()));
+    let (defaults, proxies) = (inputs.service_defaults(name.clone()), inputs.proxy_defaults(()));
+    let resolvers = inputs.resolvers(());
     let (identity, own) = identity?;
     let (intentions, defaults, resolvers) = (intentions?, defaults?, resolvers?);
     let resolver = resolvers.iter().find(|resolver| is_same(&resolver.name, name)).cloned().unwrap_or_default();
-    let providers = rules::providers(facts, intentions)?;
-    let peers = peers::known(facts)?;
-    let accept = Accept::Mesh(Arc::new(rules::rules(intentions, &providers, *open?, (&own.trust_domain, peers))));
+    let providers = rbac::providers(inputs, intentions)?;
+    let peers = peers::known(inputs)?;
+    let accept = Accept::Mesh(Arc::new(rbac::rules(intentions, &providers, *open?, (&own.trust_domain, peers))));
     let protocol = match defaults.protocol.as_str() {
         "" => Protocol::named(&proxies?.protocol()),
         own => Protocol::named(own),
     };
     let function = function(&defaults.envoy_extensions).map(Arc::new);
-    let (identity, tls) = (peers::inbound(facts, &own, &identity)?.unwrap_or_else(|| Arc::new(identity)), tls(row));
+    let (identity, tls) = (peers::inbound(inputs, &own, &identity)?.unwrap_or_else(|| Arc::new(identity)), tls(row));
     let mut found = Parts::default();
-    for Part { name: part, sni, subset } in parts(&own, name, &resolver) {
+    for ServiceSubset { name: part, sni, subset } in service_subsets(&own, name, &resolver) {
         let endpoints = match &defaults.destination {
             Some(outside) if row.service_kind == "destination" => {
                 let addresses = outside.addresses.iter().filter_map(|host| address(host, outside.port));
@@ -80,8 +80,8 @@ fn behind(facts: &Facts<'_>, row: &GatewayService) -> Result<Parts, Missing> {
             }
             _ => {
                 let (service, filter) = (name.clone(), subset.filter.clone());
-                let asked = InstancesOf { service, filter, ..InstancesOf::default() };
-                let rows = facts.members(asked)?.iter().filter(|row| row.service.kind.is_empty());
+                let key = InstancesKey { service, filter, ..InstancesKey::default() };
+                let rows = inputs.members(key)?.iter().filter(|row| row.service.kind.is_empty());
                 rows.filter_map(|row| endpoint(row, false, subset.only_passing)).collect()
             }
         };
@@ -100,7 +100,7 @@ fn behind(facts: &Facts<'_>, row: &GatewayService) -> Result<Parts, Missing> {
         found.listeners.push(Listener {
             identity: Some(identity.clone()),
             routes: vec![route],
-            ..listener(part.clone(), Bind::Names(names), accept.clone(), protocol)
+            ..listener(part.clone(), Bind::Sni(names), accept.clone(), protocol)
         });
         let (tls, function) = (tls.clone(), function.clone());
         let target = Target { name: part.clone(), tls, endpoints, function, ..Target::default() };

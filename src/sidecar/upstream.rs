@@ -1,10 +1,10 @@
 //! Explicit upstreams: a local listener for each, with its routes and clusters.
 
-use crate::compute::{Own, Parts};
-use crate::facts::{ChainOf, Facts, Missing, QueryOf};
+use crate::compute::{LocalIdentity, Parts};
+use crate::data_sources::{ChainKey, Inputs, Missing, PreparedQueryKey};
 use crate::inbound::HANDSHAKE_TIMEOUT;
 use crate::peers::imported;
-use crate::routes::{Clusters, Way, endpoint};
+use crate::routes::{Clusters, RouteBuilder, endpoint};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use tribune_types::service::Upstream;
 const QUERY: &str = "prepared_query";
 
 /// Default timeout for connecting to an instance found by a prepared query.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+const QUERY_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns whether the upstream has a local port or socket.
-pub fn has_place(upstream: &Upstream) -> bool {
+pub fn has_local_bind(upstream: &Upstream) -> bool {
     upstream.local_bind_port > 0 || !upstream.local_bind_socket_path.is_empty()
 }
 
@@ -48,8 +48,8 @@ pub fn settings(upstream: &Upstream) -> UpstreamSettings {
 }
 
 /// Returns the query key for the discovery chain of an upstream with these settings.
-pub fn chain_of(service: &str, datacenter: &str, settings: &UpstreamSettings) -> ChainOf {
-    ChainOf {
+pub fn chain_of(service: &str, datacenter: &str, settings: &UpstreamSettings) -> ChainKey {
+    ChainKey {
         service: service.to_owned(),
         datacenter: datacenter.to_owned(),
         protocol: settings.protocol.to_lowercase(),
@@ -62,24 +62,29 @@ pub fn chain_of(service: &str, datacenter: &str, settings: &UpstreamSettings) ->
 ///
 /// # Errors
 /// Returns an error if its destination is not known.
-pub fn listener(facts: &Facts<'_>, own: &Own, proxy: &NodeService, upstream: &Upstream) -> Result<Parts, Missing> {
+pub fn listener(
+    inputs: &Inputs<'_>,
+    own: &LocalIdentity,
+    proxy: &NodeService,
+    upstream: &Upstream,
+) -> Result<Parts, Missing> {
     let (name, settings) = (name(upstream), settings(upstream));
-    let asked = QueryOf { name: upstream.destination_name.clone(), datacenter: upstream.datacenter.clone() };
-    let query = if upstream.destination_type == QUERY { Some(facts.query(asked)?) } else { None };
+    let key = PreparedQueryKey { name: upstream.destination_name.clone(), datacenter: upstream.datacenter.clone() };
+    let query = if upstream.destination_type == QUERY { Some(inputs.query(key)?) } else { None };
     let (peer, service) = match query {
         Some(found) => (&found.peer_name, &found.service),
         None => (&upstream.destination_peer, &upstream.destination_name),
     };
     if !peer.is_empty() {
-        let settings = abroad(proxy, settings);
-        let found = imported(facts, own, peer, service, &settings.mesh_gateway.mode)?;
+        let settings = imported_settings(proxy, settings);
+        let found = imported(inputs, own, peer, service, &settings.mesh_gateway.mode)?;
         return Ok(found.listener(name, bind(upstream), &settings));
     }
     let (protocol, routes, clusters) = if let Some(query) = query {
-        found(query, own, upstream, &name)
+        prepared_query_cluster(query, own, upstream, &name)
     } else {
-        let chain = facts.chain(chain_of(service, &upstream.datacenter, &settings))?;
-        let (routes, clusters) = Way { facts, own, name: &name, chain, settings: &settings }.walk()?;
+        let chain = inputs.chain(chain_of(service, &upstream.datacenter, &settings))?;
+        let (routes, clusters) = RouteBuilder { inputs, own, name: &name, chain, settings: &settings }.all_routes()?;
         (Protocol::named(&chain.protocol), routes, clusters)
     };
     let listener = Listener {
@@ -97,7 +102,7 @@ pub fn listener(facts: &Facts<'_>, own: &Own, proxy: &NodeService, upstream: &Up
 
 /// Completes the settings of an imported upstream. It has no discovery chain, so the mesh gateway
 /// mode defaults to that of the proxy's registration.
-pub fn abroad(proxy: &NodeService, mut settings: UpstreamSettings) -> UpstreamSettings {
+pub fn imported_settings(proxy: &NodeService, mut settings: UpstreamSettings) -> UpstreamSettings {
     if settings.mesh_gateway.mode.is_empty() {
         settings.mesh_gateway.clone_from(&proxy.proxy.mesh_gateway);
     }
@@ -118,9 +123,9 @@ fn bind(upstream: &Upstream) -> Bind {
 
 /// Builds the route and cluster for the results of a prepared query in this cluster. They may
 /// belong to several services.
-fn found(
+fn prepared_query_cluster(
     found: &PreparedQueryExecuteResponse,
-    own: &Own,
+    own: &LocalIdentity,
     upstream: &Upstream,
     name: &str,
 ) -> (Protocol, Vec<Route>, Clusters) {
@@ -133,21 +138,21 @@ fn found(
             _ => &row.service.proxy.destination_service_name,
         })
         .collect();
-    let is_far = *datacenter != own.datacenter;
+    let is_remote = *datacenter != own.datacenter;
     let sni = format!("{}.default.{datacenter}.query.{}", upstream.destination_name, own.trust_domain);
     let target = Target {
         name: name.to_owned(),
         peer: Some(Peer { sni, ids: services.into_iter().map(|service| own.id_of(service, datacenter)).collect() }),
-        endpoints: found.nodes.iter().filter_map(|row| endpoint(row, is_far, false)).collect(),
+        endpoints: found.nodes.iter().filter_map(|row| endpoint(row, is_remote, false)).collect(),
         ..Target::default()
     };
     let settings = settings(upstream);
     let protocol = Protocol::named(&settings.protocol);
-    let wanted = u64::try_from(settings.connect_timeout_ms).ok().filter(|wanted| *wanted > 0);
+    let timeout_ms = u64::try_from(settings.connect_timeout_ms).ok().filter(|timeout_ms| *timeout_ms > 0);
     let cluster = Cluster {
         targets: vec![Arc::new(target)],
         protocol,
-        connect_timeout: wanted.map_or(QUERY_TIMEOUT, Duration::from_millis),
+        connect_timeout: timeout_ms.map_or(QUERY_CONNECT_TIMEOUT, Duration::from_millis),
         balance: Balance::default(),
         limits: Limits::default(),
         ejection: Some(Ejection::default()),

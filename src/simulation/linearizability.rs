@@ -38,7 +38,7 @@ pub struct Event {
     /// Time of the call.
     pub called: u64,
     /// Time of the response, or `None` if the outcome is unknown.
-    pub answered: Option<u64>,
+    pub responded: Option<u64>,
 }
 
 /// Maximum number of operations per key, because the search stores sets of operations in a `u128`.
@@ -51,14 +51,14 @@ const MAX_CONFIGURATIONS: usize = 4_000_000;
 pub fn check(history: &[Event]) -> Result<(), String> {
     let mut keys: BTreeMap<u32, Vec<Event>> = BTreeMap::new();
     for event in history {
-        let unanswered_read = event.answered.is_none() && matches!(event.operation, Operation::Read(_));
-        if !unanswered_read {
+        let is_pending_read = event.responded.is_none() && matches!(event.operation, Operation::Read(_));
+        if !is_pending_read {
             keys.entry(event.key).or_default().push(*event);
         }
     }
     for (key, mut events) in keys {
         // Completed operations sort first, so the search tries unknown ones only when necessary.
-        events.sort_by_key(|event| (event.answered.is_none(), event.called));
+        events.sort_by_key(|event| (event.responded.is_none(), event.called));
         assert!(events.len() <= MAX_PER_KEY, "key {key} has {} operations", events.len());
         check_key(key, &events)?;
     }
@@ -67,7 +67,7 @@ pub fn check(history: &[Event]) -> Result<(), String> {
 
 /// Returns the state after an operation, or `None` if the operation is impossible in `state`.
 fn step(state: Value, event: &Event) -> Option<Value> {
-    let known = event.answered.is_some();
+    let known = event.responded.is_some();
     match event.operation {
         Operation::Read(seen) => (seen == state).then_some(state),
         Operation::Write(value) => Some(value),
@@ -82,7 +82,7 @@ fn step(state: Value, event: &Event) -> Option<Value> {
 }
 
 fn check_key(key: u32, events: &[Event]) -> Result<(), String> {
-    let known = events.iter().filter(|event| event.answered.is_some()).count();
+    let known = events.iter().filter(|event| event.responded.is_some()).count();
     let all_known = if known == 128 { u128::MAX } else { (1 << known) - 1 };
     // Maps the completed operations and state to the sets of unknown operations used to get there.
     // A superset of such a set can reach nothing new.
@@ -116,11 +116,12 @@ fn check_key(key: u32, events: &[Event]) -> Result<(), String> {
 /// Pushes the successor configurations, with the most promising one last.
 fn expand(events: &[Event], known: usize, placed: u128, state: Value, stack: &mut Vec<(u128, Value)>) {
     let open = |number: &usize| placed & (1 << number) == 0;
-    let first_answer = (0..known).filter(open).filter_map(|number| events[number].answered).min().unwrap_or(u64::MAX);
+    let first_response =
+        (0..known).filter(open).filter_map(|number| events[number].responded).min().unwrap_or(u64::MAX);
     let first = stack.len();
     for number in (0..events.len()).filter(open) {
         let event = &events[number];
-        if event.called > first_answer {
+        if event.called > first_response {
             continue;
         }
         let Some(next) = step(state, event) else { continue };
@@ -143,8 +144,8 @@ fn explain(key: u32, events: &[Event], (placed, state): (u128, Value)) -> String
     for number in order {
         let event = &events[number];
         let mark = if placed & (1 << number) == 0 { "not placed" } else { "placed" };
-        let answered = event.answered.map_or("?".to_owned(), |time| time.to_string());
-        let _ = writeln!(text, "  {:>12} .. {answered:>12}  {:?}  {mark}", event.called, event.operation);
+        let responded = event.responded.map_or("?".to_owned(), |time| time.to_string());
+        let _ = writeln!(text, "  {:>12} .. {responded:>12}  {:?}  {mark}", event.called, event.operation);
     }
     text
 }
@@ -155,12 +156,12 @@ mod tests {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
 
-    fn at(called: u64, answered: u64, operation: Operation) -> Event {
-        Event { key: 0, operation, called, answered: Some(answered) }
+    fn at(called: u64, responded: u64, operation: Operation) -> Event {
+        Event { key: 0, operation, called, responded: Some(responded) }
     }
 
     fn lost(called: u64, operation: Operation) -> Event {
-        Event { key: 0, operation, called, answered: None }
+        Event { key: 0, operation, called, responded: None }
     }
 
     fn read(value: u64) -> Operation {
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_histories_are_refused() {
+    fn bad_histories_are_rejected() {
         let cases: &[(&str, &[Event])] = &[
             ("a lost update", &[at(0, 1, write(1)), at(2, 3, NOTHING)]),
             ("a stale read", &[at(0, 1, write(1)), at(2, 3, write(2)), at(4, 5, read(1))]),
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_checked_by_themselves() {
+    fn keys_are_checked_independently() {
         let other = |event: Event| Event { key: 1, ..event };
         assert_eq!(check(&[at(0, 1, write(1)), other(at(2, 3, NOTHING)), at(4, 5, read(1))]), Ok(()));
         let error = check(&[at(0, 1, write(1)), other(at(2, 3, write(2))), other(at(4, 5, NOTHING))]);
@@ -244,19 +245,19 @@ mod tests {
     /// Reference implementation: tries every order and every subset of lost operations.
     fn brute_force(placed: u32, state: Value, history: &[Event]) -> bool {
         let open: Vec<usize> = (0..history.len()).filter(|number| placed & (1 << number) == 0).collect();
-        if open.iter().all(|number| history[*number].answered.is_none()) {
+        if open.iter().all(|number| history[*number].responded.is_none()) {
             return true;
         }
         open.iter().any(|number| {
             let event = &history[*number];
-            let late = open.iter().any(|other| history[*other].answered.is_some_and(|time| time < event.called));
+            let late = open.iter().any(|other| history[*other].responded.is_some_and(|time| time < event.called));
             let next = if late { None } else { step(state, event) };
             next.is_some_and(|next| brute_force(placed | 1 << number, next, history))
         })
     }
 
     #[test]
-    fn random_histories_are_judged_as_by_trying_every_order() {
+    fn random_histories_agree_with_brute_force() {
         let mut random = StdRng::seed_from_u64(7);
         let mut judged = [0, 0];
         for _ in 0..10_000 {
@@ -269,14 +270,14 @@ mod tests {
                         2 => swap(value, random.random_range(1..4), random.random()),
                         _ => read(value),
                     };
-                    let answered = random.random_bool(0.8).then(|| called + random.random_range(0..12));
-                    Event { key: 0, operation, called, answered }
+                    let responded = random.random_bool(0.8).then(|| called + random.random_range(0..12));
+                    Event { key: 0, operation, called, responded }
                 })
-                .filter(|event| event.answered.is_some() || !matches!(event.operation, Operation::Read(_)))
+                .filter(|event| event.responded.is_some() || !matches!(event.operation, Operation::Read(_)))
                 .collect();
-            let wanted = brute_force(0, None, &history);
-            assert_eq!(check(&history).is_ok(), wanted, "{history:#?}");
-            judged[usize::from(wanted)] += 1;
+            let expected = brute_force(0, None, &history);
+            assert_eq!(check(&history).is_ok(), expected, "{history:#?}");
+            judged[usize::from(expected)] += 1;
         }
         assert!(judged.iter().all(|count| *count > 1000), "one-sided: {judged:?}");
     }
@@ -296,7 +297,7 @@ mod tests {
         effects.sort_unstable();
         let mut state: Value = None;
         let mut history = Vec::new();
-        for (number, (_, called, answered)) in effects.into_iter().enumerate() {
+        for (number, (_, called, responded)) in effects.into_iter().enumerate() {
             let fresh = number as u64 + 1;
             let operation = match random.random_range(0..10) {
                 0..=3 => Operation::Read(state),
@@ -322,13 +323,13 @@ mod tests {
                     }
                 };
             }
-            history.push(Event { key: 0, operation, called, answered: (!is_lost).then_some(answered) });
+            history.push(Event { key: 0, operation, called, responded: (!is_lost).then_some(responded) });
         }
         history
     }
 
     #[test]
-    fn long_histories_of_a_real_register_are_accepted_and_a_stale_read_in_them_is_found() {
+    fn long_histories_pass_until_a_stale_read_is_added() {
         let mut random = StdRng::seed_from_u64(11);
         let mut spoiled = 0;
         for _ in 0..30 {
@@ -336,10 +337,10 @@ mod tests {
             assert_eq!(check(&history), Ok(()));
             // Read the first observed value again, long after it was overwritten.
             let first = history.iter().find_map(|event| match event.operation {
-                Operation::Read(Some(value)) if event.answered.is_some() => Some(value),
+                Operation::Read(Some(value)) if event.responded.is_some() => Some(value),
                 _ => None,
             });
-            let last = history.iter().filter_map(|event| event.answered).max();
+            let last = history.iter().filter_map(|event| event.responded).max();
             let (Some(first), Some(last)) = (first, last) else { continue };
             history.push(at(last + 1, last + 2, write(1_000_000)));
             history.push(at(last + 3, last + 4, read(1_000_000)));

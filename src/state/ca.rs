@@ -47,7 +47,7 @@ impl Writer {
 
     /// Records that a leaf certificate is being signed and returns its serial number.
     pub fn sign_ca_leaf(&mut self) -> Outcome {
-        self.move_table(Table::CaLeafCerts);
+        self.bump_table(Table::CaLeafCerts);
         Outcome::Number(self.next_ca_serial())
     }
 
@@ -108,7 +108,7 @@ impl Writer {
 
     /// Stores a root unchanged.
     pub fn put_ca_root(&mut self, row: CaRoot) {
-        self.move_table(Table::CaRoots);
+        self.bump_table(Table::CaRoots);
         self.tables.ca.roots.insert(Slot::new(&join(&[&row.id]), Arc::new(row)));
     }
 
@@ -121,13 +121,13 @@ impl Writer {
 
     /// Stores a provider state unchanged.
     pub fn put_ca_state(&mut self, row: CaProviderState) {
-        self.move_table(Table::CaProviderStates);
+        self.bump_table(Table::CaProviderStates);
         self.tables.ca.states.insert(Slot::new(&join(&[&row.id]), Arc::new(row)));
     }
 
     fn delete_ca_state(&mut self, id: &str) -> bool {
         if self.tables.ca.states.remove(&join(&[id])).is_some() {
-            self.move_table(Table::CaProviderStates);
+            self.bump_table(Table::CaProviderStates);
         }
         true
     }

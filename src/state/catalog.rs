@@ -20,14 +20,14 @@ pub type MetaFilter = BTreeMap<String, String>;
 pub type NodeWithServices = (Arc<Node>, Vec<Arc<NodeService>>);
 
 /// Returns whether the node has all the metadata pairs.
-pub fn has_meta(node: &Node, wanted: &MetaFilter) -> bool {
-    wanted.iter().all(|(key, value)| node.meta.as_ref().and_then(|meta| meta.get(key)) == Some(value))
+pub fn has_meta(node: &Node, required: &MetaFilter) -> bool {
+    required.iter().all(|(key, value)| node.meta.as_ref().and_then(|meta| meta.get(key)) == Some(value))
 }
 
 /// Returns whether the instance has all the tags, ignoring case.
-pub fn has_tags(service: &NodeService, wanted: &[String]) -> bool {
+pub fn has_tags(service: &NodeService, required: &[String]) -> bool {
     let has = |tag: &String| service.tags.iter().flatten().any(|own| lower(own) == lower(tag));
-    wanted.iter().all(has)
+    required.iter().all(has)
 }
 
 /// Joins an instance with its node.

@@ -78,7 +78,7 @@ impl Writer {
         if let Some(old) = old {
             self.unlink_check(&old.value);
             if old.value.service_id != row.service_id {
-                self.move_health_of(&old.value);
+                self.bump_health_of(&old.value);
             }
         }
         let tables = &mut self.tables;
@@ -88,7 +88,7 @@ impl Writer {
         if !row.service_name.is_empty() {
             tables.checks_by_service.insert(Slot::new(&join(&[&row.service_name, node, id]), row.clone()));
         }
-        self.move_health_of(&row);
+        self.bump_health_of(&row);
         self.touch_check(&row);
     }
 
@@ -104,7 +104,7 @@ impl Writer {
     }
 
     fn touch_check(&mut self, row: &HealthCheck) {
-        self.move_table(Table::Checks);
+        self.bump_table(Table::Checks);
         self.touch(Space::NodeChecks, &row.node);
         self.touch(Space::StateChecks, &row.status);
         if !row.service_name.is_empty() {
@@ -113,11 +113,11 @@ impl Writer {
     }
 
     /// Advances the index of the check's service, or of every service on the node for a node check.
-    fn move_health_of(&mut self, check: &HealthCheck) {
+    fn bump_health_of(&mut self, check: &HealthCheck) {
         if check.service_id.is_empty() {
-            self.move_services_of(&check.node, false);
+            self.bump_services_of(&check.node, false);
         } else if let Some(service) = self.tables.service(&check.node, &check.service_id).cloned() {
-            self.move_service(&service);
+            self.bump_service(&service);
         }
     }
 
@@ -125,11 +125,11 @@ impl Writer {
     pub fn delete_check(&mut self, node: &str, id: &str) {
         let Some(row) = self.tables.checks.remove(&join(&[node, id])).map(|slot| slot.value) else { return };
         self.unlink_check(&row);
-        self.move_health_of(&row);
+        self.bump_health_of(&row);
         if row.service_id.is_empty() {
             // A quirk that clients can see: the services index advances although no service
             // changed.
-            self.move_table(Table::Services);
+            self.bump_table(Table::Services);
         }
         self.delete_sessions_of_check(&row);
     }
@@ -144,7 +144,7 @@ impl Writer {
 
     /// Updates the node's `session` checks that track this session (`spec/semantics.md` 7.6). Their
     /// ModifyIndex is unchanged.
-    pub fn follow_session(&mut self, session: &Session, status: &str, output: String) {
+    pub fn update_session_checks(&mut self, session: &Session, status: &str, output: String) {
         let follows = |check: &&Arc<HealthCheck>| {
             check.kind == SESSION_CHECK && !session.name.is_empty() && check.definition.session_name == session.name
         };

@@ -364,7 +364,7 @@ impl Command {
 fn write<T: Serialize + ?Sized>(out: &mut Vec<u8>, kind: u8, request: &T) -> Result<(), msgpack::Error> {
     out.push(kind);
     let bytes = if matches!(kind, kind::KVS | kind::TXN) { VALUE_BYTES } else { COMMAND_BYTES };
-    msgpack::to_end_within(Bounds { bytes, ..Bounds::STORED }, out, request)
+    msgpack::append_within(Bounds { bytes, ..Bounds::STORED }, out, request)
 }
 
 fn read<T: DeserializeOwned>(kind: u8, body: &[u8]) -> Result<T, DecodeError> {
@@ -383,7 +383,7 @@ mod tests {
     use tribune_types::{DirEntry, KvOp, Node, PreparedQuery};
 
     #[test]
-    fn every_command_comes_back_from_its_log_entry() {
+    fn every_command_round_trips() {
         let entry = DirEntry { key: "a/b".into(), value: "v".into(), flags: 42, ..Default::default() };
         let set = TxnOp { kv: Some(TxnKvOp { verb: KvOp::Cas, dir_ent: entry.clone() }), ..Default::default() };
         let node = Node { node: "n".into(), meta: Some([("k".into(), "v".into())].into()), ..Default::default() };

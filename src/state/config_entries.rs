@@ -4,6 +4,7 @@
 //! command which version of the entries it checked. The state machine repeats the check only if the entries have changed since,
 //! which takes a change of leader, or if the command comes from a version that did not check on the leader.
 
+use super::gateway_vips::linked;
 use super::index::Table;
 use super::key::{Key, join, lower};
 use super::nodes::cas_matches;
@@ -11,7 +12,6 @@ use super::radix::Slot;
 use super::tables::{Rows, Tables, Writer};
 use super::virtual_ips::names_a_service;
 use super::watch::Space;
-use super::ways_out::linked;
 use super::{Command, Outcome, Snapshot, WatchSet};
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl Entries for Tables {
         self.entries.rows.iter_prefix(&join(&[kind.name()])).map(|slot| slot.value.clone()).collect()
     }
 
-    fn leading_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
+    fn referring_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
         self.entries.by_service.iter_prefix(&join(&[service])).map(|slot| slot.value.clone()).collect()
     }
 }
@@ -146,9 +146,9 @@ impl Writer {
         if names_a_service(kind, &name) {
             self.assign_virtual_ip(&name)?;
         }
-        let led_out = linked(self.tables.named(kind, &name).as_deref());
+        let previous_services = linked(self.tables.named(kind, &name).as_deref());
         self.put_config_entry(entry);
-        if kind == Kind::TerminatingGateway { self.renew_way_out(&name, &led_out) } else { Ok(()) }
+        if kind == Kind::TerminatingGateway { self.refresh_gateway_vips(&name, &previous_services) } else { Ok(()) }
     }
 
     /// Deletes an entry. A missing one is ignored.
@@ -158,7 +158,7 @@ impl Writer {
         self.tables.entries.rows.remove(&key(kind, name));
         self.touch_config_entry(&stored);
         self.release_virtual_ip(name);
-        if kind == Kind::TerminatingGateway { self.renew_way_out(name, &linked(Some(&stored))) } else { Ok(()) }
+        if kind == Kind::TerminatingGateway { self.refresh_gateway_vips(name, &linked(Some(&stored))) } else { Ok(()) }
     }
 
     /// Stores an entry unchanged.
@@ -168,8 +168,8 @@ impl Writer {
             self.unlink_config_entry(&old);
         }
         for service in set::related_services(&row) {
-            let place = join(&[service, kind.name(), name]);
-            self.tables.entries.by_service.insert(Slot::new(&place, row.clone()));
+            let link_key = join(&[service, kind.name(), name]);
+            self.tables.entries.by_service.insert(Slot::new(&link_key, row.clone()));
         }
         self.tables.entries.rows.insert(Slot::new(&key(kind, name), row.clone()));
         self.touch_config_entry(&row);
@@ -182,9 +182,9 @@ impl Writer {
     }
 
     fn touch_config_entry(&mut self, row: &ConfigEntry) {
-        self.move_table(Table::ConfigEntries);
+        self.bump_table(Table::ConfigEntries);
         if gateways::KINDS.contains(&row.kind()) {
-            self.move_table(Table::GatewayServices);
+            self.bump_table(Table::GatewayServices);
         }
         self.touched.name(Space::ConfigEntry, &key(row.kind(), row.name()));
         self.touched.name(Space::ConfigKind, row.kind().name().as_bytes());
@@ -195,12 +195,12 @@ impl Writer {
 }
 
 /// A view of the config entries that sets a watch on everything read through it.
-struct Watched<'a> {
+struct WatchedEntries<'a> {
     tables: &'a Tables,
     watch: RefCell<&'a mut WatchSet>,
 }
 
-impl Entries for Watched<'_> {
+impl Entries for WatchedEntries<'_> {
     fn named(&self, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>> {
         self.watch.borrow_mut().watch(Space::ConfigEntry, &key(kind, name));
         self.tables.named(kind, name)
@@ -211,9 +211,9 @@ impl Entries for Watched<'_> {
         self.tables.of_kind(kind)
     }
 
-    fn leading_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
+    fn referring_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
         self.watch.borrow_mut().watch(Space::ConfigLink, lower(service).as_bytes());
-        self.tables.leading_to(service)
+        self.tables.referring_to(service)
     }
 }
 
@@ -246,14 +246,14 @@ impl Snapshot {
     }
 
     /// Runs `query` on the config entries and watches those that it reads.
-    pub fn with_config_entries<T>(&self, ws: &mut WatchSet, ask: impl FnOnce(&dyn Entries) -> T) -> (Index, T) {
-        let answer = self.ask_entries(ws, ask);
-        (self.config_index(ws), answer)
+    pub fn with_config_entries<T>(&self, ws: &mut WatchSet, query: impl FnOnce(&dyn Entries) -> T) -> (Index, T) {
+        let result = self.query_entries(ws, query);
+        (self.config_index(ws), result)
     }
 
     /// Runs `query` like [`Snapshot::with_config_entries`], without depending on the config
     /// entries' index.
-    pub(super) fn ask_entries<T>(&self, ws: &mut WatchSet, ask: impl FnOnce(&dyn Entries) -> T) -> T {
-        ask(&Watched { tables: self.tables(), watch: RefCell::new(ws) })
+    pub(super) fn query_entries<T>(&self, ws: &mut WatchSet, query: impl FnOnce(&dyn Entries) -> T) -> T {
+        query(&WatchedEntries { tables: self.tables(), watch: RefCell::new(ws) })
     }
 }

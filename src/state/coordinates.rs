@@ -18,14 +18,14 @@ impl Writer {
                 self.put_coordinate(row.clone());
             }
         }
-        self.move_table(Table::Coordinates);
+        self.bump_table(Table::Coordinates);
     }
 
     /// Stores a coordinate unchanged.
     pub fn put_coordinate(&mut self, row: NodeCoordinate) {
         self.touch(Space::NodeCoordinates, &row.node);
         self.tables.coordinates.insert(Slot::new(&join(&[&row.node, &row.segment]), row));
-        self.move_table(Table::Coordinates);
+        self.bump_table(Table::Coordinates);
     }
 }
 

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_delay_ends_by_the_clock_and_is_at_most_a_minute() {
+    fn delay_expires_and_is_capped_at_one_minute() {
         let now = Instant::now();
         let mut delays = LockDelays::default();
         delays.start("k", GoDuration::secs(15), now);

@@ -29,7 +29,7 @@ impl Writer {
             }
             FederationStateOp::Delete => {
                 if self.tables.federation.remove(&key).is_some() {
-                    self.move_table(Table::FederationStates);
+                    self.bump_table(Table::FederationStates);
                 }
                 Ok(Outcome::Done)
             }
@@ -38,7 +38,7 @@ impl Writer {
 
     /// Stores a federation state unchanged.
     pub fn put_federation_state(&mut self, row: FederationState) {
-        self.move_table(Table::FederationStates);
+        self.bump_table(Table::FederationStates);
         self.tables.federation.insert(Slot::new(&join(&[&row.datacenter]), Arc::new(row)));
     }
 }

@@ -18,7 +18,7 @@ use tribune_types::service::{CONNECT_PROXY, CONSUL_SERVICE, ConnectProxyConfig};
 use tribune_types::{CheckServiceNode, Index, NodeService};
 
 /// Tables that determine which services exist, their protocols, and which of them gateways link to.
-const NEIGHBOURS: [Table; 3] = [Table::Services, Table::ConfigEntries, Table::GatewayServices];
+const TOPOLOGY_TABLES: [Table; 3] = [Table::Services, Table::ConfigEntries, Table::GatewayServices];
 
 impl Tables {
     /// Returns the distinct names of the services of a kind.
@@ -33,8 +33,8 @@ impl Tables {
     }
 
     /// Returns the services that a terminating gateway's wildcard expands to.
-    pub fn outside(&self) -> Vec<String> {
-        Seen::new(self).all_behind(Kind::TerminatingGateway)
+    pub fn terminating_wildcard_services(&self) -> Vec<String> {
+        TrackedCatalog::new(self).wildcard_services(Kind::TerminatingGateway)
     }
 
     /// Returns whether the service has a mesh-capable endpoint.
@@ -44,32 +44,32 @@ impl Tables {
 }
 
 /// A catalog view for gateways that records whether it was read.
-struct Seen<'a> {
+struct TrackedCatalog<'a> {
     tables: &'a Tables,
-    asked: Cell<bool>,
+    accessed: Cell<bool>,
 }
 
-impl<'a> Seen<'a> {
-    fn new(tables: &'a Tables) -> Seen<'a> {
-        Seen { tables, asked: Cell::new(false) }
+impl<'a> TrackedCatalog<'a> {
+    fn new(tables: &'a Tables) -> TrackedCatalog<'a> {
+        TrackedCatalog { tables, accessed: Cell::new(false) }
     }
 
     fn tables(&self) -> &'a Tables {
-        self.asked.set(true);
+        self.accessed.set(true);
         self.tables
     }
 }
 
-impl Catalog for Seen<'_> {
-    fn all_behind(&self, gateway: Kind) -> Vec<String> {
+impl Catalog for TrackedCatalog<'_> {
+    fn wildcard_services(&self, gateway: Kind) -> Vec<String> {
         let mut names = self.tables().names_of_kind("");
-        names.retain(|name| self.is_behind(gateway, name));
+        names.retain(|name| self.matches_wildcard(gateway, name));
         names
     }
 
     /// Ingress wildcards match mesh services; terminating wildcards match services that are not
     /// mesh-native.
-    fn is_behind(&self, gateway: Kind, service: &str) -> bool {
+    fn matches_wildcard(&self, gateway: Kind, service: &str) -> bool {
         let mut instances = self.tables().services_by_kind.iter_prefix(&join(&["", service]));
         let is_known = match gateway {
             Kind::TerminatingGateway => instances.any(|slot| !slot.value.connect.native),
@@ -84,7 +84,7 @@ impl Catalog for Seen<'_> {
 }
 
 /// The gateways of one kind that link to a service.
-pub struct Leading {
+pub struct LinkedGateways {
     kind: Kind,
     names: Vec<String>,
     /// Index of the last change to the set of gateways or their instances.
@@ -93,29 +93,29 @@ pub struct Leading {
 
 impl Snapshot {
     /// Returns the gateways of a kind that link to a service.
-    pub(super) fn gateways_of(&self, ws: &mut WatchSet, kind: Kind, service: &str) -> Leading {
-        let (tables, seen) = (self.tables(), Seen::new(self.tables()));
-        let names = self.ask_entries(ws, |entries| gateways::of_service(entries, &seen, kind, service));
+    pub(super) fn gateways_of(&self, ws: &mut WatchSet, kind: Kind, service: &str) -> LinkedGateways {
+        let (tables, catalog) = (self.tables(), TrackedCatalog::new(self.tables()));
+        let names = self.query_entries(ws, |entries| gateways::of_service(entries, &catalog, kind, service));
         ws.depend_tables(&[Table::GatewayServices]);
         let mut index = tables.indexes.table(Table::GatewayServices);
-        if seen.asked.get() {
+        if catalog.accessed.get() {
             // One of the gateways has a wildcard.
             ws.watch(Space::ServiceRows, lower(service).as_bytes());
             ws.watch(Space::ConnectRows, lower(service).as_bytes());
-            ws.depend_tables(&NEIGHBOURS);
-            index = tables.indexes.max(&NEIGHBOURS);
+            ws.depend_tables(&TOPOLOGY_TABLES);
+            index = tables.indexes.max(&TOPOLOGY_TABLES);
         }
         for name in &names {
             ws.watch(Space::Service, lower(name).as_bytes());
             index = index.max(tables.service_index(name, tables.service_exists(name), &[Table::Services]));
         }
-        Leading { kind, names, index }
+        LinkedGateways { kind, names, index }
     }
 
     /// Iterates over the instances of these gateways.
     pub(super) fn instances_of<'a>(
         &'a self,
-        gateways: &'a Leading,
+        gateways: &'a LinkedGateways,
     ) -> impl Iterator<Item = &'a Slot<Arc<NodeService>>> {
         let instances = |name: &String| self.tables().services_by_name.iter_prefix(&join(&[name]));
         let found = gateways.names.iter().flat_map(instances);
@@ -137,12 +137,12 @@ impl Snapshot {
 
     /// Returns the services linked to a gateway, or to any gateway if `gateway` is `None`.
     pub fn gateway_services(&self, ws: &mut WatchSet, gateway: Option<&str>) -> (Index, Vec<GatewayService>) {
-        let seen = Seen::new(self.tables());
-        let rows = self.ask_entries(ws, |entries| match gateway {
-            Some(name) => gateways::services(entries, &seen, name),
-            None => gateways::all_services(entries, &seen, &gateways::KINDS),
+        let catalog = TrackedCatalog::new(self.tables());
+        let rows = self.query_entries(ws, |entries| match gateway {
+            Some(name) => gateways::services(entries, &catalog, name),
+            None => gateways::all_services(entries, &catalog, &gateways::KINDS),
         });
-        let tables = if seen.asked.get() { &NEIGHBOURS[..] } else { &[Table::GatewayServices] };
+        let tables = if catalog.accessed.get() { &TOPOLOGY_TABLES[..] } else { &[Table::GatewayServices] };
         tables.iter().for_each(|table| ws.watch_table(*table));
         (self.tables().indexes.max(tables), rows)
     }
@@ -161,15 +161,15 @@ impl Snapshot {
         let proxies = tables.services_by_kind.iter_prefix(&join(&[CONNECT_PROXY]));
         let mut services = tables.names_of_kind("");
         services.retain(|name| tables.has_endpoint(name));
-        let ways_in = [Kind::IngressGateway, Kind::BoundApiGateway];
+        let ingress_kinds = [Kind::IngressGateway, Kind::BoundApiGateway];
         let entries: &dyn Entries = tables;
         let callers = Callers {
             proxies: proxies.map(|slot| caller(&slot.value.proxy)).collect(),
             services,
-            gateways: gateways::all_services(entries, &Seen::new(tables), &ways_in),
+            gateways: gateways::all_services(entries, &TrackedCatalog::new(tables), &ingress_kinds),
         };
-        NEIGHBOURS.into_iter().for_each(|table| ws.watch_table(table));
-        (tables.indexes.max(&NEIGHBOURS), callers)
+        TOPOLOGY_TABLES.into_iter().for_each(|table| ws.watch_table(table));
+        (tables.indexes.max(&TOPOLOGY_TABLES), callers)
     }
 
     /// Returns the names of the services of a kind. The empty kind selects typical services.

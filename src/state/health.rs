@@ -174,8 +174,8 @@ impl Snapshot {
                 last = Some((node, tables.checks_of(&node.node, "").cloned().collect()));
             }
             let node_checks = last.as_ref().map(|(_, checks)| checks.as_slice()).unwrap_or_default();
-            let own = tables.checks_of(&node.node, &slot.value.id).filter(|_| !slot.value.id.is_empty());
-            let checks = node_checks.iter().chain(own).cloned().collect();
+            let service_checks = tables.checks_of(&node.node, &slot.value.id).filter(|_| !slot.value.id.is_empty());
+            let checks = node_checks.iter().chain(service_checks).cloned().collect();
             rows.push(CheckServiceNode { node: node.clone(), service: slot.value.clone(), checks });
         }
         rows

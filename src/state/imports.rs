@@ -18,15 +18,15 @@ impl Writer {
     /// Runs `change` with a peer's catalog swapped in for the local one.
     pub fn in_catalog_of<T>(&mut self, peer: &str, change: impl FnOnce(&mut Writer) -> T) -> T {
         let key = join(&[peer]);
-        let kept = self.tables.peerings.catalogs.get(&key);
-        let mut catalog = kept.map_or_else(Tables::default, |slot| Tables::clone(&slot.value));
+        let stored = self.tables.peerings.catalogs.get(&key);
+        let mut catalog = stored.map_or_else(Tables::default, |slot| Tables::clone(&slot.value));
         catalog.virtual_ips = take(&mut self.tables.virtual_ips);
         catalog.last_index = self.tables.last_index;
-        let own = replace(&mut self.tables, catalog);
+        let local = replace(&mut self.tables, catalog);
         peer.clone_into(&mut self.peer);
         let done = change(self);
         self.peer.clear();
-        let mut catalog = replace(&mut self.tables, own);
+        let mut catalog = replace(&mut self.tables, local);
         self.tables.virtual_ips = take(&mut catalog.virtual_ips);
         self.tables.indexes.set_table(Table::ServiceVirtualIps, catalog.indexes.table(Table::ServiceVirtualIps));
         self.tables.peerings.catalogs.insert(Slot::new(&key, Arc::new(catalog)));
@@ -47,8 +47,8 @@ impl Writer {
     }
 
     fn replace_service(&mut self, service: &str, instances: &[CheckServiceNode]) -> Result<(), String> {
-        let before: Vec<(String, String)> = self.places_of(service);
-        let mut kept = BTreeSet::new();
+        let before: Vec<(String, String)> = self.instance_keys(service);
+        let mut retained = BTreeSet::new();
         // Writing a node touches every service on it, so only the last version of each node is written, and only once.
         let latest: BTreeMap<_, &Node> =
             instances.iter().map(|instance| ((&instance.node.node, &instance.node.id), &*instance.node)).collect();
@@ -56,9 +56,12 @@ impl Writer {
         for instance in instances {
             let (node, id) = (&instance.node.node, &instance.service.id);
             if !is_same(&instance.service.service, service) {
-                return Err(format!("instance of service {:?} found in the update for service {service:?}", instance.service.service));
+                return Err(format!(
+                    "instance of service {:?} found in the update for service {service:?}",
+                    instance.service.service
+                ));
             }
-            kept.insert((folded(node).into_owned(), folded(id).into_owned()));
+            retained.insert((folded(node).into_owned(), folded(id).into_owned()));
             let identity = (node, &instance.node.id);
             let is_stored = self.tables.node(node).is_some_and(|row| (&row.node, &row.id) == identity);
             if written.insert(identity) || !is_stored {
@@ -77,7 +80,7 @@ impl Writer {
             }
         }
         for (node, id) in before {
-            if !kept.contains(&(folded(&node).into_owned(), folded(&id).into_owned())) {
+            if !retained.contains(&(folded(&node).into_owned(), folded(&id).into_owned())) {
                 self.delete_service(&node, &id);
             }
             if self.tables.services_on(&node).next().is_none() {
@@ -88,7 +91,7 @@ impl Writer {
     }
 
     /// Returns the node name and instance ID of each instance of a service.
-    fn places_of(&self, service: &str) -> Vec<(String, String)> {
+    fn instance_keys(&self, service: &str) -> Vec<(String, String)> {
         let rows = self.tables.services_by_name.iter_prefix(&join(&[service]));
         rows.map(|slot| (self.tables.node_of(slot, 1).node.clone(), slot.value.id.clone())).collect()
     }

@@ -189,9 +189,9 @@ pub fn of_peer(name: &str) -> Option<(&str, &str)> {
 }
 
 fn is_catalog(name: &str) -> bool {
-    const WHOLE: [&str; 5] = ["nodes", "services", "checks", "service_last_extinction", "node_last_extinction"];
-    const STARTS: [&str; 3] = ["node.", "service.", "service_kind."];
-    WHOLE.contains(&name) || STARTS.iter().any(|start| name.starts_with(start))
+    const EXACT_NAMES: [&str; 5] = ["nodes", "services", "checks", "service_last_extinction", "node_last_extinction"];
+    const PREFIXES: [&str; 3] = ["node.", "service.", "service_kind."];
+    EXACT_NAMES.contains(&name) || PREFIXES.iter().any(|start| name.starts_with(start))
 }
 
 #[cfg(test)]
@@ -199,14 +199,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_table_stands_at_its_own_number() {
+    fn tables_are_listed_in_discriminant_order() {
         for (position, (table, _)) in TABLES.iter().enumerate() {
             assert_eq!(*table as usize, position);
         }
     }
 
     #[test]
-    fn restored_rows_are_exact_and_peer_rows_of_local_objects_are_folded_in() {
+    fn restore_overwrites_indexes_and_merges_local_peer_rows() {
         let mut indexes = Indexes::default();
         indexes.set_table(Table::Nodes, 12);
         indexes.set_table(Table::Nodes, 11);

@@ -25,9 +25,9 @@ impl Tables {
             IntentionOp::Upsert => Some(intention::upsert(named, destination, value)?),
             IntentionOp::Update => Some(intention::update(&self.entry_with(id, "modify")?, id, value)?),
             IntentionOp::Delete if id.is_empty() => {
-                let is_meant = |other: &Source| other.is_local(source);
+                let is_target = |other: &Source| other.is_local(source);
                 match named {
-                    Some(entry) if entry.sources.iter().any(is_meant) => intention::delete(entry, is_meant),
+                    Some(entry) if entry.sources.iter().any(is_target) => intention::delete(entry, is_target),
                     _ => return Ok(None),
                 }
             }
@@ -44,7 +44,7 @@ impl Tables {
             return Ok(Some(Change::Delete(Kind::ServiceIntentions, destination.clone())));
         };
         let mut entry = ConfigEntry::from(entry);
-        entry.seal();
+        entry.update_hash();
         Ok(Some(Change::Set(entry)))
     }
 
@@ -67,7 +67,7 @@ impl Writer {
     }
 
     /// Migrates a legacy intention from a snapshot into its config entry.
-    pub fn put_old_intention(&mut self, row: &Intention) {
+    pub fn put_legacy_intention(&mut self, row: &Intention) {
         let stored = self.tables.named(Kind::ServiceIntentions, &row.destination_name);
         let stored = stored.as_deref().and_then(ServiceIntentions::of).cloned();
         let mut entry = stored.unwrap_or_else(|| ServiceIntentions {
@@ -76,11 +76,11 @@ impl Writer {
             ..ServiceIntentions::default()
         });
         entry.sources.push(row.source(true));
-        entry.settle_sources();
+        entry.normalize_sources();
         entry.create_index = entry.create_index.min(row.create_index);
         entry.modify_index = entry.modify_index.max(row.modify_index);
         let mut entry = ConfigEntry::from(entry);
-        entry.seal();
+        entry.update_hash();
         self.put_config_entry(Arc::new(entry));
     }
 }

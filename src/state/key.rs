@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leading_part_is_a_prefix_and_names_cannot_imitate_the_end_of_a_part() {
+    fn leading_parts_are_prefixes_and_terminators_are_escaped() {
         assert!(join(&["Node", "svc"]).starts_with(&join(&["node"])));
         assert!(!join(&["node\0evil", "svc"]).starts_with(&join(&["node"])));
         assert_ne!(join(&["a\0b"]), join(&["a", "b"]));

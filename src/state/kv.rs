@@ -99,7 +99,7 @@ impl Writer {
                 self.tables.kvs_by_session.insert(Slot::new(&held_key(&row.session, &row.key), ()));
             }
         }
-        self.move_table(Table::Kvs);
+        self.bump_table(Table::Kvs);
         self.touched.row(row.clone());
         row
     }
@@ -151,7 +151,7 @@ impl Writer {
         let Some(row) = self.tables.kvs.remove(key.as_bytes()) else { return };
         self.unlink_entry(&row);
         self.put_tombstone(key.as_bytes());
-        self.move_table(Table::Kvs);
+        self.bump_table(Table::Kvs);
         self.touched.row(row);
     }
 
@@ -183,13 +183,13 @@ impl Writer {
         if !prefix.is_empty() {
             self.put_tombstone(prefix.as_bytes());
         }
-        self.move_table(Table::Kvs);
+        self.bump_table(Table::Kvs);
     }
 
     /// Marks a key as deleted at the current index.
     pub fn put_tombstone(&mut self, key: &[u8]) {
         self.tables.tombstones.insert(Slot::new(key, self.index));
-        self.move_table(Table::Tombstones);
+        self.bump_table(Table::Tombstones);
     }
 
     /// Removes tombstones up to `index`. No table index advances, but the index of a listing may
@@ -225,7 +225,7 @@ pub fn verb(op: KvOp) -> String {
 }
 
 /// Describes an entry without its value.
-fn described(row: &DirEntry) -> KeyDescription {
+fn describe(row: &DirEntry) -> KeyDescription {
     KeyDescription {
         key: row.key.clone(),
         count: 0,
@@ -347,21 +347,21 @@ impl Snapshot {
             if !may_see(&row.key) {
                 return;
             }
-            let is_folder = !separator.is_empty() && name.len() > prefix.len() && name.ends_with(separator);
-            match found.last_mut().filter(|last| is_folder && last.key == name) {
-                Some(folder) => {
-                    folder.count += 1;
-                    folder.size += row.value.0.len();
-                    folder.modify_index = folder.modify_index.max(row.modify_index);
+            let is_directory = !separator.is_empty() && name.len() > prefix.len() && name.ends_with(separator);
+            match found.last_mut().filter(|last| is_directory && last.key == name) {
+                Some(directory) => {
+                    directory.count += 1;
+                    directory.size += row.value.0.len();
+                    directory.modify_index = directory.modify_index.max(row.modify_index);
                 }
-                None if is_folder => found.push(KeyDescription {
+                None if is_directory => found.push(KeyDescription {
                     key: name.to_owned(),
                     count: 1,
                     size: row.value.0.len(),
                     modify_index: row.modify_index,
                     ..KeyDescription::default()
                 }),
-                None => found.push(described(row)),
+                None => found.push(describe(row)),
             }
         });
         (index, found)
@@ -370,9 +370,9 @@ impl Snapshot {
     /// Returns the keys under a prefix that a session holds.
     pub fn kv_held(&self, ws: &mut WatchSet, session: &str, prefix: &str) -> (Index, Vec<KeyDescription>) {
         let start = held_key(session, prefix);
-        let place = start.len() - prefix.len();
-        let keys = self.tables().kvs_by_session.iter_prefix(&start).map(|slot| &slot.key()[place..]);
-        let held = keys.filter_map(|key| self.tables().kvs.get(key)).map(|row| described(row)).collect();
+        let key_offset = start.len() - prefix.len();
+        let keys = self.tables().kvs_by_session.iter_prefix(&start).map(|slot| &slot.key()[key_offset..]);
+        let held = keys.filter_map(|key| self.tables().kvs.get(key)).map(|row| describe(row)).collect();
         (self.keys_index(ws), held)
     }
 

@@ -43,6 +43,7 @@ mod delays;
 mod federation;
 #[doc(hidden)]
 pub mod fuzzing;
+mod gateway_vips;
 mod gateways;
 mod hash;
 mod health;
@@ -69,7 +70,6 @@ mod upstreams;
 mod usage;
 mod virtual_ips;
 mod watch;
-mod ways_out;
 
 pub use acl::TokenFilter;
 pub use catalog::{MetaFilter, NodeWithServices};
@@ -77,6 +77,6 @@ pub use cluster::{Checkpoint, UnsupportedVersion, version};
 pub use command::{Command, DecodeError, Outcome, kind};
 pub use records::{RestoreError, cluster_version_of, verify};
 pub use store::{Snapshot, Store};
-pub use txn::{absent, is_write};
-pub use upstreams::{Unanswered, Used, Vain};
+pub use txn::{is_write, not_found_message};
+pub use upstreams::{UnreachableReason, UnreachableService, UpstreamUse};
 pub use watch::WatchSet;

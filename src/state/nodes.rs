@@ -55,8 +55,8 @@ impl Writer {
         if request.skip_node_update {
             return false;
         }
-        let wanted = request_node(request);
-        !same_node(existing, &wanted)
+        let requested = request_node(request);
+        !same_node(existing, &requested)
     }
 
     /// Inserts or updates a node, ignoring the caller's indexes. Fails on a name or ID conflict.
@@ -67,15 +67,16 @@ impl Writer {
             existing = self.tables.node_by_id(&node.id).cloned();
             match &existing {
                 Some(old) if old.node != node.node => {
-                    let refused = self.refuse_clash(&node, false).and_then(|()| self.refuse_copy(&node, old));
-                    refused.map_err(|reason| {
+                    let checked =
+                        self.check_name_conflict(&node, false).and_then(|()| self.check_id_conflict(&node, old));
+                    checked.map_err(|reason| {
                         format!("Error while renaming Node ID: {:?} ({}): {reason}", node.id, node.address)
                     })?;
                     self.delete_node(&old.node);
                 }
                 Some(_) => {}
                 None => self
-                    .refuse_clash(&node, true)
+                    .check_name_conflict(&node, true)
                     .map_err(|reason| format!("Error while renaming Node ID: {:?}: {reason}", node.id))?,
             }
         }
@@ -107,14 +108,14 @@ impl Writer {
         if !node.id.is_empty() {
             self.tables.nodes_by_id.insert(Slot::new(id_key(&node.id).as_bytes(), key[..].into()));
         }
-        self.move_table(Table::Nodes);
-        self.move_named(Space::Node, "node.", &node.node);
-        self.move_services_of(&node.node, true);
+        self.bump_table(Table::Nodes);
+        self.bump_named(Space::Node, "node.", &node.node);
+        self.bump_services_of(&node.node, true);
     }
 
     /// Rejects a name that belongs to another node, unless that node is no longer alive in gossip
     /// (`spec/semantics.md` 5.3).
-    fn refuse_clash(&self, node: &Node, may_take_row_without_id: bool) -> Result<(), String> {
+    fn check_name_conflict(&self, node: &Node, may_take_row_without_id: bool) -> Result<(), String> {
         let Some(other) = self.tables.node(&node.node).filter(|other| id_key(&other.id) != id_key(&node.id)) else {
             return Ok(());
         };
@@ -132,7 +133,7 @@ impl Writer {
 
     /// Rejects renaming a node that is alive in gossip: the same ID under another name indicates a
     /// cloned machine. Consul instead deletes the old node with everything on it.
-    fn refuse_copy(&self, node: &Node, owner: &Node) -> Result<(), String> {
+    fn check_id_conflict(&self, node: &Node, owner: &Node) -> Result<(), String> {
         if lower(&owner.node) == lower(&node.node) || !self.is_alive(owner) {
             return Ok(());
         }
@@ -146,7 +147,7 @@ impl Writer {
     }
 
     /// Advances the index of every service on a node after the node or a node check changed.
-    pub fn move_services_of(&mut self, node: &str, rows: bool) {
+    pub fn bump_services_of(&mut self, node: &str, rows: bool) {
         let mut seen: Vec<Arc<NodeService>> = Vec::new();
         for service in self.tables.services_on(node) {
             if !seen.iter().any(|other| other.service == service.service && other.kind == service.kind) {
@@ -154,7 +155,7 @@ impl Writer {
             }
         }
         for service in seen {
-            self.move_service(&service);
+            self.bump_service(&service);
             if rows {
                 self.touch_service_rows(&service);
             }
@@ -174,14 +175,14 @@ impl Writer {
             self.delete_check(name, &id);
         }
         if !self.tables.coordinates.remove_prefix(&key).is_empty() {
-            self.move_table(Table::Coordinates);
+            self.bump_table(Table::Coordinates);
             self.touch(Space::NodeCoordinates, name);
         }
         self.tables.nodes.remove(&key);
         self.tables.nodes_by_id.remove(id_key(&node.id).as_bytes());
         self.tables.usage.nodes -= 1;
-        self.move_table(Table::Nodes);
-        self.move_table(Table::NodeLastExtinction);
+        self.bump_table(Table::Nodes);
+        self.bump_table(Table::NodeLastExtinction);
         self.drop_named(Space::Node, "node.", name);
         let sessions: Vec<_> = self.tables.sessions_by_node.iter_prefix(&key).map(|slot| slot.value.clone()).collect();
         for session in sessions {
@@ -202,10 +203,10 @@ impl Writer {
 
 /// The check-and-set comparison: 0 requires that there is no row, any other value a row with that
 /// index.
-pub fn cas_matches(stored: Option<Index>, wanted: Index) -> bool {
+pub fn cas_matches(stored: Option<Index>, expected: Index) -> bool {
     match stored {
-        None => wanted == 0,
-        Some(stored) => wanted != 0 && wanted == stored,
+        None => expected == 0,
+        Some(stored) => expected != 0 && expected == stored,
     }
 }
 

@@ -24,7 +24,7 @@ pub struct PeeringTables {
 }
 
 /// Returns the error for a wrong or outdated secret.
-fn wrong(which: &str) -> Error {
+fn invalid_secret(which: &str) -> Error {
     Error::denied(&format!("invalid peering {which} secret"))
 }
 
@@ -69,17 +69,17 @@ impl Writer {
 
     /// Stores a peering unchanged.
     pub fn put_peering(&mut self, row: Peering) {
-        self.move_table(Table::Peerings);
+        self.bump_table(Table::Peerings);
         self.tables.peerings.rows.insert(Slot::new(&join(&[&row.name]), Arc::new(row)));
     }
 
     /// Deletes a peering and everything that belongs to it. A missing peering is ignored.
     pub fn delete_peering(&mut self, id: &str) -> Outcome {
         let Some(row) = self.tables.peering_with_id(id).cloned() else { return Outcome::Done };
-        self.forget_peer(&row);
+        self.remove_peer_data(&row);
         self.tables.peerings.catalogs.remove(&join(&[&row.name]));
         self.tables.peerings.rows.remove(&join(&[&row.name]));
-        self.move_table(Table::Peerings);
+        self.bump_table(Table::Peerings);
         Outcome::Done
     }
 
@@ -88,7 +88,7 @@ impl Writer {
         let Some(row) = self.tables.peering_with_id(id).filter(|row| row.is_active()).cloned() else {
             return Outcome::Done;
         };
-        self.forget_peer(&row);
+        self.remove_peer_data(&row);
         let mut row = Peering { modify_index: self.index, ..Peering::clone(&row) };
         row.set_state(PeeringState::Terminated);
         self.put_peering(row);
@@ -96,11 +96,11 @@ impl Writer {
     }
 
     /// Removes a peer's imported services, secrets and trust bundle.
-    fn forget_peer(&mut self, row: &Peering) {
+    fn remove_peer_data(&mut self, row: &Peering) {
         self.clear_catalog(&row.name);
         self.tables.peerings.secrets.remove(&join(&[&row.id]));
         if self.tables.peerings.bundles.remove(&join(&[&row.name])).is_some() {
-            self.move_table(Table::TrustBundles);
+            self.bump_table(Table::TrustBundles);
         }
     }
 
@@ -120,16 +120,16 @@ impl Writer {
         match change.op {
             SecretsOp::Generate => row.establishment = Some(Establishment { secret_id: change.establishment.clone() }),
             SecretsOp::Exchange => {
-                let given = row.establishment.take().map(|kept| kept.secret_id);
+                let given = row.establishment.take().map(|stored| stored.secret_id);
                 if change.establishment.is_empty() || given.as_ref() != Some(&change.establishment) {
-                    return Err(wrong("establishment"));
+                    return Err(invalid_secret("establishment"));
                 }
                 row.stream.get_or_insert_default().pending.clone_from(&change.stream);
             }
             SecretsOp::Promote => {
                 let stream = row.stream.get_or_insert_default();
                 if change.stream.is_empty() || stream.pending != change.stream {
-                    return Err(wrong("stream"));
+                    return Err(invalid_secret("stream"));
                 }
                 *stream = StreamSecrets { active: change.stream.clone(), pending: String::new() };
             }
@@ -160,7 +160,7 @@ impl Writer {
 
     /// Stores a trust bundle unchanged.
     pub fn put_trust_bundle(&mut self, row: TrustBundle) {
-        self.move_table(Table::TrustBundles);
+        self.bump_table(Table::TrustBundles);
         self.tables.peerings.bundles.insert(Slot::new(&join(&[&row.peer_name]), Arc::new(row)));
     }
 }

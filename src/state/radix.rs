@@ -55,7 +55,7 @@ enum Edge<E> {
 #[derive(Clone)]
 struct Inner<E> {
     prefix: SmallVec<[u8; 16]>,
-    here: Option<E>,
+    terminal: Option<E>,
     edges: Vec<Edge<E>>,
 }
 
@@ -99,15 +99,15 @@ impl<E: Entry> Inner<E> {
     }
 
     /// Puts an entry below this node; `depth` is the length of the key up to the end of this node's prefix.
-    fn place(&mut self, depth: usize, entry: E) {
+    fn attach(&mut self, depth: usize, entry: E) {
         match entry.key().get(depth).copied() {
-            None => self.here = Some(entry),
+            None => self.terminal = Some(entry),
             Some(label) => self.add(Edge::Leaf { label, entry }),
         }
     }
 }
 
-fn common(a: &[u8], b: &[u8]) -> usize {
+fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 
@@ -137,7 +137,7 @@ impl<E: Entry> Tree<E> {
                 Edge::Leaf { entry, .. } => return (entry.key() == key).then_some(entry),
                 Edge::Inner { node, .. } => {
                     let rest = key[depth..].strip_prefix(&node.prefix[..])?;
-                    let Some((label, _)) = rest.split_first() else { return node.here.as_ref() };
+                    let Some((label, _)) = rest.split_first() else { return node.terminal.as_ref() };
                     edge = &node.edges[node.find(*label).ok()?];
                     depth = key.len() - rest.len() + 1;
                 }
@@ -146,34 +146,34 @@ impl<E: Entry> Tree<E> {
     }
 
     /// Returns the entry with the longest key that is a prefix of `key`.
-    pub fn longest_prefix(&self, text: &[u8]) -> Option<&E> {
+    pub fn longest_prefix(&self, key: &[u8]) -> Option<&E> {
         let (mut edge, mut depth, mut found) = (self.root.as_ref()?, 0, None);
         loop {
             match edge {
-                Edge::Leaf { entry, .. } => return if text.starts_with(entry.key()) { Some(entry) } else { found },
+                Edge::Leaf { entry, .. } => return if key.starts_with(entry.key()) { Some(entry) } else { found },
                 Edge::Inner { node, .. } => {
-                    let Some(rest) = text[depth..].strip_prefix(&node.prefix[..]) else { return found };
-                    found = node.here.as_ref().or(found);
+                    let Some(rest) = key[depth..].strip_prefix(&node.prefix[..]) else { return found };
+                    found = node.terminal.as_ref().or(found);
                     let Some((label, _)) = rest.split_first() else { return found };
                     let Ok(at) = node.find(*label) else { return found };
                     edge = &node.edges[at];
-                    depth = text.len() - rest.len() + 1;
+                    depth = key.len() - rest.len() + 1;
                 }
             }
         }
     }
 
     /// Returns the length of the longest prefix that `key` shares with any key in the tree.
-    pub fn shared_with(&self, text: &[u8]) -> usize {
+    pub fn shared_with(&self, key: &[u8]) -> usize {
         let Some(mut edge) = self.root.as_ref() else { return 0 };
         let mut depth = 0;
         loop {
             match edge {
-                Edge::Leaf { entry, .. } => return common(entry.key(), text),
+                Edge::Leaf { entry, .. } => return common_prefix_len(entry.key(), key),
                 Edge::Inner { node, .. } => {
-                    let shared = common(&node.prefix, &text[depth..]);
+                    let shared = common_prefix_len(&node.prefix, &key[depth..]);
                     depth += shared;
-                    let below = text.get(depth).filter(|_| shared == node.prefix.len());
+                    let below = key.get(depth).filter(|_| shared == node.prefix.len());
                     let Some(at) = below.and_then(|label| node.find(*label).ok()) else { return depth };
                     edge = &node.edges[at];
                     depth += 1;
@@ -201,34 +201,34 @@ impl<E: Entry> Tree<E> {
                     if old.key() == entry.key() {
                         return Some(std::mem::replace(old, entry));
                     }
-                    let shared = common(&old.key()[depth..], &entry.key()[depth..]);
+                    let shared = common_prefix_len(&old.key()[depth..], &entry.key()[depth..]);
                     let prefix = SmallVec::from_slice(&entry.key()[depth..depth + shared]);
-                    let mut node = Inner { prefix, here: None, edges: Vec::with_capacity(2) };
-                    node.place(depth + shared, old.clone());
-                    node.place(depth + shared, entry);
+                    let mut node = Inner { prefix, terminal: None, edges: Vec::with_capacity(2) };
+                    node.attach(depth + shared, old.clone());
+                    node.attach(depth + shared, entry);
                     *edge = Edge::Inner { label: *label, node: Arc::new(node) };
                     break;
                 }
                 Edge::Inner { node, .. } => {
                     let node = Arc::make_mut(node);
-                    let shared = common(&node.prefix, &entry.key()[depth..]);
+                    let shared = common_prefix_len(&node.prefix, &entry.key()[depth..]);
                     depth += shared;
                     if shared < node.prefix.len() {
                         let mut below = Inner {
                             prefix: SmallVec::from_slice(&node.prefix[shared + 1..]),
-                            here: None,
+                            terminal: None,
                             edges: std::mem::take(&mut node.edges),
                         };
-                        below.here = node.here.take();
+                        below.terminal = node.terminal.take();
                         let label = node.prefix[shared];
                         node.prefix.truncate(shared);
                         node.edges.reserve_exact(2);
                         node.add(Edge::Inner { label, node: Arc::new(below) });
-                        node.place(depth, entry);
+                        node.attach(depth, entry);
                         break;
                     }
                     let Some(&label) = entry.key().get(depth) else {
-                        let old = node.here.replace(entry);
+                        let old = node.terminal.replace(entry);
                         self.len += usize::from(old.is_none());
                         return old;
                     };
@@ -266,7 +266,7 @@ impl<E: Entry> Tree<E> {
             let inner = Arc::make_mut(node);
             depth += inner.prefix.len();
             let removed = match key.get(depth) {
-                None => inner.here.take(),
+                None => inner.terminal.take(),
                 Some(&label) => {
                     let at = inner.find(label).expect("it contains the key");
                     if let Edge::Inner { .. } = &inner.edges[at] {
@@ -373,7 +373,7 @@ fn collapse<E: Entry>(edge: &mut Edge<E>) {
     let Edge::Inner { label, node } = edge else { return };
     let label = *label;
     let inner = Arc::get_mut(node).expect("changed, so unshared");
-    let replacement = match (inner.here.take(), inner.edges.len()) {
+    let replacement = match (inner.terminal.take(), inner.edges.len()) {
         (Some(entry), 0) => Edge::Leaf { label, entry },
         (None, 1) => match inner.edges.pop().expect("one edge") {
             Edge::Leaf { entry, .. } => Edge::Leaf { label, entry },
@@ -383,8 +383,8 @@ fn collapse<E: Entry>(edge: &mut Edge<E>) {
                 Edge::Inner { label, node }
             }
         },
-        (here, _) => {
-            inner.here = here;
+        (terminal, _) => {
+            inner.terminal = terminal;
             return;
         }
     };
@@ -434,7 +434,7 @@ impl<'a, E> Iterator for Iter<'a, E> {
                 Edge::Leaf { entry, .. } => return Some(entry),
                 Edge::Inner { node, .. } => {
                     self.stack.push(node.edges.iter());
-                    if let Some(entry) = &node.here {
+                    if let Some(entry) = &node.terminal {
                         return Some(entry);
                     }
                 }
@@ -525,7 +525,7 @@ mod tests {
                     let expected: Vec<_> = model.iter().filter(|(key, _)| key.starts_with(probe))
                         .map(|(key, value)| (key.clone(), *value)).collect();
                     prop_assert_eq!(rows(tree.iter_prefix(probe)), expected);
-                    let shared = model.keys().map(|key| common(key, probe)).max().unwrap_or(0);
+                    let shared = model.keys().map(|key| common_prefix_len(key, probe)).max().unwrap_or(0);
                     prop_assert_eq!(tree.shared_with(probe), shared);
                     let expected = model.iter().rfind(|(key, _)| probe.starts_with(key)).map(|(_, value)| *value);
                     prop_assert_eq!(tree.longest_prefix(probe).map(|slot| slot.value), expected);
@@ -535,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn a_very_deep_tree_is_built_read_and_dropped_without_deep_recursion() {
+    fn deep_tree_does_not_overflow_the_stack() {
         let mut tree = Tree::default();
         let key = vec![b'a'; 3_000];
         for len in (0..key.len()).step_by(2) {

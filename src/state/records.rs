@@ -29,7 +29,7 @@ use tribune_types::msgpack;
 use tribune_types::name::is_same;
 use tribune_types::operator::AutopilotConfig;
 use tribune_types::overview::ServerSummary;
-use tribune_types::virtual_ip::{FreeVirtualIp, ServiceVirtualIp, place_bytes};
+use tribune_types::virtual_ip::{FreeVirtualIp, ServiceVirtualIp, encode_offset};
 use tribune_types::{
     Blob, DirEntry, HealthCheck, Index, Node, NodeCoordinate, NodeService, PreparedQuery, RegisterRequest, Session,
     SystemMetadataEntry, Timestamp,
@@ -173,7 +173,7 @@ impl<'a> Sink<'a> {
     fn put<T: Serialize + ?Sized>(&mut self, kind: Option<u8>, value: &T) -> io::Result<()> {
         self.record.clear();
         self.record.extend(kind);
-        msgpack::to_end_of(&mut self.record, value).map_err(io::Error::other)?;
+        msgpack::append(&mut self.record, value).map_err(io::Error::other)?;
         self.out.write_all(&self.record)
     }
 
@@ -254,7 +254,7 @@ fn write_table(tables: &Tables, kind: u8, sink: &mut Sink) -> io::Result<()> {
             let free = ips.free.iter().map(|slot| (slot.value, false));
             let counter = (ips.counter > 0).then_some((ips.counter, true));
             free.chain(counter).try_for_each(|(offset, is_counter)| {
-                sink.put(tag, &FreeVirtualIp { ip: place_bytes(offset), is_counter })
+                sink.put(tag, &FreeVirtualIp { ip: encode_offset(offset), is_counter })
             })?;
         }
         kind::CONFIG_ENTRY => {
@@ -322,17 +322,17 @@ pub fn read(state_bin: &mut dyn Read, source: Source) -> Result<Tables, RestoreE
     let reader = walk(state_bin, source, |_| {})?;
     let mut writer = reader.writer;
     let mut of_peers: BTreeMap<String, Vec<(String, Index)>> = BTreeMap::new();
-    let mut own = Vec::new();
+    let mut local = Vec::new();
     for IndexEntry { key, value } in reader.indexes {
         match of_peer(&key) {
             Some((peer, name)) => of_peers.entry(peer.to_owned()).or_default().push((name.to_owned(), value)),
-            None => own.push((key, value)),
+            None => local.push((key, value)),
         }
     }
     for (peer, rows) in of_peers {
         writer.in_catalog_of(&peer, |writer| writer.tables.indexes.restore(rows));
     }
-    writer.tables.indexes.restore(own);
+    writer.tables.indexes.restore(local);
     writer.tables.last_index = reader.last_index;
     Ok(writer.tables)
 }
@@ -350,7 +350,7 @@ pub fn verify(state_bin: &mut dyn Read) -> Result<(), RestoreError> {
 fn walk(
     state_bin: &mut dyn Read,
     source: Source,
-    after_some: impl FnMut(&mut Reader) + Send,
+    after_batch: impl FnMut(&mut Reader) + Send,
 ) -> Result<Reader, RestoreError> {
     let mut input = BufReader::with_capacity(1 << 18, state_bin);
     let header = Header::read(&mut input)?;
@@ -361,9 +361,9 @@ fn walk(
     let mut reader = Reader { writer: Writer::default(), last_index: header.last_index, indexes: Vec::new() };
     reader.writer.tables.servers = header.servers;
     reader.writer.tables.cluster = ClusterTables { version, mismatches: header.replica_mismatches };
-    let (rows, coming) = sync_channel(QUEUE);
+    let (rows, batches) = sync_channel(QUEUE_BATCHES);
     thread::scope(|scope| {
-        let storing = scope.spawn(move || store(reader, coming, after_some));
+        let storing = scope.spawn(move || store(reader, batches, after_batch));
         let read = read_rows(&mut input, &rows);
         drop(rows);
         // A storing error takes precedence, because its record comes before the one that failed to
@@ -374,12 +374,12 @@ fn walk(
 }
 
 /// Rows per batch, and the number of batches by which decoding may run ahead of storing.
-const ROWS: usize = 128;
-const QUEUE: usize = 16;
+const BATCH_ROWS: usize = 128;
+const QUEUE_BATCHES: usize = 16;
 
 /// A decoded record: its number, its type, and a closure that stores it.
-type Row = (usize, u8, Store);
-type Store = Box<dyn FnOnce(&mut Reader) -> Result<(), String> + Send>;
+type Row = (usize, u8, StoreFn);
+type StoreFn = Box<dyn FnOnce(&mut Reader) -> Result<(), String> + Send>;
 
 /// Decodes rows until the input ends or the storing thread stops.
 fn read_rows(input: &mut impl BufRead, rows: &SyncSender<Vec<Row>>) -> Result<(), RestoreError> {
@@ -387,11 +387,11 @@ fn read_rows(input: &mut impl BufRead, rows: &SyncSender<Vec<Row>>) -> Result<()
     let mut failure = None;
     let mut read = std::iter::from_fn(|| records.next().transpose());
     loop {
-        let good = read.by_ref().take(ROWS).map_while(|row| row.map_err(|error| failure = Some(error)).ok());
-        let some: Vec<Row> = good.collect();
-        let is_last = some.len() < ROWS;
+        let good = read.by_ref().take(BATCH_ROWS).map_while(|row| row.map_err(|error| failure = Some(error)).ok());
+        let batch: Vec<Row> = good.collect();
+        let is_last = batch.len() < BATCH_ROWS;
         // Send the rows that precede a decoding error before reporting it.
-        if rows.send(some).is_err() {
+        if rows.send(batch).is_err() {
             return Ok(());
         }
         if is_last {
@@ -405,7 +405,7 @@ struct Records<'a, R> {
     input: &'a mut R,
     number: usize,
     /// The node of the previous registration record.
-    node: Option<OfNode>,
+    node: Option<PartialRegistration>,
     /// Buffer for a record that spans reads.
     record: Vec<u8>,
 }
@@ -430,8 +430,8 @@ impl<R: BufRead> Records<'_, R> {
         self.number += 1;
         match row {
             Ok(row) => Ok(Some((number, kind, row))),
-            Err(Refused::Type(error)) => Err(error),
-            Err(Refused::Content(reason)) => Err(RestoreError::Record { record: number, kind, reason }),
+            Err(RecordError::Type(error)) => Err(error),
+            Err(RecordError::Content(reason)) => Err(RestoreError::Record { record: number, kind, reason }),
         }
     }
 }
@@ -439,16 +439,16 @@ impl<R: BufRead> Records<'_, R> {
 /// Puts rows into the tables in their order.
 fn store(
     mut reader: Reader,
-    coming: Receiver<Vec<Row>>,
-    mut after_some: impl FnMut(&mut Reader),
+    batches: Receiver<Vec<Row>>,
+    mut after_batch: impl FnMut(&mut Reader),
 ) -> Result<Reader, RestoreError> {
-    for some in coming {
-        for (record, kind, store) in some {
+    for batch in batches {
+        for (record, kind, store) in batch {
             let mark = reader.writer.touched.mark();
             store(&mut reader).map_err(|reason| RestoreError::Record { record, kind, reason })?;
             reader.writer.touched.rewind(mark);
         }
-        after_some(&mut reader);
+        after_batch(&mut reader);
     }
     Ok(reader)
 }
@@ -467,14 +467,14 @@ fn next_byte(input: &mut impl BufRead) -> io::Result<Option<u8>> {
     }
 }
 
-enum Refused {
+enum RecordError {
     Type(RestoreError),
     Content(String),
 }
 
-impl From<msgpack::Error> for Refused {
+impl From<msgpack::Error> for RecordError {
     fn from(error: msgpack::Error) -> Self {
-        Refused::Content(error.0)
+        RecordError::Content(error.0)
     }
 }
 
@@ -485,13 +485,13 @@ struct Reader {
 }
 
 /// Decodes the value at the start of `record` and returns it with its length.
-fn decode<T: DeserializeOwned>(record: &[u8]) -> Result<(T, usize), Refused> {
+fn decode<T: DeserializeOwned>(record: &[u8]) -> Result<(T, usize), RecordError> {
     Ok(msgpack::from_stored_prefix(record)?)
 }
 
 /// Decodes the record at the start of `record` and returns it with its length. `node` is the node
 /// of the previous registration record.
-fn read_row(kind: u8, record: &[u8], node: &mut Option<OfNode>) -> Result<(Store, usize), Refused> {
+fn read_row(kind: u8, record: &[u8], node: &mut Option<PartialRegistration>) -> Result<(StoreFn, usize), RecordError> {
     match kind {
         kind::REGISTER => {
             let (request, len) = read_registration(record, node)?;
@@ -527,10 +527,10 @@ fn read_row(kind: u8, record: &[u8], node: &mut Option<OfNode>) -> Result<(Store
             reader.at(row.modify_index).put_virtual_ip(row);
         }),
         kind::FREE_VIRTUAL_IP => row(record, |reader, row: FreeVirtualIp| reader.writer.put_free_virtual_ip(&row)),
-        kind::INTENTION => row(record, |reader, row: Intention| reader.at(row.modify_index).put_old_intention(&row)),
+        kind::INTENTION => row(record, |reader, row: Intention| reader.at(row.modify_index).put_legacy_intention(&row)),
         kind::CONFIG_ENTRY => row(record, |reader, ConfigEntryRequest { entry: mut row, .. }| {
             if row.hash() == 0 {
-                row.seal();
+                row.update_hash();
             }
             reader.at(row.modify_index()).put_config_entry(Arc::new(row));
         }),
@@ -547,21 +547,27 @@ fn read_row(kind: u8, record: &[u8], node: &mut Option<OfNode>) -> Result<(Store
         kind::PEERING_SECRETS => message(record, |reader, row| reader.writer.put_peering_secrets(row)),
         kind if ORDER.contains(&kind) || kind == kind::CHUNKING => {
             let len = msgpack::value_len(record)?;
-            Ok((put(Bytes::copy_from_slice(&record[..len]), move |reader, record| reader.keep(kind, record)), len))
+            Ok((
+                put(Bytes::copy_from_slice(&record[..len]), move |reader, record| reader.keep_opaque(kind, record)),
+                len,
+            ))
         }
-        kind @ ENTERPRISE.. => Err(Refused::Type(RestoreError::Enterprise(kind))),
-        kind => Err(Refused::Type(RestoreError::UnknownType(kind))),
+        kind @ ENTERPRISE.. => Err(RecordError::Type(RestoreError::Enterprise(kind))),
+        kind => Err(RecordError::Type(RestoreError::UnknownType(kind))),
     }
 }
 
-fn put<T: Send + 'static>(row: T, put: impl FnOnce(&mut Reader, T) + Send + 'static) -> Store {
+fn put<T: Send + 'static>(row: T, put: impl FnOnce(&mut Reader, T) + Send + 'static) -> StoreFn {
     Box::new(move |reader| {
         put(reader, row);
         Ok(())
     })
 }
 
-fn row<T>(record: &[u8], into_tables: impl FnOnce(&mut Reader, T) + Send + 'static) -> Result<(Store, usize), Refused>
+fn row<T>(
+    record: &[u8],
+    into_tables: impl FnOnce(&mut Reader, T) + Send + 'static,
+) -> Result<(StoreFn, usize), RecordError>
 where
     T: DeserializeOwned + Send + 'static,
 {
@@ -573,12 +579,12 @@ where
 fn message<T>(
     record: &[u8],
     into_tables: impl FnOnce(&mut Reader, T) + Send + 'static,
-) -> Result<(Store, usize), Refused>
+) -> Result<(StoreFn, usize), RecordError>
 where
     T: prost::Message + Default + 'static,
 {
     let (bytes, len) = decode::<Blob>(record)?;
-    let row = T::decode(&*bytes.0).map_err(|error| Refused::Content(error.to_string()))?;
+    let row = T::decode(&*bytes.0).map_err(|error| RecordError::Content(error.to_string()))?;
     Ok((put(row, into_tables), len))
 }
 
@@ -586,7 +592,7 @@ where
 /// once per node and skipped afterwards.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct OfNode {
+struct PartialRegistration {
     node: String,
     peer_name: String,
     service: Option<Arc<NodeService>>,
@@ -595,18 +601,21 @@ struct OfNode {
     time: Timestamp,
 }
 
-fn read_registration(record: &[u8], last: &mut Option<OfNode>) -> Result<(RegisterRequest, usize), Refused> {
-    let (row, len): (OfNode, usize) = decode(record)?;
+fn read_registration(
+    record: &[u8],
+    last: &mut Option<PartialRegistration>,
+) -> Result<(RegisterRequest, usize), RecordError> {
+    let (row, len): (PartialRegistration, usize) = decode(record)?;
     let has_content = row.service.is_some() || row.check.is_some() || row.checks.is_some();
     let is_known = last.as_ref().is_some_and(|last| last.node == row.node && last.peer_name == row.peer_name);
     if has_content && is_known {
-        let OfNode { node, peer_name, service, check, checks, time } = row;
+        let PartialRegistration { node, peer_name, service, check, checks, time } = row;
         let request = RegisterRequest { node, peer_name, service, check, checks, time, ..RegisterRequest::default() };
         return Ok((request, len));
     }
     // Update `last` only on success, because a record that fails is decoded again.
     let whole = decode(record)?;
-    *last = Some(OfNode { node: row.node, peer_name: row.peer_name, ..OfNode::default() });
+    *last = Some(PartialRegistration { node: row.node, peer_name: row.peer_name, ..PartialRegistration::default() });
     Ok(whole)
 }
 
@@ -629,7 +638,7 @@ impl Reader {
         self.at(row.modify_index).put_token(row);
     }
 
-    fn keep(&mut self, kind: u8, record: Bytes) {
+    fn keep_opaque(&mut self, kind: u8, record: Bytes) {
         Arc::make_mut(&mut self.writer.tables.opaque).entry(kind).or_default().push(record);
     }
 

@@ -19,7 +19,8 @@ impl Writer {
         }
         let mut budget = CheckBudget::default();
         for check in request_checks(request) {
-            self.charge_check(&mut budget, check).map_err(|error| format!("failed inserting check: {}", error.text))?;
+            self.charge_check(&mut budget, check)
+                .map_err(|error| format!("failed inserting check: {}", error.message))?;
             self.register_check(&request.node, check)?;
         }
         Ok(())

@@ -47,7 +47,7 @@ impl Writer {
         let mut row = NodeService { peer_name: self.peer.clone(), ..service.clone() };
         // The RPC endpoint sets weights; rows that bypass it get the default.
         row.weights = row.weights.or(Some(Weights::default()));
-        self.show_virtual_ip(&mut row)?;
+        self.tag_virtual_ip(&mut row)?;
         let old = self.tables.service(node, &row.id).cloned();
         if old.as_ref().is_some_and(|old| same_service(old, &row)) {
             return Ok(());
@@ -66,15 +66,15 @@ impl Writer {
     }
 
     /// Adds the service's virtual IP to the tagged addresses of a mesh endpoint.
-    fn show_virtual_ip(&mut self, row: &mut NodeService) -> Result<(), String> {
+    fn tag_virtual_ip(&mut self, row: &mut NodeService) -> Result<(), String> {
         let offset = match connect_name(row).map(str::to_owned) {
             Some(name) => self.assign_virtual_ip(&name)?,
             None => {
-                self.note_outside(row)?;
+                self.assign_wildcard_vip(row)?;
                 None
             }
         };
-        self.show_led_out(row)?;
+        self.tag_gateway_vips(row)?;
         if let Some(offset) = offset {
             let address = virtual_ip::tagged(offset, row.port);
             row.tagged_addresses.get_or_insert_default().insert(virtual_ip::TAGGED.to_owned(), address);
@@ -96,17 +96,17 @@ impl Writer {
                 self.leave_service(old);
             } else if old.kind != row.kind || connect_name(old) != connect_name(&row) {
                 self.touch_service_rows(old);
-                self.move_named(Space::Kind, "service_kind.", kind_name(&old.kind));
+                self.bump_named(Space::Kind, "service_kind.", kind_name(&old.kind));
             }
         }
         if self.tables.services_by_kind.iter_prefix(&join(&[&row.kind, &row.service])).next().is_none() {
-            self.move_table(Table::KindServiceNames);
+            self.bump_table(Table::KindServiceNames);
         }
         self.link_service(node, &row);
-        self.move_table(Table::Nodes);
-        self.move_named(Space::Node, "node.", node);
-        self.move_table(Table::Services);
-        self.move_service(&row);
+        self.bump_table(Table::Nodes);
+        self.bump_named(Space::Node, "node.", node);
+        self.bump_table(Table::Services);
+        self.bump_service(&row);
         self.touch_service_rows(&row);
     }
 
@@ -135,9 +135,9 @@ impl Writer {
     }
 
     /// Advances the indexes of a service and of its kind.
-    pub fn move_service(&mut self, service: &NodeService) {
-        self.move_named(Space::Service, "service.", &service.service);
-        self.move_named(Space::Kind, "service_kind.", kind_name(&service.kind));
+    pub fn bump_service(&mut self, service: &NodeService) {
+        self.bump_named(Space::Service, "service.", &service.service);
+        self.bump_named(Space::Kind, "service_kind.", kind_name(&service.kind));
     }
 
     /// Wakes the catalog queries for a service.
@@ -152,14 +152,14 @@ impl Writer {
     fn leave_service(&mut self, row: &NodeService) {
         self.touch_service_rows(row);
         if self.tables.service_exists(&row.service) {
-            self.move_service(row);
+            self.bump_service(row);
         } else {
-            self.move_named(Space::Kind, "service_kind.", kind_name(&row.kind));
+            self.bump_named(Space::Kind, "service_kind.", kind_name(&row.kind));
             self.drop_named(Space::Service, "service.", &row.service);
-            self.move_table(Table::ServiceLastExtinction);
+            self.bump_table(Table::ServiceLastExtinction);
         }
         if self.tables.services_by_kind.iter_prefix(&join(&[&row.kind, &row.service])).next().is_none() {
-            self.move_table(Table::KindServiceNames);
+            self.bump_table(Table::KindServiceNames);
         }
     }
 
@@ -171,12 +171,12 @@ impl Writer {
         for check in checks {
             self.delete_check(node, &check);
         }
-        self.move_table(Table::Checks);
+        self.bump_table(Table::Checks);
         self.tables.services.remove(&join(&[node, id]));
         self.unlink_service(node, &row);
-        self.move_table(Table::Services);
-        self.move_table(Table::Nodes);
-        self.move_named(Space::Node, "node.", node);
+        self.bump_table(Table::Services);
+        self.bump_table(Table::Nodes);
+        self.bump_named(Space::Node, "node.", node);
         self.leave_service(&row);
         self.release_virtual_ips(&row);
     }

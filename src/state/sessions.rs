@@ -47,7 +47,7 @@ impl Writer {
         let id = row.id.clone();
         let output = format!("Session '{id}' in force");
         let row = self.put_session(row);
-        self.follow_session(&row, "passing", output);
+        self.update_session_checks(&row, "passing", output);
         Ok(id)
     }
 
@@ -55,7 +55,7 @@ impl Writer {
     pub fn put_session(&mut self, row: Session) -> Arc<Session> {
         let row = Arc::new(row);
         if let Some(old) = self.tables.sessions.remove(&join(&[&row.id])) {
-            self.forget_session_keys(&old.value);
+            self.unlink_session(&old.value);
         }
         let tables = &mut self.tables;
         tables.sessions.insert(Slot::new(&join(&[&row.id]), row.clone()));
@@ -68,7 +68,7 @@ impl Writer {
     }
 
     /// Removes a session from the indexes by node and by check.
-    fn forget_session_keys(&mut self, row: &Session) {
+    fn unlink_session(&mut self, row: &Session) {
         self.tables.sessions_by_node.remove(&join(&[&row.node, &row.id]));
         for check in row.check_ids() {
             self.tables.sessions_by_check.remove(&join(&[&row.node, check, &row.id]));
@@ -76,7 +76,7 @@ impl Writer {
     }
 
     fn touch_session(&mut self, row: &Session) {
-        self.move_table(Table::Sessions);
+        self.bump_table(Table::Sessions);
         self.touch(Space::Session, &row.id);
         self.touch(Space::NodeSessions, &row.node);
     }
@@ -85,14 +85,14 @@ impl Writer {
     /// session is ignored.
     pub fn delete_session(&mut self, id: &str) {
         let Some(row) = self.tables.sessions.remove(&join(&[id])).map(|slot| slot.value) else { return };
-        self.forget_session_keys(&row);
+        self.unlink_session(&row);
         self.touch_session(&row);
         for entry in self.held_by(&row.id) {
             self.kv_session_ended(&entry, row.behavior == "delete");
             self.delays.push((entry, row.lock_delay));
         }
         self.delete_queries_of(&row.id);
-        self.follow_session(&row, "critical", format!("Session '{}' is invalid", row.id));
+        self.update_session_checks(&row, "critical", format!("Session '{}' is invalid", row.id));
     }
 }
 

@@ -64,9 +64,9 @@ impl Store {
             watches.refresh();
             let known = watches.len();
             let snapshot = self.snapshot();
-            let answer = query(&snapshot, &mut watches);
+            let result = query(&snapshot, &mut watches);
             if watches.len() == known || Arc::ptr_eq(&snapshot.tables, &self.root.load()) {
-                return (answer, watches);
+                return (result, watches);
             }
         }
     }

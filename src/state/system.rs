@@ -49,7 +49,7 @@ impl Writer {
             }
             SystemMetadataOp::Delete => {
                 if self.tables.system_metadata.remove(&key).is_some() {
-                    self.move_table(Table::SystemMetadata);
+                    self.bump_table(Table::SystemMetadata);
                     self.touch(Space::SystemMetadata, &request.entry.key);
                 }
             }
@@ -59,7 +59,7 @@ impl Writer {
 
     /// Stores a system metadata entry unchanged.
     pub fn put_system_metadata(&mut self, row: SystemMetadataEntry) {
-        self.move_table(Table::SystemMetadata);
+        self.bump_table(Table::SystemMetadata);
         self.touch(Space::SystemMetadata, &row.key);
         self.tables.system_metadata.insert(Slot::new(&join(&[&row.key]), Arc::new(row)));
     }

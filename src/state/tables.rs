@@ -39,7 +39,7 @@ pub struct Tables {
     /// Instances by kind, name, node, id.
     pub services_by_kind: Rows<Arc<NodeService>>,
     /// Proxies by upstream.
-    pub proxies_by_upstream: Rows<super::upstreams::Users>,
+    pub proxies_by_upstream: Rows<super::upstreams::UpstreamProxies>,
     /// Checks by node, id.
     pub checks: Rows<Arc<HealthCheck>>,
     /// Checks by node, service id (empty for node checks), id.
@@ -123,13 +123,13 @@ impl Writer {
     }
 
     /// Advances a table's index and marks it as touched.
-    pub fn move_table(&mut self, table: Table) {
+    pub fn bump_table(&mut self, table: Table) {
         self.tables.indexes.set_table(table, self.index);
         self.touched.table(table);
     }
 
     /// Advances a named index and marks it as touched.
-    pub fn move_named(&mut self, space: Space, prefix: &str, name: &str) {
+    pub fn bump_named(&mut self, space: Space, prefix: &str, name: &str) {
         let name = super::key::lower(name);
         self.tables.indexes.set_named(&index_name(prefix, &name), self.index);
         self.touched.name(space, name.as_bytes());

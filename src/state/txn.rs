@@ -177,7 +177,7 @@ impl Writer {
 
     fn txn_check(&mut self, op: &TxnCheckOp, budget: &mut CheckBudget) -> Results {
         if matches!(op.verb, CatalogVerb::Set | CatalogVerb::Cas) {
-            self.charge_check(budget, &op.check).map_err(|error| error.text)?;
+            self.charge_check(budget, &op.check).map_err(|error| error.message)?;
         }
         let (node, id, index) = (&op.check.node, &op.check.check_id, op.check.modify_index);
         match op.verb {
@@ -226,7 +226,7 @@ pub fn is_write(op: &TxnOp) -> bool {
 }
 
 /// Returns the error message of a read operation whose target does not exist.
-pub fn absent(op: &TxnOp) -> String {
+pub fn not_found_message(op: &TxnOp) -> String {
     let nothing = Writer::default().txn(std::slice::from_ref(op));
     nothing.errors.and_then(|errors| errors.into_iter().next()).map(|error| error.what).unwrap_or_default()
 }
@@ -239,8 +239,8 @@ impl Snapshot {
 
     /// Runs a read-only transaction. Write operations are errors.
     pub fn txn_read(&self, ops: &[TxnOp]) -> TxnResponse {
-        let refused = ops.iter().enumerate().filter(|(_, op)| is_write(op));
-        let errors: Vec<_> = refused
+        let writes = ops.iter().enumerate().filter(|(_, op)| is_write(op));
+        let errors: Vec<_> = writes
             .map(|(op_index, _)| TxnError { op_index, what: "cannot write in a read-only transaction".into() })
             .collect();
         if !errors.is_empty() {

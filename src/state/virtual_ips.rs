@@ -12,7 +12,7 @@ use tribune_types::Index;
 use tribune_types::virtual_ip::*;
 
 /// The highest offset in the virtual IP range.
-const LAST: u32 = 0x0fff_fffd;
+const MAX_OFFSET: u32 = 0x0fff_fffd;
 
 /// The virtual IP tables.
 #[derive(Clone, Default)]
@@ -39,7 +39,7 @@ impl Tables {
     fn is_in_mesh(&self, name: &str) -> bool {
         self.service_exists(name)
             || self.has_endpoint(name)
-            || self.is_led_out(name)
+            || self.is_gateway_linked(name)
             || Kind::ALL.iter().any(|kind| names_a_service(*kind, name) && self.named(*kind, name).is_some())
     }
 }
@@ -55,7 +55,7 @@ impl Writer {
             return Ok(None);
         }
         if let Some(slot) = self.tables.virtual_ips.services.get(&join(&[&self.peer, name])) {
-            return Ok(place(&slot.value.ip));
+            return Ok(decode_offset(&slot.value.ip));
         }
         let ips = &mut self.tables.virtual_ips;
         let free = ips.free.iter().next().map(|slot| slot.value);
@@ -64,7 +64,9 @@ impl Writer {
                 ips.free.remove(&offset.to_be_bytes());
                 offset
             }
-            None if ips.counter >= LAST => return Err("cannot allocate any more unique service virtual IPs".into()),
+            None if ips.counter >= MAX_OFFSET => {
+                return Err("cannot allocate any more unique service virtual IPs".into());
+            }
             None => {
                 ips.counter += 1;
                 ips.counter
@@ -72,7 +74,7 @@ impl Writer {
         };
         self.put_virtual_ip(ServiceVirtualIp {
             service: PeeredServiceName::of(name, &self.peer),
-            ip: place_bytes(offset),
+            ip: encode_offset(offset),
             create_index: self.index,
             modify_index: self.index,
             ..ServiceVirtualIp::default()
@@ -87,22 +89,22 @@ impl Writer {
             return;
         }
         let row = self.tables.virtual_ips.services.remove(&key);
-        if let Some(offset) = row.and_then(|slot| place(&slot.value.ip)) {
+        if let Some(offset) = row.and_then(|slot| decode_offset(&slot.value.ip)) {
             self.tables.virtual_ips.free.insert(Slot::new(&offset.to_be_bytes(), offset));
         }
-        self.move_table(Table::ServiceVirtualIps);
+        self.bump_table(Table::ServiceVirtualIps);
     }
 
     /// Stores an assignment unchanged.
     pub fn put_virtual_ip(&mut self, row: ServiceVirtualIp) {
-        self.move_table(Table::ServiceVirtualIps);
+        self.bump_table(Table::ServiceVirtualIps);
         let key = join(&[&row.service.peer, row.service.name()]);
         self.tables.virtual_ips.services.insert(Slot::new(&key, Arc::new(row)));
     }
 
     /// Restores a free virtual IP, or the counter, from a snapshot.
     pub fn put_free_virtual_ip(&mut self, row: &FreeVirtualIp) {
-        let Some(offset) = place(&row.ip) else { return };
+        let Some(offset) = decode_offset(&row.ip) else { return };
         match row.is_counter {
             true => self.tables.virtual_ips.counter = offset,
             false => drop(self.tables.virtual_ips.free.insert(Slot::new(&offset.to_be_bytes(), offset))),
@@ -110,12 +112,12 @@ impl Writer {
     }
 
     /// Sets a service's manual virtual IPs and unassigns them from any other service.
-    pub fn assign_manual_ips(&mut self, wanted: &ServiceVirtualIp) -> Outcome {
-        let own = join(&[&wanted.service.peer, wanted.service.name()]);
+    pub fn assign_manual_ips(&mut self, request: &ServiceVirtualIp) -> Outcome {
+        let own = join(&[&request.service.peer, request.service.name()]);
         let Some(row) = self.tables.virtual_ips.services.get(&own).map(|slot| slot.value.clone()) else {
             return Outcome::ManualIps(ManualVipsResponse::default());
         };
-        let given: Vec<String> = wanted.manual_ips.clone().unwrap_or_default();
+        let given: Vec<String> = request.manual_ips.clone().unwrap_or_default();
         let has_one = |row: &ServiceVirtualIp| row.manual_ips.iter().flatten().any(|ip| given.contains(ip));
         let others = self.tables.virtual_ips.services.iter().map(|slot| &slot.value);
         let others: Vec<_> = others.filter(|other| !Arc::ptr_eq(other, &row) && has_one(other)).cloned().collect();

@@ -186,7 +186,7 @@ impl Registry {
         }
         for (space, range) in &touched.names {
             let cells = self.named[*space as usize].lock();
-            found.extend(cells.get(&touched.text[range.clone()]).and_then(Weak::upgrade));
+            found.extend(cells.get(&touched.name_bytes[range.clone()]).and_then(Weak::upgrade));
         }
         if !touched.keys.is_empty() {
             let cells = self.named[Space::Kv as usize].lock();
@@ -256,7 +256,7 @@ impl TouchedKey {
 #[derive(Default)]
 pub struct Touched {
     tables: u32,
-    text: Vec<u8>,
+    name_bytes: Vec<u8>,
     names: Vec<(Space, Range<usize>)>,
     keys: Vec<TouchedKey>,
 }
@@ -272,9 +272,9 @@ impl Touched {
 
     /// Records that a named object changed.
     pub fn name(&mut self, space: Space, name: &[u8]) {
-        let start = self.text.len();
-        self.text.extend_from_slice(name);
-        self.names.push((space, start..self.text.len()));
+        let start = self.name_bytes.len();
+        self.name_bytes.extend_from_slice(name);
+        self.names.push((space, start..self.name_bytes.len()));
     }
 
     /// Records that a KV entry changed.
@@ -289,13 +289,13 @@ impl Touched {
 
     /// Returns a savepoint for [`Touched::rewind`].
     pub fn mark(&self) -> Mark {
-        Mark(self.tables, self.text.len(), self.names.len(), self.keys.len())
+        Mark(self.tables, self.name_bytes.len(), self.names.len(), self.keys.len())
     }
 
     /// Discards everything recorded after `mark`.
     pub fn rewind(&mut self, mark: Mark) {
         self.tables = mark.0;
-        self.text.truncate(mark.1);
+        self.name_bytes.truncate(mark.1);
         self.names.truncate(mark.2);
         self.keys.truncate(mark.3);
     }

@@ -127,7 +127,7 @@ impl Auditor {
     }
 
     /// Returns whether operations of this kind are logged when they start.
-    pub fn follows(&self, kind: EventType, write: bool) -> bool {
+    pub fn logs_start(&self, kind: EventType, write: bool) -> bool {
         self.covers(kind) && (write || self.settings.reads)
     }
 
@@ -142,7 +142,7 @@ impl Auditor {
         EVENTS.add(1);
         for sink in self.sinks.lock().iter_mut() {
             let written = sink.file.write(&text, SystemTime::now());
-            sink.note(written);
+            sink.record_result(written);
         }
     }
 
@@ -150,7 +150,7 @@ impl Auditor {
     fn reopen(&self) {
         for sink in self.sinks.lock().iter_mut() {
             if let Err(error) = sink.file.reopen() {
-                sink.note(Err(error));
+                sink.record_result(Err(error));
             }
         }
     }
@@ -158,7 +158,7 @@ impl Auditor {
 
 impl Sink {
     /// Counts failed writes, and logs when the sink starts or stops failing.
-    fn note(&mut self, result: std::io::Result<()>) {
+    fn record_result(&mut self, result: std::io::Result<()>) {
         let name = &self.name;
         match result {
             Ok(()) if self.failing => {
@@ -201,7 +201,7 @@ pub fn current() -> Option<Arc<Auditor>> {
 }
 
 /// One operation in the audit log.
-pub struct Trail {
+pub struct AuditedOperation {
     auditor: Arc<Auditor>,
     id: String,
     kind: EventType,
@@ -215,15 +215,15 @@ fn now() -> String {
     DateTime::<Local>::from(SystemTime::now()).to_rfc3339_opts(SecondsFormat::Micros, false)
 }
 
-impl Trail {
+impl AuditedOperation {
     /// Creates an operation without logging it yet. `caller` is a token's accessor ID, or a SPIFFE
     /// ID for mesh events.
-    pub fn new(auditor: Arc<Auditor>, kind: EventType, caller: String, request: Request) -> Trail {
-        Trail { auditor, id: uuid::Uuid::new_v4().to_string(), kind, began: now(), caller, request }
+    pub fn new(auditor: Arc<Auditor>, kind: EventType, caller: String, request: Request) -> AuditedOperation {
+        AuditedOperation { auditor, id: uuid::Uuid::new_v4().to_string(), kind, began: now(), caller, request }
     }
 
     /// Logs the start of the operation.
-    pub fn begin(self) -> Trail {
+    pub fn begin(self) -> AuditedOperation {
         self.write(&self.began, "OperationStart", None);
         self
     }
@@ -277,13 +277,15 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_is_two_lines_with_one_id() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let path = folder.path().join("audit.json");
+    fn operation_is_logged_as_two_lines_with_one_id() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("audit.json");
         let auditor = Arc::new(Auditor::open(settings(&path)).expect("a file"));
-        assert!(auditor.follows(EventType::Http, true) && !auditor.follows(EventType::Http, false));
+        assert!(auditor.logs_start(EventType::Http, true) && !auditor.logs_start(EventType::Http, false));
         assert!(!auditor.covers(EventType::Rpc));
-        Trail::new(auditor, EventType::Http, "some-accessor".into(), request()).begin().end("500", "no \"luck\"");
+        AuditedOperation::new(auditor, EventType::Http, "some-accessor".into(), request())
+            .begin()
+            .end("500", "no \"luck\"");
         let text = std::fs::read_to_string(&path).expect("written");
         let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
         let [start, end] = &lines[..] else { panic!("{text}") };
@@ -301,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_opened_is_named_with_its_sink() {
+    fn open_error_names_sink() {
         let error = Auditor::open(settings(Path::new("/nonexistent/audit.json"))).err().expect("no such directory");
         assert_eq!(error, "audit sink \"main\": open /nonexistent/audit.json: no such file or directory");
     }

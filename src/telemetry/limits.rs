@@ -48,7 +48,7 @@ limits! {
     /// Total size of in-flight request bodies, overall and per client.
     HTTP_BODIES = "http.bodies";
     /// Total size of responses that clients have not yet read.
-    HTTP_ANSWERS = "http.answers";
+    HTTP_RESPONSES = "http.answers";
     /// Nesting depth of a JSON body.
     HTTP_JSON_DEPTH = "http.json_depth";
     /// Number of values in a JSON body.
@@ -146,7 +146,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_limit_has_a_name_of_its_own_and_is_in_the_documentation() {
+    fn limit_names_are_unique_and_documented() {
         let page = include_str!("../../docs/limits.md");
         let names: BTreeSet<&str> = ALL.iter().map(|limit| limit.name).collect();
         assert_eq!(names.len(), ALL.len());

@@ -1,10 +1,10 @@
 //! TLS client configurations that share one trust store and one certificate. Each combination of
 //! options is built on first use.
 
+use super::go_errors;
 use super::settings::MinVersion;
 use super::settings::versions;
-use super::text;
-use super::verify::Lenient;
+use super::verify::LenientVerifier;
 use super::{Certificate, Identity, pem, provider};
 use rustls::crypto::CryptoProvider;
 use rustls::sign::SingleCertAndKey;
@@ -48,8 +48,8 @@ impl Clients {
     }
 
     /// Creates clients that trust the given CAs and present no certificate.
-    pub fn trusting(authorities: &[Certificate]) -> Clients {
-        Clients::new(Roots::Given(Arc::new(pem::store(authorities))), None)
+    pub fn trusting(cas: &[Certificate]) -> Clients {
+        Clients::new(Roots::Given(Arc::new(pem::store(cas))), None)
     }
 
     /// Creates clients with the given roots and optional client certificate.
@@ -64,8 +64,8 @@ impl Clients {
     }
 
     /// Sets the minimum TLS version and the cipher suites.
-    pub(super) fn speaking(self, least: MinVersion, suites: &[String]) -> Clients {
-        Clients { provider: super::settings::provider_with(suites), versions: versions(least), ..self }
+    pub(super) fn with_protocols(self, min_version: MinVersion, suites: &[String]) -> Clients {
+        Clients { provider: super::settings::provider_with(suites), versions: versions(min_version), ..self }
     }
 
     /// Returns the configuration for the given options.
@@ -79,9 +79,9 @@ impl Clients {
     fn build(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, String> {
         let builder = ClientConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(self.versions)
-            .map_err(|error| text::error_text(&error, ""))?;
+            .map_err(|error| go_errors::error_message(&error, ""))?;
         let builder = if skip_verify {
-            builder.dangerous().with_custom_certificate_verifier(Lenient::anything())
+            builder.dangerous().with_custom_certificate_verifier(LenientVerifier::accept_any())
         } else {
             match &self.roots {
                 Roots::System => {

@@ -1,7 +1,7 @@
 //! Holds the active TLS configurations and swaps them on reload.
 
 use super::clients::Alpn;
-use super::ports::{Auto, Incoming, Ports, for_peers};
+use super::ports::{AutoTls, Incoming, Ports, for_peers};
 use super::settings::Settings;
 use super::{Certificate, Identity, verify};
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub struct Configurator {
     ports: ArcSwap<Ports>,
     /// Certificates received from the servers. The lock also serializes updates.
-    auto: Mutex<Auto>,
+    auto: Mutex<AutoTls>,
     /// The certificate presented to cluster peers on the gRPC port. It is renewed independently of
     /// the other configurations.
     peering: ArcSwapOption<Peering>,
@@ -38,7 +38,7 @@ impl Configurator {
     /// # Errors
     /// Returns Consul's error message if a file is invalid or the settings are inconsistent.
     pub fn new(settings: Settings) -> Result<Configurator, String> {
-        let auto = Auto::default();
+        let auto = AutoTls::default();
         let ports = Ports::build(settings, &auto)?;
         Ok(Configurator {
             ports: ArcSwap::from_pointee(ports),
@@ -85,7 +85,7 @@ impl Configurator {
     /// # Errors
     /// Returns the same errors as [`Configurator::new`]. The active configuration is then
     /// unchanged.
-    pub fn update_auto(&self, change: impl FnOnce(&mut Auto)) -> Result<(), String> {
+    pub fn update_auto(&self, change: impl FnOnce(&mut AutoTls)) -> Result<(), String> {
         let mut auto = self.auto.lock();
         let mut next = auto.clone();
         change(&mut next);
@@ -110,8 +110,8 @@ impl Configurator {
     /// only the peer stream service.
     pub fn grpc_for_peers(&self, name: Option<&str>) -> Option<Arc<ServerConfig>> {
         let peering = self.peering.load();
-        let asked = peering.as_ref().filter(|own| name.is_some_and(|name| name.eq_ignore_ascii_case(&own.name)));
-        asked.and_then(|own| own.config.clone())
+        let matching = peering.as_ref().filter(|entry| name.is_some_and(|name| name.eq_ignore_ascii_case(&entry.name)));
+        matching.and_then(|entry| entry.config.clone())
     }
 
     /// Returns the configuration for RPC connections that start with the TLS type byte, and whether
@@ -121,8 +121,8 @@ impl Configurator {
     }
 
     /// Returns the configuration for agents that connect without a certificate to request one.
-    pub fn joining(&self) -> Option<Arc<ServerConfig>> {
-        self.ports.load().internal_rpc.joining.clone()
+    pub fn insecure_incoming(&self) -> Option<Arc<ServerConfig>> {
+        self.ports.load().internal_rpc.insecure_incoming.clone()
     }
 
     /// Returns the configuration for native TLS on the RPC port, which uses ALPN instead of type
@@ -161,31 +161,31 @@ impl Configurator {
     ///
     /// # Errors
     /// Returns the verification error that other servers would report.
-    pub fn proves_itself(&self) -> Result<(), String> {
+    pub fn verify_own_server_cert(&self) -> Result<(), String> {
         let ports = self.ports.load();
         let name = ports.settings.server_name(&ports.settings.datacenter);
-        let proven = |own: &Identity| verify::proves_role(&own.cert, &ports.internal_rpc.role_roots, &name);
+        let proven = |identity: &Identity| verify::verify_role(&identity.cert, &ports.internal_rpc.role_roots, &name);
         ports.identity.as_ref().map_or(Ok(()), proven)
     }
 
     /// Returns whether the chain leads to an operator-configured CA, as opposed to only the Connect
     /// CA, which also signs for agents.
     pub fn is_from_operator(&self, chain: &[Certificate]) -> bool {
-        verify::leads_to(chain, &self.ports.load().internal_rpc.role_roots, "").is_ok()
+        verify::verify_client_chain(chain, &self.ports.load().internal_rpc.role_roots, "").is_ok()
     }
 
     /// Returns the client configuration and expected name for requesting the first certificate from
     /// a local server. Returns `None` unless `auto_encrypt` or `auto_config` is enabled.
-    pub fn asking(&self, address: IpAddr) -> Option<(Arc<ClientConfig>, ServerName<'static>)> {
+    pub fn bootstrap_outgoing(&self, address: IpAddr) -> Option<(Arc<ClientConfig>, ServerName<'static>)> {
         let ports = self.ports.load();
-        let config = ports.internal_rpc.asking.clone()?;
+        let config = ports.internal_rpc.bootstrap_outgoing.clone()?;
         Some((config, ports.expected_name("", address)))
     }
 
     /// Returns whether the first certificate request cannot verify the server because no CA is
     /// configured.
-    pub fn asks_blindly(&self) -> bool {
-        self.ports.load().internal_rpc.asking_blindly
+    pub fn is_bootstrap_unverified(&self) -> bool {
+        self.ports.load().internal_rpc.bootstrap_unverified
     }
 
     /// Returns the name in the certificates of a datacenter's servers.
@@ -205,8 +205,8 @@ impl Configurator {
         let rpc = &ports.internal_rpc;
         let name = ports.settings.server_name(&ports.settings.datacenter);
         let proven = match (rpc.verify_role, ports.settings.allows_auto && rpc.incoming.verify) {
-            (true, _) => verify::proves_role(chain, &rpc.role_roots, &name),
-            (false, true) => verify::leads_to(chain, &rpc.role_roots, &name).map(drop),
+            (true, _) => verify::verify_role(chain, &rpc.role_roots, &name),
+            (false, true) => verify::verify_client_chain(chain, &rpc.role_roots, &name).map(drop),
             (false, false) => Ok(()),
         };
         proven.map_err(|error| {
@@ -235,8 +235,8 @@ impl Configurator {
 
     /// Returns the earliest expiry of the certificates in use as a Unix timestamp, or `None` if
     /// there are none.
-    pub fn certificate_end(&self) -> Option<i64> {
-        self.ports.load().end
+    pub fn certificate_expiry(&self) -> Option<i64> {
+        self.ports.load().expiry
     }
 
     /// Returns the CAs configured for RPC.
@@ -245,7 +245,7 @@ impl Configurator {
     }
 
     /// Returns the manually configured CAs that the servers sent to this agent.
-    pub fn told_roots(&self) -> Vec<Certificate> {
+    pub fn received_roots(&self) -> Vec<Certificate> {
         self.auto.lock().manual_roots.clone()
     }
 

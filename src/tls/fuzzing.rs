@@ -1,6 +1,6 @@
 //! Fuzz entry points for certificates and CSRs, used by `tribune_fuzzing`.
 
-use super::x509::{Csr, Names, Parsed, peer_uri};
+use super::x509::{Csr, Names, ParsedCert, peer_uri};
 
 fn names(names: &Names) {
     let count = names.dns().len() + names.uris().len() + names.emails().len() + names.ips().len();
@@ -24,8 +24,8 @@ pub fn read(what: &str, data: &[u8]) {
         }
         "certificate" => {
             let _ = peer_uri(&data.into());
-            if let Ok(parsed) = Parsed::of(data) {
-                let _ = (parsed.key_kind(), parsed.serial_text(), parsed.key_id_text());
+            if let Ok(parsed) = ParsedCert::from_der(data) {
+                let _ = (parsed.key_kind(), parsed.serial_hex(), parsed.key_id_hex());
                 assert!(parsed.dns().len() + parsed.uris().len() <= data.len(), "more names than there are bytes");
             }
         }

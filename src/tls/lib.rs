@@ -10,16 +10,16 @@ pub mod clients;
 mod configurator;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod go_errors;
 pub mod pem;
 mod ports;
 pub mod settings;
-pub mod text;
 pub mod verify;
 pub mod x509;
 
 pub use clients::{Alpn, Clients, Roots};
 pub use configurator::{Configurator, Prepared};
-pub use ports::{Auto, GOSSIP_PACKETS, GOSSIP_STREAM, Incoming, native_kind, native_protocol};
+pub use ports::{AutoTls, GOSSIP_PACKETS, GOSSIP_STREAM, Incoming, native_kind, native_protocol};
 pub use settings::{Settings, TlsConfig, TlsProtocol};
 
 use rustls::crypto::CryptoProvider;

@@ -9,21 +9,21 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tribune_types::error::os_text;
+use tribune_types::error::os_message;
 
 /// Maximum file size. A bundle of all public CAs is about 250 KiB.
-const FILE_LIMIT: u64 = 16 << 20;
+const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// Reads a file.
 ///
 /// # Errors
 /// Returns an error if the file cannot be read or is too large.
 pub fn read(path: &str) -> Result<Vec<u8>, String> {
-    let failed = |error: std::io::Error| format!("open {path}: {}", os_text(&error));
+    let failed = |error: std::io::Error| format!("open {path}: {}", os_message(&error));
     let mut content = Vec::new();
-    File::open(path).and_then(|file| file.take(FILE_LIMIT + 1).read_to_end(&mut content)).map_err(failed)?;
-    match content.len() as u64 > FILE_LIMIT {
-        true => Err(format!("open {path}: more than {FILE_LIMIT} bytes")),
+    File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content)).map_err(failed)?;
+    match content.len() as u64 > MAX_FILE_BYTES {
+        true => Err(format!("open {path}: more than {MAX_FILE_BYTES} bytes")),
         false => Ok(content),
     }
 }
@@ -41,7 +41,7 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<Certificate>, String> {
 }
 
 /// Parses the certificates in several PEM strings, skipping invalid strings.
-pub fn readable<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<Certificate> {
+pub fn valid_certificates<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<Certificate> {
     texts.into_iter().flat_map(|text| certificates(text.as_bytes()).unwrap_or_default()).collect()
 }
 
@@ -49,7 +49,7 @@ pub fn readable<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<Certific
 ///
 /// # Errors
 /// Returns an error that names the file if it is unreadable or has no usable CA.
-pub fn authorities_of(path: &str) -> Result<Vec<Certificate>, String> {
+pub fn load_ca_file(path: &str) -> Result<Vec<Certificate>, String> {
     let unparsable = || format!("Couldn't parse PEM in: {path}");
     let found = certificates(&read(path)?).map_err(|_| unparsable())?;
     let (usable, _) = RootCertStore::empty().add_parsable_certificates(found.iter().cloned());
@@ -74,17 +74,18 @@ pub fn files_below(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
 ///
 /// # Errors
 /// Returns an error if a file is unreadable or invalid, or the directory contains no CAs.
-pub fn authorities(file: &str, directory: &str) -> Result<Vec<Certificate>, String> {
+pub fn load_cas(file: &str, directory: &str) -> Result<Vec<Certificate>, String> {
     if !file.is_empty() {
-        return authorities_of(file).map_err(|error| format!("Error loading from {file}: {error}"));
+        return load_ca_file(file).map_err(|error| format!("Error loading from {file}: {error}"));
     }
     if directory.is_empty() {
         return Ok(Vec::new());
     }
-    let files = files_below(Path::new(directory)).map_err(|error| format!("lstat {directory}: {}", os_text(&error)))?;
+    let files =
+        files_below(Path::new(directory)).map_err(|error| format!("lstat {directory}: {}", os_message(&error)))?;
     let mut found = Vec::new();
     for file in files {
-        found.extend(authorities(&file.to_string_lossy(), "")?);
+        found.extend(load_cas(&file.to_string_lossy(), "")?);
     }
     if found.is_empty() { Err("Error loading from CAPath: no CAs found".into()) } else { Ok(found) }
 }
@@ -111,14 +112,14 @@ pub fn identity_of(chain: &[u8], key: &[u8]) -> Result<Identity, String> {
         Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
             Err("tls: private key does not match public key".into())
         }
-        Err(error) => Err(format!("tls: {}", super::text::lower(&error.to_string()))),
+        Err(error) => Err(format!("tls: {}", super::go_errors::lowercase_first(&error.to_string()))),
     }
 }
 
 /// Builds a root store from CA certificates, skipping unusable ones.
-pub fn store(authorities: &[Certificate]) -> RootCertStore {
+pub fn store(cas: &[Certificate]) -> RootCertStore {
     let mut store = RootCertStore::empty();
-    store.add_parsable_certificates(authorities.iter().cloned());
+    store.add_parsable_certificates(cas.iter().cloned());
     store
 }
 
@@ -126,20 +127,20 @@ pub fn store(authorities: &[Certificate]) -> RootCertStore {
 mod tests {
     use super::*;
 
-    fn made() -> (String, String) {
-        let made = rcgen::generate_simple_self_signed(vec!["a.test".to_owned()]).expect("a certificate");
-        (made.cert.pem(), made.signing_key.serialize_pem())
+    fn self_signed() -> (String, String) {
+        let generated = rcgen::generate_simple_self_signed(vec!["a.test".to_owned()]).expect("a certificate");
+        (generated.cert.pem(), generated.signing_key.serialize_pem())
     }
 
     #[test]
-    fn what_is_wrong_with_files_is_said_as_the_reference_does() {
+    fn file_errors_match_consul_messages() {
         let directory = tempfile::tempdir().expect("a directory");
         let write = |name: &str, text: &str| {
             let path = directory.path().join(name);
             std::fs::write(&path, text).expect("a file");
             path.to_string_lossy().into_owned()
         };
-        let ((cert, key), (_, other)) = (made(), made());
+        let ((cert, key), (_, other)) = (self_signed(), self_signed());
         let (cert, key, other) = (write("cert.pem", &cert), write("key.pem", &key), write("other.pem", &other));
         assert!(identity(&cert, &key).is_ok());
         let failures = [
@@ -151,20 +152,20 @@ mod tests {
         for (cert, key, text) in failures {
             assert_eq!(identity(cert, key).map(drop).expect_err("not valid"), text);
         }
-        assert_eq!(authorities(&cert, "/nope").expect("the file wins").len(), 1);
-        let wrong = authorities(&key, "").expect_err("a key is not a CA");
-        assert_eq!(wrong, format!("Error loading from {key}: Couldn't parse PEM in: {key}"));
-        assert_eq!(authorities("", "/nope").expect_err("absent"), "lstat /nope: no such file or directory");
+        assert_eq!(load_cas(&cert, "/nope").expect("the file wins").len(), 1);
+        let error = load_cas(&key, "").expect_err("a key is not a CA");
+        assert_eq!(error, format!("Error loading from {key}: Couldn't parse PEM in: {key}"));
+        assert_eq!(load_cas("", "/nope").expect_err("absent"), "lstat /nope: no such file or directory");
     }
 
     #[test]
-    fn directories_are_walked_and_must_hold_an_authority() {
+    fn ca_path_is_walked_recursively_and_must_contain_ca() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().to_string_lossy().into_owned();
-        assert_eq!(authorities("", &path).expect_err("empty"), "Error loading from CAPath: no CAs found");
+        assert_eq!(load_cas("", &path).expect_err("empty"), "Error loading from CAPath: no CAs found");
         std::fs::create_dir(directory.path().join("deep")).expect("a directory");
-        std::fs::write(directory.path().join("a.pem"), made().0).expect("a file");
-        std::fs::write(directory.path().join("deep/b.pem"), made().0 + &made().0).expect("a file");
-        assert_eq!(authorities("", &path).expect("three").len(), 3);
+        std::fs::write(directory.path().join("a.pem"), self_signed().0).expect("a file");
+        std::fs::write(directory.path().join("deep/b.pem"), self_signed().0 + &self_signed().0).expect("a file");
+        assert_eq!(load_cas("", &path).expect("three").len(), 3);
     }
 }

@@ -2,9 +2,9 @@
 
 use super::clients::{Clients, Roots};
 use super::settings::{Settings, TlsProtocol, provider_with, versions};
-use super::verify::Lenient;
-use super::x509::Parsed;
-use super::{Certificate, Identity, pem, text};
+use super::verify::LenientVerifier;
+use super::x509::ParsedCert;
+use super::{Certificate, Identity, go_errors, pem};
 use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::ServerName;
 use rustls::server::WebPkiClientVerifier;
@@ -20,7 +20,7 @@ const HTTP: [&[u8]; 2] = [b"h2", b"http/1.1"];
 /// TLS material from `auto_encrypt` or `auto_config`: received from the servers on a client, or
 /// known locally on a server that issues certificates.
 #[derive(Clone, Default)]
-pub struct Auto {
+pub struct AutoTls {
     /// The certificate issued by the servers.
     pub identity: Option<Identity>,
     /// Roots of the Connect CA.
@@ -44,13 +44,13 @@ pub struct Incoming {
 pub(super) struct InternalRpc {
     pub incoming: Incoming,
     /// Accepts agents without a client certificate, so that they can request one.
-    pub joining: Option<Arc<ServerConfig>>,
+    pub insecure_incoming: Option<Arc<ServerConfig>>,
     /// Native TLS, which uses ALPN instead of a type byte. Requires a CA.
     pub native: Option<Arc<ServerConfig>>,
     /// Dials servers to request the first certificate. `None` without auto TLS.
-    pub asking: Option<Arc<ClientConfig>>,
+    pub bootstrap_outgoing: Option<Arc<ClientConfig>>,
     /// Whether that request cannot verify the server because no CA is known.
-    pub asking_blindly: bool,
+    pub bootstrap_unverified: bool,
     /// Dials servers. `None` means plaintext.
     pub outgoing: Option<Arc<ClientConfig>>,
     /// Dials servers in other datacenters through mesh gateways, always verifying their names.
@@ -77,39 +77,39 @@ pub(super) struct Ports {
     /// The certificate used for RPC.
     pub identity: Option<Identity>,
     /// The earliest expiry of the certificates in use, as a Unix timestamp.
-    pub end: Option<i64>,
+    pub expiry: Option<i64>,
 }
 
 /// Returns a certificate's expiry as a Unix timestamp.
-fn end_of(identity: &Identity) -> Option<i64> {
-    Some(Parsed::of(identity.cert.first()?).ok()?.not_after)
+fn expiry_of(identity: &Identity) -> Option<i64> {
+    Some(ParsedCert::from_der(identity.cert.first()?).ok()?.not_after)
 }
 
 /// The certificates and key loaded for one `tls` block.
 struct Material {
-    authorities: Vec<Certificate>,
+    cas: Vec<Certificate>,
     identity: Option<Identity>,
 }
 
 impl Material {
     fn load(block: &TlsProtocol) -> Result<Material, String> {
-        let authorities = pem::authorities(&block.ca_file, &block.ca_path)?;
+        let cas = pem::load_cas(&block.ca_file, &block.ca_path)?;
         let identity = match (block.cert_file.as_str(), block.key_file.as_str()) {
             ("", _) | (_, "") => None,
             (cert, key) => {
                 Some(pem::identity(cert, key).map_err(|error| format!("Failed to load cert/key pair: {error}"))?)
             }
         };
-        Ok(Material { authorities, identity })
+        Ok(Material { cas, identity })
     }
 
     /// Checks that the `verify_*` settings have the files they need (`spec/acl-and-tls.md` 14.1).
     fn check(&self, block: &TlsProtocol, settings: &Settings) -> Result<(), String> {
-        let no_authority = self.authorities.is_empty() && !settings.auto;
-        if block.verify_outgoing && no_authority {
+        let no_ca = self.cas.is_empty() && !settings.auto;
+        if block.verify_outgoing && no_ca {
             return Err("VerifyOutgoing set but no CA certificates were provided".into());
         }
-        if block.verify_incoming && no_authority {
+        if block.verify_incoming && no_ca {
             return Err("VerifyIncoming set but no CA certificates were provided".into());
         }
         if block.verify_incoming && self.identity.is_none() && !settings.auto {
@@ -126,37 +126,43 @@ impl Ports {
     ///
     /// # Errors
     /// Returns an error if a file is invalid or the settings are inconsistent.
-    pub fn build(settings: Settings, auto: &Auto) -> Result<Ports, String> {
+    pub fn build(settings: Settings, auto: &AutoTls) -> Result<Ports, String> {
         let tls = &settings.tls;
         let load = |block: &TlsProtocol| {
             let material = Material::load(block)?;
             material.check(block, &settings).map(|()| material)
         };
         let (rpc, https, grpc) = (load(&tls.internal_rpc)?, load(&tls.https)?, load(&tls.grpc)?);
-        let own = |material: &Material| material.identity.clone().or_else(|| auto.identity.clone());
+        let identity_for = |material: &Material| material.identity.clone().or_else(|| auto.identity.clone());
         let grpc_identity = match tls.grpc.use_auto_cert {
             true => auto.identity.clone().or_else(|| grpc.identity.clone()),
             false => grpc.identity.clone(),
         };
-        let used = [own(&rpc), own(&https), grpc_identity.clone()];
-        let end = used.iter().flatten().filter_map(end_of).min();
+        let used = [identity_for(&rpc), identity_for(&https), grpc_identity.clone()];
+        let expiry = used.iter().flatten().filter_map(expiry_of).min();
         let checks = tls.enable_agent_tls_for_checks.then(|| {
-            let roots = trusted(&rpc.authorities, auto, true);
+            let roots = trusted(&rpc.cas, auto, true);
             let roots = if roots.is_empty() { Roots::System } else { Roots::Given(roots) };
-            Clients::new(roots, own(&rpc))
-                .speaking(tls.internal_rpc.tls_min_version, &tls.internal_rpc.tls_cipher_suites)
+            Clients::new(roots, identity_for(&rpc))
+                .with_protocols(tls.internal_rpc.tls_min_version, &tls.internal_rpc.tls_cipher_suites)
         });
         Ok(Ports {
             https: Incoming {
-                tls: listener(&tls.https, own(&https), Ask::of(&tls.https, &https.authorities, auto), &HTTP, true)?,
+                tls: listener(
+                    &tls.https,
+                    identity_for(&https),
+                    ClientAuth::of(&tls.https, &https.cas, auto),
+                    &HTTP,
+                    true,
+                )?,
                 verify: tls.https.verify_incoming,
             },
             grpc: Incoming {
-                tls: listener(&tls.grpc, grpc_identity, Ask::of(&tls.grpc, &grpc.authorities, auto), &[b"h2"], true)?,
+                tls: listener(&tls.grpc, grpc_identity, ClientAuth::of(&tls.grpc, &grpc.cas, auto), &[b"h2"], true)?,
                 verify: tls.grpc.verify_incoming,
             },
-            identity: own(&rpc),
-            end,
+            identity: identity_for(&rpc),
+            expiry,
             internal_rpc: internal_rpc(&settings, rpc, auto)?,
             checks,
             settings,
@@ -169,8 +175,8 @@ impl Ports {
         if !self.internal_rpc.verify_name {
             return by_address();
         }
-        let own = &self.settings.datacenter;
-        let datacenter = if datacenter.is_empty() { own } else { datacenter };
+        let local = &self.settings.datacenter;
+        let datacenter = if datacenter.is_empty() { local } else { datacenter };
         // If the datacenter does not form a valid DNS name, fall back to the IP address.
         ServerName::try_from(self.settings.server_name(datacenter)).unwrap_or_else(|_| by_address())
     }
@@ -202,56 +208,63 @@ pub fn native_kind(protocol: &[u8]) -> Option<u8> {
     NATIVE.iter().find(|(name, _)| name.as_bytes() == protocol).map(|(_, kind)| *kind)
 }
 
-fn internal_rpc(settings: &Settings, material: Material, auto: &Auto) -> Result<InternalRpc, String> {
+fn internal_rpc(settings: &Settings, material: Material, auto: &AutoTls) -> Result<InternalRpc, String> {
     let block = &settings.tls.internal_rpc;
     let identity = material.identity.clone().or_else(|| auto.identity.clone());
     let verify_name = block.verify_server_hostname || auto.verify_server_hostname;
-    let role_roots = trusted(&material.authorities, auto, false);
-    let trusted = trusted(&material.authorities, auto, true);
+    let role_roots = trusted(&material.cas, auto, false);
+    let trusted = trusted(&material.cas, auto, true);
     // The Connect CA also signs for client agents, which must not be able to impersonate servers.
     let servers = if role_roots.is_empty() { &trusted } else { &role_roots };
     let dials_tls = block.verify_outgoing || (settings.auto && !trusted.is_empty());
-    let ask = Ask::of(block, &material.authorities, auto);
+    let client_auth = ClientAuth::of(block, &material.cas, auto);
     let native = match trusted.is_empty() {
         true => None,
         false => {
             let names = NATIVE.map(|(name, _)| name.as_bytes());
-            listener(block, identity.clone(), Ask::For(trusted.clone()), &names, false)?
+            listener(block, identity.clone(), ClientAuth::Required(trusted.clone()), &names, false)?
         }
     };
-    let joining = match settings.allows_auto {
-        true => listener(block, identity.clone(), Ask::Nothing, &[], false)?,
+    let insecure_incoming = match settings.allows_auto {
+        true => listener(block, identity.clone(), ClientAuth::Disabled, &[], false)?,
         false => None,
     };
-    let asking = match settings.auto {
-        true if role_roots.is_empty() => Some(dialer(block, Demand::Nothing, None)?),
-        true => Some(dialer(block, Demand::of(&role_roots, verify_name), None)?),
+    let bootstrap_outgoing = match settings.auto {
+        true if role_roots.is_empty() => Some(dialer(block, ServerVerification::Skip, None)?),
+        true => Some(dialer(block, ServerVerification::of(&role_roots, verify_name), None)?),
         false => None,
     };
     let through_gateways = match &identity {
         Some(identity) if !servers.is_empty() => {
-            Some(dialer(block, Demand::Name(servers.clone()), Some(identity.clone()))?)
+            Some(dialer(block, ServerVerification::Name(servers.clone()), Some(identity.clone()))?)
         }
         _ => None,
     };
     Ok(InternalRpc {
         through_gateways,
-        asking,
-        asking_blindly: settings.auto && role_roots.is_empty(),
-        incoming: Incoming { tls: listener(block, identity.clone(), ask, &[], false)?, verify: block.verify_incoming },
-        joining,
+        bootstrap_outgoing,
+        bootstrap_unverified: settings.auto && role_roots.is_empty(),
+        incoming: Incoming {
+            tls: listener(block, identity.clone(), client_auth, &[], false)?,
+            verify: block.verify_incoming,
+        },
+        insecure_incoming,
         native,
-        outgoing: if dials_tls { Some(dialer(block, Demand::of(servers, verify_name), identity)?) } else { None },
+        outgoing: if dials_tls {
+            Some(dialer(block, ServerVerification::of(servers, verify_name), identity)?)
+        } else {
+            None
+        },
         verify_name,
         role_roots,
         verify_role: block.verify_incoming && block.verify_server_hostname,
-        manual: material.authorities,
+        manual: material.cas,
     })
 }
 
 /// Builds a root store from the configured CAs and those received from the servers, optionally with
 /// the Connect roots.
-fn trusted(configured: &[Certificate], auto: &Auto, with_connect: bool) -> Arc<RootCertStore> {
+fn trusted(configured: &[Certificate], auto: &AutoTls, with_connect: bool) -> Arc<RootCertStore> {
     let mut store = pem::store(configured);
     store.add_parsable_certificates(auto.manual_roots.iter().cloned());
     if with_connect {
@@ -261,18 +274,18 @@ fn trusted(configured: &[Certificate], auto: &Auto, with_connect: bool) -> Arc<R
 }
 
 /// Whether a listener requires a client certificate.
-enum Ask {
+enum ClientAuth {
     /// No client certificate is requested.
-    Nothing,
+    Disabled,
     /// A client certificate that chains to these roots is required (mTLS).
-    For(Arc<RootCertStore>),
+    Required(Arc<RootCertStore>),
 }
 
-impl Ask {
-    fn of(block: &TlsProtocol, configured: &[Certificate], auto: &Auto) -> Ask {
+impl ClientAuth {
+    fn of(block: &TlsProtocol, configured: &[Certificate], auto: &AutoTls) -> ClientAuth {
         match block.verify_incoming {
-            true => Ask::For(trusted(configured, auto, true)),
-            false => Ask::Nothing,
+            true => ClientAuth::Required(trusted(configured, auto, true)),
+            false => ClientAuth::Disabled,
         }
     }
 }
@@ -283,29 +296,29 @@ impl Ask {
 fn listener(
     block: &TlsProtocol,
     identity: Option<Identity>,
-    ask: Ask,
+    client_auth: ClientAuth,
     protocols: &[&[u8]],
     resume: bool,
 ) -> Result<Option<Arc<ServerConfig>>, String> {
     let Some(identity) = identity else { return Ok(None) };
-    let said = |error: rustls::Error| text::error_text(&error, "");
+    let format_error = |error: rustls::Error| go_errors::error_message(&error, "");
     let provider = provider_with(&block.tls_cipher_suites);
-    let verifier: Arc<dyn ClientCertVerifier> = match ask {
-        Ask::Nothing => WebPkiClientVerifier::no_client_auth(),
+    let verifier: Arc<dyn ClientCertVerifier> = match client_auth {
+        ClientAuth::Disabled => WebPkiClientVerifier::no_client_auth(),
         // No client can be verified until the agent receives its roots.
-        Ask::For(roots) if roots.is_empty() => return Ok(None),
-        Ask::For(roots) => WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
+        ClientAuth::Required(roots) if roots.is_empty() => return Ok(None),
+        ClientAuth::Required(roots) => WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
             .build()
             .map_err(|error| error.to_string())?,
     };
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(versions(block.tls_min_version))
-        .map_err(said)?
+        .map_err(format_error)?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     if resume {
-        config.ticketer = Ticketer::new().map_err(said)?;
+        config.ticketer = Ticketer::new().map_err(format_error)?;
     } else {
         config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
@@ -316,35 +329,41 @@ fn listener(
 /// Builds the gRPC configuration for cluster peers. They authenticate with a peering secret instead
 /// of a client certificate.
 pub(super) fn for_peers(settings: &Settings, identity: &Identity) -> Result<Option<Arc<ServerConfig>>, String> {
-    listener(&settings.tls.grpc, Some(identity.clone()), Ask::Nothing, &[b"h2"], false)
+    listener(&settings.tls.grpc, Some(identity.clone()), ClientAuth::Disabled, &[b"h2"], false)
 }
 
 /// How a dialed server's certificate is verified.
-enum Demand {
+enum ServerVerification {
     /// Verify the chain against these roots, and the host name.
     Name(Arc<RootCertStore>),
     /// Verify only the chain against these roots.
     Chain(Arc<RootCertStore>),
     /// Skip verification, for the first request of an agent that has no CA.
-    Nothing,
+    Skip,
 }
 
-impl Demand {
-    fn of(roots: &Arc<RootCertStore>, name: bool) -> Demand {
-        if name { Demand::Name(roots.clone()) } else { Demand::Chain(roots.clone()) }
+impl ServerVerification {
+    fn of(roots: &Arc<RootCertStore>, name: bool) -> ServerVerification {
+        if name { ServerVerification::Name(roots.clone()) } else { ServerVerification::Chain(roots.clone()) }
     }
 }
 
 /// Builds a client configuration for dialing servers.
-fn dialer(block: &TlsProtocol, demand: Demand, identity: Option<Identity>) -> Result<Arc<ClientConfig>, String> {
-    let verify_name = matches!(demand, Demand::Name(_));
+fn dialer(
+    block: &TlsProtocol,
+    verification: ServerVerification,
+    identity: Option<Identity>,
+) -> Result<Arc<ClientConfig>, String> {
+    let verify_name = matches!(verification, ServerVerification::Name(_));
     let builder = ClientConfig::builder_with_provider(provider_with(&block.tls_cipher_suites))
         .with_protocol_versions(versions(block.tls_min_version))
-        .map_err(|error| text::error_text(&error, ""))?;
-    let builder = match demand {
-        Demand::Name(roots) => builder.with_root_certificates(roots),
-        Demand::Chain(roots) => builder.dangerous().with_custom_certificate_verifier(Lenient::chain(roots)),
-        Demand::Nothing => builder.dangerous().with_custom_certificate_verifier(Lenient::anything()),
+        .map_err(|error| go_errors::error_message(&error, ""))?;
+    let builder = match verification {
+        ServerVerification::Name(roots) => builder.with_root_certificates(roots),
+        ServerVerification::Chain(roots) => {
+            builder.dangerous().with_custom_certificate_verifier(LenientVerifier::chain(roots))
+        }
+        ServerVerification::Skip => builder.dangerous().with_custom_certificate_verifier(LenientVerifier::accept_any()),
     };
     let mut config = match identity {
         Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),

@@ -32,7 +32,7 @@ pub struct TlsProtocol {
 
 impl TlsProtocol {
     /// Returns whether a CA is configured.
-    pub fn has_authority(&self) -> bool {
+    pub fn has_ca(&self) -> bool {
         !self.ca_file.is_empty() || !self.ca_path.is_empty()
     }
 }
@@ -131,8 +131,8 @@ static SINCE_1_3: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
 static SINCE_1_2: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13, &rustls::version::TLS12];
 
 /// Returns the supported versions from `min_version` up.
-pub(super) fn versions(least: MinVersion) -> &'static [&'static SupportedProtocolVersion] {
-    match least {
+pub(super) fn versions(min_version: MinVersion) -> &'static [&'static SupportedProtocolVersion] {
+    match min_version {
         MinVersion::Tls12 => SINCE_1_2,
         MinVersion::Tls13 => SINCE_1_3,
     }
@@ -149,12 +149,12 @@ pub fn versions_between(
     oldest: &str,
     newest: &str,
 ) -> Result<&'static [&'static SupportedProtocolVersion], &'static str> {
-    let least = MinVersion::parse(oldest).unwrap_or_default();
-    match (least, newest) {
+    let min_version = MinVersion::parse(oldest).unwrap_or_default();
+    match (min_version, newest) {
         (_, "TLSv1_0" | "TLSv1_1") => Err("TLS versions before 1.2 are not supported"),
         (MinVersion::Tls12, "TLSv1_2") => Ok(ONLY_1_2),
         (MinVersion::Tls13, "TLSv1_2") => Err("the minimum TLS version is greater than the maximum"),
-        _ => Ok(versions(least)),
+        _ => Ok(versions(min_version)),
     }
 }
 
@@ -166,10 +166,12 @@ pub fn provider_with(suites: &[String]) -> Arc<CryptoProvider> {
     }
     let mut chosen = provider().as_ref().clone();
     let all = std::mem::take(&mut chosen.cipher_suites);
-    let is_new = |suite: &rustls::SupportedCipherSuite| suite.version().version == ProtocolVersion::TLSv1_3;
-    chosen.cipher_suites = all.iter().copied().filter(is_new).collect();
-    let wanted = suites.iter().filter_map(|name| suite(name).flatten());
-    chosen.cipher_suites.extend(wanted.filter_map(|wanted| all.iter().copied().find(|known| known.suite() == wanted)));
+    let is_tls13 = |suite: &rustls::SupportedCipherSuite| suite.version().version == ProtocolVersion::TLSv1_3;
+    chosen.cipher_suites = all.iter().copied().filter(is_tls13).collect();
+    let requested = suites.iter().filter_map(|name| suite(name).flatten());
+    chosen
+        .cipher_suites
+        .extend(requested.filter_map(|requested| all.iter().copied().find(|known| known.suite() == requested)));
     Arc::new(chosen)
 }
 
@@ -178,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chosen_suites_keep_their_order_and_those_of_1_3_stay() {
+    fn tls12_suites_are_filtered_and_tls13_suites_remain() {
         let names = ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA"].map(str::to_owned);
         let chosen = provider_with(&names);
         let suites: Vec<_> = chosen.cipher_suites.iter().map(rustls::SupportedCipherSuite::suite).collect();
@@ -187,24 +189,27 @@ mod tests {
     }
 
     #[test]
-    fn versions_have_two_bounds() {
-        let spoken = |oldest, newest| versions_between(oldest, newest).map(<[_]>::len).ok();
+    fn version_range_respects_both_bounds() {
+        let supported = |oldest, newest| versions_between(oldest, newest).map(<[_]>::len).ok();
         assert_eq!(
-            (spoken("", ""), spoken("TLSv1_0", "TLSv1_3"), spoken("TLSv1_3", "TLS_AUTO")),
+            (supported("", ""), supported("TLSv1_0", "TLSv1_3"), supported("TLSv1_3", "TLS_AUTO")),
             (Some(2), Some(2), Some(1))
         );
-        assert_eq!((spoken("", "TLSv1_2"), spoken("TLSv1_3", "TLSv1_2"), spoken("", "TLSv1_1")), (Some(1), None, None));
+        assert_eq!(
+            (supported("", "TLSv1_2"), supported("TLSv1_3", "TLSv1_2"), supported("", "TLSv1_1")),
+            (Some(1), None, None)
+        );
     }
 
     #[test]
-    fn every_spoken_suite_of_the_table_is_there() {
+    fn every_supported_suite_is_available() {
         let names: Vec<String> = SUITES.iter().map(|(name, _)| (*name).to_owned()).collect();
-        let spoken = SUITES.iter().filter(|(_, suite)| suite.is_some()).count();
-        assert_eq!(provider_with(&names).cipher_suites.len(), spoken + 3);
+        let supported = SUITES.iter().filter(|(_, suite)| suite.is_some()).count();
+        assert_eq!(provider_with(&names).cipher_suites.len(), supported + 3);
     }
 
     #[test]
-    fn names_of_servers_have_no_final_dot() {
+    fn server_names_have_no_trailing_dot() {
         let settings = Settings { domain: "consul.".into(), ..Settings::default() };
         assert_eq!(settings.server_name("dc1"), "server.dc1.consul");
     }

@@ -1,7 +1,7 @@
 //! Certificate verification: relaxed verifiers for servers, and role checks for client
 //! certificates.
 
-use super::text;
+use super::go_errors;
 use super::{Certificate, provider};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -13,34 +13,34 @@ use std::sync::Arc;
 
 /// How much of a server's certificate is verified. Handshake signatures are always verified.
 #[derive(Debug)]
-enum Demand {
+enum Verification {
     /// Accept any certificate.
-    Nothing,
+    Skip,
     /// Verify the chain against these roots, but not the host name.
     Chain(Arc<RootCertStore>),
 }
 
 /// A server certificate verifier that skips the host name check, or all checks.
 #[derive(Debug)]
-pub struct Lenient {
-    demand: Demand,
+pub struct LenientVerifier {
+    verification: Verification,
     provider: Arc<CryptoProvider>,
 }
 
-impl Lenient {
+impl LenientVerifier {
     /// Accepts any certificate, for `tls_skip_verify` and `CONSUL_HTTP_SSL_VERIFY=false`.
-    pub fn anything() -> Arc<Lenient> {
-        Arc::new(Lenient { demand: Demand::Nothing, provider: provider() })
+    pub fn accept_any() -> Arc<LenientVerifier> {
+        Arc::new(LenientVerifier { verification: Verification::Skip, provider: provider() })
     }
 
     /// Verifies the chain but not the host name, for `verify_outgoing` without
     /// `verify_server_hostname`.
-    pub fn chain(roots: Arc<RootCertStore>) -> Arc<Lenient> {
-        Arc::new(Lenient { demand: Demand::Chain(roots), provider: provider() })
+    pub fn chain(roots: Arc<RootCertStore>) -> Arc<LenientVerifier> {
+        Arc::new(LenientVerifier { verification: Verification::Chain(roots), provider: provider() })
     }
 }
 
-impl ServerCertVerifier for Lenient {
+impl ServerCertVerifier for LenientVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -49,7 +49,7 @@ impl ServerCertVerifier for Lenient {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Demand::Chain(roots) = &self.demand {
+        if let Verification::Chain(roots) = &self.verification {
             let cert = ParsedCertificate::try_from(end_entity)?;
             let algorithms = self.provider.signature_verification_algorithms.all;
             verify_server_cert_signed_by_trust_anchor(&cert, roots, intermediates, now, algorithms)?;
@@ -87,7 +87,7 @@ impl ServerCertVerifier for Lenient {
 ///
 /// # Errors
 /// Returns Go's error message if the chain is empty or invalid.
-pub fn leads_to<'a>(
+pub fn verify_client_chain<'a>(
     chain: &'a [Certificate],
     roots: &Arc<RootCertStore>,
     name: &str,
@@ -97,15 +97,17 @@ pub fn leads_to<'a>(
     };
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build();
     let verifier = verifier.map_err(|error| error.to_string())?;
-    verifier.verify_client_cert(cert, intermediates, UnixTime::now()).map_err(|error| said(error, name))?;
+    verifier
+        .verify_client_cert(cert, intermediates, UnixTime::now())
+        .map_err(|error| format_verify_error(error, name))?;
     Ok(cert)
 }
 
 /// Formats a verification error as Go does. `name` is the peer's expected name.
-fn said(error: Error, name: &str) -> String {
+fn format_verify_error(error: Error, name: &str) -> String {
     match error {
-        Error::InvalidCertificate(reason) => text::certificate_text(&reason, name),
-        other => text::error_text(&other, name),
+        Error::InvalidCertificate(reason) => go_errors::certificate_message(&reason, name),
+        other => go_errors::error_message(&other, name),
     }
 }
 
@@ -114,23 +116,24 @@ fn said(error: Error, name: &str) -> String {
 ///
 /// # Errors
 /// Returns Go's error message if the chain is invalid or the name does not match.
-pub fn proves_role(chain: &[Certificate], roots: &Arc<RootCertStore>, name: &str) -> Result<(), String> {
-    let said = |error: Error| said(error, name);
-    let cert = leads_to(chain, roots, name)?;
+pub fn verify_role(chain: &[Certificate], roots: &Arc<RootCertStore>, name: &str) -> Result<(), String> {
+    let format_error = |error: Error| format_verify_error(error, name);
+    let cert = verify_client_chain(chain, roots, name)?;
     let expected = ServerName::try_from(name.to_owned()).map_err(|_| format!("x509: invalid name {name:?}"))?;
-    let cert = ParsedCertificate::try_from(cert).map_err(said)?;
-    verify_server_name(&cert, &expected).map_err(said)
+    let cert = ParsedCertificate::try_from(cert).map_err(format_error)?;
+    verify_server_name(&cert, &expected).map_err(format_error)
 }
 
 /// Verifies that a server certificate is signed by one of `roots` and is valid for `name`.
 ///
 /// # Errors
 /// Returns Go's error message if the certificate is invalid or the name does not match.
-pub fn serves_as(cert: &Certificate, roots: &RootCertStore, name: &str) -> Result<(), String> {
-    let said = |error: Error| said(error, name);
-    let parsed = ParsedCertificate::try_from(cert).map_err(said)?;
+pub fn verify_server_cert(cert: &Certificate, roots: &RootCertStore, name: &str) -> Result<(), String> {
+    let format_error = |error: Error| format_verify_error(error, name);
+    let parsed = ParsedCertificate::try_from(cert).map_err(format_error)?;
     let algorithms = provider().signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&parsed, roots, &[], UnixTime::now(), algorithms).map_err(said)?;
+    verify_server_cert_signed_by_trust_anchor(&parsed, roots, &[], UnixTime::now(), algorithms)
+        .map_err(format_error)?;
     let expected = ServerName::try_from(name.to_owned()).map_err(|_| format!("x509: invalid name {name:?}"))?;
-    verify_server_name(&parsed, &expected).map_err(said)
+    verify_server_name(&parsed, &expected).map_err(format_error)
 }

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_address_has_its_own_places_and_gets_them_back() {
+    fn slots_are_counted_per_address_and_released_on_drop() {
         let slots = AddressSlots::default();
         let [one, two] = ["127.0.0.1", "127.0.0.2"].map(|text| text.parse().expect("an address"));
         let first = slots.take(one, 1);

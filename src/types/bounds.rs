@@ -55,7 +55,7 @@ pub const NOT_STORED: &str = "Request cannot be stored: ";
 /// Returns a 400 error with the reason.
 pub fn check_row<T: Serialize>(row: &T) -> Result<()> {
     let bounds = Bounds { depth: STORED_DEPTH - 16, bytes: ROW_BYTES };
-    let encoded = super::msgpack::to_end_within(bounds, &mut Vec::new(), row);
+    let encoded = super::msgpack::append_within(bounds, &mut Vec::new(), row);
     encoded.map_err(|error| Error::bad_request(format!("{NOT_STORED}{}", error.0)))
 }
 

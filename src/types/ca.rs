@@ -257,7 +257,7 @@ mod tests {
     use crate::msgpack;
 
     #[test]
-    fn private_keys_are_carried_and_not_shown() {
+    fn private_keys_are_serialized_but_hidden_from_debug() {
         let state = CaProviderState { private_key: "a secret".into(), ..CaProviderState::default() };
         let config = BTreeMap::from([("PrivateKey".to_owned(), "a secret".into())]);
         let config = CaConfiguration { config: Some(config), ..CaConfiguration::default() };

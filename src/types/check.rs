@@ -2,9 +2,9 @@
 
 use super::duration::nanos;
 use super::value::{is_zero, map_is_empty};
-use super::{GoDuration, Index, Rare, Timestamp};
-use crate::rare::absent;
+use super::{GoDuration, Index, SparseBox, Timestamp};
 use crate::secret::hidden;
+use crate::sparse_box::absent;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -89,7 +89,7 @@ pub struct HealthCheck {
     /// Port on which a proxy exposes the check.
     pub exposed_port: i64,
     /// Definition as registered in the catalog; empty for agent checks.
-    pub definition: Rare<CheckDefinition>,
+    pub definition: SparseBox<CheckDefinition>,
     /// Peer name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer_name: String,
@@ -311,17 +311,17 @@ impl CheckType {
     /// Merges a registration's `Check` and `Checks`. An empty `Check` is dropped, because some
     /// clients always send one.
     pub fn all_of(single: Option<CheckType>, others: Vec<CheckType>) -> Vec<CheckType> {
-        single.filter(|check| !check.says_nothing()).into_iter().chain(others).collect()
+        single.filter(|check| !check.is_empty()).into_iter().chain(others).collect()
     }
 
-    fn says_nothing(&self) -> bool {
-        let said = CheckType {
+    fn is_empty(&self) -> bool {
+        let normalized = CheckType {
             script_args: self.script_args.clone().filter(|args| !args.is_empty()),
             // This field defaults to true when omitted.
             h2ping_use_tls: false,
             ..self.clone()
         };
-        said == CheckType::default()
+        normalized == CheckType::default()
     }
 }
 

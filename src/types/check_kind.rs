@@ -120,8 +120,8 @@ mod tests {
     }
 
     #[test]
-    fn definitions_are_refused_in_order() {
-        for (text, wanted) in [
+    fn validation_reports_the_first_broken_rule() {
+        for (text, expected) in [
             (serde_json::json!({"HTTP": "http://x", "Interval": "1s"}), None),
             (serde_json::json!({"TTL": "1s"}), None),
             (serde_json::json!({"AliasService": "web"}), None),
@@ -146,7 +146,7 @@ mod tests {
                 Some("FailuresBeforeWarning can't be higher than FailuresBeforeCritical"),
             ),
         ] {
-            assert_eq!(validate(&def(text.clone())).err().as_deref(), wanted, "{text}");
+            assert_eq!(validate(&def(text.clone())).err().as_deref(), expected, "{text}");
         }
     }
 

@@ -2,7 +2,7 @@
 //! (`spec/rpc.md` 10).
 
 use super::operator::ServerHealth;
-use super::requests::{Request, answers, reads};
+use super::requests::{Request, read_replies, reads};
 use super::{Blob, Index, QueryMeta, QueryOptions, StringMap};
 use crate::secret::hidden;
 use serde::{Deserialize, Serialize};
@@ -241,4 +241,4 @@ pub struct KeyringResponses {
     pub meta: QueryMeta,
 }
 
-answers!(KeyringResponses);
+read_replies!(KeyringResponses);

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_text_gets_gos_words() {
+    fn parse_errors_match_go() {
         let cases = [
             ("bogus", "time: invalid duration \"bogus\""),
             ("10", "time: missing unit in duration \"10\""),

@@ -35,7 +35,7 @@ pub enum ErrorKind {
     /// No such datacenter.
     UnknownDatacenter,
     /// No server of the datacenter can be reached.
-    DatacenterAway,
+    DatacenterUnreachable,
     /// The requested object does not exist.
     NotFound,
     /// The request is invalid.
@@ -51,7 +51,7 @@ const PERMISSION_DENIED: &str = "Permission denied";
 const ACL_NOT_FOUND: &str = "ACL not found";
 const ACL_DISABLED: &str = "ACL support disabled";
 const UNKNOWN_DATACENTER: &str = "No path to datacenter";
-const DATACENTER_AWAY: &str = "Remote DC has no server currently reachable";
+const DATACENTER_UNREACHABLE: &str = "Remote DC has no server currently reachable";
 const QUERY_NOT_FOUND: &str = "Query not found";
 const INTENTION_NOT_FOUND: &str = "Intention not found";
 const SERVER_BUSY: &str = "rate limit exceeded, try again later or against a different server";
@@ -60,7 +60,7 @@ const LEADER_BUSY: &str = "rate limit exceeded for operation that can only be pe
 const SIGNING_BUSY: &str = "Rate limit reached, try again later";
 
 /// Messages that are matched exactly.
-const WHOLE: [(&str, ErrorKind); 20] = [
+const EXACT_MESSAGES: [(&str, ErrorKind); 20] = [
     (NO_LEADER, ErrorKind::NoLeader),
     ("please resubmit call for rechunking", ErrorKind::Resubmit),
     (SERVER_BUSY, ErrorKind::ServerBusy),
@@ -81,13 +81,13 @@ const WHOLE: [(&str, ErrorKind); 20] = [
     ),
     (ACL_DISABLED, ErrorKind::AclDisabled),
     (UNKNOWN_DATACENTER, ErrorKind::UnknownDatacenter),
-    (DATACENTER_AWAY, ErrorKind::DatacenterAway),
+    (DATACENTER_UNREACHABLE, ErrorKind::DatacenterUnreachable),
     (QUERY_NOT_FOUND, ErrorKind::NotFound),
     (INTENTION_NOT_FOUND, ErrorKind::NotFound),
 ];
 
 /// Messages that are matched by prefix.
-const BEGINNINGS: [(&str, ErrorKind); 12] = [
+const MESSAGE_PREFIXES: [(&str, ErrorKind); 12] = [
     (PERMISSION_DENIED, ErrorKind::PermissionDenied),
     ("ACL not found: ", ErrorKind::AclNotFound),
     ("Unknown service", ErrorKind::NotFound),
@@ -103,38 +103,38 @@ const BEGINNINGS: [(&str, ErrorKind); 12] = [
 ];
 
 /// Prefixes that servers add to an error from another server or from Raft.
-const WRAPPINGS: [&str; 4] =
+const WRAPPER_PREFIXES: [&str; 4] =
     ["rpc error making call: ", "raft apply failed: ", "apply failed: ", "Prepared Query lookup failed: "];
 
 /// Strips the prefixes that servers have added to a message.
-fn unwrapped(mut text: &str) -> &str {
+fn strip_wrappers(mut message: &str) -> &str {
     loop {
-        let applied = || text.strip_prefix("Failed to apply ")?.split_once(" request: ").map(|(_, rest)| rest);
-        match WRAPPINGS.iter().find_map(|words| text.strip_prefix(words)).or_else(applied) {
-            Some(rest) => text = rest,
-            None => return text,
+        let applied = || message.strip_prefix("Failed to apply ")?.split_once(" request: ").map(|(_, rest)| rest);
+        match WRAPPER_PREFIXES.iter().find_map(|pattern| message.strip_prefix(pattern)).or_else(applied) {
+            Some(rest) => message = rest,
+            None => return message,
         }
     }
 }
 
 impl ErrorKind {
     /// Classifies an error message received from another server.
-    pub fn of_text(text: &str) -> Option<ErrorKind> {
-        let text = unwrapped(text);
-        let whole = WHOLE.iter().find(|(words, _)| text == *words);
-        let found = whole.or_else(|| BEGINNINGS.iter().find(|(words, _)| text.starts_with(words)));
+    pub fn from_message(message: &str) -> Option<ErrorKind> {
+        let message = strip_wrappers(message);
+        let exact = EXACT_MESSAGES.iter().find(|(pattern, _)| message == *pattern);
+        let found = exact.or_else(|| MESSAGE_PREFIXES.iter().find(|(pattern, _)| message.starts_with(pattern)));
         found.map(|(_, kind)| *kind)
     }
 
     /// Returns whether a server may retry: the error is transient and proves that nothing was
     /// applied.
-    pub fn passes(self) -> bool {
+    pub fn is_retryable(self) -> bool {
         matches!(self, ErrorKind::NoLeader | ErrorKind::Resubmit | ErrorKind::LeaderBusy)
     }
 
     /// Returns whether a client agent may retry on another server: nothing was applied, and the
     /// error is specific to the server that returned it.
-    pub fn passes_elsewhere(self) -> bool {
+    pub fn is_retryable_elsewhere(self) -> bool {
         matches!(self, ErrorKind::NoLeader | ErrorKind::Resubmit | ErrorKind::ServerBusy)
     }
 
@@ -148,7 +148,7 @@ impl ErrorKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     /// The message shown to users.
-    pub text: String,
+    pub message: String,
     /// The category, or `None` if callers need not distinguish this error.
     pub kind: Option<ErrorKind>,
     /// HTTP status that the error carries explicitly, if any (`spec/http-api.md` 1.3).
@@ -157,39 +157,39 @@ pub struct Error {
 
 impl Error {
     /// Creates an error without a kind (500 over HTTP).
-    pub fn new(text: impl Into<String>) -> Self {
-        Error { text: text.into(), kind: None, status: None }
+    pub fn new(message: impl Into<String>) -> Self {
+        Error { message: message.into(), kind: None, status: None }
     }
 
     /// Creates an error of a kind.
-    pub fn of(kind: ErrorKind, text: impl Into<String>) -> Self {
-        Error { text: text.into(), kind: Some(kind), status: None }
+    pub fn of(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Error { message: message.into(), kind: Some(kind), status: None }
     }
 
     /// Creates an error from another server's message and classifies it.
-    pub fn from_text(text: impl Into<String>) -> Self {
-        let text = text.into();
-        Error { kind: ErrorKind::of_text(&text), text, status: None }
+    pub fn from_message(message: impl Into<String>) -> Self {
+        let message = message.into();
+        Error { kind: ErrorKind::from_message(&message), message, status: None }
     }
 
     /// Creates an error with an explicit HTTP status.
-    pub fn with_status(status: u16, text: impl Into<String>) -> Self {
-        Error { text: text.into(), kind: None, status: Some(status) }
+    pub fn with_status(status: u16, message: impl Into<String>) -> Self {
+        Error { message: message.into(), kind: None, status: Some(status) }
     }
 
     /// Creates a 400 Bad Request error.
-    pub fn bad_request(text: impl Into<String>) -> Self {
-        Error { kind: Some(ErrorKind::BadRequest), ..Self::with_status(400, text) }
+    pub fn bad_request(message: impl Into<String>) -> Self {
+        Error { kind: Some(ErrorKind::BadRequest), ..Self::with_status(400, message) }
     }
 
     /// Creates a 404 Not Found error.
-    pub fn not_found(text: impl Into<String>) -> Self {
-        Error { kind: Some(ErrorKind::NotFound), ..Self::with_status(404, text) }
+    pub fn not_found(message: impl Into<String>) -> Self {
+        Error { kind: Some(ErrorKind::NotFound), ..Self::with_status(404, message) }
     }
 
     /// Prepends `prefix` to the message.
     pub fn prefixed(mut self, prefix: &str) -> Self {
-        self.text.insert_str(0, prefix);
+        self.message.insert_str(0, prefix);
         self
     }
 
@@ -214,9 +214,9 @@ impl Error {
     }
 
     /// Returns a permission error. `reason` is appended unless it is empty.
-    pub fn denied(why: &str) -> Self {
-        let colon = if why.is_empty() { "" } else { ": " };
-        Self::of(ErrorKind::PermissionDenied, format!("{PERMISSION_DENIED}{colon}{why}"))
+    pub fn denied(reason: &str) -> Self {
+        let colon = if reason.is_empty() { "" } else { ": " };
+        Self::of(ErrorKind::PermissionDenied, format!("{PERMISSION_DENIED}{colon}{reason}"))
     }
 
     /// Returns the error for a secret that matches no token.
@@ -241,8 +241,8 @@ impl Error {
     }
 
     /// Returns the error for a datacenter with no reachable server.
-    pub fn datacenter_away() -> Self {
-        Self::of(ErrorKind::DatacenterAway, DATACENTER_AWAY)
+    pub fn datacenter_unreachable() -> Self {
+        Self::of(ErrorKind::DatacenterUnreachable, DATACENTER_UNREACHABLE)
     }
 
     /// Returns the error for a missing prepared query.
@@ -266,28 +266,28 @@ impl Error {
     }
 
     /// Returns the original message, without the prefixes that forwarding servers added.
-    pub fn first_words(&self) -> &str {
-        unwrapped(&self.text)
+    pub fn root_message(&self) -> &str {
+        strip_wrappers(&self.message)
     }
 }
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        f.write_str(&self.message)
     }
 }
 
 impl std::error::Error for Error {}
 
 impl From<String> for Error {
-    fn from(text: String) -> Self {
-        Error::new(text)
+    fn from(message: String) -> Self {
+        Error::new(message)
     }
 }
 
 impl From<&str> for Error {
-    fn from(text: &str) -> Self {
-        Error::new(text)
+    fn from(message: &str) -> Self {
+        Error::new(message)
     }
 }
 
@@ -299,12 +299,12 @@ impl From<std::io::Error> for Error {
 
 /// Formats an OS error as Go does: lowercase and without the error number, as in `address already
 /// in use`.
-pub fn os_text(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split(" (os error").next().unwrap_or_default();
-    let mut letters = text.chars();
-    match letters.next() {
-        Some(first) => first.to_lowercase().chain(letters).collect(),
+pub fn os_message(error: &std::io::Error) -> String {
+    let message = error.to_string();
+    let message = message.split(" (os error").next().unwrap_or_default();
+    let mut chars = message.chars();
+    match chars.next() {
+        Some(first) => first.to_lowercase().chain(chars).collect(),
         None => String::new(),
     }
 }
@@ -314,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_servers_tell_has_the_kind_that_it_had_there() {
+    fn kind_is_recovered_from_a_forwarded_message() {
         let errors = [
             Error::no_leader(),
             Error::server_busy(),
@@ -326,7 +326,7 @@ mod tests {
             Error::acl_not_found("role does not exist"),
             Error::acl_disabled(),
             Error::unknown_datacenter(),
-            Error::datacenter_away(),
+            Error::datacenter_unreachable(),
             Error::query_not_found(),
         ];
         for error in errors {
@@ -339,23 +339,23 @@ mod tests {
                 "Failed to apply token write request: ",
             ] {
                 let error = error.clone().prefixed(prefix);
-                assert_eq!(Error::from_text(error.text.clone()), error);
+                assert_eq!(Error::from_message(error.message.clone()), error);
             }
         }
     }
 
     #[test]
-    fn what_users_write_decides_nothing() {
-        let words = WHOLE.iter().chain(&BEGINNINGS).map(|(words, _)| *words);
-        for words in words.chain(WRAPPINGS) {
-            for text in [
-                format!("invalid session {words:?}"),
-                format!("rpc error making call: raft apply failed: invalid session {words:?}"),
-                format!("rpc error making call: No such ACL auth method with name \"x: {words}"),
+    fn user_input_in_a_message_does_not_affect_the_kind() {
+        let pattern = EXACT_MESSAGES.iter().chain(&MESSAGE_PREFIXES).map(|(pattern, _)| *pattern);
+        for pattern in pattern.chain(WRAPPER_PREFIXES) {
+            for message in [
+                format!("invalid session {pattern:?}"),
+                format!("rpc error making call: raft apply failed: invalid session {pattern:?}"),
+                format!("rpc error making call: No such ACL auth method with name \"x: {pattern}"),
             ] {
-                assert_eq!(ErrorKind::of_text(&text), None, "{text}");
+                assert_eq!(ErrorKind::from_message(&message), None, "{message}");
             }
         }
-        assert_eq!(ErrorKind::of_text("No cluster leader, says a user"), None);
+        assert_eq!(ErrorKind::from_message("No cluster leader, says a user"), None);
     }
 }

@@ -33,7 +33,7 @@ pub struct FederationState {
 
 impl FederationState {
     /// Returns whether the state lists the same gateways, ignoring check output.
-    pub fn says(&self, gateways: &[CheckServiceNode]) -> bool {
+    pub fn has_same_gateways(&self, gateways: &[CheckServiceNode]) -> bool {
         let same = |(ours, theirs): (&CheckServiceNode, &CheckServiceNode)| {
             same_node(&ours.node, &theirs.node)
                 && same_service(&ours.service, &theirs.service)
@@ -44,7 +44,7 @@ impl FederationState {
     }
 
     /// Iterates over the WAN federation gateways that have no critical check.
-    pub fn ways(&self) -> impl Iterator<Item = &CheckServiceNode> {
+    pub fn usable_gateways(&self) -> impl Iterator<Item = &CheckServiceNode> {
         self.mesh_gateways.iter().filter(|gateway| {
             exposes_servers(&gateway.service)
                 && gateway.checks.iter().all(|check| check.status != CheckStatus::Critical.as_str())
@@ -137,16 +137,16 @@ mod tests {
     }
 
     #[test]
-    fn servers_are_reached_through_gateways_that_say_so_and_are_up() {
+    fn usable_gateways_are_marked_for_federation_and_not_critical() {
         use CheckStatus::{Critical, Passing, Warning};
         let gateways =
             vec![gateway("1", Passing), gateway("1", Critical), gateway("0", Passing), gateway("1", Warning)];
         let state = FederationState { mesh_gateways: gateways.clone(), ..FederationState::default() };
-        let ways: Vec<_> = state.ways().map(|gateway| &*gateway.checks[0].status).collect();
-        assert_eq!(ways, ["passing", "warning"]);
-        assert!(state.says(&gateways) && !state.says(&gateways[1..]));
+        let statuses: Vec<_> = state.usable_gateways().map(|gateway| &*gateway.checks[0].status).collect();
+        assert_eq!(statuses, ["passing", "warning"]);
+        assert!(state.has_same_gateways(&gateways) && !state.has_same_gateways(&gateways[1..]));
         let mut other = gateways;
         other[0] = gateway("1", Warning);
-        assert!(!state.says(&other));
+        assert!(!state.has_same_gateways(&other));
     }
 }

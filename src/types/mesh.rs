@@ -87,7 +87,7 @@ pub struct ServiceId {
 
 impl ServiceConfigRequest {
     /// Returns the upstreams from all three versions of the field.
-    pub fn used(&self) -> Vec<PeeredServiceName> {
+    pub fn all_upstreams(&self) -> Vec<PeeredServiceName> {
         let older = self.upstream_ids.iter().map(|service| &service.id).chain(&self.upstreams);
         let older = older.map(|name| PeeredServiceName::local(name));
         self.upstream_service_names.iter().cloned().chain(older).collect()
@@ -109,7 +109,7 @@ pub struct IntentionQueryMatch {
 
 impl IntentionQueryMatch {
     /// Builds a match for `names` on one side, `source` or `destination`.
-    pub fn about(side: &str, names: impl IntoIterator<Item = String>) -> Self {
+    pub fn new(side: &str, names: impl IntoIterator<Item = String>) -> Self {
         // Consul servers before 1.9 require the default namespace to be explicit.
         let namespace = || "default".to_owned();
         let entry = |name| IntentionMatchEntry { name, namespace: namespace(), ..IntentionMatchEntry::default() };

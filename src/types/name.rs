@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_makes_no_difference_and_beginnings_stay_beginnings() {
+    fn folding_ignores_case_and_preserves_prefixes() {
         assert!(is_same("Web-1", "wEB-1") && is_same("\u{c4}", "\u{e4}") && !is_same("web", "web-1"));
         // Greek sigma has a different lowercase form at the end of a word.
         assert!(folded("\u{391}\u{3a3}\u{391}").starts_with(&*folded("\u{391}\u{3a3}")));

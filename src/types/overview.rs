@@ -122,9 +122,9 @@ pub struct Problem {
     /// Number of failing checks in the group.
     pub count: usize,
     /// A sample of the failing checks, newest first.
-    pub places: Vec<Place>,
+    pub places: Vec<FailingCheck>,
     /// The affected services, starting with those that have no healthy instance left.
-    pub affects: Vec<Affected>,
+    pub affects: Vec<AffectedService>,
     /// Number of affected services omitted from the list.
     #[serde(skip_serializing_if = "is_zero")]
     pub more_affected: usize,
@@ -133,7 +133,7 @@ pub struct Problem {
 /// One failing check of a [`Problem`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Place {
+pub struct FailingCheck {
     /// The node.
     pub node: String,
     /// Id of the check.
@@ -152,7 +152,7 @@ pub struct Place {
 /// The impact of a problem on a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Affected {
+pub struct AffectedService {
     /// The service.
     pub service: String,
     /// Number of instances that have the problem.
@@ -185,13 +185,13 @@ pub struct ServiceHealth {
     pub since: Timestamp,
     /// Why instances are in maintenance.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub reasons: Vec<Reason>,
+    pub reasons: Vec<MaintenanceReason>,
 }
 
 /// The reason for a maintenance mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Reason {
+pub struct MaintenanceReason {
     /// The node.
     pub node: String,
     /// The reason that the operator gave.

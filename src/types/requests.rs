@@ -83,7 +83,7 @@ pub use writes;
 
 /// Implements `ReadReply` for types with a `meta` field.
 #[macro_export]
-macro_rules! answers {
+macro_rules! read_replies {
     ($($name:ident)*) => {$(
         impl $crate::requests::ReadReply for $name {
             fn meta(&self) -> &$crate::QueryMeta { &self.meta }
@@ -91,7 +91,7 @@ macro_rules! answers {
         }
     )*};
 }
-pub use answers;
+pub use read_replies;
 
 macro_rules! read_requests {
     ($($(#[$doc:meta])* $name:ident { $($(#[$fdoc:meta])* $field:ident : $ty:ty),* $(,)? })*) => {$(
@@ -231,27 +231,27 @@ read_requests! {
 pub(super) use read_requests;
 
 /// Maximum length of a key search string, in bytes.
-const SEARCH_BYTES: usize = 256;
+const MAX_SEARCH_BYTES: usize = 256;
 /// Maximum number of search terms.
-const SEARCH_WORDS: usize = 8;
+const MAX_SEARCH_TERMS: usize = 8;
 
 impl KeySearchRequest {
     /// Returns the lowercased terms that a name must contain.
     ///
     /// # Errors
     /// Returns a 400 error if the search string is empty, too long or has too many terms.
-    pub fn words(&self) -> Result<Vec<String>> {
-        if self.contains.len() > SEARCH_BYTES {
-            return Err(Error::bad_request(format!("Invalid contains: longer than {SEARCH_BYTES} bytes")));
+    pub fn terms(&self) -> Result<Vec<String>> {
+        if self.contains.len() > MAX_SEARCH_BYTES {
+            return Err(Error::bad_request(format!("Invalid contains: longer than {MAX_SEARCH_BYTES} bytes")));
         }
-        let words: Vec<String> = folded(&self.contains).split_whitespace().map(str::to_owned).collect();
-        if words.is_empty() {
+        let terms: Vec<String> = folded(&self.contains).split_whitespace().map(str::to_owned).collect();
+        if terms.is_empty() {
             return Err(Error::bad_request("Invalid contains: the search string is empty"));
         }
-        if words.len() > SEARCH_WORDS {
-            return Err(Error::bad_request(format!("Invalid contains: more than {SEARCH_WORDS} words")));
+        if terms.len() > MAX_SEARCH_TERMS {
+            return Err(Error::bad_request(format!("Invalid contains: more than {MAX_SEARCH_TERMS} words")));
         }
-        Ok(words)
+        Ok(terms)
     }
 }
 
@@ -293,7 +293,7 @@ macro_rules! replies {
             #[serde(flatten)]
             pub meta: $crate::QueryMeta,
         }
-        $crate::requests::answers!($name);
+        $crate::requests::read_replies!($name);
     )*};
 }
 pub use replies;
@@ -507,6 +507,6 @@ impl Request for super::txn::TxnReadRequest {
 }
 
 /// Returns an index as the HTTP API reports it: at least 1.
-pub fn shown_index(index: Index) -> Index {
+pub fn reported_index(index: Index) -> Index {
     index.max(1)
 }

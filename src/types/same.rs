@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_counts_is_all_but_indexes_and_what_is_shown_alone() {
+    fn only_indexes_and_display_fields_are_ignored() {
         assert_eq!(ignored(&Node::default(), same_node), ["CreateIndex", "ModifyIndex"]);
         let service = NodeService { tags: Some(Vec::new()), ..NodeService::default() };
         assert_eq!(ignored(&service, same_service), ["CreateIndex", "ModifyIndex"]);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_is_empty_and_nothing_is_critical() {
+    fn absent_equals_empty_and_empty_status_equals_critical() {
         let bare = NodeService::default();
         let spelled = NodeService {
             tags: Some(Vec::new()),

@@ -1,8 +1,8 @@
 //! Service instances in their three shapes: as stored, joined with the node, and joined with checks.
 
 use super::value::{is_zero, map_is_empty};
-use super::{HealthCheck, Index, Locality, Node, Rare, StringMap};
-use crate::rare::absent;
+use super::{HealthCheck, Index, Locality, Node, SparseBox, StringMap};
+use crate::sparse_box::absent;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -108,7 +108,7 @@ pub struct NodeService {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub locality: Option<Locality>,
     /// Proxy configuration.
-    pub proxy: Rare<ConnectProxyConfig>,
+    pub proxy: SparseBox<ConnectProxyConfig>,
     /// Mesh settings.
     pub connect: ServiceConnect,
     /// Whether this sidecar was registered through its parent service. Only the agent knows this.
@@ -331,7 +331,7 @@ pub struct ServiceNode {
     /// Tag override.
     pub service_enable_tag_override: bool,
     /// Proxy configuration.
-    pub service_proxy: Rare<ConnectProxyConfig>,
+    pub service_proxy: SparseBox<ConnectProxyConfig>,
     /// Mesh settings.
     pub service_connect: ServiceConnect,
     /// Region and zone.

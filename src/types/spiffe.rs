@@ -65,18 +65,18 @@ impl SpiffeId {
             (host, ["ap", DEFAULT, path @ ..]) => (host, path),
             (host, path) => (host, path),
         };
-        let text = |part: &str| {
+        let decode = |part: &str| {
             let decoded = percent_decode_str(part).decode_utf8().ok()?.into_owned();
             (!decoded.is_empty()).then_some(decoded)
         };
         let (datacenter, subject) = match path {
-            ["ns", DEFAULT, "dc", datacenter, "svc", service] => (datacenter, Subject::Service(text(service)?)),
-            ["agent", "client", "dc", datacenter, "id", node] => (datacenter, Subject::Agent(text(node)?)),
+            ["ns", DEFAULT, "dc", datacenter, "svc", service] => (datacenter, Subject::Service(decode(service)?)),
+            ["agent", "client", "dc", datacenter, "id", node] => (datacenter, Subject::Agent(decode(node)?)),
             ["agent", "server", "dc", datacenter] => (datacenter, Subject::Server),
             ["gateway", "mesh", "dc", datacenter] => (datacenter, Subject::MeshGateway),
             _ => return None,
         };
-        Some(SpiffeId { host: (*host).to_owned(), datacenter: text(datacenter)?, subject })
+        Some(SpiffeId { host: (*host).to_owned(), datacenter: decode(datacenter)?, subject })
     }
 
     /// Formats the ID as a URI.
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn identities_come_back_from_their_uris() {
+    fn ids_round_trip_through_their_uris() {
         for name in ["web-1", "a node", "a/b", "ä"] {
             for subject in [Subject::Agent(name.into()), Subject::Service(name.into())] {
                 let id = id(subject);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn one_service_has_one_uri_but_for_the_case_of_ascii() {
+    fn service_uri_is_unique_up_to_ascii_case() {
         // The last pair uses the Kelvin sign.
         for (name, other) in [("\u{c4}b", "\u{e4}B"), ("a b", "A B"), ("work", "wor\u{212a}")] {
             let uris = [name, other].map(|name| id(Subject::Service(name.into())).uri());
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn other_uris_are_refused() {
+    fn malformed_uris_are_rejected() {
         assert_eq!(SpiffeId::parse("https://a"), Err("SPIFFE ID must have 'spiffe' scheme".into()));
         for uri in [
             "spiffe://a",

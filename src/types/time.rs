@@ -39,7 +39,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String,
     if deserializer.is_human_readable() {
         return String::deserialize(deserializer);
     }
-    deserializer.deserialize_bytes(Instant).map(shortest)
+    deserializer.deserialize_bytes(BinaryTimeVisitor).map(format_rfc3339)
 }
 
 /// Encodes a time in Go's binary form: a version, seconds since the zero time, nanoseconds, and the
@@ -52,9 +52,9 @@ fn bytes_of(time: DateTime<Utc>) -> [u8; 15] {
     bytes
 }
 
-struct Instant;
+struct BinaryTimeVisitor;
 
-impl Visitor<'_> for Instant {
+impl Visitor<'_> for BinaryTimeVisitor {
     type Value = DateTime<Utc>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -78,7 +78,7 @@ impl Visitor<'_> for Instant {
 }
 
 /// Formats as RFC 3339 without trailing zeros in the fraction.
-fn shortest(time: DateTime<Utc>) -> String {
+fn format_rfc3339(time: DateTime<Utc>) -> String {
     let text = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
     let (head, _) = text.split_once('Z').unwrap_or((&text, ""));
     format!("{}Z", head.trim_end_matches('0').trim_end_matches('.'))
@@ -133,8 +133,8 @@ impl Timestamp {
     /// overflow.
     pub fn since(&self, earlier: Timestamp) -> GoDuration {
         let time = self.0 - earlier.0;
-        let most = if time < chrono::Duration::zero() { i64::MIN } else { i64::MAX };
-        GoDuration(time.num_nanoseconds().unwrap_or(most))
+        let saturated = if time < chrono::Duration::zero() { i64::MIN } else { i64::MAX };
+        GoDuration(time.num_nanoseconds().unwrap_or(saturated))
     }
 }
 
@@ -146,7 +146,7 @@ impl Default for Timestamp {
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&shortest(self.0))
+        f.write_str(&format_rfc3339(self.0))
     }
 }
 
@@ -169,7 +169,7 @@ impl FromStr for Timestamp {
 impl Serialize for Timestamp {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match serializer.is_human_readable() {
-            true => serializer.serialize_str(&shortest(self.0)),
+            true => serializer.serialize_str(&format_rfc3339(self.0)),
             false => serializer.serialize_bytes(&bytes_of(self.0)),
         }
     }
@@ -180,7 +180,7 @@ impl<'de> Deserialize<'de> for Timestamp {
         if deserializer.is_human_readable() {
             return String::deserialize(deserializer)?.parse().map_err(de::Error::custom);
         }
-        let time = deserializer.deserialize_bytes(Instant)?;
+        let time = deserializer.deserialize_bytes(BinaryTimeVisitor)?;
         // Accept only times that RFC 3339 can represent.
         let is_usual = (-UNIX..=LAST_UNIX).contains(&time.timestamp());
         is_usual.then_some(Timestamp(time)).ok_or_else(|| de::Error::custom("timestamp out of range"))
@@ -197,7 +197,7 @@ mod tests {
     struct At(#[serde(with = "super")] String);
 
     #[test]
-    fn instants_have_fifteen_bytes() {
+    fn timestamps_encode_as_fifteen_bytes() {
         let cases = [
             ("0001-01-01T00:00:00Z", "af010000000000000000 00000000ffff"),
             ("2026-11-20T22:14:11.160095564Z", "af010000000ee292bd33 098add4cffff"),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn instants_can_be_reckoned_with() {
+    fn timestamps_support_arithmetic_and_round_trip() {
         let at: Timestamp = "2026-11-20T22:14:11.160095564Z".parse().expect("an instant");
         assert_eq!(at.plus(GoDuration::secs(60)).to_string(), "2026-11-20T22:15:11.160095564Z");
         assert_eq!(at.plus(GoDuration::secs(60)).since(at), GoDuration::secs(60));

@@ -260,14 +260,14 @@ mod tests {
     use crate::msgpack;
 
     #[test]
-    fn an_unknown_verb_spoils_its_operation_only() {
+    fn unknown_verb_fails_only_its_own_operation() {
         let text = r#"[{"KV":{"Verb":"foo","DirEnt":{"Key":"k"}}},{"KV":{"Verb":"get","DirEnt":{"Key":"k"}}},
             {"Node":{"Verb":"bar","Node":{"Node":"n"}}}]"#;
         let value: serde_json::Value = serde_json::from_str(text).expect("JSON");
         let wire = msgpack::to_vec(&value).expect("encodes");
         let ops: Vec<TxnOp> = msgpack::from_slice(&wire).expect("decodes");
-        let refusals: Vec<_> = ops.iter().map(|op| op.unknown.as_deref()).collect();
-        assert_eq!(refusals, [Some("unknown KV operation: foo"), None, Some("unknown node operation: bar")]);
+        let errors: Vec<_> = ops.iter().map(|op| op.unknown.as_deref()).collect();
+        assert_eq!(errors, [Some("unknown KV operation: foo"), None, Some("unknown node operation: bar")]);
         assert_eq!(ops[1].kv.as_ref().map(|kv| (kv.verb, kv.dir_ent.key.as_str())), Some((KvOp::Get, "k")));
         let again: Vec<TxnOp> = msgpack::from_slice(&msgpack::to_vec(&ops[1..2]).expect("encodes")).expect("decodes");
         assert_eq!(again, ops[1..2]);

@@ -414,7 +414,7 @@ pub fn meta_error(meta: &BTreeMap<String, String>, reserved_allowed: bool, extra
         return Some(format!("Node metadata cannot contain more than {META_MAX_PAIRS} key/value pairs"));
     }
     meta.iter().find_map(|(key, value)| {
-        let why = if key.is_empty() {
+        let reason = if key.is_empty() {
             "Key cannot be blank".to_owned()
         } else if !key.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-') {
             "Key contains invalid characters".to_owned()
@@ -427,7 +427,7 @@ pub fn meta_error(meta: &BTreeMap<String, String>, reserved_allowed: bool, extra
         } else {
             return None;
         };
-        Some(format!("Couldn't load metadata pair ('{key}', '{value}'): {why}"))
+        Some(format!("Couldn't load metadata pair ('{key}', '{value}'): {reason}"))
     })
 }
 
@@ -491,20 +491,20 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_without_destination_and_port_gets_both_errors_in_one_list() {
+    fn proxy_without_destination_and_port_reports_both_errors() {
         let mut service_row = proxy();
         service_row.port = 0;
         service_row.proxy.destination_service_name.clear();
         let error = service(&mut service_row).expect_err("refused");
         assert_eq!(
-            error.text,
+            error.message,
             "2 errors occurred:\n\t* Proxy.DestinationServiceName must be non-empty for Connect proxy services\n\t* Port or \
              SocketPath must be set for a connect-proxy\n\n"
         );
     }
 
     #[test]
-    fn upstreams_are_refused_in_the_words_of_the_reference() {
+    fn upstream_errors_match_consul() {
         let cases: [(Vec<Upstream>, &str); 6] = [
             (vec![upstream("", 1)], "upstream destination name cannot be empty"),
             (vec![upstream("db", 99999)], "upstream local bind port 99999 is not between 1 and 65535"),
@@ -529,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn proxies_listen_at_ports_that_exist() {
+    fn proxy_port_must_be_in_range() {
         for (port, expected) in
             [(65535, None), (65536, Some("Port 65536 of a connect-proxy is not between 1 and 65535"))]
         {
@@ -560,16 +560,16 @@ mod tests {
 
     #[test]
     fn names_ids_and_addresses_are_required() {
-        let text = |id: &str, name: &str, address: &str| {
+        let error_for = |id: &str, name: &str, address: &str| {
             let mut row =
                 NodeService { id: id.into(), service: name.into(), address: address.into(), ..Default::default() };
-            service(&mut row).expect_err("refused").text
+            service(&mut row).expect_err("refused").message
         };
-        assert_eq!(text("", "", ""), "Must provide service name (Service.Service)");
-        assert_eq!(text("x", "", ""), "Must provide service name (Service.Service) when service ID is provided");
-        assert_eq!(text("x", "web", "0.0.0.0"), "Invalid service address");
-        assert_eq!(node("", "").expect_err("refused").text, "Must provide node");
-        assert_eq!(node("n", "abc").expect_err("refused").text, "Bad node ID: uuid string is wrong length");
+        assert_eq!(error_for("", "", ""), "Must provide service name (Service.Service)");
+        assert_eq!(error_for("x", "", ""), "Must provide service name (Service.Service) when service ID is provided");
+        assert_eq!(error_for("x", "web", "0.0.0.0"), "Invalid service address");
+        assert_eq!(node("", "").expect_err("refused").message, "Must provide node");
+        assert_eq!(node("n", "abc").expect_err("refused").message, "Bad node ID: uuid string is wrong length");
     }
 
     #[test]
@@ -591,7 +591,7 @@ mod tests {
     }
 
     #[test]
-    fn who_can_be_dialed_has_a_host_and_a_port() {
+    fn host_port_requires_a_valid_host_and_port() {
         for good in ["10.0.0.1:8503", "[::1]:8503", "servers.example:1"] {
             assert!(is_host_port(good), "{good}");
         }
@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn what_other_rows_repeat_is_bounded() {
+    fn data_repeated_in_child_rows_is_bounded() {
         let tagged = |tags: usize| NodeService {
             service: "web".into(),
             tags: Some(vec!["x".repeat(99); tags]),

@@ -12,11 +12,11 @@ use std::net::Ipv4Addr;
 pub const TAGGED: &str = "consul-virtual";
 
 /// Base address of the virtual IP range, 240.0.0.0.
-const FIRST: u32 = 240 << 24;
+const BASE_ADDRESS: u32 = 240 << 24;
 
 /// Returns the virtual IP at an offset. The first offset is 1.
 pub fn address(offset: u32) -> Ipv4Addr {
-    Ipv4Addr::from(FIRST + offset)
+    Ipv4Addr::from(BASE_ADDRESS + offset)
 }
 
 /// Returns the virtual IP at an offset as a tagged address.
@@ -84,7 +84,7 @@ pub struct ServiceVirtualIp {
 impl ServiceVirtualIp {
     /// Returns the allocated virtual IP.
     pub fn address(&self) -> Option<Ipv4Addr> {
-        place(&self.ip).map(address)
+        decode_offset(&self.ip).map(address)
     }
 }
 
@@ -100,12 +100,12 @@ pub struct FreeVirtualIp {
 }
 
 /// Encodes an offset as an IPv4-mapped IPv6 address.
-pub fn place_bytes(offset: u32) -> Blob {
+pub fn encode_offset(offset: u32) -> Blob {
     Blob::from(Ipv4Addr::from(offset).to_ipv6_mapped().octets().to_vec())
 }
 
 /// Decodes an offset from an address of 4 or 16 bytes.
-pub fn place(ip: &Blob) -> Option<u32> {
+pub fn decode_offset(ip: &Blob) -> Option<u32> {
     let last = ip.0.len().checked_sub(4).filter(|_| matches!(ip.0.len(), 4 | 16))?;
     ip.0[last..].try_into().ok().map(u32::from_be_bytes)
 }
@@ -144,11 +144,11 @@ mod tests {
     use crate::msgpack;
 
     #[test]
-    fn places_become_addresses_and_come_back() {
+    fn offsets_round_trip_through_addresses() {
         assert_eq!(address(1).to_string(), "240.0.0.1");
-        assert_eq!(place(&place_bytes(0x0102)), Some(0x0102));
-        assert_eq!(place(&Blob::from(vec![0, 0, 0, 7])), Some(7));
-        assert_eq!((place(&Blob::default()), place(&Blob::from(vec![1; 5]))), (None, None));
+        assert_eq!(decode_offset(&encode_offset(0x0102)), Some(0x0102));
+        assert_eq!(decode_offset(&Blob::from(vec![0, 0, 0, 7])), Some(7));
+        assert_eq!((decode_offset(&Blob::default()), decode_offset(&Blob::from(vec![1; 5]))), (None, None));
     }
 
     #[test]

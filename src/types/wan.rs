@@ -22,11 +22,11 @@ pub fn service_port(tagged: &ServiceAddresses) -> Option<i64> {
 }
 
 /// Returns an instance's host and port, preferring WAN addresses if `use_wan` is set.
-pub fn instance_place(instance: &CheckServiceNode, is_far: bool) -> (&str, i64) {
+pub fn instance_endpoint(instance: &CheckServiceNode, use_wan: bool) -> (&str, i64) {
     let (service, node) = (&instance.service, &instance.node);
-    let far = service_address(&service.tagged_addresses).filter(|_| is_far);
-    let far_node = node_address(&node.tagged_addresses).filter(|_| is_far);
-    let own = Some(service.address.as_str()).filter(|address| !address.is_empty());
-    let port = service_port(&service.tagged_addresses).filter(|_| is_far).unwrap_or(service.port);
-    (far.or(own).or(far_node).unwrap_or(&node.address), port)
+    let wan_service = service_address(&service.tagged_addresses).filter(|_| use_wan);
+    let wan_node = node_address(&node.tagged_addresses).filter(|_| use_wan);
+    let lan_service = Some(service.address.as_str()).filter(|address| !address.is_empty());
+    let port = service_port(&service.tagged_addresses).filter(|_| use_wan).unwrap_or(service.port);
+    (wan_service.or(lan_service).or(wan_node).unwrap_or(&node.address), port)
 }

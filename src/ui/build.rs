@@ -20,8 +20,8 @@ fn main() -> io::Result<()> {
 }
 
 /// Collects the files under a directory recursively, skipping hidden files and editor backups.
-fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn collect(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         match entry.file_name().to_string_lossy() {
             name if name.starts_with('.') || name.ends_with('~') => {}

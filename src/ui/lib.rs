@@ -68,7 +68,7 @@ const EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"
 /// The embedded files with ETags and gzip encodings, computed on first use.
 static READY: LazyLock<BTreeMap<&str, File>> = LazyLock::new(|| {
     let ready =
-        |&(path, body): &(&'static str, &'static [u8])| (path, File::new(path, Bytes::from_static(body)).packed());
+        |&(path, body): &(&'static str, &'static [u8])| (path, File::new(path, Bytes::from_static(body)).with_gzip());
     EMBEDDED.iter().map(ready).collect()
 });
 
@@ -93,9 +93,10 @@ impl File {
         File { content_type: content_type(path).unwrap_or("application/octet-stream"), etag, body, gzip: None }
     }
 
-    fn packed(mut self) -> File {
+    fn with_gzip(mut self) -> File {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        let packed = encoder.write_all(&self.body).and_then(|()| encoder.finish()).expect("writing to a Vec cannot fail");
+        let packed =
+            encoder.write_all(&self.body).and_then(|()| encoder.finish()).expect("writing to a Vec cannot fail");
         self.gzip = (packed.len() < self.body.len()).then(|| packed.into());
         self
     }
@@ -103,8 +104,8 @@ impl File {
 
 /// Returns the content type for a path with a known extension.
 fn content_type(path: &str) -> Option<&'static str> {
-    let (_, ending) = path.rsplit('/').next()?.rsplit_once('.')?;
-    TYPES.iter().find(|(known, _)| ending.eq_ignore_ascii_case(known)).map(|(_, content_type)| *content_type)
+    let (_, extension) = path.rsplit('/').next()?.rsplit_once('.')?;
+    TYPES.iter().find(|(known, _)| extension.eq_ignore_ascii_case(known)).map(|(_, content_type)| *content_type)
 }
 
 /// The source of the UI's files.
@@ -114,7 +115,7 @@ pub enum Files {
     Embedded,
     /// In a directory, read on every request. Symlinks may point outside it, but request paths
     /// cannot.
-    Folder(PathBuf),
+    Directory(PathBuf),
 }
 
 impl Files {
@@ -122,7 +123,7 @@ impl Files {
     pub async fn find(&self, path: &str) -> Option<File> {
         match self {
             Files::Embedded => READY.get(path).cloned(),
-            Files::Folder(folder) => read(folder, path).await,
+            Files::Directory(dir) => read(dir, path).await,
         }
     }
 
@@ -153,29 +154,29 @@ fn attribute(text: &str) -> String {
 }
 
 /// Reads a file from a directory, rejecting path traversal.
-async fn read(folder: &Path, path: &str) -> Option<File> {
-    let leaves = |part: &str| matches!(part, "" | "." | "..") || part.contains('\0');
-    if path.split('/').any(leaves) {
+async fn read(dir: &Path, path: &str) -> Option<File> {
+    let is_unsafe = |part: &str| matches!(part, "" | "." | "..") || part.contains('\0');
+    if path.split('/').any(is_unsafe) {
         return None;
     }
-    Some(File::new(path, content(&folder.join(path)).await?.into()))
+    Some(File::new(path, content(&dir.join(path)).await?.into()))
 }
 
 /// Reads a regular file of at most [`MAX_FILE_BYTES`].
-async fn content(place: &Path) -> Option<Vec<u8>> {
-    let about = tokio::fs::metadata(place).await.ok()?;
-    if !about.is_file() || about.len() > MAX_FILE_BYTES {
+async fn content(file_path: &Path) -> Option<Vec<u8>> {
+    let metadata = tokio::fs::metadata(file_path).await.ok()?;
+    if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
         return None;
     }
-    tokio::fs::read(place).await.ok()
+    tokio::fs::read(file_path).await.ok()
 }
 
 /// Concatenates scripts, each in its own function scope. Returns `None` if one cannot be read.
-pub async fn scripts(places: &[String]) -> Option<File> {
+pub async fn scripts(paths: &[String]) -> Option<File> {
     let mut all = Vec::new();
-    for place in places {
+    for file_path in paths {
         all.extend_from_slice(b"(function () {\n");
-        all.extend(content(Path::new(place)).await?);
+        all.extend(content(Path::new(file_path)).await?);
         all.extend_from_slice(b"\n})();\n");
     }
     Some(File::new(SCRIPTS, all.into()))

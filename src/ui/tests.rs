@@ -3,8 +3,8 @@ use regex::Regex;
 use serde_json::json;
 
 /// Size budgets: the gzipped first load, and the assets embedded in the binary.
-const MOST_BYTES: usize = 100 << 10;
-const MOST_EMBEDDED: usize = 300 << 10;
+const MAX_GZIP_BYTES: usize = 100 << 10;
+const MAX_EMBEDDED_BYTES: usize = 300 << 10;
 
 fn text(body: &[u8]) -> &str {
     std::str::from_utf8(body).expect("text")
@@ -25,7 +25,7 @@ fn resolve(from: &str, address: &str) -> String {
 }
 
 #[test]
-fn every_file_that_the_page_and_its_modules_name_is_there() {
+fn every_referenced_asset_exists() {
     let named = [
         ("html", r#"<(?:script|link|img)[^>]*\s(?:src|href)="([^"]+)""#),
         ("js", r#"(?m)^\s*(?:import|export)\b[^;=("']*["']([^"']+)["']"#),
@@ -34,11 +34,11 @@ fn every_file_that_the_page_and_its_modules_name_is_there() {
     ];
     let mut missing = Vec::new();
     for (path, body) in EMBEDDED {
-        for (ending, pattern) in named.iter().filter(|(ending, _)| path.ends_with(&format!(".{ending}"))) {
+        for (extension, pattern) in named.iter().filter(|(extension, _)| path.ends_with(&format!(".{extension}"))) {
             for found in Regex::new(pattern).unwrap().captures_iter(text(body)) {
                 let address = &found[1];
                 // Imports are relative to the module; URLs in the page are relative to the root.
-                let target = resolve(if *ending == "html" { "" } else { path }, address);
+                let target = resolve(if *extension == "html" { "" } else { path }, address);
                 if !address.starts_with("data:") && !READY.contains_key(target.as_str()) {
                     missing.push(format!("{path} names {address}"));
                 }
@@ -50,7 +50,7 @@ fn every_file_that_the_page_and_its_modules_name_is_there() {
 }
 
 #[test]
-fn no_file_has_a_strange_type_or_the_address_of_another_host() {
+fn assets_have_known_types_and_no_external_urls() {
     let elsewhere = Regex::new(r#"(?:https?:|["'(])//[a-zA-Z0-9]"#).unwrap();
     for (path, body) in EMBEDDED {
         assert!(content_type(path).is_some(), "{path} has no known content type");
@@ -61,22 +61,22 @@ fn no_file_has_a_strange_type_or_the_address_of_another_host() {
 }
 
 #[test]
-fn nothing_in_the_page_needs_what_the_policy_forbids() {
+fn index_page_complies_with_the_csp() {
     let forbidden = Regex::new(r#"<style|<script(?:\s[^>]*)?>[^<]|\sstyle="|\son[a-z]+="|javascript:"#).unwrap();
     let (_, page) = EMBEDDED.iter().find(|(path, _)| *path == PAGE).unwrap();
     assert!(!forbidden.is_match(text(page)), "{:?}", forbidden.find(text(page)));
 }
 
 #[test]
-fn everything_together_is_small() {
+fn assets_stay_within_size_budgets() {
     let size: usize = READY.values().map(|file| file.gzip.as_ref().unwrap_or(&file.body).len()).sum();
-    assert!(size < MOST_BYTES, "the first load takes {size} bytes");
+    assert!(size < MAX_GZIP_BYTES, "the first load takes {size} bytes");
     let embedded: usize = EMBEDDED.iter().map(|(_, body)| body.len()).sum();
-    assert!(embedded < MOST_EMBEDDED, "the binary has {embedded} bytes of it");
+    assert!(embedded < MAX_EMBEDDED_BYTES, "the binary has {embedded} bytes of it");
 }
 
 #[tokio::test]
-async fn the_page_knows_its_way_to_the_root_and_its_settings() {
+async fn index_page_gets_base_url_and_settings() {
     let settings = json!({ "Datacenter": "dc1", "Dashboards": { "a": "<\"&'>" } });
     for (path, base) in [("", "./"), ("dc1", "./"), ("dc1/services", "../"), ("dc1/kv/a%2Fb/c.js", "../../../")] {
         let page = Files::Embedded.page(path, &settings).await.unwrap();
@@ -90,28 +90,28 @@ async fn the_page_knows_its_way_to_the_root_and_its_settings() {
 }
 
 #[tokio::test]
-async fn a_folder_gives_its_files_and_nothing_around_it() {
-    let around = tempfile::tempdir().unwrap();
-    let folder = around.path().join("ui");
-    std::fs::create_dir_all(folder.join("deep")).unwrap();
-    std::fs::write(around.path().join("secret.txt"), "secret").unwrap();
-    std::fs::write(folder.join("deep/a.SVG"), "<svg/>").unwrap();
-    std::os::unix::fs::symlink("../secret.txt", folder.join("link")).unwrap();
-    let files = Files::Folder(folder.clone());
+async fn directory_source_rejects_path_traversal() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("ui");
+    std::fs::create_dir_all(dir.join("deep")).unwrap();
+    std::fs::write(parent.path().join("secret.txt"), "secret").unwrap();
+    std::fs::write(dir.join("deep/a.SVG"), "<svg/>").unwrap();
+    std::os::unix::fs::symlink("../secret.txt", dir.join("link")).unwrap();
+    let files = Files::Directory(dir.clone());
     let found = files.find("deep/a.SVG").await.unwrap();
     assert_eq!((found.content_type, &found.body[..]), ("image/svg+xml", &b"<svg/>"[..]));
     assert_eq!(files.find("link").await.unwrap().body, "secret", "symlinks are followed");
-    let absolute = around.path().join("secret.txt").display().to_string();
+    let absolute = parent.path().join("secret.txt").display().to_string();
     for path in ["", ".", "deep", "deep/", "../secret.txt", "deep/../../secret.txt", "deep//a.SVG", "a\0", &absolute] {
         assert!(files.find(path).await.is_none(), "{path:?}");
     }
     assert!(files.page("", &Value::Null).await.is_none(), "there is no page yet");
-    std::fs::write(folder.join(PAGE), "<base href='/x/'><head>").unwrap();
+    std::fs::write(dir.join(PAGE), "<base href='/x/'><head>").unwrap();
     assert_eq!(
         files.page("a/b", &Value::Null).await.unwrap().body,
         "<base href='/x/'><head>",
         "an existing base element is preserved"
     );
-    std::fs::File::create(folder.join("large")).unwrap().set_len(MAX_FILE_BYTES + 1).unwrap();
+    std::fs::File::create(dir.join("large")).unwrap().set_len(MAX_FILE_BYTES + 1).unwrap();
     assert!(files.find("large").await.is_none());
 }

@@ -14,11 +14,11 @@ use tribune_types::GoDuration;
 /// Returns an error if an argument does not match its field.
 pub fn copy(given: Arguments<'_>, names: &[(&str, &str)], kind: &str, to: &mut Value) -> Result<(), String> {
     for (argument, name) in names {
-        let part = given.part(argument);
+        let part = given.field(argument);
         if part.is_set() {
             let field = fields(kind).iter().find(|field| field.name == *name);
             let field = field.ok_or_else(|| format!("{kind} has no field {name}"))?;
-            to[*name] = held(field, part.0).map_err(|why| format!("{argument}: {why}"))?;
+            to[*name] = field_value(field, part.0).map_err(|reason| format!("{argument}: {reason}"))?;
         }
     }
     Ok(())
@@ -32,7 +32,7 @@ fn fields(kind: &str) -> &'static [Field] {
 }
 
 /// Converts the value of a singular, repeated or map field.
-fn held(field: &Field, value: &Value) -> Result<Value, String> {
+fn field_value(field: &Field, value: &Value) -> Result<Value, String> {
     match (field.shape, value) {
         (Shape::List, Value::Array(items)) => items.iter().map(|item| message(field.kind, item)).collect(),
         // A single HCL block counts as a one-element list.
@@ -55,17 +55,17 @@ fn message(kind: &str, value: &Value) -> Result<Value, String> {
         ("envoy.type.matcher.v3.ListStringMatcher", Value::Array(_) | Value::Object(_)) => {
             let patterns =
                 Field { number: 1, name: "patterns", shape: Shape::List, kind: "envoy.type.matcher.v3.StringMatcher" };
-            Ok(json!({ "patterns": held(&patterns, value)? }))
+            Ok(json!({ "patterns": field_value(&patterns, value)? }))
         }
         ("envoy.type.matcher.v3.RegexMatcher", Value::String(pattern)) => Ok(json!({ "regex": pattern })),
         ("opentelemetry.proto.common.v1.AnyValue", _) => Ok(any(value)),
         ("opentelemetry.proto.common.v1.KeyValueList", Value::Object(entries)) => Ok(pairs(entries)),
         (_, Value::Object(given)) if !fields(kind).is_empty() => {
             let entry = |(key, value): (&String, &Value)| {
-                let spelt = key.replace('_', "");
-                let is_meant = |field: &&Field| field.name.replace('_', "").eq_ignore_ascii_case(&spelt);
-                let field = fields(kind).iter().find(is_meant).ok_or_else(|| format!("{key} is unknown"))?;
-                Ok((field.name.to_owned(), held(field, value).map_err(|why| format!("{key}: {why}"))?))
+                let canonical = key.replace('_', "");
+                let is_match = |field: &&Field| field.name.replace('_', "").eq_ignore_ascii_case(&canonical);
+                let field = fields(kind).iter().find(is_match).ok_or_else(|| format!("{key} is unknown"))?;
+                Ok((field.name.to_owned(), field_value(field, value).map_err(|reason| format!("{key}: {reason}"))?))
             };
             given.iter().map(entry).collect::<Result<Map<_, _>, String>>().map(Value::Object)
         }
@@ -97,10 +97,10 @@ mod tests {
     use crate::encode::encode;
 
     #[test]
-    fn arguments_become_messages_that_envoy_reads() {
+    fn arguments_convert_to_valid_envoy_messages() {
         let (retries, values) = ("envoy.config.core.v3.RetryPolicy", "opentelemetry.proto.common.v1.KeyValueList");
         let matchers = "envoy.type.matcher.v3.ListStringMatcher";
-        for (kind, given, wanted) in [
+        for (kind, given, expected) in [
             (
                 retries,
                 json!({ "NumRetries": 3, "retry_back_off": { "BaseInterval": "1m500ms" } }),
@@ -121,9 +121,9 @@ mod tests {
                 ] }),
             ),
         ] {
-            let told = message(kind, &given).expect("a message");
-            assert_eq!(told, wanted);
-            assert!(encode(kind, &told).is_ok_and(|bytes| !bytes.is_empty()), "{told}");
+            let converted = message(kind, &given).expect("a message");
+            assert_eq!(converted, expected);
+            assert!(encode(kind, &converted).is_ok_and(|bytes| !bytes.is_empty()), "{converted}");
         }
         assert_eq!(message(retries, &json!({ "Retries": 3 })), Err("Retries is unknown".to_owned()));
         let wrong = message(retries, &json!({ "RetryBackOff": { "BaseInterval": 3 } }));

@@ -1,6 +1,6 @@
 //! Builds Envoy clusters (CDS) and endpoints (EDS) (`spec/mesh.md` 13.2, 19.1, 19.2).
 
-use crate::functions;
+use crate::lambda;
 use crate::names;
 use crate::secrets;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use tribune_mesh::proxy_state::*;
 const UNLIMITED: u32 = u32::MAX;
 
 /// Resources by name.
-pub type Found = Vec<(String, Value)>;
+pub type NamedResources = Vec<(String, Value)>;
 
 /// Formats a duration as protobuf JSON.
 pub fn seconds(time: Duration) -> String {
@@ -34,10 +34,10 @@ pub fn socket(host: &str, port: u16) -> Value {
 
 /// Returns the Envoy clusters for one cluster of the model, and the load assignments of those that
 /// use EDS.
-pub fn clusters(key: &str, cluster: &Cluster) -> (Found, Found) {
+pub fn clusters(key: &str, cluster: &Cluster) -> (NamedResources, NamedResources) {
     let name = names::cluster(key, cluster);
-    if let Some(function) = functions::of(cluster) {
-        let value = functions::cluster(&name, cluster, function);
+    if let Some(function) = lambda::of(cluster) {
+        let value = lambda::cluster(&name, cluster, function);
         return (vec![(name, value)], Vec::new());
     }
     let (mut clusters, mut endpoints) = (Vec::new(), Vec::new());
@@ -62,7 +62,7 @@ pub fn clusters(key: &str, cluster: &Cluster) -> (Found, Found) {
     if let [target] = cluster.targets.as_slice() {
         add(name, target);
     } else {
-        let members: Vec<String> = (0..cluster.targets.len()).map(|place| names::member(&name, place)).collect();
+        let members: Vec<String> = (0..cluster.targets.len()).map(|index| names::member(&name, index)).collect();
         for (member, target) in members.iter().zip(&cluster.targets) {
             add(member.clone(), target);
         }
@@ -91,7 +91,7 @@ fn single(name: &str, cluster: &Cluster, target: &Target) -> Value {
         Balance::Random => "RANDOM",
         Balance::Hash(_) => "RING_HASH",
     };
-    let most = |limit: Option<usize>| limit.map_or(UNLIMITED, |limit| u32::try_from(limit).unwrap_or(UNLIMITED));
+    let threshold = |limit: Option<usize>| limit.map_or(UNLIMITED, |limit| u32::try_from(limit).unwrap_or(UNLIMITED));
     let mut value = json!({
         "name": name,
         "connect_timeout": seconds(cluster.connect_timeout),
@@ -99,9 +99,9 @@ fn single(name: &str, cluster: &Cluster, target: &Target) -> Value {
         // Disable panic mode: healthy instances take all requests, and unhealthy ones none.
         "common_lb_config": { "healthy_panic_threshold": {} },
         "circuit_breakers": { "thresholds": [{
-            "max_connections": most(cluster.limits.connections),
-            "max_pending_requests": most(cluster.limits.pending),
-            "max_requests": most(cluster.limits.requests),
+            "max_connections": threshold(cluster.limits.connections),
+            "max_pending_requests": threshold(cluster.limits.pending),
+            "max_requests": threshold(cluster.limits.requests),
         }] },
     });
     if let Some(ejection) = &cluster.ejection {
@@ -109,26 +109,26 @@ fn single(name: &str, cluster: &Cluster, target: &Target) -> Value {
             "consecutive_5xx": ejection.failures,
             "enforcing_consecutive_5xx": ejection.enforcing,
             "base_ejection_time": seconds(ejection.time),
-            "max_ejection_percent": ejection.most,
+            "max_ejection_percent": ejection.max_percent,
         });
     }
     if let Some(peer) = &target.peer {
         value["alt_stat_name"] = name.into();
-        value["transport_socket"] = secrets::towards(peer);
+        value["transport_socket"] = secrets::upstream_mtls(peer);
     } else if let Some(tls) = &target.tls {
-        value["transport_socket"] = secrets::outwards(tls, &target.endpoints);
+        value["transport_socket"] = secrets::external_service_tls(tls, &target.endpoints);
     }
     if matches!(cluster.protocol, Protocol::Http2 | Protocol::Grpc) {
         // The local application gets the protocol that its caller used.
         let how = if target.peer.is_some() { "explicit_http_config" } else { "use_downstream_protocol_config" };
-        speak_http2(&mut value, how);
+        enable_http2(&mut value, how);
     }
     value
 }
 
 /// Enables HTTP/2 on a cluster. `how` is the field of `HttpProtocolOptions` that selects the
 /// protocol.
-pub fn speak_http2(cluster: &mut Value, how: &str) {
+pub fn enable_http2(cluster: &mut Value, how: &str) {
     let name = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
     let options = json!({ "@type": format!("type.googleapis.com/{name}"), how: { "http2_protocol_options": {} } });
     cluster["typed_extension_protocol_options"] = json!({ name: options });
@@ -136,8 +136,8 @@ pub fn speak_http2(cluster: &mut Value, how: &str) {
 
 /// Builds a cluster with a single endpoint that is not part of the model. `kind` is its discovery
 /// type.
-pub fn alone(name: &str, kind: &str, connect_timeout: Duration, place: (&str, u16)) -> Value {
-    let endpoint = json!({ "endpoint": { "address": socket(place.0, place.1) } });
+pub fn single_endpoint(name: &str, kind: &str, connect_timeout: Duration, host_port: (&str, u16)) -> Value {
+    let endpoint = json!({ "endpoint": { "address": socket(host_port.0, host_port.1) } });
     json!({
         "name": name,
         "type": kind,
@@ -167,12 +167,12 @@ fn assignment(name: &str, target: &Target) -> Value {
 }
 
 /// Builds the passthrough cluster, which forwards connections to their original destination.
-pub fn elsewhere() -> (String, Value) {
+pub fn original_destination() -> (String, Value) {
     let value = json!({
-        "name": names::ELSEWHERE,
+        "name": names::ORIGINAL_DESTINATION,
         "type": "ORIGINAL_DST",
         "lb_policy": "CLUSTER_PROVIDED",
         "connect_timeout": "5s",
     });
-    (names::ELSEWHERE.to_owned(), value)
+    (names::ORIGINAL_DESTINATION.to_owned(), value)
 }

@@ -18,19 +18,19 @@ const TYPE_KEY: &str = "@type";
 pub const TYPE_PREFIX: &str = "type.googleapis.com/";
 
 /// Maximum nesting depth of messages. It exceeds that of any message that Envoy accepts.
-const DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// An error for JSON that is not a valid message.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Invalid {
     /// Path to the invalid field, innermost first.
     path: Vec<String>,
-    text: String,
+    message: String,
 }
 
 impl Invalid {
-    fn new(text: impl Into<String>) -> Invalid {
-        Invalid { path: Vec::new(), text: text.into() }
+    fn new(message: impl Into<String>) -> Invalid {
+        Invalid { path: Vec::new(), message: message.into() }
     }
 
     fn within(mut self, name: &str) -> Invalid {
@@ -45,7 +45,7 @@ impl fmt::Display for Invalid {
         if !path.is_empty() {
             write!(f, "{}: ", path.join("."))?;
         }
-        f.write_str(&self.text)
+        f.write_str(&self.message)
     }
 }
 
@@ -66,10 +66,10 @@ pub fn encode(name: &str, value: &Value) -> Result<Vec<u8>> {
 ///
 /// # Errors
 /// Returns an error for an unknown field.
-pub fn plain(name: &str, value: &Value) -> Result<Value> {
+pub fn canonicalize(name: &str, value: &Value) -> Result<Value> {
     if name == "google.protobuf.Any" {
         let name = value[TYPE_KEY].as_str().and_then(|url| url.rsplit_once('/')).map_or("", |(_, name)| name);
-        return plain(name, value);
+        return canonicalize(name, value);
     }
     let Some(Type::Message(fields)) = schema::find(name).filter(|_| !value.is_null()) else {
         return Ok(value.clone());
@@ -80,17 +80,17 @@ pub fn plain(name: &str, value: &Value) -> Result<Value> {
         if key == TYPE_KEY {
             return Ok((key.clone(), value.clone()));
         }
-        let field = fields.iter().find(|field| is_called(field.name, key));
+        let field = fields.iter().find(|field| is_field_key(field.name, key));
         let field = field.ok_or_else(|| Invalid::new(format!("{name} has no field {key:?}")))?;
         let value = match (field.shape, value) {
             (Shape::List, Value::Array(items)) => {
-                items.iter().map(|item| plain(field.kind, item)).collect::<Result<Vec<_>>>()?.into()
+                items.iter().map(|item| canonicalize(field.kind, item)).collect::<Result<Vec<_>>>()?.into()
             }
             (Shape::Map(_), Value::Object(entries)) => {
-                let entries = entries.iter().map(|(key, value)| Ok((key.clone(), plain(field.kind, value)?)));
+                let entries = entries.iter().map(|(key, value)| Ok((key.clone(), canonicalize(field.kind, value)?)));
                 Value::Object(entries.collect::<Result<_>>()?)
             }
-            _ => plain(field.kind, value)?,
+            _ => canonicalize(field.kind, value)?,
         };
         Ok((field.name.to_owned(), value))
     };
@@ -130,7 +130,7 @@ fn object(value: &Value) -> Result<&Map<String, Value>> {
 }
 
 fn message(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
-    if depth > DEPTH {
+    if depth > MAX_DEPTH {
         return Err(Invalid::new("message is nested too deeply"));
     }
     if let Some(short) = name.strip_prefix("google.protobuf.") {
@@ -141,7 +141,7 @@ fn message(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
     };
     let mut out = Vec::new();
     for (key, value) in object(value)?.iter().filter(|(key, value)| *key != TYPE_KEY && !value.is_null()) {
-        let field = fields.iter().find(|field| is_called(field.name, key));
+        let field = fields.iter().find(|field| is_field_key(field.name, key));
         let field = field.ok_or_else(|| Invalid::new(format!("{name} has no field {key:?}")))?;
         put(field, value, depth, &mut out).map_err(|error| error.within(key))?;
     }
@@ -149,11 +149,11 @@ fn message(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
 }
 
 /// Returns whether a JSON key names a field, as in `connect_timeout` or `connectTimeout`.
-fn is_called(name: &str, key: &str) -> bool {
+fn is_field_key(name: &str, key: &str) -> bool {
     name == key || {
-        let mut after_line = false;
+        let mut after_underscore = false;
         let camel = name.chars().filter_map(|letter| {
-            let upper = std::mem::replace(&mut after_line, letter == '_');
+            let upper = std::mem::replace(&mut after_underscore, letter == '_');
             (letter != '_').then(|| if upper { letter.to_ascii_uppercase() } else { letter })
         });
         camel.eq(key.chars())
@@ -197,9 +197,9 @@ fn single(number: u32, kind: &str, value: &Value, depth: usize, out: &mut Vec<u8
             varint(text.parse::<bool>().map_err(|_| wrong())?.into(), out);
         }
         "uint32" | "uint64" => {
-            let most = if kind == "uint32" { u32::MAX.into() } else { u64::MAX };
+            let max = if kind == "uint32" { u32::MAX.into() } else { u64::MAX };
             tag(number, Wire::Varint, out);
-            varint(text.parse().ok().filter(|value| *value <= most).ok_or_else(wrong)?, out);
+            varint(text.parse().ok().filter(|value| *value <= max).ok_or_else(wrong)?, out);
         }
         "int32" | "int64" => {
             let value: i64 = text.parse().map_err(|_| wrong())?;
@@ -281,7 +281,7 @@ fn well_known(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
 
 /// Encodes a `google.protobuf.Value`.
 fn any_json(value: &Value, depth: usize) -> Result<Vec<u8>> {
-    if depth > DEPTH {
+    if depth > MAX_DEPTH {
         return Err(Invalid::new("message is nested too deeply"));
     }
     let mut out = Vec::new();

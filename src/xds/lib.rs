@@ -17,28 +17,28 @@
 //! | `resources` | translation of a whole state, with versions and caching |
 //! | `delta`, `messages` | the delta xDS protocol |
 
-mod additions;
 mod arguments;
 mod budget;
 mod clusters;
+mod delta;
 pub mod encode;
-mod exchange;
-mod functions;
+mod extensions;
+mod jwt_authn;
+mod lambda;
 mod listeners;
 mod matching;
 mod mesh;
 pub mod messages;
 mod names;
+mod rbac;
 mod resources;
 mod routes;
-mod rules;
 mod schema;
 mod secrets;
 mod spellings;
 #[cfg(test)]
 mod tests;
-mod tokens;
 
-pub use additions::access_logs;
-pub use exchange::{Exchange, Refusal};
+pub use delta::{DeltaSession, Nack};
+pub use extensions::access_logs;
 pub use resources::{Kind, Resources, Translator};

@@ -1,9 +1,9 @@
 //! Builds Envoy listeners (LDS) and their filter chains (`spec/mesh.md` 13.2, 15.3).
 
-use crate::additions::Side;
 use crate::budget::{Budget, MAX_COPIED_BYTES, heap_bytes, log_too_large};
 use crate::clusters::{seconds, socket};
-use crate::{additions, mesh, names, routes, rules, secrets, tokens};
+use crate::extensions::Direction;
+use crate::{extensions, jwt_authn, mesh, names, rbac, routes, secrets};
 use routes::Clusters;
 use serde_json::{Map, Value, json};
 use std::net::IpAddr;
@@ -24,9 +24,9 @@ struct Filters<'a> {
 
 impl Filters<'_> {
     /// Builds a TCP proxy filter.
-    fn connections(&self, cluster: Value) -> Value {
+    fn tcp_proxy(&self, cluster: Value) -> Value {
         let mut settings =
-            json!({ "stat_prefix": self.prefix, "access_log": additions::access_logs(&self.state.settings) });
+            json!({ "stat_prefix": self.prefix, "access_log": extensions::access_logs(&self.state.settings) });
         let key = if cluster.is_string() { "cluster" } else { "weighted_clusters" };
         settings[key] = cluster;
         named("envoy.filters.network.tcp_proxy", "filters.network.tcp_proxy.v3.TcpProxy", settings)
@@ -34,7 +34,7 @@ impl Filters<'_> {
 
     /// Builds an HTTP connection manager. `filters` run before the router, and the routes come from
     /// RDS.
-    fn requests(&self, listener: &Listener, mut filters: Vec<Value>) -> Value {
+    fn http_connection_manager(&self, listener: &Listener, mut filters: Vec<Value>) -> Value {
         if listener.protocol == Protocol::Grpc {
             let all = json!({ "stats_for_all_methods": true });
             let bridge = "filters.http.grpc_http1_bridge.v3.Config";
@@ -46,20 +46,20 @@ impl Filters<'_> {
             "stat_prefix": self.prefix,
             "rds": { "route_config_name": route_name(listener), "config_source": secrets::ads() },
             "http_filters": filters,
-            "access_log": additions::access_logs(&self.state.settings),
+            "access_log": extensions::access_logs(&self.state.settings),
             "upgrade_configs": [{ "upgrade_type": "websocket" }],
         });
         if matches!(listener.protocol, Protocol::Http2 | Protocol::Grpc) {
             settings["http2_protocol_options"] = json!({});
         }
-        if let Some(tracing) = additions::tracing(&self.state.settings) {
+        if let Some(tracing) = extensions::tracing(&self.state.settings) {
             settings["tracing"] = tracing;
         }
         if let Accept::Mesh(rules) = &listener.accept {
-            mesh::read_requests(self.state, &mut settings, rules::look_at_requests(rules));
-            mesh::introduce(self.state, &mut settings);
+            mesh::configure_normalization(self.state, &mut settings, rbac::has_l7_rules(rules));
+            mesh::configure_xfcc(self.state, &mut settings);
         } else if listener.name.starts_with("exposed:") {
-            mesh::read_requests(self.state, &mut settings, false);
+            mesh::configure_normalization(self.state, &mut settings, false);
         }
         mesh::remove_forged_headers(&listener.accept, &mut settings);
         let kind = "filters.network.http_connection_manager.v3.HttpConnectionManager";
@@ -74,10 +74,10 @@ pub fn route_name(listener: &Listener) -> String {
 
 /// Returns the per-route filter configuration. The RBAC rules are in the routes so that a change
 /// also applies to requests on open connections.
-fn on_routes(listener: &Listener) -> Value {
+fn per_route_config(listener: &Listener) -> Value {
     let Accept::Mesh(rules) = &listener.accept else { return json!({}) };
     let kind = "type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute";
-    json!({ "envoy.filters.http.rbac": { "@type": kind, "rbac": { "rules": rules::of_requests(rules) } } })
+    json!({ "envoy.filters.http.rbac": { "@type": kind, "rbac": { "rules": rbac::of_requests(rules) } } })
 }
 
 /// Returns the route configuration of an HTTP listener.
@@ -85,14 +85,14 @@ pub fn routes(listener: &Listener, clusters: &Clusters<'_>) -> Option<(String, V
     let name = route_name(listener);
     let value = listener
         .protocol
-        .has_requests()
-        .then(|| routes::configuration(&name, listener, clusters, &on_routes(listener)));
+        .is_http()
+        .then(|| routes::configuration(&name, listener, clusters, &per_route_config(listener)));
     Some((name, value?))
 }
 
 /// Returns the cluster or weighted clusters of a TCP listener, which always uses its first route.
 fn destination(listener: &Listener, clusters: &Clusters<'_>) -> Option<Value> {
-    let name = |key: &str| names::called(key, clusters);
+    let name = |key: &str| names::cluster_by_key(key, clusters);
     match listener.routes.first()?.splits.as_slice() {
         [] => None,
         [only] => Some(name(&only.cluster).into()),
@@ -135,44 +135,44 @@ fn chain(listener: &Listener, clusters: &Clusters<'_>, state: &ProxyState, datac
         chain.insert("filter_chain_match".to_owned(), json!({ "source_type": "SAME_IP_OR_LOOPBACK" }));
     }
     if let Accept::Tls(tls) = &listener.accept {
-        chain.insert("transport_socket".to_owned(), secrets::plain(tls, protocols));
+        chain.insert("transport_socket".to_owned(), secrets::downstream_tls(tls, protocols));
     }
     if let Accept::Mesh(rules) = &listener.accept {
-        let callers = if listener.protocol.has_requests() { Vec::new() } else { rules::callers(rules) };
+        let callers = if listener.protocol.is_http() { Vec::new() } else { rbac::callers(rules) };
         let own = listener.identity.as_ref().map(|_| listener.name.as_str());
-        let mut tls = secrets::inwards(own, protocols, callers);
-        mesh::bind(&mut tls, mesh::bounds(state, |tls| tls.incoming.as_ref()));
+        let mut tls = secrets::downstream_mtls(own, protocols, callers);
+        mesh::apply_tls_bounds(&mut tls, mesh::bounds(state, |tls| tls.incoming.as_ref()));
         chain.insert("transport_socket".to_owned(), tls);
-        let patience = seconds(listener.handshake_timeout);
-        chain.insert("transport_socket_connect_timeout".to_owned(), patience.into());
-        if !listener.protocol.has_requests() {
-            let settings = json!({ "stat_prefix": "connect_authz", "rules": rules::of_connections(rules) });
+        let handshake_timeout = seconds(listener.handshake_timeout);
+        chain.insert("transport_socket_connect_timeout".to_owned(), handshake_timeout.into());
+        if !listener.protocol.is_http() {
+            let settings = json!({ "stat_prefix": "connect_authz", "rules": rbac::of_connections(rules) });
             filters.push(named("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings));
         }
     }
-    if listener.protocol.has_requests() {
+    if listener.protocol.is_http() {
         let mut of_requests = Vec::new();
         if let Accept::Mesh(rules) = &listener.accept {
-            of_requests.extend(tokens::filter(rules));
+            of_requests.extend(jwt_authn::filter(rules));
             // Deny all requests until the routes, which carry the rules, have arrived.
-            let nobody = json!({ "rules": {} });
-            of_requests.push(named("envoy.filters.http.rbac", "filters.http.rbac.v3.RBAC", nobody));
+            let deny_all = json!({ "rules": {} });
+            of_requests.push(named("envoy.filters.http.rbac", "filters.http.rbac.v3.RBAC", deny_all));
         }
-        filters.push(to.requests(listener, of_requests));
+        filters.push(to.http_connection_manager(listener, of_requests));
     } else if let Some(cluster) = destination(listener, clusters) {
-        filters.push(to.connections(cluster));
+        filters.push(to.tcp_proxy(cluster));
     }
     chain.insert("filters".to_owned(), filters.into());
     chain
 }
 
 /// Builds a listener that has its own socket.
-fn own(name: &str, listener: &Listener, chains: &[Map<String, Value>], filters: &[Value]) -> Value {
-    let is_public = matches!(listener.accept, Accept::Mesh(_) | Accept::ByName);
+fn bound_listener(name: &str, listener: &Listener, chains: &[Map<String, Value>], filters: &[Value]) -> Value {
+    let is_public = matches!(listener.accept, Accept::Mesh(_) | Accept::BySni);
     let address = match &listener.bind {
         Bind::Unix(path, mode) => json!({ "pipe": { "path": path, "mode": mode } }),
         Bind::Tcp(address) => socket(&address.ip().to_string(), address.port()),
-        Bind::Redirected(_) | Bind::Names(_) | Bind::Port(_) => Value::Null,
+        Bind::Redirected(_) | Bind::Sni(_) | Bind::Port(_) => Value::Null,
     };
     json!({
         "name": name,
@@ -184,25 +184,25 @@ fn own(name: &str, listener: &Listener, chains: &[Map<String, Value>], filters: 
 }
 
 /// Builds the listener filter that restores the original destination of a redirected connection.
-fn original() -> Value {
+fn original_dst_filter() -> Value {
     named("envoy.filters.listener.original_dst", "filters.listener.original_dst.v3.OriginalDst", json!({}))
 }
 
 /// Builds the transparent proxy's outbound listener, which selects a filter chain by original
 /// destination.
-fn redirected(outbound: &Outbound, chains: Vec<Map<String, Value>>, state: &ProxyState) -> Value {
+fn outbound_listener(outbound: &Outbound, chains: Vec<Map<String, Value>>, state: &ProxyState) -> Value {
     let mut value = json!({
         "name": names::listener_at(names::OUTBOUND, outbound.bind),
         "address": socket(&outbound.bind.ip().to_string(), outbound.bind.port()),
         "traffic_direction": "OUTBOUND",
         "filter_chains": [],
-        "listener_filters": [original()],
+        "listener_filters": [original_dst_filter()],
     });
     // Assigned because `json!` would copy them.
     value["filter_chains"] = chains.into();
-    if outbound.elsewhere {
+    if outbound.passthrough {
         let to = Filters { state, prefix: "upstream.original-destination" };
-        value["default_filter_chain"] = json!({ "filters": [to.connections(names::ELSEWHERE.into())] });
+        value["default_filter_chain"] = json!({ "filters": [to.tcp_proxy(names::ORIGINAL_DESTINATION.into())] });
     }
     value
 }
@@ -217,17 +217,17 @@ fn ranges(addresses: &[IpAddr]) -> Value {
 
 /// Builds a filter chain that denies every connection. It lets clients see that a gateway is up
 /// before it has any services.
-fn nobody() -> Map<String, Value> {
+fn deny_all_chain() -> Map<String, Value> {
     let settings = json!({ "stat_prefix": "nobody", "rules": {} });
-    let refuse = named("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings);
+    let deny = named("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings);
     let pass = json!({ "stat_prefix": "nobody", "cluster": "nobody" });
     let pass = named("envoy.filters.network.tcp_proxy", "filters.network.tcp_proxy.v3.TcpProxy", pass);
-    Map::from_iter([("filters".to_owned(), json!([refuse, pass]))])
+    Map::from_iter([("filters".to_owned(), json!([deny, pass]))])
 }
 
 /// Returns whether the access log and tracing settings in the filter chains that share a socket exceed the budget.
 fn are_shared_chains_too_large(state: &ProxyState, is_shared: fn(&Bind) -> bool) -> bool {
-    let settings = additions::access_logs(&state.settings).into_iter().chain(additions::tracing(&state.settings));
+    let settings = extensions::access_logs(&state.settings).into_iter().chain(extensions::tracing(&state.settings));
     let bytes: usize = settings.map(|setting| heap_bytes(&setting)).sum();
     bytes.saturating_mul(state.listeners.iter().filter(|listener| is_shared(&listener.bind)).count()) > MAX_COPIED_BYTES
 }
@@ -239,65 +239,65 @@ pub fn listeners(
     clusters: &Clusters<'_>,
     datacenter: &str,
     budget: &Budget,
-    mut emit: impl FnMut(String, Side, Value),
+    mut emit: impl FnMut(String, Direction, Value),
 ) {
-    let (mut redirected, mut by_name, mut by_port) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut by_address, mut by_name, mut by_port) = (Vec::new(), Vec::new(), Vec::new());
     let omits_redirected = are_shared_chains_too_large(state, |bind| matches!(bind, Bind::Redirected(_)));
-    let omits_names = are_shared_chains_too_large(state, |bind| matches!(bind, Bind::Names(_)));
+    let omits_names = are_shared_chains_too_large(state, |bind| matches!(bind, Bind::Sni(_)));
     let omits_ports = are_shared_chains_too_large(state, |bind| matches!(bind, Bind::Port(_)));
     for listener in &state.listeners {
-        let (matched, place) = match &listener.bind {
-            Bind::Redirected(addresses) if !omits_redirected => (ranges(addresses), &mut redirected),
-            Bind::Names(names) if !omits_names => (json!({ "server_names": names }), &mut by_name),
+        let (matched, group) = match &listener.bind {
+            Bind::Redirected(addresses) if !omits_redirected => (ranges(addresses), &mut by_address),
+            Bind::Sni(names) if !omits_names => (json!({ "server_names": names }), &mut by_name),
             Bind::Port(port) if !omits_ports => (json!({ "destination_port": port }), &mut by_port),
             _ => continue,
         };
         let mut chain = chain(listener, clusters, state, datacenter);
         // Without a filter chain, connections to a virtual IP would be passed through.
         if matches!(listener.bind, Bind::Redirected(_)) && chain.get("filters") == Some(&json!([])) {
-            chain = nobody();
+            chain = deny_all_chain();
         }
         // Omit a chain that has no filters.
         if chain.get("filters").is_some_and(|filters| filters.as_array().is_some_and(|filters| !filters.is_empty())) {
             chain.insert("name".to_owned(), listener.name.clone().into());
             chain.insert("filter_chain_match".to_owned(), matched);
-            place.push(chain);
+            group.push(chain);
         }
     }
-    let reads_names =
+    let tls_inspector =
         named("envoy.filters.listener.tls_inspector", "filters.listener.tls_inspector.v3.TlsInspector", json!({}));
     for listener in state.listeners.iter().filter(|listener| matches!(listener.bind, Bind::Tcp(_) | Bind::Unix(..))) {
         let name = names::listener(listener);
-        let is_public = Side::of(listener) == Side::Inbound;
-        if (omits_names && listener.accept == Accept::ByName) || (omits_ports && is_public) {
+        let is_public = Direction::of(listener) == Direction::Inbound;
+        if (omits_names && listener.accept == Accept::BySni) || (omits_ports && is_public) {
             log_too_large(&name);
             continue;
         }
         if !is_public && !budget.may_build() {
             continue;
         }
-        if let Some(mut own) = additions::own_listener(state, listener, protocols(listener.protocol)) {
+        if let Some(mut own) = extensions::listener_override(state, listener, protocols(listener.protocol)) {
             own["name"] = name.clone().into();
-            emit(name, Side::of(listener), own);
+            emit(name, Direction::of(listener), own);
             continue;
         }
         let value = match listener.accept {
-            Accept::ByName if by_name.is_empty() => own(&name, listener, &[nobody()], &[]),
-            Accept::ByName => own(&name, listener, &by_name, std::slice::from_ref(&reads_names)),
+            Accept::BySni if by_name.is_empty() => bound_listener(&name, listener, &[deny_all_chain()], &[]),
+            Accept::BySni => bound_listener(&name, listener, &by_name, std::slice::from_ref(&tls_inspector)),
             Accept::Mesh(_) if !by_port.is_empty() => {
                 let own_chain = chain(listener, clusters, state, datacenter);
-                own(&name, listener, &[&by_port[..], &[own_chain]].concat(), &[original()])
+                bound_listener(&name, listener, &[&by_port[..], &[own_chain]].concat(), &[original_dst_filter()])
             }
-            _ => own(&name, listener, &[chain(listener, clusters, state, datacenter)], &[]),
+            _ => bound_listener(&name, listener, &[chain(listener, clusters, state, datacenter)], &[]),
         };
-        emit(name, Side::of(listener), value);
+        emit(name, Direction::of(listener), value);
     }
     if let Some(outbound) = &state.outbound {
         let name = names::listener_at(names::OUTBOUND, outbound.bind);
         if omits_redirected {
             log_too_large(&name);
         } else {
-            emit(name, Side::Outbound, self::redirected(outbound, redirected, state));
+            emit(name, Direction::Outbound, self::outbound_listener(outbound, by_address, state));
         }
     }
 }

@@ -10,7 +10,7 @@ pub fn regex(pattern: &str) -> Value {
 }
 
 /// Builds a `StringMatcher`, or `None` if any value matches.
-fn text(value: &ValueMatch, ignore_case: bool) -> Option<Value> {
+fn string_matcher(value: &ValueMatch, ignore_case: bool) -> Option<Value> {
     let (form, text) = match value {
         ValueMatch::Present => return None,
         ValueMatch::Exact(text) => ("exact", json!(text)),
@@ -28,14 +28,14 @@ fn text(value: &ValueMatch, ignore_case: bool) -> Option<Value> {
 
 /// Builds a matcher for a header or query parameter.
 pub fn field(field: &FieldMatch) -> Value {
-    let mut demand = match text(&field.value, field.ignore_case) {
+    let mut matcher = match string_matcher(&field.value, field.ignore_case) {
         Some(text) => json!({ "name": field.name, "string_match": text }),
         None => json!({ "name": field.name, "present_match": true }),
     };
     if field.invert {
-        demand["invert_match"] = true.into();
+        matcher["invert_match"] = true.into();
     }
-    demand
+    matcher
 }
 
 /// Widens a condition to match any element of a repeated header, whose values Envoy joins with
@@ -62,7 +62,7 @@ fn in_any_part(value: &ValueMatch) -> ValueMatch {
 fn adverse_alias(permission: &Permission, header: &FieldMatch) -> Option<Value> {
     let rule = |name: &str, value| json!({ "header": field(&FieldMatch { name: name.to_owned(), value, invert: false, ..*header }) });
     let adverse = |name: &String| match &header.value {
-        value if permission.holds_against(header) => Some(rule(name, in_any_part(value))),
+        value if permission.match_is_adverse(header) => Some(rule(name, in_any_part(value))),
         ValueMatch::Present => None,
         value => {
             let differs = json!({ "not_rule": rule(name, value.clone()) });
@@ -78,7 +78,7 @@ fn adverse_alias(permission: &Permission, header: &FieldMatch) -> Option<Value> 
 pub fn permitted(permission: &Permission) -> Vec<Value> {
     let is_deny = permission.action == Action::Deny;
     let rule = |header: &FieldMatch| {
-        let value = if permission.holds_against(header) { in_any_part(&header.value) } else { header.value.clone() };
+        let value = if permission.match_is_adverse(header) { in_any_part(&header.value) } else { header.value.clone() };
         let named = json!({ "header": field(&FieldMatch { value, ..header.clone() }) });
         match adverse_alias(permission, header) {
             None => named,
@@ -94,7 +94,7 @@ pub fn permitted(permission: &Permission) -> Vec<Value> {
 /// Builds a matcher for the `:method` pseudo-header, or `None` if any method matches.
 pub fn methods(methods: &[String], ignore_case: bool) -> Option<Value> {
     let names: Vec<String> = methods.iter().map(|method| regex::escape(method)).collect();
-    let matcher = text(&ValueMatch::Regex(names.join("|")), ignore_case);
+    let matcher = string_matcher(&ValueMatch::Regex(names.join("|")), ignore_case);
     (!names.is_empty()).then(|| json!({ "name": ":method", "string_match": matcher }))
 }
 
@@ -113,7 +113,7 @@ pub fn path(permission: &Permission) -> Option<Value> {
         PathMatch::Prefix(path) => (ValueMatch::Prefix(path.clone()), spellings::path_pattern(path, true)),
         PathMatch::Regex(pattern) => (ValueMatch::Regex(pattern.clone()), None),
     };
-    let rule = |value| json!({ "url_path": { "path": text(&value, matches.ignore_case) } });
+    let rule = |value| json!({ "url_path": { "path": string_matcher(&value, matches.ignore_case) } });
     Some(match encodings.filter(|_| permission.action == Action::Deny) {
         Some(pattern) => json!({ "or_rules": { "rules": [rule(written), rule(ValueMatch::Regex(pattern))] } }),
         None => rule(written),

@@ -2,10 +2,10 @@
 
 use crate::listeners::named;
 use crate::secrets::parameters;
-use crate::{spellings, tokens};
+use crate::{jwt_authn, spellings};
 use serde_json::{Value, json};
+use tribune_mesh::entries::mesh_wide::{MeshTls, Normalization};
 use tribune_mesh::entries::parts::TlsBounds;
-use tribune_mesh::entries::whole::{MeshTls, Normalization};
 use tribune_mesh::proxy_state::{Accept, ProxyState};
 
 /// Returns the TLS settings between proxies for one direction.
@@ -14,7 +14,7 @@ pub fn bounds(state: &ProxyState, of: fn(&MeshTls) -> Option<&TlsBounds>) -> Opt
 }
 
 /// Sets the TLS versions and cipher suites of a transport socket.
-pub fn bind(socket: &mut Value, bounds: Option<&TlsBounds>) {
+pub fn apply_tls_bounds(socket: &mut Value, bounds: Option<&TlsBounds>) {
     if let Some(TlsBounds { tls_min_version, tls_max_version, cipher_suites }) = bounds {
         let parameters = parameters(tls_min_version, tls_max_version, cipher_suites);
         socket["typed_config"]["common_tls_context"]["tls_params"] = parameters;
@@ -23,8 +23,8 @@ pub fn bind(socket: &mut Value, bounds: Option<&TlsBounds>) {
 
 /// Configures the `x-forwarded-client-cert` header: Envoy either appends the caller's identity to
 /// it or removes it.
-pub fn introduce(state: &ProxyState, manager: &mut Value) {
-    if state.mesh.as_ref().is_some_and(|mesh| mesh.hides_callers()) {
+pub fn configure_xfcc(state: &ProxyState, manager: &mut Value) {
+    if state.mesh.as_ref().is_some_and(|mesh| mesh.sanitizes_client_cert()) {
         manager["forward_client_cert_details"] = "SANITIZE".into();
         return;
     }
@@ -36,23 +36,24 @@ pub fn introduce(state: &ProxyState, manager: &mut Value) {
 /// Configures request normalization, which runs before RBAC. Many applications treat `//admin` and
 /// `/%2fadmin` as `/admin`. With L7 intentions, slashes are therefore merged and unescaped so that
 /// the rules and the service see the same path, unless the `mesh` entry overrides that.
-pub fn read_requests(state: &ProxyState, manager: &mut Value, has_rules: bool) {
-    let unsaid = Normalization::default();
-    let told = state.mesh.as_ref().and_then(|mesh| mesh.normalization()).unwrap_or(&unsaid);
-    let is_careful = has_rules && !told.insecure_disable_path_normalization;
+pub fn configure_normalization(state: &ProxyState, manager: &mut Value, has_rules: bool) {
+    let default = Normalization::default();
+    let settings = state.mesh.as_ref().and_then(|mesh| mesh.normalization()).unwrap_or(&default);
+    let is_strict = has_rules && !settings.insecure_disable_path_normalization;
     // A listener from `envoy_public_listener_json` keeps its own settings where they are stricter.
-    manager["normalize_path"] = (!told.insecure_disable_path_normalization || manager["normalize_path"] == true).into();
-    if told.merge_slashes || is_careful {
+    manager["normalize_path"] =
+        (!settings.insecure_disable_path_normalization || manager["normalize_path"] == true).into();
+    if settings.merge_slashes || is_strict {
         manager["merge_slashes"] = true.into();
     }
-    let slashes = match told.path_with_escaped_slashes_action.as_str() {
-        "" | "IMPLEMENTATION_SPECIFIC_DEFAULT" if is_careful => "UNESCAPE_AND_FORWARD",
-        said => said,
+    let slashes = match settings.path_with_escaped_slashes_action.as_str() {
+        "" | "IMPLEMENTATION_SPECIFIC_DEFAULT" if is_strict => "UNESCAPE_AND_FORWARD",
+        action => action,
     };
     if !slashes.is_empty() && manager["path_with_escaped_slashes_action"] != "REJECT_REQUEST" {
         manager["path_with_escaped_slashes_action"] = slashes.into();
     }
-    let underscores = &told.headers_with_underscores_action;
+    let underscores = &settings.headers_with_underscores_action;
     let current = &manager["common_http_protocol_options"]["headers_with_underscores_action"];
     if !underscores.is_empty() && current != "REJECT_REQUEST" && (underscores != "ALLOW" || current.is_null()) {
         manager["common_http_protocol_options"]["headers_with_underscores_action"] = underscores.as_str().into();
@@ -64,7 +65,7 @@ pub fn read_requests(state: &ProxyState, manager: &mut Value, has_rules: bool) {
 pub fn remove_forged_headers(accept: &Accept, manager: &mut Value) {
     let mut names = vec!["x-forwarded-client-cert"];
     if let Accept::Mesh(rules) = accept {
-        let forwarded = tokens::providers(rules).into_values().filter_map(|provider| provider.forwarding.as_ref());
+        let forwarded = jwt_authn::providers(rules).into_values().filter_map(|provider| provider.forwarding.as_ref());
         names.extend(forwarded.map(|forwarding| forwarding.header_name.as_str()));
     }
     if !names.iter().all(|name| spellings::lists_all_aliases(name)) {

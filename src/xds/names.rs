@@ -16,7 +16,7 @@ pub const ROOTS: &str = "roots";
 pub const OUTBOUND: &str = "outbound_listener";
 
 /// The passthrough cluster, which forwards connections to their original destination.
-pub const ELSEWHERE: &str = "original-destination";
+pub const ORIGINAL_DESTINATION: &str = "original-destination";
 
 /// Returns a hash that is the same in all processes of the same version.
 pub fn hash(bytes: &[u8]) -> u64 {
@@ -42,13 +42,13 @@ pub fn cluster(key: &str, cluster: &Cluster) -> String {
 }
 
 /// Returns the Envoy name of the cluster that routes refer to as `key`.
-pub fn called<'a>(key: &str, clusters: &Clusters<'a>) -> String {
+pub fn cluster_by_key<'a>(key: &str, clusters: &Clusters<'a>) -> String {
     clusters(key).map_or_else(|| key.to_owned(), |found| cluster(key, found))
 }
 
 /// Returns the name of one failover target within an aggregate cluster.
-pub fn member(cluster: &str, place: usize) -> String {
-    format!("failover-target~{place}~{cluster}")
+pub fn member(cluster: &str, index: usize) -> String {
+    format!("failover-target~{index}~{cluster}")
 }
 
 /// Returns the Envoy name of a listener, which includes its address.
@@ -57,7 +57,7 @@ pub fn listener(listener: &Listener) -> String {
     match &listener.bind {
         Bind::Tcp(address) => listener_at(&name, *address),
         Bind::Unix(path, _) => format!("{name}:{}", path.display()),
-        Bind::Redirected(_) | Bind::Names(_) | Bind::Port(_) => name,
+        Bind::Redirected(_) | Bind::Sni(_) | Bind::Port(_) => name,
     }
 }
 

@@ -1,9 +1,9 @@
 //! Translates a proxy state into encoded, versioned xDS resources.
 
-use crate::additions::{Changed, Side};
 use crate::budget::{Budget, ENDPOINT_BYTES, MAX_ENCODED_BYTES};
+use crate::extensions::{Direction, ExtensionTarget};
 use crate::names::{self, hash};
-use crate::{additions, clusters, encode, listeners, mesh, secrets, tokens};
+use crate::{clusters, encode, extensions, jwt_authn, listeners, mesh, secrets};
 use bytes::Bytes;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -71,7 +71,7 @@ impl Resources {
         &self.0[kind as usize]
     }
 
-    fn add(&mut self, part: &Part) {
+    fn add(&mut self, part: &ResourceGroup) {
         for (kind, name, resource) in part {
             self.0[*kind as usize].insert(name.clone(), resource.clone());
         }
@@ -82,19 +82,19 @@ impl Resources {
 const LOCAL_APP: &str = "local_app";
 
 /// A group of resources that is cached as a unit.
-type Part = Vec<(Kind, String, Resource)>;
+type ResourceGroup = Vec<(Kind, String, Resource)>;
 
 /// Translates the successive states of one proxy. Parts that are unchanged since the last state are
 /// not encoded again.
 pub struct Translator {
     datacenter: String,
     kind: String,
-    clusters: BTreeMap<String, (Arc<Cluster>, Part)>,
-    identity: Option<(Arc<Identity>, Part)>,
+    clusters: BTreeMap<String, (Arc<Cluster>, ResourceGroup)>,
+    identity: Option<(Arc<Identity>, ResourceGroup)>,
     settings: Arc<ConnectProxyConfig>,
     mesh: Option<Arc<MeshDefaults>>,
     /// The last listeners and routes, and how many of them were over budget.
-    entrances: Option<(Entrances, (Part, usize))>,
+    listener_cache: Option<(ListenerInputs, (ResourceGroup, usize))>,
     /// Number of resources that were over budget in the last state.
     rejected: usize,
 }
@@ -102,19 +102,19 @@ pub struct Translator {
 /// The inputs of listeners and routes, other than the settings. They change far less often than
 /// endpoints do.
 #[derive(PartialEq)]
-struct Entrances {
+struct ListenerInputs {
     listeners: Vec<Arc<Listener>>,
     outbound: Option<Outbound>,
     /// The key, Envoy name and load balancing policy of each cluster.
     clusters: Vec<(String, String, Balance)>,
 }
 
-impl Entrances {
-    fn of(state: &ProxyState) -> Entrances {
+impl ListenerInputs {
+    fn of(state: &ProxyState) -> ListenerInputs {
         let named = |(key, cluster): (&String, &Arc<Cluster>)| {
             (key.clone(), names::cluster(key, cluster), cluster.balance.clone())
         };
-        Entrances {
+        ListenerInputs {
             listeners: state.listeners.clone(),
             outbound: state.outbound,
             clusters: state.clusters.iter().map(named).collect(),
@@ -122,7 +122,7 @@ impl Entrances {
     }
 }
 
-fn encoded(kind: Kind, named: impl IntoIterator<Item = (String, Value)>, part: &mut Part) {
+fn encoded(kind: Kind, named: impl IntoIterator<Item = (String, Value)>, part: &mut ResourceGroup) {
     for (name, value) in named {
         match encode::encode(kind.message(), &value) {
             Ok(body) => {
@@ -142,30 +142,36 @@ fn encoded(kind: Kind, named: impl IntoIterator<Item = (String, Value)>, part: &
 fn extended(
     state: &ProxyState,
     kind: Kind,
-    side: Side,
+    side: Direction,
     named: impl IntoIterator<Item = (String, Value)>,
-    part: &mut Part,
+    part: &mut ResourceGroup,
 ) {
     for (name, value) in named {
-        let (value, more) = Changed { state, kind, side, name: &name }.by_extensions(value);
+        let (value, more) = ExtensionTarget { state, kind, side, name: &name }.apply_extensions(value);
         encoded(Kind::Cluster, more, part);
         encoded(kind, value.map(|value| (name, value)), part);
     }
 }
 
 /// Returns the encoded size of some resources.
-fn size(part: &Part) -> usize {
+fn size(part: &ResourceGroup) -> usize {
     part.iter().map(|(_, name, resource)| name.len() + resource.body.len()).sum()
 }
 
 /// Adds a listener or route configuration if it fits the budget, and otherwise its replacement that rejects traffic.
 /// Inbound resources are not charged, so that changed intentions always reach Envoy.
-fn charged(resource: &Changed<'_>, value: Option<Value>, budget: &Budget, previous: &Resources, part: &mut Part) {
+fn charged(
+    resource: &ExtensionTarget<'_>,
+    value: Option<Value>,
+    budget: &Budget,
+    previous: &Resources,
+    part: &mut ResourceGroup,
+) {
     let named = |value| (resource.name.to_owned(), value);
     if let Some(value) = value {
-        let mut built = Part::new();
+        let mut built = ResourceGroup::new();
         extended(resource.state, resource.kind, resource.side, [named(value)], &mut built);
-        if resource.side == Side::Inbound || budget.charge(size(&built)) {
+        if resource.side == Direction::Inbound || budget.charge(size(&built)) {
             // The stream still holds the previous resources, so unchanged ones share their memory.
             for (kind, name, new) in built {
                 let old = previous.of(kind).get(&name).filter(|old| **old == new).cloned();
@@ -178,17 +184,18 @@ fn charged(resource: &Changed<'_>, value: Option<Value>, budget: &Budget, previo
 }
 
 /// Encodes the Envoy clusters and endpoints of one cluster.
-fn cluster_part(state: &ProxyState, key: &str, cluster: &Cluster) -> Part {
+fn cluster_part(state: &ProxyState, key: &str, cluster: &Cluster) -> ResourceGroup {
     let (mut clusters, endpoints) = clusters::clusters(key, cluster);
-    if let (Some(own), [(_, value)]) = (additions::own_cluster(&state.settings, key, cluster), &mut clusters[..]) {
+    if let (Some(own), [(_, value)]) = (extensions::cluster_override(&state.settings, key, cluster), &mut clusters[..])
+    {
         *value = own;
     }
-    let is_near = cluster.targets.iter().all(|target| target.peer.is_none());
-    let side = if is_near { Side::Inbound } else { Side::Outbound };
-    let bounds = mesh::bounds(state, |tls| tls.outgoing.as_ref()).filter(|_| !is_near);
+    let is_local = cluster.targets.iter().all(|target| target.peer.is_none());
+    let side = if is_local { Direction::Inbound } else { Direction::Outbound };
+    let bounds = mesh::bounds(state, |tls| tls.outgoing.as_ref()).filter(|_| !is_local);
     let sockets = clusters.iter_mut().filter_map(|(_, value)| value.get_mut("transport_socket"));
-    sockets.for_each(|tls| mesh::bind(tls, bounds));
-    let mut part = Part::new();
+    sockets.for_each(|tls| mesh::apply_tls_bounds(tls, bounds));
+    let mut part = ResourceGroup::new();
     let clusters = clusters.into_iter().map(|cluster| (Kind::Cluster, cluster));
     for (kind, resource) in clusters.chain(endpoints.into_iter().map(|endpoints| (Kind::Endpoints, endpoints))) {
         extended(state, kind, side, [resource], &mut part);
@@ -216,7 +223,7 @@ impl Translator {
             identity: None,
             settings: Arc::default(),
             mesh: None,
-            entrances: None,
+            listener_cache: None,
             rejected: 0,
         }
     }
@@ -227,7 +234,7 @@ impl Translator {
         let known = self.identity.as_ref().map(|(identity, _)| Arc::as_ptr(identity));
         if known != state.identity.as_ref().map(Arc::as_ptr) {
             self.identity = state.identity.clone().map(|identity| {
-                let mut part = Part::new();
+                let mut part = ResourceGroup::new();
                 encoded(Kind::Secret, secrets::secrets(None, &identity), &mut part);
                 (identity, part)
             });
@@ -239,16 +246,16 @@ impl Translator {
         let rejected_clusters = self.update_clusters(state, is_same);
         let known = self.identity.iter().map(|(_, part)| part).chain(self.clusters.values().map(|(_, part)| part));
         known.for_each(|part| resources.add(part));
-        let entrances = Entrances::of(state);
-        let built = match self.entrances.take() {
-            Some((before, built)) if is_same && before == entrances => built,
+        let inputs = ListenerInputs::of(state);
+        let built = match self.listener_cache.take() {
+            Some((before, built)) if is_same && before == inputs => built,
             known => {
                 let mut previous = Resources::default();
                 known.iter().for_each(|(_, (part, _))| previous.add(part));
-                self.entrances(state, &previous)
+                self.build_listeners(state, &previous)
             }
         };
-        let (_, (part, rejected)) = self.entrances.insert((entrances, built));
+        let (_, (part, rejected)) = self.listener_cache.insert((inputs, built));
         resources.add(part);
         self.rejected = *rejected + rejected_clusters;
         resources
@@ -281,16 +288,17 @@ impl Translator {
 
     /// Encodes the listeners, their routes, and the clusters and secrets that only they use. Also
     /// returns how many are over budget.
-    fn entrances(&self, state: &ProxyState, previous: &Resources) -> (Part, usize) {
+    fn build_listeners(&self, state: &ProxyState, previous: &Resources) -> (ResourceGroup, usize) {
         let budget = Budget::default();
         let find = |key: &str| state.clusters.get(key).map(|cluster| &**cluster);
-        let mut part = Part::new();
-        if state.outbound.is_some_and(|outbound| outbound.elsewhere) {
-            encoded(Kind::Cluster, [clusters::elsewhere()], &mut part);
+        let mut part = ResourceGroup::new();
+        if state.outbound.is_some_and(|outbound| outbound.passthrough) {
+            encoded(Kind::Cluster, [clusters::original_destination()], &mut part);
         }
         for listener in &state.listeners {
             if let Accept::Mesh(rules) = &listener.accept {
-                let servers = tokens::providers(rules).into_values().filter_map(|provider| tokens::cluster(provider));
+                let servers =
+                    jwt_authn::providers(rules).into_values().filter_map(|provider| jwt_authn::cluster(provider));
                 encoded(Kind::Cluster, servers, &mut part);
             }
             if let Some(identity) = &listener.identity {
@@ -299,7 +307,7 @@ impl Translator {
         }
         listeners::listeners(state, &find, &self.datacenter, &budget, |name, side, value| {
             charged(
-                &Changed { state, kind: Kind::Listener, side, name: &name },
+                &ExtensionTarget { state, kind: Kind::Listener, side, name: &name },
                 Some(value),
                 &budget,
                 previous,
@@ -307,13 +315,19 @@ impl Translator {
             );
         });
         // Smaller route tables come first, so that large ones cannot displace them.
-        let mut routed: Vec<_> = state.listeners.iter().filter(|listener| listener.protocol.has_requests()).collect();
+        let mut routed: Vec<_> = state.listeners.iter().filter(|listener| listener.protocol.is_http()).collect();
         routed.sort_by_key(|listener| listener.routes.len());
         for listener in routed {
-            let (name, side) = (listeners::route_name(listener), Side::of(listener));
-            let may_build = side == Side::Inbound || budget.may_build();
+            let (name, side) = (listeners::route_name(listener), Direction::of(listener));
+            let may_build = side == Direction::Inbound || budget.may_build();
             let value = may_build.then(|| listeners::routes(listener, &find)).flatten().map(|(_, value)| value);
-            charged(&Changed { state, kind: Kind::Routes, side, name: &name }, value, &budget, previous, &mut part);
+            charged(
+                &ExtensionTarget { state, kind: Kind::Routes, side, name: &name },
+                value,
+                &budget,
+                previous,
+                &mut part,
+            );
         }
         (part, budget.rejected())
     }

@@ -16,7 +16,7 @@ pub fn configuration(name: &str, listener: &Listener, clusters: &Clusters<'_>, f
     let mut hosts: Vec<(&str, Vec<Value>)> = Vec::new();
     let mut bytes = 0;
     // Skip routes with an invalid regular expression, or Envoy would reject all of them.
-    for route in listener.routes.iter().filter(|route| route.matches.is_readable()) {
+    for route in listener.routes.iter().filter(|route| route.matches.has_valid_regexes()) {
         let value = self::route(route, clusters);
         let named: Vec<&str> =
             if route.hosts.is_empty() { vec!["*"] } else { route.hosts.iter().map(String::as_str).collect() };
@@ -75,7 +75,7 @@ fn route(route: &Route, clusters: &Clusters<'_>) -> Value {
     let action = if route.splits.is_empty() {
         ("direct_response", json!({ "status": 503 }))
     } else {
-        ("route", Value::Object(led_to(route, clusters)))
+        ("route", Value::Object(route_action(route, clusters)))
     };
     value.insert(action.0.to_owned(), action.1);
     value.into()
@@ -96,8 +96,8 @@ fn matched(matches: &RequestMatch) -> Value {
     })
 }
 
-fn led_to(route: &Route, clusters: &Clusters<'_>) -> Map<String, Value> {
-    let name = |key: &str| names::called(key, clusters);
+fn route_action(route: &Route, clusters: &Clusters<'_>) -> Map<String, Value> {
+    let name = |key: &str| names::cluster_by_key(key, clusters);
     // Always set the timeouts: unset means no limit in the model, but 15 seconds in Envoy.
     let time = |time: Option<Duration>| Value::from(seconds(time.unwrap_or_default()));
     let mut action = Map::new();
@@ -142,7 +142,7 @@ fn led_to(route: &Route, clusters: &Clusters<'_>) -> Map<String, Value> {
 }
 
 /// Envoy's names for the retry conditions.
-const REASONS: [(RetryOn, &str); 11] = [
+const RETRY_CONDITIONS: [(RetryOn, &str); 11] = [
     (RetryOn::ServerError, "5xx"),
     (RetryOn::GatewayError, "gateway-error"),
     (RetryOn::Reset, "reset"),
@@ -157,7 +157,7 @@ const REASONS: [(RetryOn, &str); 11] = [
 ];
 
 fn retry(retry: &Retry) -> Value {
-    let names = REASONS.iter().filter(|(reason, _)| retry.on.contains(reason)).map(|(_, name)| *name);
+    let names = RETRY_CONDITIONS.iter().filter(|(reason, _)| retry.on.contains(reason)).map(|(_, name)| *name);
     let by_status = (!retry.statuses.is_empty()).then_some("retriable-status-codes");
     json!({
         "retry_on": names.chain(by_status).collect::<Vec<_>>().join(","),

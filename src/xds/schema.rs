@@ -50,8 +50,8 @@ pub fn find(name: &str) -> Option<&'static Type> {
 fn parse(text: &'static str) -> HashMap<&'static str, Type> {
     let mut types = Vec::new();
     for line in text.lines() {
-        let words: Vec<&'static str> = line.split_whitespace().collect();
-        match (words.as_slice(), types.last_mut()) {
+        let tokens: Vec<&'static str> = line.split_whitespace().collect();
+        match (tokens.as_slice(), types.last_mut()) {
             (["message", name], _) => types.push((*name, Type::Message(Vec::new()))),
             (["enum", name], _) => types.push((*name, Type::Enum(Vec::new()))),
             ([number, name, rest @ .., kind], Some((_, Type::Message(fields)))) => {
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_type_that_a_field_names_is_there() {
+    fn every_referenced_type_is_defined() {
         assert!(TYPES.len() > 400, "{}", TYPES.len());
         for (name, found) in &*TYPES {
             let Type::Message(fields) = found else { continue };

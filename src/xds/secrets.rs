@@ -40,12 +40,12 @@ fn own() -> Value {
 }
 
 /// Builds the upstream mTLS socket, which requires one of the peer's SPIFFE IDs.
-pub fn towards(peer: &Peer) -> Value {
+pub fn upstream_mtls(peer: &Peer) -> Value {
     // An empty list would accept every certificate.
-    let nobody = peer.ids.is_empty().then_some("nobody");
-    let ids = peer.ids.iter().map(String::as_str).chain(nobody);
-    let is_it = |id: &str| json!({ "san_type": "URI", "matcher": { "exact": id, "ignore_case": true } });
-    let names: Vec<Value> = ids.map(is_it).collect();
+    let placeholder = peer.ids.is_empty().then_some("nobody");
+    let ids = peer.ids.iter().map(String::as_str).chain(placeholder);
+    let san_matcher = |id: &str| json!({ "san_type": "URI", "matcher": { "exact": id, "ignore_case": true } });
+    let names: Vec<Value> = ids.map(san_matcher).collect();
     json!({
         "name": "tls",
         "typed_config": {
@@ -65,10 +65,10 @@ pub fn towards(peer: &Peer) -> Value {
 
 /// Builds a TLS socket for a server outside the mesh, whose certificate must be for this name or IP
 /// address and from one of the CAs.
-pub fn outside(name: Option<&str>, authorities: Value) -> Value {
+pub fn external_tls(name: Option<&str>, trusted_ca: Value) -> Value {
     let mut context = json!({
         "@type": tls("UpstreamTlsContext"),
-        "common_tls_context": { "tls_params": {}, "validation_context": { "trusted_ca": authorities } },
+        "common_tls_context": { "tls_params": {}, "validation_context": { "trusted_ca": trusted_ca } },
     });
     if let Some(name) = name {
         let is_address = name.parse::<IpAddr>().is_ok();
@@ -83,13 +83,13 @@ pub fn outside(name: Option<&str>, authorities: Value) -> Value {
 }
 
 /// Builds the TLS socket for a registered external service.
-pub fn outwards(tls: &ClientTls, endpoints: &[Endpoint]) -> Value {
+pub fn external_service_tls(tls: &ClientTls, endpoints: &[Endpoint]) -> Value {
     let host = endpoints.iter().find_map(|endpoint| match &endpoint.address {
         Address::Host(host, _) => Some(host.as_str()),
         _ => None,
     });
     let name = Some(tls.name.as_str()).filter(|name| !name.is_empty()).or(host);
-    let mut socket = outside(name, pem(&tls.authorities));
+    let mut socket = external_tls(name, pem(&tls.ca_certs));
     if let Some(certificate) = &tls.certificate {
         socket["typed_config"]["common_tls_context"]["tls_certificates"] = json!([pair(certificate)]);
     }
@@ -97,7 +97,7 @@ pub fn outwards(tls: &ClientTls, endpoints: &[Endpoint]) -> Value {
 }
 
 /// System CA bundles of Debian and Ubuntu, RHEL and its derivatives, and SUSE.
-const AUTHORITIES: [&str; 3] = [
+const CA_BUNDLE_PATHS: [&str; 3] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
     "/etc/ssl/ca-bundle.pem",
@@ -105,19 +105,21 @@ const AUTHORITIES: [&str; 3] = [
 
 /// Returns this host's system CA bundle, since Envoy usually runs on the same host. As for the
 /// agent itself, `SSL_CERT_FILE` overrides it.
-pub fn authorities() -> Value {
+pub fn system_ca_bundle() -> Value {
     static FILE: LazyLock<String> = LazyLock::new(|| {
         let named = std::env::var("SSL_CERT_FILE").ok().filter(|path| !path.is_empty());
-        let found = || AUTHORITIES.iter().find(|path| Path::new(path).is_file()).unwrap_or(&AUTHORITIES[0]);
+        let found = || CA_BUNDLE_PATHS.iter().find(|path| Path::new(path).is_file()).unwrap_or(&CA_BUNDLE_PATHS[0]);
         named.unwrap_or_else(|| (*found()).to_owned())
     });
     json!({ "filename": *FILE })
 }
 
 /// Builds `TlsParameters` from the names in config entries. Empty values leave the choice to Envoy.
-pub fn parameters(oldest: &str, newest: &str, suites: &[String]) -> Value {
+pub fn parameters(min_version: &str, max_version: &str, suites: &[String]) -> Value {
     let mut parameters = json!({});
-    for (field, version) in [("tls_minimum_protocol_version", oldest), ("tls_maximum_protocol_version", newest)] {
+    for (field, version) in
+        [("tls_minimum_protocol_version", min_version), ("tls_maximum_protocol_version", max_version)]
+    {
         if !version.is_empty() && version != "TLS_AUTO" {
             parameters[field] = version.into();
         }
@@ -129,14 +131,14 @@ pub fn parameters(oldest: &str, newest: &str, suites: &[String]) -> Value {
 }
 
 /// Builds the downstream TLS socket for clients outside the mesh, which need no certificate.
-pub fn plain(tls: &ServerTls, protocols: &[&str]) -> Value {
-    let parameters = parameters(&tls.oldest, &tls.newest, &tls.ciphers);
+pub fn downstream_tls(tls: &ServerTls, protocols: &[&str]) -> Value {
+    let parameters = parameters(&tls.min_version, &tls.max_version, &tls.ciphers);
     let (mut fetched, mut given) = (Vec::new(), Vec::new());
     for certificate in &tls.certificates {
         match certificate {
             Certificate::Own => fetched.push(json!({ "name": LEAF, "sds_config": ads() })),
             Certificate::Pem(certificate) => given.push(pair(certificate)),
-            Certificate::Fetched { cluster, resource } => fetched.push(json!({ "name": resource, "sds_config": {
+            Certificate::Sds { cluster, resource } => fetched.push(json!({ "name": resource, "sds_config": {
                 "resource_api_version": "V3",
                 "api_config_source": {
                     "api_type": "GRPC",
@@ -158,7 +160,7 @@ pub fn plain(tls: &ServerTls, protocols: &[&str]) -> Value {
 /// Builds the downstream mTLS socket. `protocols` are the ALPN identifiers, and `listener` is the
 /// listener's name if it has its own identity. If there are `callers`, the client certificate must
 /// match one of them.
-pub fn inwards(listener: Option<&str>, protocols: &[&str], callers: Vec<Value>) -> Value {
+pub fn downstream_mtls(listener: Option<&str>, protocols: &[&str], callers: Vec<Value>) -> Value {
     let [leaf, roots] = names(listener);
     json!({
         "name": "tls",

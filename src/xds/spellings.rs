@@ -19,10 +19,10 @@ pub fn lists_all_aliases(name: &str) -> bool {
 pub fn header_aliases(name: &str) -> Vec<String> {
     let name = name.to_ascii_lowercase();
     let mut aliases = if lists_all_aliases(&name) {
-        let mut words = name.split(SEPARATORS);
-        let first = vec![words.next().unwrap_or_default().to_owned()];
-        words.fold(first, |starts, word| {
-            starts.iter().flat_map(|start| SEPARATORS.map(|separator| format!("{start}{separator}{word}"))).collect()
+        let mut segments = name.split(SEPARATORS);
+        let first = vec![segments.next().unwrap_or_default().to_owned()];
+        segments.fold(first, |starts, segment| {
+            starts.iter().flat_map(|start| SEPARATORS.map(|separator| format!("{start}{separator}{segment}"))).collect()
         })
     } else {
         vec![name.replace('_', "-"), name.replace('-', "_")]

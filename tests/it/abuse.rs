@@ -2,7 +2,7 @@
 //! decompression bombs and floods. In each case the agent must keep serving and must count the
 //! exceeded limit.
 
-use crate::limits::{counting, exceeded};
+use crate::limits::{dev_with_metrics, exceeded};
 use crate::support::*;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 fn connect(address: &str, port: u16) -> TcpStream {
     let stream = TcpStream::connect((address, port)).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    stream.set_write_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
+    stream.set_write_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     stream
 }
 
@@ -30,26 +30,26 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 
 /// Asserts that a key can be written and read.
 #[track_caller]
-fn works(agent: &TestAgent) {
+fn assert_healthy(agent: &TestAgent) {
     agent.put_ok("/v1/kv/alive", "yes");
     assert_eq!(agent.get("/v1/kv/alive?raw").text(), "yes");
 }
 
 #[test]
-fn slow_headers_slow_bodies_and_readers_that_do_not_read_are_given_up() {
-    let agent = counting().start();
+fn slow_headers_slow_bodies_and_stalled_readers_time_out() {
+    let agent = dev_with_metrics().start();
     let mut slow: Vec<TcpStream> = (0..50).map(|_| connect(&agent.address, 8500)).collect();
     let mut body = connect(&agent.address, 8500);
     body.write_all(b"PUT /v1/kv/slow HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\nten bytes.").expect("sent");
     agent.put_ok("/v1/kv/large", vec![b'x'; 500_000]);
-    let mut deaf = connect(&agent.address, 8500);
-    let question = b"GET /v1/kv/large?raw HTTP/1.1\r\nHost: x\r\n\r\n".repeat(100);
-    deaf.write_all(&question).expect("sent");
+    let mut stalled = connect(&agent.address, 8500);
+    let requests = b"GET /v1/kv/large?raw HTTP/1.1\r\nHost: x\r\n\r\n".repeat(100);
+    stalled.write_all(&requests).expect("sent");
 
     let start = Instant::now();
     let mut letters = b"GET /v1/status/leader HTTP/1.1\r\nX-Slow: ".iter().cycle();
     while !slow.is_empty() {
-        assert!(start.elapsed() < PATIENCE, "{} connections are still open", slow.len());
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{} connections are still open", slow.len());
         let letter = [*letters.next().expect("a cyclic iterator")];
         slow.retain_mut(|stream| stream.write_all(&letter).is_ok() && !is_closed(stream));
         assert_eq!(agent.get("/v1/status/leader").status, 200);
@@ -57,17 +57,17 @@ fn slow_headers_slow_bodies_and_readers_that_do_not_read_are_given_up() {
     }
     assert!(exceeded(&agent, "http.header_time") >= 50);
 
-    let answer = read_response(&mut BufReader::new(&body), false).expect("a response");
-    assert_eq!((answer.status, answer.text().as_str()), (408, "reading body: timeout"));
+    let response = read_response(&mut BufReader::new(&body), false).expect("a response");
+    assert_eq!((response.status, response.text().as_str()), (408, "reading body: timeout"));
     assert!(exceeded(&agent, "http.body_time") >= 1);
     assert_eq!(agent.get("/v1/kv/slow").status, 404);
     wait_until("the write timeout", || exceeded(&agent, "http.write_time") >= 1);
-    works(&agent);
+    assert_healthy(&agent);
 }
 
 #[test]
-fn a_log_that_is_watched_and_not_read_drops_lines() {
-    let agent = counting().start();
+fn log_monitor_drops_lines_for_a_stalled_reader() {
+    let agent = dev_with_metrics().start();
     // Use a small receive buffer so that few lines are in flight.
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
     socket.set_recv_buffer_size(4096).expect("a size");
@@ -76,12 +76,12 @@ fn a_log_that_is_watched_and_not_read_drops_lines() {
     let mut watcher = TcpStream::from(socket);
     watcher.write_all(b"GET /v1/agent/monitor?loglevel=debug HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
     // Every request produces a log line.
-    let talk = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n".repeat(200);
-    let mut speaker = connect(&agent.address, 8500);
-    let mut reader = BufReader::new(speaker.try_clone().expect("a handle"));
+    let requests = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n".repeat(200);
+    let mut client = connect(&agent.address, 8500);
+    let mut reader = BufReader::new(client.try_clone().expect("a handle"));
     wait_until("dropped lines", || {
         for _ in 0..2 {
-            speaker.write_all(&talk).expect("sent");
+            client.write_all(&requests).expect("sent");
             for _ in 0..200 {
                 assert_eq!(read_response(&mut reader, false).expect("a response").status, 200);
             }
@@ -89,12 +89,12 @@ fn a_log_that_is_watched_and_not_read_drops_lines() {
         exceeded(&agent, "log.monitor_lines") >= 1
     });
     drop(watcher);
-    works(&agent);
+    assert_healthy(&agent);
 }
 
 #[test]
-fn compressed_bodies_are_not_unpacked() {
-    let agent = counting().start();
+fn compressed_request_bodies_are_not_decompressed() {
+    let agent = dev_with_metrics().start();
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
     gzip.write_all(&vec![b' '; 50 << 20]).expect("compressed");
     let bomb = gzip.finish().expect("compressed");
@@ -103,9 +103,9 @@ fn compressed_bodies_are_not_unpacked() {
     let stored = agent.send_with("PUT", "/v1/kv/bomb", &headers, &bomb);
     assert_eq!(stored.status, 200);
     assert_eq!(agent.get("/v1/kv/bomb?raw").body, bomb, "the value is stored as sent");
-    let refused = agent.send_with("PUT", "/v1/agent/service/register", &headers, &bomb);
-    assert_eq!(refused.status, 400);
-    assert!(refused.text().starts_with("Request decode failed: invalid character"), "{}", refused.text());
+    let rejected = agent.send_with("PUT", "/v1/agent/service/register", &headers, &bomb);
+    assert_eq!(rejected.status, 400);
+    assert!(rejected.text().starts_with("Request decode failed: invalid character"), "{}", rejected.text());
     assert!(agent.memory("VmRSS") < before + 40, "{} MiB after {before}", agent.memory("VmRSS"));
 }
 
@@ -132,22 +132,22 @@ fn archive(state: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_snapshot_that_claims_a_record_of_gigabytes_is_refused() {
-    let agent = counting().start();
+fn snapshot_with_an_oversized_record_is_rejected() {
+    let agent = dev_with_metrics().start();
     agent.put_ok("/v1/kv/kept", "1");
     let saved = agent.get("/v1/snapshot").body;
     // the header of the state, then a key whose value claims 4 GiB
     let mut state = b"\x81\xa9LastIndex\x09".to_vec();
     state.extend(b"\x02\x81\xa5Value\xdb\xff\xff\xff\xff some bytes");
     let before = agent.memory("VmRSS");
-    let refused = agent.put("/v1/snapshot", archive(&state));
-    assert_eq!(refused.status, 500);
-    assert!(refused.text().contains("record exceeds 134217728 bytes"), "{}", refused.text());
+    let rejected = agent.put("/v1/snapshot", archive(&state));
+    assert_eq!(rejected.status, 500);
+    assert!(rejected.text().contains("record exceeds 134217728 bytes"), "{}", rejected.text());
     assert!(agent.memory("VmRSS") < before + 64, "{} MiB after {before}", agent.memory("VmRSS"));
     assert!(exceeded(&agent, "snapshot.record_bytes") >= 1);
     assert_eq!(agent.get("/v1/kv/kept?raw").text(), "1", "the state is unchanged");
     agent.put_ok("/v1/snapshot", &saved);
-    works(&agent);
+    assert_healthy(&agent);
 }
 
 /// Encodes a yamux frame header.
@@ -170,44 +170,44 @@ fn session(agent: &TestAgent) -> TcpStream {
 }
 
 /// Drains the stream on a background thread, so that the write timeout is not what triggers.
-fn read_on(stream: &TcpStream) {
+fn drain(stream: &TcpStream) {
     let mut stream = stream.try_clone().expect("a handle");
     std::thread::spawn(move || while matches!(stream.read(&mut [0; 65_536]), Ok(1..)) {});
 }
 
 #[test]
-fn a_session_has_a_limited_number_of_streams_and_keeps_its_windows() {
-    let agent = counting().start();
+fn yamux_session_enforces_stream_limit_and_receive_window() {
+    let agent = dev_with_metrics().start();
     let mut many = session(&agent);
-    read_on(&many);
+    drain(&many);
     let opens: Vec<u8> = (0..33_000u32).flat_map(|number| frame(1, SYN, 2 * number + 1, 0)).collect();
     many.write_all(&opens).expect("sent");
     wait_until("streams to be rejected", || exceeded(&agent, "rpc.session_streams") >= 1);
-    works(&agent);
+    assert_healthy(&agent);
     drop(many);
 
     let mut overflowing = session(&agent);
     overflowing.write_all(&frame(0, SYN, 1, (256 << 10) + 1)).expect("sent");
     wait_until("the session to be closed", || is_closed(&mut overflowing));
-    works(&agent);
+    assert_healthy(&agent);
 }
 
 #[test]
-fn a_peer_that_asks_and_does_not_read_is_cut_off_by_the_server_port() {
-    let agent = counting().start();
-    let mut deaf = session(&agent);
+fn rpc_port_disconnects_a_peer_that_never_reads() {
+    let agent = dev_with_metrics().start();
+    let mut stalled = session(&agent);
     let pings = frame(2, SYN, 0, 7).repeat(10_000);
-    wait_until("the session to be closed", || deaf.write_all(&pings).is_err());
+    wait_until("the session to be closed", || stalled.write_all(&pings).is_err());
     assert!(exceeded(&agent, "rpc.session_bytes") + exceeded(&agent, "rpc.write_time") >= 1);
-    works(&agent);
+    assert_healthy(&agent);
 }
 
 /// A request header, `{Seq: 1, ServiceMethod: "KVS.Apply"}`.
 const HEADER: &[u8] = b"\x82\xa3Seq\x01\xadServiceMethod\xa9KVS.Apply";
 
 #[test]
-fn nested_and_lying_requests_are_refused_by_the_server_port() {
-    let agent = counting().start();
+fn rpc_port_rejects_deep_nesting_and_oversized_lengths() {
+    let agent = dev_with_metrics().start();
     let send = |body: &[u8]| {
         let mut stream = connect(&agent.address, 8300);
         stream.write_all(&[&[0], HEADER, body].concat()).expect("sent");
@@ -223,14 +223,14 @@ fn nested_and_lying_requests_are_refused_by_the_server_port() {
     // A declared length of four billion elements must not be preallocated.
     let many: Vec<TcpStream> =
         (0..50).map(|_| send(b"\x81\xa6DirEnt\xdd\xff\xff\xff\xff\xdd\xff\xff\xff\xff")).collect();
-    works(&agent);
+    assert_healthy(&agent);
     assert!(agent.memory("VmRSS") < before + 64, "{} MiB after {before}", agent.memory("VmRSS"));
     drop(many);
 }
 
 #[test]
-fn bombs_and_floods_do_not_keep_a_pool_from_working() {
-    let agent = counting().start();
+fn gossip_survives_decompression_bombs_and_floods() {
+    let agent = dev_with_metrics().start();
     let socket = UdpSocket::bind((agent.address.as_str(), 0)).expect("a socket");
     socket.connect((agent.address.as_str(), 8301)).expect("an address");
     let bomb = tribune::gossip::wire::compress(&vec![0; 1 << 20]);
@@ -256,27 +256,27 @@ fn bombs_and_floods_do_not_keep_a_pool_from_working() {
             let _ = socket.send(&[&[8, 3][..], &sent.to_be_bytes(), &[0xff; 300]].concat());
             sent += 1;
         }
-        works(&agent);
+        assert_healthy(&agent);
     }
     assert_eq!(agent.get("/v1/agent/members").json().as_array().map(Vec::len), Some(1), "no member was added");
 }
 
 #[test]
-fn a_source_has_a_limited_number_of_gossip_streams_and_each_a_limited_time() {
-    let agent = counting().start();
+fn gossip_streams_are_limited_per_source_and_time_out() {
+    let agent = dev_with_metrics().start();
     let mut streams: Vec<TcpStream> = (0..70).map(|_| connect(&agent.address, 8301)).collect();
     wait_until("excess connections to be closed", || {
         streams.iter_mut().filter_map(|stream| is_closed(stream).then_some(())).count() >= 6
     });
     assert!(exceeded(&agent, "gossip.streams") >= 6);
-    works(&agent);
+    assert_healthy(&agent);
     wait_until("idle connections to be closed", || streams.iter_mut().all(is_closed));
     assert!(exceeded(&agent, "gossip.stream_time") >= 1);
 }
 
 #[test]
-fn user_events_that_nobody_may_send_are_not_kept() {
-    let agent = counting().start();
+fn oversized_user_events_are_dropped() {
+    let agent = dev_with_metrics().start();
     let socket = UdpSocket::bind((agent.address.as_str(), 0)).expect("a socket");
     socket.connect((agent.address.as_str(), 8301)).expect("an address");
     let before = agent.get("/v1/event/list").json();
@@ -289,44 +289,44 @@ fn user_events_that_nobody_may_send_are_not_kept() {
         packet.extend(b"\xa2CC\xc2");
         let _ = socket.send(&packet);
     }
-    works(&agent);
+    assert_healthy(&agent);
     assert_eq!(agent.get("/v1/event/list").json(), before);
 }
 
-fn question(name: &str) -> Vec<u8> {
-    let mut question = Message::new(rand::random(), MessageType::Query, OpCode::Query);
-    question.metadata.recursion_desired = true;
-    question.add_query(Query::query(Name::from_ascii(name).expect("a name"), RecordType::A));
-    question.to_vec().expect("a packet")
+fn dns_query(name: &str) -> Vec<u8> {
+    let mut message = Message::new(rand::random(), MessageType::Query, OpCode::Query);
+    message.metadata.recursion_desired = true;
+    message.add_query(Query::query(Name::from_ascii(name).expect("a name"), RecordType::A));
+    message.to_vec().expect("a packet")
 }
 
 #[test]
-fn silent_tcp_clients_of_dns_have_limited_places_and_time() {
-    let agent = counting().start();
+fn idle_dns_tcp_connections_are_limited_and_time_out() {
+    let agent = dev_with_metrics().start();
     let mut clients: Vec<TcpStream> = (0..140).map(|_| connect(&agent.address, 8600)).collect();
     wait_until("excess connections to be closed", || {
         clients.iter_mut().filter_map(|c| is_closed(c).then_some(())).count() >= 12
     });
     assert!(exceeded(&agent, "dns.connections") >= 12);
-    assert!(agent.dns_udp(&question("consul.service.consul.")).is_some(), "UDP queries still work");
+    assert!(agent.dns_udp(&dns_query("consul.service.consul.")).is_some(), "UDP queries still work");
     wait_until("idle connections to be closed", || clients.iter_mut().all(is_closed));
     assert!(exceeded(&agent, "dns.tcp_idle") >= 1);
     let mut client = connect(&agent.address, 8600);
-    let packet = question("consul.service.consul.");
+    let packet = dns_query("consul.service.consul.");
     client.write_all(&[&(packet.len() as u16).to_be_bytes()[..], &packet].concat()).expect("sent");
     assert!(client.read(&mut [0; 512]).expect("a response") > 0, "connection slots are free again");
 }
 
 #[test]
-fn questions_that_wait_for_a_silent_recursor_are_limited() {
-    let silent = own_address();
+fn queries_pending_on_an_unresponsive_recursor_are_limited() {
+    let silent = unique_address();
     let recursor = UdpSocket::bind((silent.as_str(), 0)).expect("bind the recursor socket");
     let port = recursor.local_addr().expect("an address").port();
     let config = format!("recursors = [\"{silent}:{port}\"] dns_config {{ recursor_timeout = \"20s\" }}");
-    let agent = counting().file("recursors.hcl", &config).start();
+    let agent = dev_with_metrics().file("recursors.hcl", &config).start();
     let socket = UdpSocket::bind((agent.address.as_str(), 0)).expect("a socket");
     socket.connect((agent.address.as_str(), 8600)).expect("an address");
-    let packet = question("far.away.example.");
+    let packet = dns_query("far.away.example.");
     wait_until("queries to be dropped", || {
         for _ in 0..500 {
             let _ = socket.send(&packet);
@@ -334,6 +334,6 @@ fn questions_that_wait_for_a_silent_recursor_are_limited() {
         exceeded(&agent, "dns.waiting") >= 1
     });
     // The socket buffer may still be full of the queries above.
-    wait_until("a response to a local query", || agent.dns_udp(&question("consul.service.consul.")).is_some());
-    works(&agent);
+    wait_until("a response to a local query", || agent.dns_udp(&dns_query("consul.service.consul.")).is_some());
+    assert_healthy(&agent);
 }

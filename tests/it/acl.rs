@@ -11,7 +11,7 @@ fn ok(output: &Output) -> String {
 }
 
 #[track_caller]
-fn refused(output: &Output) -> String {
+fn fails(output: &Output) -> String {
     assert_eq!(output.status.code(), Some(1), "stdout: {}\nstderr: {}", stdout(output), stderr(output));
     assert_eq!(stdout(output), "");
     stderr(output)
@@ -25,10 +25,10 @@ fn label<'a>(text: &'a str, label: &str) -> &'a str {
 }
 
 /// ACLs enabled but not yet bootstrapped.
-const BARE: &str = r#"acl { enabled = true default_policy = "allow" }"#;
+const UNBOOTSTRAPPED: &str = r#"acl { enabled = true default_policy = "allow" }"#;
 
 #[test]
-fn while_acls_are_off_every_endpoint_says_so() {
+fn acl_endpoints_return_401_when_acls_are_disabled() {
     let agent = dev().start();
     let calls = [
         ("PUT", "/v1/acl/bootstrap"),
@@ -55,16 +55,16 @@ fn while_acls_are_off_every_endpoint_says_so() {
         ("POST", "/v1/internal/acl/authorize"),
     ];
     for (method, target) in calls {
-        let answer = agent.send(method, target, "");
-        assert_eq!((answer.status, answer.text().as_str()), (401, "ACL support disabled"), "{method} {target}");
+        let response = agent.send(method, target, "");
+        assert_eq!((response.status, response.text().as_str()), (401, "ACL support disabled"), "{method} {target}");
     }
-    let error = refused(&agent.cli(&["acl", "token", "list"]));
+    let error = fails(&agent.cli(&["acl", "token", "list"]));
     assert_eq!(error, "Failed to retrieve the token list: Unexpected response code: 401 (ACL support disabled)\n");
 }
 
 #[test]
-fn the_first_token_is_made_once_and_again_with_the_reset_file() {
-    let agent = server().file("acl.hcl", BARE).start();
+fn bootstrap_works_once_and_again_with_the_reset_file() {
+    let agent = server().file("acl.hcl", UNBOOTSTRAPPED).start();
     let first = ok(&agent.cli(&["acl", "bootstrap"]));
     let lines: Vec<&str> = first.lines().collect();
     assert_eq!(lines[2], "Description:      Bootstrap Token (Global Management)");
@@ -90,7 +90,7 @@ fn the_first_token_is_made_once_and_again_with_the_reset_file() {
 }
 
 #[test]
-fn policies_roles_and_tokens_are_made_by_command_and_work() {
+fn cli_manages_policies_roles_and_tokens() {
     let agent = dev().acl().start();
     let rules = r#"key_prefix "app/" { policy = "write" }"#;
     let policy = ok(&agent.cli_with_stdin(
@@ -203,7 +203,7 @@ fn policies_roles_and_tokens_are_made_by_command_and_work() {
 }
 
 #[test]
-fn commands_say_what_is_missing() {
+fn acl_commands_report_missing_arguments_and_objects() {
     let agent = dev().acl().start();
     let cases: &[(&[&str], &str)] = &[
         (&["acl", "policy", "create"], "Missing required '-name' flag\nUsage: tribune acl policy create"),
@@ -253,10 +253,10 @@ fn commands_say_what_is_missing() {
         (&["logout", "x"], "Should have no non-flag arguments.\n"),
     ];
     for (args, expected) in cases {
-        let error = refused(&agent.cli(args));
+        let error = fails(&agent.cli(args));
         assert!(error.starts_with(expected), "{args:?}: {error}");
     }
-    let error = refused(&agent.cli(&["acl", "bootstrap"]));
+    let error = fails(&agent.cli(&["acl", "bootstrap"]));
     assert!(
         error.starts_with("Failed ACL bootstrapping: Unexpected response code: 403 (Permission denied: ACL bootstrap no longer allowed (reset index: "),
         "{error}"
@@ -280,7 +280,7 @@ fn templated_policies_are_shown_and_previewed() {
         ),
         "{preview}"
     );
-    let answers = [
+    let cases = [
         ("GET", "/v1/acl/templated-policy/name/x", "", "Invalid templated policy Name: x"),
         ("GET", "/v1/acl/templated-policy/name/", "", "Missing templated policy Name"),
         ("POST", "/v1/acl/templated-policy/preview/x", "{}", "templated policy \"x\" does not exist"),
@@ -291,15 +291,15 @@ fn templated_policies_are_shown_and_previewed() {
             "validation error for templated policy: \"builtin/node\": 1 error occurred:\n\t* name is required\n\n",
         ),
     ];
-    for (method, target, body, text) in answers {
-        let answer = agent.send(method, target, body);
-        assert_eq!((answer.status, answer.text().as_str()), (400, text), "{method} {target}");
+    for (method, target, body, text) in cases {
+        let response = agent.send(method, target, body);
+        assert_eq!((response.status, response.text().as_str()), (400, text), "{method} {target}");
     }
     assert_eq!(agent.send_as("", "GET", "/v1/acl/templated-policies", "").status, 403);
 }
 
 #[test]
-fn objects_over_http_have_the_shape_and_the_refusals_of_the_reference() {
+fn acl_http_objects_and_errors_match_consul() {
     let agent = dev().acl().start();
     let body =
         r#"{"Name":"p1","Description":"d","Rules":"key_prefix \"a/\" { policy = \"read\" }","Datacenters":["dc1"]}"#;
@@ -351,9 +351,9 @@ fn objects_over_http_have_the_shape_and_the_refusals_of_the_reference() {
         ),
     ];
     for (method, target, status, text) in cases {
-        let answer = agent.send(method, &target, "");
-        assert_eq!((answer.status, answer.text().as_str()), (status, text), "{method} {target}");
-        assert!(status != 404 || answer.header("x-consul-index").is_none(), "{method} {target} shows an index");
+        let response = agent.send(method, &target, "");
+        assert_eq!((response.status, response.text().as_str()), (status, text), "{method} {target}");
+        assert!(status != 404 || response.header("x-consul-index").is_none(), "{method} {target} shows an index");
     }
     let writes = [
         ("/v1/acl/token", r#"{"Foo":1}"#, 400, "Token decoding failed: json: unknown field \"Foo\""),
@@ -386,8 +386,8 @@ fn objects_over_http_have_the_shape_and_the_refusals_of_the_reference() {
         ("/v1/acl/binding-rule", "{}", 500, "Invalid Binding Rule: no AuthMethod is set"),
     ];
     for (target, body, status, text) in writes {
-        let answer = agent.put(target, body);
-        assert_eq!((answer.status, answer.text().as_str()), (status, text), "PUT {target} {body}");
+        let response = agent.put(target, body);
+        assert_eq!((response.status, response.text().as_str()), (status, text), "PUT {target} {body}");
     }
     let anonymous = agent.send_as("", "GET", "/v1/acl/policies", "");
     assert_eq!(anonymous.status, 403);
@@ -399,7 +399,7 @@ fn objects_over_http_have_the_shape_and_the_refusals_of_the_reference() {
 }
 
 #[test]
-fn a_list_waits_for_a_change() {
+fn policy_list_supports_blocking_queries() {
     let agent = dev().acl().start();
     let index = agent.get("/v1/acl/policies").index();
     let (address, token) = (agent.http_address(), MANAGEMENT);
@@ -408,30 +408,30 @@ fn a_list_waits_for_a_change() {
         request(&address, "GET", &target, &[("X-Consul-Token", token)], b"").expect("a response")
     });
     agent.put_ok("/v1/acl/policy", r#"{"Name":"new"}"#);
-    let answer = waiting.join().expect("no panic");
-    assert!(answer.index() > index && answer.text().contains("\"new\""), "{}", answer.text());
+    let response = waiting.join().expect("no panic");
+    assert!(response.index() > index && response.text().contains("\"new\""), "{}", response.text());
 }
 
 #[test]
-fn a_caller_can_ask_what_it_may_do() {
+fn authorize_endpoint_reports_the_callers_permissions() {
     let agent = dev().acl().start();
     let (_, secret) = agent.token(r#"key_prefix "a/" { policy = "read" }"#);
-    let ask = |body: &str| agent.send_as(&secret, "POST", "/v1/internal/acl/authorize", body);
-    let answer = ask(
+    let authorize = |body: &str| agent.send_as(&secret, "POST", "/v1/internal/acl/authorize", body);
+    let response = authorize(
         r#"[{"Resource":"key","Segment":"a/b","Access":"read"},{"Resource":"key","Segment":"a/b","Access":"write"},{"Resource":"acl","Access":"read"}]"#,
     );
-    let decisions = answer.json();
+    let decisions = response.json();
     let allowed: Vec<&Value> = decisions.as_array().expect("a list").iter().map(|one| &one["Allow"]).collect();
     assert_eq!(allowed, [&json!(true), &json!(false), &json!(false)]);
     assert_eq!(decisions[2], json!({"Resource": "acl", "Access": "read", "Allow": false}));
-    assert_eq!(ask("[]").json(), json!([]));
+    assert_eq!(authorize("[]").json(), json!([]));
     let many = format!("[{}]", vec![r#"{"Resource":"acl","Access":"read"}"#; 65].join(","));
     for (body, text) in [
         (many.as_str(), "Refusing to process more than 64 authorizations at once"),
         (r#"[{"Resource":"foo","Access":"read"}]"#, "Invalid ACL resource requested: \"foo\""),
         (r#"[{"Resource":"key","Access":"foo"}]"#, "Invalid access level for key resource: foo"),
     ] {
-        let answer = ask(body);
-        assert_eq!((answer.status, answer.text().as_str()), (400, text));
+        let response = authorize(body);
+        assert_eq!((response.status, response.text().as_str()), (400, text));
     }
 }

@@ -1,7 +1,7 @@
 //! ACL login with JWT, Kubernetes and AWS IAM auth methods, using generated keys and mock servers.
 
 use crate::support::jwt::{Signer, now};
-use crate::support::small_server::serve;
+use crate::support::mock_server::serve;
 use crate::support::*;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,19 +15,19 @@ fn ok(output: &Output) -> String {
 }
 
 #[track_caller]
-fn refused(output: &Output) -> String {
+fn fails(output: &Output) -> String {
     assert_eq!(output.status.code(), Some(1), "stdout: {}\nstderr: {}", stdout(output), stderr(output));
     stderr(output)
 }
 
-fn method(agent: &TestAgent, name: &str, kind: &str, config: &Value, extra: &[&str]) -> Output {
+fn create_auth_method(agent: &TestAgent, name: &str, kind: &str, config: &Value, extra: &[&str]) -> Output {
     let config = config.to_string();
     let mut args = vec!["acl", "auth-method", "create", "-name", name, "-type", kind, "-config", "-"];
     args.extend(extra);
     agent.cli_with_stdin(&args, config.as_bytes())
 }
 
-fn rule(agent: &TestAgent, args: &[&str]) -> String {
+fn create_binding_rule(agent: &TestAgent, args: &[&str]) -> String {
     let all: Vec<&str> = ["acl", "binding-rule", "create"].iter().chain(args).copied().collect();
     ok(&agent.cli(&all))
 }
@@ -49,18 +49,18 @@ fn login(agent: &TestAgent, bearer: &str, args: &[&str]) -> Result<String, Strin
         assert_eq!(stdout(&output), "");
         Ok(std::fs::read_to_string(sink).expect("the sink is written"))
     } else {
-        Err(refused(&output))
+        Err(fails(&output))
     }
 }
 
-fn own(agent: &TestAgent, secret: &str) -> Value {
-    let answer = agent.send_as(secret, "GET", "/v1/acl/token/self", "");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.json()
+fn read_self_token(agent: &TestAgent, secret: &str) -> Value {
+    let response = agent.send_as(secret, "GET", "/v1/acl/token/self", "");
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.json()
 }
 
 #[test]
-fn a_signed_token_is_exchanged_for_one_of_ours_and_given_back() {
+fn jwt_login_creates_a_token_and_logout_deletes_it() {
     let agent = dev().acl().start();
     let signer = Signer::new();
     let config = json!({
@@ -71,9 +71,9 @@ fn a_signed_token_is_exchanged_for_one_of_ours_and_given_back() {
         "ClaimMappings": {"sub": "user"},
         "ListClaimMappings": {"groups": "groups"},
     });
-    let made = ok(&method(&agent, "ci", "jwt", &config, &["-max-token-ttl=10m", "-description=builds"]));
+    let created = ok(&create_auth_method(&agent, "ci", "jwt", &config, &["-max-token-ttl=10m", "-description=builds"]));
     let head = "Name:          ci\nType:          jwt\nDescription:   builds\nMaxTokenTTL:   10m0s\nConfig:\n{\n  \"BoundAudiences\": [\n    \"consul\"\n  ],\n";
-    assert!(made.starts_with(head) && made.ends_with("}\n\n"), "{made}");
+    assert!(created.starts_with(head) && created.ends_with("}\n\n"), "{created}");
     ok(&agent.cli(&[
         "acl",
         "policy",
@@ -82,19 +82,23 @@ fn a_signed_token_is_exchanged_for_one_of_ours_and_given_back() {
         "-rules",
         r#"key_prefix "deploy/" { policy = "write" }"#,
     ]));
-    let shown = rule(&agent, &["-method=ci", "-bind-name=ci-${value.user}", "-selector=value.user != eve"]);
+    let shown =
+        create_binding_rule(&agent, &["-method=ci", "-bind-name=ci-${value.user}", "-selector=value.user != eve"]);
     let id = shown.lines().next().and_then(|line| line.strip_prefix("ID:           ")).expect("an id").to_owned();
     let expected = format!(
         "ID:           {id}\nAuthMethod:   ci\nDescription:  \nBindType:     service\nBindName:     ci-${{value.user}}\n\
          Selector:     value.user != eve\n\n"
     );
     assert_eq!(shown, expected);
-    rule(&agent, &["-method=ci", "-bind-type=policy", "-bind-name=deploy", "-selector=release in list.groups"]);
-    rule(&agent, &["-method=ci", "-bind-type=role", "-bind-name=no-such-role"]);
+    create_binding_rule(
+        &agent,
+        &["-method=ci", "-bind-type=policy", "-bind-name=deploy", "-selector=release in list.groups"],
+    );
+    create_binding_rule(&agent, &["-method=ci", "-bind-type=role", "-bind-name=no-such-role"]);
 
     let claims = |user: &str| json!({"iss": "ci", "aud": "consul", "sub": user, "groups": ["release"], "iat": now(), "exp": now() + 600});
     let secret = login(&agent, &signer.token(&claims("Bob")), &["-method=ci", "-meta=job=7"]).expect("logged in");
-    let token = own(&agent, &secret);
+    let token = read_self_token(&agent, &secret);
     assert_eq!(token["Description"], r#"token created via login: {"job":"7"}"#);
     assert_eq!((&token["AuthMethod"], &token["Local"]), (&json!("ci"), &json!(true)));
     assert_eq!(token["ServiceIdentities"], json!([{"ServiceName": "ci-bob"}]));
@@ -106,7 +110,7 @@ fn a_signed_token_is_exchanged_for_one_of_ours_and_given_back() {
     let logout = ["logout".to_owned(), format!("-token={secret}")];
     let logout: Vec<&str> = logout.iter().map(String::as_str).collect();
     assert_eq!(ok(&agent.cli(&logout)), "");
-    let again = refused(&agent.cli(&logout));
+    let again = fails(&agent.cli(&logout));
     assert_eq!(again, "Error destroying token: Unexpected response code: 403 (ACL not found)\n");
     let other = agent.send("POST", "/v1/acl/logout", "");
     assert_eq!((other.status, other.text().as_str()), (403, "Permission denied: token wasn't created via login"));
@@ -120,50 +124,54 @@ fn a_signed_token_is_exchanged_for_one_of_ours_and_given_back() {
     assert!(forged.starts_with(&format!("{code}500 (error verifying token: ")), "{forged}");
     assert_eq!(fail("", &["-method=ci"]), "Missing required '-bearer-token-file' flag\n");
 
-    let kept = login(&agent, &signer.token(&claims("Bob")), &["-method=ci"]).expect("logged in");
+    let orphaned = login(&agent, &signer.token(&claims("Bob")), &["-method=ci"]).expect("logged in");
     assert_eq!(
         ok(&agent.cli(&["acl", "auth-method", "delete", "-name=ci"])),
         "Auth method \"ci\" deleted successfully\n"
     );
-    assert_eq!(agent.send_as(&kept, "GET", "/v1/acl/token/self", "").status, 403, "the method's tokens are deleted with it");
+    assert_eq!(
+        agent.send_as(&orphaned, "GET", "/v1/acl/token/self", "").status,
+        403,
+        "the method's tokens are deleted with it"
+    );
     assert_eq!(ok(&agent.cli(&["acl", "binding-rule", "list"])), "");
 }
 
 #[test]
-fn keys_are_read_from_the_url_of_a_key_set() {
+fn jwt_keys_are_fetched_from_a_jwks_url() {
     let agent = dev().acl().start();
     let signer = Signer::new();
     let set = json!({"keys": [signer.jwk()]}).to_string();
-    let url = serve(move |asked| match asked.line.as_str() {
+    let url = serve(move |req| match req.line.as_str() {
         "GET /keys HTTP/1.1" => (200, set.clone()),
         _ => (404, String::new()),
     });
     let config = |path: &str| json!({"JWKSURL": format!("{url}{path}"), "JWTSupportedAlgs": ["ES256"], "ClaimMappings": {"sub": "user"}});
-    let error = refused(&method(&agent, "bad", "jwt", &config("/none"), &[]));
+    let error = fails(&create_auth_method(&agent, "bad", "jwt", &config("/none"), &[]));
     let start = "Failed to create new auth method: Unexpected response code: 500 (Invalid Auth Method: error checking JWKSURL: GET ";
     assert!(error.starts_with(start), "{error}");
-    ok(&method(&agent, "set", "jwt", &config("/keys"), &["-token-locality=global"]));
-    rule(&agent, &["-method=set", "-bind-type=node", "-bind-name=${value.user}"]);
+    ok(&create_auth_method(&agent, "set", "jwt", &config("/keys"), &["-token-locality=global"]));
+    create_binding_rule(&agent, &["-method=set", "-bind-type=node", "-bind-name=${value.user}"]);
     let secret =
         login(&agent, &signer.token(&json!({"sub": "n1", "iat": now(), "exp": now() + 600})), &["-method=set"])
             .expect("logged in");
-    let token = own(&agent, &secret);
+    let token = read_self_token(&agent, &secret);
     assert_eq!(token["NodeIdentities"], json!([{"NodeName": "n1", "Datacenter": "dc1"}]));
     assert_eq!((&token["Local"], token.get("ExpirationTime")), (&json!(false), None));
 }
 
 #[test]
-fn a_service_account_is_reviewed_by_its_api_server() {
-    const OWN: &str = "eyJhbGciOiJFUzI1NiJ9.eyJpYXQiOjF9.b3du";
+fn kubernetes_login_uses_the_token_review_api() {
+    const REVIEWER_JWT: &str = "eyJhbGciOiJFUzI1NiJ9.eyJpYXQiOjF9.b3du";
     let agent = dev().acl().start();
-    let host = serve(|asked| {
-        if !asked.headers.iter().any(|line| line.eq_ignore_ascii_case(&format!("authorization: Bearer {OWN}"))) {
+    let host = serve(|req| {
+        if !req.headers.iter().any(|line| line.eq_ignore_ascii_case(&format!("authorization: Bearer {REVIEWER_JWT}"))) {
             return (403, r#"{"kind":"Status","message":"forbidden"}"#.to_owned());
         }
-        let review: Value = serde_json::from_str(&asked.body).unwrap_or_default();
+        let review: Value = serde_json::from_str(&req.body).unwrap_or_default();
         let reviewed = |status: Value| (201, json!({"kind": "TokenReview", "status": status}).to_string());
         let user = |name: &str| json!({"authenticated": true, "user": {"username": name, "uid": "u-1"}});
-        match (asked.line.as_str(), review["spec"]["token"].as_str().unwrap_or_default()) {
+        match (req.line.as_str(), review["spec"]["token"].as_str().unwrap_or_default()) {
             ("POST /apis/authentication.k8s.io/v1/tokenreviews HTTP/1.1", token) => match token.rsplit('.').next() {
                 Some("d2Vi") => reviewed(user("system:serviceaccount:default:web")),
                 Some("b3Bz") => reviewed(user("system:serviceaccount:ops:deploy-bot")),
@@ -185,7 +193,7 @@ fn a_service_account_is_reviewed_by_its_api_server() {
     let ca =
         rcgen::CertificateParams::new(Vec::new()).and_then(|params| params.self_signed(&key)).expect("a certificate");
     let ca = ca.pem();
-    let made = agent.cli_with_stdin(
+    let created = agent.cli_with_stdin(
         &[
             "acl",
             "auth-method",
@@ -196,16 +204,16 @@ fn a_service_account_is_reviewed_by_its_api_server() {
             &host,
             "-kubernetes-ca-cert=-",
             "-kubernetes-service-account-jwt",
-            OWN,
+            REVIEWER_JWT,
         ],
         ca.as_bytes(),
     );
-    assert!(ok(&made).contains("\"ServiceAccountJWT\": \""));
-    rule(
+    assert!(ok(&created).contains("\"ServiceAccountJWT\": \""));
+    create_binding_rule(
         &agent,
         &["-method=minikube", "-bind-name=k8s-${serviceaccount.name}", "-selector=serviceaccount.namespace==default"],
     );
-    rule(
+    create_binding_rule(
         &agent,
         &[
             "-method=minikube",
@@ -216,9 +224,9 @@ fn a_service_account_is_reviewed_by_its_api_server() {
         ],
     );
     let jwt = |name: &str| format!("eyJhbGciOiJFUzI1NiJ9.eyJpYXQiOjF9.{}", URL_SAFE_NO_PAD.encode(name));
-    let web = own(&agent, &login(&agent, &jwt("web"), &["-method=minikube"]).expect("logged in"));
+    let web = read_self_token(&agent, &login(&agent, &jwt("web"), &["-method=minikube"]).expect("logged in"));
     assert_eq!(web["ServiceIdentities"], json!([{"ServiceName": "k8s-web"}]));
-    let ops = own(&agent, &login(&agent, &jwt("ops"), &["-method=minikube"]).expect("logged in"));
+    let ops = read_self_token(&agent, &login(&agent, &jwt("ops"), &["-method=minikube"]).expect("logged in"));
     assert_eq!(ops["TemplatedPolicies"][0]["TemplateVariables"]["name"], "deployer");
     for (name, reason) in [
         ("unknown", "lookup failed: service account jwt not valid"),
@@ -231,13 +239,13 @@ fn a_service_account_is_reviewed_by_its_api_server() {
 }
 
 #[test]
-fn an_aws_principal_signs_a_request_that_we_send() {
+fn aws_iam_login_forwards_the_signed_request_to_sts() {
     let agent = dev().acl().start();
-    let sts = serve(|asked| {
-        let signed = asked.header("authorization");
-        let right = asked.line.starts_with("POST / ")
-            && asked.body == "Action=GetCallerIdentity&Version=2011-06-15"
-            && asked.header("host") == "sts.eu-west-1.amazonaws.com"
+    let sts = serve(|req| {
+        let signed = req.header("authorization");
+        let right = req.line.starts_with("POST / ")
+            && req.body == "Action=GetCallerIdentity&Version=2011-06-15"
+            && req.header("host") == "sts.eu-west-1.amazonaws.com"
             && signed.starts_with("AWS4-HMAC-SHA256 Credential=AKID/")
             && signed.contains(
                 "/eu-west-1/sts/aws4_request, SignedHeaders=content-type;host;x-amz-date;x-consul-iam-serverid,",
@@ -249,10 +257,13 @@ fn an_aws_principal_signs_a_request_that_we_send() {
         (200, body.to_owned())
     });
     let config = |arn: &str| json!({"BoundIAMPrincipalARNs": [arn], "STSEndpoint": sts, "ServerIDHeaderValue": "srv"});
-    ok(&method(&agent, "aws", "aws-iam", &config("arn:aws:iam::1234:role/Deployer"), &[]));
-    ok(&method(&agent, "other", "aws-iam", &config("arn:aws:iam::1234:role/other"), &[]));
+    ok(&create_auth_method(&agent, "aws", "aws-iam", &config("arn:aws:iam::1234:role/Deployer"), &[]));
+    ok(&create_auth_method(&agent, "other", "aws-iam", &config("arn:aws:iam::1234:role/other"), &[]));
     for name in ["aws", "other"] {
-        rule(&agent, &["-method", name, "-bind-name=${entity_name}-${account_id}", "-selector=entity_id == AROA"]);
+        create_binding_rule(
+            &agent,
+            &["-method", name, "-bind-name=${entity_name}-${account_id}", "-selector=entity_id == AROA"],
+        );
     }
     let aws = [
         "-aws-auto-bearer-token",
@@ -262,7 +273,7 @@ fn an_aws_principal_signs_a_request_that_we_send() {
         "-aws-server-id-header-value=srv",
     ];
     let with = |name: &'static str| [&[name], &aws[..]].concat();
-    let token = own(&agent, &login(&agent, "", &with("-method=aws")).expect("logged in"));
+    let token = read_self_token(&agent, &login(&agent, "", &with("-method=aws")).expect("logged in"));
     assert_eq!(token["ServiceIdentities"], json!([{"ServiceName": "deployer-1234"}]));
     let error = login(&agent, "", &with("-method=other")).expect_err("rejected");
     assert_eq!(
@@ -277,16 +288,16 @@ fn an_aws_principal_signs_a_request_that_we_send() {
 
 /// Starts a mock of AWS STS and the container and instance metadata services. A request signed with
 /// access key `X` is treated as role `X`.
-fn aws() -> String {
-    serve(|asked| {
-        let signer = asked.header("authorization");
+fn mock_aws() -> String {
+    serve(|req| {
+        let signer = req.header("authorization");
         let signer = signer.strip_prefix("AWS4-HMAC-SHA256 Credential=").and_then(|rest| rest.split('/').next());
-        let session = asked.header("x-amz-security-token");
+        let session = req.header("x-amz-security-token");
         let keys = |id: &str| {
             json!({"Code": "Success", "AccessKeyId": id, "SecretAccessKey": "s3cret", "Token": "s3ssion"}).to_string()
         };
-        let with_token = |name: &str| asked.header(name) == "t0ken";
-        match (asked.line.as_str(), signer) {
+        let with_token = |name: &str| req.header(name) == "t0ken";
+        match (req.line.as_str(), signer) {
             ("POST / HTTP/1.1", Some(role)) if session == "s3ssion" || role == "LASTING" => {
                 let caller = format!(
                     "<GetCallerIdentityResponse xmlns=\"x\"><GetCallerIdentityResult><Arn>arn:aws:sts::1234:assumed-role/{role}/s</Arn>\
@@ -294,7 +305,7 @@ fn aws() -> String {
                 );
                 (200, caller)
             }
-            ("POST / HTTP/1.1", None) if asked.body.contains("&WebIdentityToken=t0ken") => {
+            ("POST / HTTP/1.1", None) if req.body.contains("&WebIdentityToken=t0ken") => {
                 let role = "<R><Credentials><AccessKeyId>WEB</AccessKeyId><SecretAccessKey>s3cret</SecretAccessKey>\
                             <SessionToken>s3ssion</SessionToken></Credentials></R>";
                 (200, role.to_owned())
@@ -317,9 +328,9 @@ fn aws() -> String {
 }
 
 #[test]
-fn aws_credentials_are_found_where_the_tools_of_aws_find_them() {
+fn aws_credentials_follow_the_default_provider_chain() {
     let agent = dev().acl().start();
-    let aws = aws();
+    let aws = mock_aws();
     let home = tempfile::tempdir().expect("a directory");
     let path = |name: &str| home.path().join(name).display().to_string();
     std::fs::create_dir(path(".aws")).expect("a directory");
@@ -329,8 +340,14 @@ fn aws_credentials_are_found_where_the_tools_of_aws_find_them() {
     std::fs::write(path(".aws/config"), "[default]\nregion = eu-west-1\n").expect("written");
     let roles =
         ["ENVIRONMENT", "WEB", "LASTING", "CONTAINER", "INSTANCE"].map(|role| format!("arn:aws:iam::1234:role/{role}"));
-    ok(&method(&agent, "aws", "aws-iam", &json!({"BoundIAMPrincipalARNs": roles, "STSEndpoint": aws}), &[]));
-    rule(&agent, &["-method=aws", "-bind-name=${entity_name}"]);
+    ok(&create_auth_method(
+        &agent,
+        "aws",
+        "aws-iam",
+        &json!({"BoundIAMPrincipalARNs": roles, "STSEndpoint": aws}),
+        &[],
+    ));
+    create_binding_rule(&agent, &["-method=aws", "-bind-name=${entity_name}"]);
 
     let (token, container) = (path("token"), format!("{aws}/container"));
     let on = ("AWS_EC2_METADATA_DISABLED", "false");
@@ -374,13 +391,13 @@ fn aws_credentials_are_found_where_the_tools_of_aws_find_them() {
     for (environment, service) in cases {
         assert_eq!(ok(&run(environment)), "");
         let secret = std::fs::read_to_string(&sink).expect("the sink is written");
-        assert_eq!(own(&agent, &secret)["ServiceIdentities"], json!([{"ServiceName": service}]));
+        assert_eq!(read_self_token(&agent, &secret)["ServiceIdentities"], json!([{"ServiceName": service}]));
     }
-    let error = refused(&run(&[]));
+    let error = fails(&run(&[]));
     assert!(error.starts_with("no AWS credentials\n  flags: "), "{error}");
     assert!(error.ends_with("  instance metadata: switched off by AWS_EC2_METADATA_DISABLED\n"), "{error}");
-    let error = refused(&run(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &container), on, endpoint]));
+    let error = fails(&run(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &container), on, endpoint]));
     assert_eq!(error, "AWS credentials of the container: the endpoint returned 403\n");
     let args = ["login", "-method=aws", "-aws-auto-bearer-token", &sink_flag, "-aws-session-token=s3ssion"];
-    assert_eq!(refused(&agent.cli(&args)), "Missing '-aws-access-key-id' and '-aws-secret-access-key' flags\n");
+    assert_eq!(fails(&agent.cli(&args)), "Missing '-aws-access-key-id' and '-aws-secret-access-key' flags\n");
 }

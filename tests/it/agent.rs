@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 #[test]
-fn an_unknown_command_is_named_on_stderr_and_exits_127() {
+fn unknown_command_is_reported_on_stderr_with_exit_code_127() {
     let output = run_cli(BINARY, &["nosuch"], &[], b"");
     assert_eq!(output.status.code(), Some(127));
     assert!(stdout(&output).is_empty());
@@ -14,7 +14,7 @@ fn an_unknown_command_is_named_on_stderr_and_exits_127() {
 }
 
 #[test]
-fn the_banner_tells_who_starts_where() {
+fn startup_banner_shows_node_datacenter_and_addresses() {
     let agent = server().arg("-datacenter=beijing-c").start();
     let log = agent.log();
     assert_eq!(log.lines().next(), Some("==> Starting Tribune agent..."), "{log}");
@@ -36,15 +36,15 @@ fn the_banner_tells_who_starts_where() {
 
 /// Regression test: unused histogram tables in two dependencies once took 48 MiB.
 #[test]
-fn a_quiet_server_has_little_memory_of_its_own() {
+fn idle_server_uses_little_anonymous_memory() {
     let agent = server().start();
     agent.put_ok("/v1/kv/a", "b");
-    let own = agent.memory("RssAnon");
-    assert!(own < 16, "{own} MiB");
+    let anonymous_mib = agent.memory("RssAnon");
+    assert!(anonymous_mib < 16, "{anonymous_mib} MiB");
 }
 
 #[test]
-fn signals_end_an_agent_with_the_codes_that_scripts_expect() {
+fn signals_stop_the_agent_with_consuls_exit_codes() {
     let cases: [(&str, Signal, i32, &str); 4] = [
         ("", SIGINT, 1, "Graceful shutdown disabled. Exiting"),
         ("", SIGTERM, 1, "Graceful shutdown disabled. Exiting"),
@@ -69,7 +69,7 @@ fn signals_end_an_agent_with_the_codes_that_scripts_expect() {
 }
 
 #[test]
-fn a_hangup_reads_the_configuration_again_and_a_bad_one_changes_nothing() {
+fn sighup_reloads_config_and_ignores_an_invalid_one() {
     let agent = server().file("web.hcl", "service { name = \"one\" }").start();
     let path = agent.dir.join("config/web.hcl");
     let services = || agent.get("/v1/agent/services").json();
@@ -84,7 +84,7 @@ fn a_hangup_reads_the_configuration_again_and_a_bad_one_changes_nothing() {
 }
 
 #[test]
-fn a_hangup_opens_the_logs_again_that_another_program_has_moved() {
+fn sighup_reopens_rotated_log_files() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (log, audit) = (dir.path().join("agent.log"), dir.path().join("audit.json"));
     let config = format!(
@@ -108,7 +108,7 @@ fn a_hangup_opens_the_logs_again_that_another_program_has_moved() {
 }
 
 #[test]
-fn the_pid_file_lives_as_long_as_the_agent() {
+fn pid_file_is_written_at_startup_and_removed_on_exit() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("pid");
     let mut agent = dev().arg(format!("-pid-file={}", path.display())).start();

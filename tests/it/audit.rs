@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 /// Returns an audit configuration that writes to `audit.json` in `dir`.
-fn audited(dir: &Path, extra: &str) -> String {
+fn audit_config(dir: &Path, extra: &str) -> String {
     let path = dir.join("audit.json");
     format!(
         "audit {{ enabled = true {extra} sink \"main\" {{ type = \"file\" format = \"json\" path = {path:?}
@@ -22,7 +22,7 @@ fn lines(path: &Path) -> Vec<Value> {
 }
 
 /// Returns the audit entries for an endpoint.
-fn about(path: &Path, endpoint: &str) -> Vec<Value> {
+fn entries_for(path: &Path, endpoint: &str) -> Vec<Value> {
     lines(path).into_iter().filter(|line| line["payload"]["request"]["endpoint"] == endpoint).collect()
 }
 
@@ -31,21 +31,21 @@ fn stages(lines: &[Value]) -> Vec<&str> {
 }
 
 #[test]
-fn writes_and_denied_requests_are_written_with_who_what_when_and_the_result() {
+fn writes_and_denied_requests_are_audited() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.json");
-    let config = audited(dir.path(), "") + " http_config { block_endpoints = [\"/v1/agent/host\"] }";
+    let config = audit_config(dir.path(), "") + " http_config { block_endpoints = [\"/v1/agent/host\"] }";
     let agent = dev().dir(dir.path()).file("audit.hcl", &config).start();
     let token = "1fd0bd2c-89a4-4a30-9f52-audit-token";
     let headers = [("X-Consul-Token", token), ("User-Agent", "a test")];
-    let answer = agent.send_with("PUT", &format!("/v1/kv/some/key?flags=7&token={token}"), &headers, "a value");
-    assert_eq!(answer.status, 200);
+    let response = agent.send_with("PUT", &format!("/v1/kv/some/key?flags=7&token={token}"), &headers, "a value");
+    assert_eq!(response.status, 200);
     agent.get("/v1/kv/some/key");
     assert_eq!(agent.get("/v1/agent/host").status, 403);
     let conflict = agent.put(&format!("/v1/kv/b?cas=1&acquire=x&token={token}"), "x");
     assert_eq!(conflict.status, 400);
 
-    let of_key = about(&path, "/v1/kv/some/key");
+    let of_key = entries_for(&path, "/v1/kv/some/key");
     assert_eq!(stages(&of_key), ["OperationStart", "OperationComplete"], "reads are not audited");
     let (start, end) = (&of_key[0]["payload"], &of_key[1]["payload"]);
     assert_eq!(of_key[0]["event_type"], "audit");
@@ -61,42 +61,46 @@ fn writes_and_denied_requests_are_written_with_who_what_when_and_the_result() {
     assert_eq!((&start["id"], end["response"]["status"].as_str()), (&end["id"], Some("200")));
     assert!(end["response"].get("error").is_none());
 
-    let denied = about(&path, "/v1/agent/host");
+    let denied = entries_for(&path, "/v1/agent/host");
     assert_eq!(stages(&denied), ["OperationComplete"]);
     assert_eq!(denied[0]["payload"]["response"]["status"], "403");
-    let refused = about(&path, "/v1/kv/b");
-    assert_eq!(refused[1]["payload"]["response"]["status"], "400");
-    let error = refused[1]["payload"]["response"]["error"].as_str().expect("an error");
+    let rejected = entries_for(&path, "/v1/kv/b");
+    assert_eq!(rejected[1]["payload"]["response"]["status"], "400");
+    let error = rejected[1]["payload"]["response"]["error"].as_str().expect("an error");
     assert!(error.contains("token=<hidden>"), "the token is redacted in the error: {error}");
     assert!(!fs::read_to_string(&path).expect("a file").contains(token));
     assert_eq!(fs::metadata(&path).expect("a file").permissions().mode() & 0o777, 0o600);
 }
 
 #[test]
-fn calls_that_arrive_at_the_server_port_are_written_unless_they_are_left_out() {
+fn rpc_calls_are_audited_unless_disabled() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.json");
-    let cluster = cluster_with(1, |builder| builder.dir(dir.path()).file("audit.hcl", &audited(dir.path(), "")));
+    let cluster = cluster_with(1, |builder| builder.dir(dir.path()).file("audit.hcl", &audit_config(dir.path(), "")));
     let client = cluster.start_client("c1");
     client.put_ok("/v1/kv/through/client", "x");
     client.get("/v1/kv/through/client");
-    let applied = about(&path, "KVS.Apply");
+    let applied = entries_for(&path, "KVS.Apply");
     assert_eq!(stages(&applied[..2]), ["OperationStart", "OperationComplete"]);
     let (start, end) = (&applied[0]["payload"], &applied[1]["payload"]);
     assert_eq!((&start["type"], &start["request"]["operation"]), (&"RPCEvent".into(), &"write".into()));
     let from = start["request"]["remote_addr"].as_str().expect("an address");
     assert!(from.starts_with(&format!("{}:", client.address)), "{from}");
     assert_eq!(end["response"]["status"], "ok");
-    assert!(about(&path, "KVS.Get").is_empty(), "reads are not audited");
+    assert!(entries_for(&path, "KVS.Get").is_empty(), "reads are not audited");
 
     let server = &cluster.servers[0];
-    server.write_config("audit.hcl", &audited(dir.path(), "rpc_enabled = false include_reads = true"));
+    server.write_config("audit.hcl", &audit_config(dir.path(), "rpc_enabled = false include_reads = true"));
     server.cli_ok(&["reload"]);
-    let before = about(&path, "KVS.Apply").len();
+    let before = entries_for(&path, "KVS.Apply").len();
     client.put_ok("/v1/kv/through/client", "y");
-    assert_eq!(about(&path, "KVS.Apply").len(), before);
+    assert_eq!(entries_for(&path, "KVS.Apply").len(), before);
     server.get("/v1/kv/through/client");
-    assert_eq!(stages(&about(&path, "/v1/kv/through/client")), ["OperationStart", "OperationComplete"], "reads too");
+    assert_eq!(
+        stages(&entries_for(&path, "/v1/kv/through/client")),
+        ["OperationStart", "OperationComplete"],
+        "reads too"
+    );
 
     server.write_config("audit.hcl", "");
     server.cli_ok(&["reload"]);
@@ -106,10 +110,10 @@ fn calls_that_arrive_at_the_server_port_are_written_unless_they_are_left_out() {
 }
 
 #[test]
-fn a_full_file_makes_room_for_the_next() {
+fn audit_files_rotate_by_size_and_old_ones_are_pruned() {
     let dir = tempfile::tempdir().expect("a directory");
-    let config =
-        audited(dir.path(), "").replace("rotate_duration", "rotate_bytes = 2000 rotate_max_files = 3 rotate_duration");
+    let config = audit_config(dir.path(), "")
+        .replace("rotate_duration", "rotate_bytes = 2000 rotate_max_files = 3 rotate_duration");
     let agent = dev().dir(dir.path()).file("audit.hcl", &config).start();
     for number in 0..50 {
         agent.put_ok(&format!("/v1/kv/{number}"), "x");
@@ -126,13 +130,13 @@ fn a_full_file_makes_room_for_the_next() {
 }
 
 #[test]
-fn a_file_that_cannot_be_written_stops_the_start_and_later_is_told_once() {
+fn unwritable_sink_fails_startup_and_is_logged_once_at_runtime() {
     let config = "audit { enabled = true sink \"s\" { type = \"file\" path = \"/nonexistent/audit.json\" } }";
-    let mut refused = dev().file("audit.hcl", config).no_wait().start();
-    assert_eq!(refused.wait_exit(), Some(1));
+    let mut rejected = dev().file("audit.hcl", config).no_wait().start();
+    assert_eq!(rejected.wait_exit(), Some(1));
     let text =
         "failed to start the audit log: audit sink \\\"s\\\": open /nonexistent/audit.json: no such file or directory";
-    assert!(refused.log().contains(text), "{}", refused.log());
+    assert!(rejected.log().contains(text), "{}", rejected.log());
 
     let config = "telemetry { prometheus_retention_time = \"10m\" }
         audit { enabled = true sink \"full\" { type = \"file\" path = \"/dev/full\" rotate_duration = \"0s\" } }";
@@ -141,8 +145,8 @@ fn a_file_that_cannot_be_written_stops_the_start_and_later_is_told_once() {
         agent.put_ok("/v1/kv/a", "the agent goes on");
     }
     let log = agent.log();
-    let told = log.lines().filter(|line| line.contains("failed to write audit log")).count();
-    assert_eq!(told, 1, "{log}");
+    let warnings = log.lines().filter(|line| line.contains("failed to write audit log")).count();
+    assert_eq!(warnings, 1, "{log}");
     let metrics = agent.get("/v1/agent/metrics?format=prometheus").text();
     let count = metrics.lines().find_map(|line| line.strip_prefix("consul_audit_sink_failed{sink=\"full\"} "));
     assert!(count.is_some_and(|count| count.parse::<f64>().is_ok_and(|count| count >= 10.0)), "{metrics}");
@@ -153,13 +157,10 @@ fn a_file_that_cannot_be_written_stops_the_start_and_later_is_told_once() {
 }
 
 #[test]
-fn what_the_audit_log_cannot_do_is_refused() {
+fn invalid_audit_config_is_rejected() {
     let cases = [
         ("audit { enabled = true }", "audit.enabled needs at least one sink"),
-        (
-            "audit { sink \"s\" { path = \"/tmp/x\" } }",
-            "audit.sink[\"s\"].type: invalid value \"\", must be \"file\"",
-        ),
+        ("audit { sink \"s\" { path = \"/tmp/x\" } }", "audit.sink[\"s\"].type: invalid value \"\", must be \"file\""),
         (
             "audit { sink \"s\" { type = \"socket\" path = \"/tmp/x\" } }",
             "audit.sink[\"s\"].type: invalid value \"socket\", must be \"file\"",
@@ -198,38 +199,38 @@ fn what_the_audit_log_cannot_do_is_refused() {
 }
 
 #[test]
-fn callers_are_named_by_the_accessor_of_their_token() {
+fn audit_entries_identify_callers_by_accessor_id() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.json");
     let secret = "6b1f2a52-3c1c-4b1a-9d7e-0d1c3f5e7a90";
     let acl =
         format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = {secret:?} }} }}");
     let agent =
-        dev().dir(dir.path()).file("audit.hcl", &audited(dir.path(), "")).file("acl.hcl", &acl).no_wait().start();
+        dev().dir(dir.path()).file("audit.hcl", &audit_config(dir.path(), "")).file("acl.hcl", &acl).no_wait().start();
     let with = |secret: &str, method: &str, target: &str| {
         request(&agent.http_address(), method, target, &[("X-Consul-Token", secret)], b"x")
     };
     let own = wait_for("the token to be known", || {
-        with(secret, "GET", "/v1/acl/token/self").ok().filter(|answer| answer.status == 200)
+        with(secret, "GET", "/v1/acl/token/self").ok().filter(|response| response.status == 200)
     });
     let accessor = own.json()["AccessorID"].as_str().expect("an accessor").to_owned();
     let accessors = |endpoint: &str| -> Vec<(String, String)> {
         let text = |line: &Value, pointer: &str| line.pointer(pointer).and_then(Value::as_str).unwrap_or("").to_owned();
         let of = |line: &Value| (text(line, "/payload/stage"), text(line, "/payload/auth/accessor_id"));
-        about(&path, endpoint).iter().map(of).collect()
+        entries_for(&path, endpoint).iter().map(of).collect()
     };
     let twice = |who: &str| ["OperationStart", "OperationComplete"].map(|stage| (stage.to_owned(), who.to_owned()));
 
-    wait_until("a leader", || with(secret, "PUT", "/v1/kv/mine").is_ok_and(|answer| answer.status == 200));
+    wait_until("a leader", || with(secret, "PUT", "/v1/kv/mine").is_ok_and(|response| response.status == 200));
     assert_eq!(accessors("/v1/kv/mine")[..2], twice(&accessor));
     assert_eq!(with("", "PUT", "/v1/kv/anonymous").expect("a response").status, 403);
     assert_eq!(accessors("/v1/kv/anonymous"), twice("00000000-0000-0000-0000-000000000002"));
-    let stranger = "00000000-1111-2222-3333-444444444444";
-    assert_eq!(with(stranger, "PUT", "/v1/kv/unknown").expect("a response").status, 403);
+    let unknown_secret = "00000000-1111-2222-3333-444444444444";
+    assert_eq!(with(unknown_secret, "PUT", "/v1/kv/unknown").expect("a response").status, 403);
     assert_eq!(accessors("/v1/kv/unknown"), twice("unknown"));
     assert_eq!(with("", "GET", "/v1/agent/self").expect("a response").status, 403);
     let denied = [("OperationComplete".to_owned(), "00000000-0000-0000-0000-000000000002".to_owned())];
     assert_eq!(accessors("/v1/agent/self"), denied, "a denied read");
     let text = fs::read_to_string(&path).expect("a file");
-    assert!(!text.contains(secret) && !text.contains(stranger), "{text}");
+    assert!(!text.contains(secret) && !text.contains(unknown_secret), "{text}");
 }

@@ -1,7 +1,7 @@
 //! `auto_config`: client agents authenticate with a JWT and receive their configuration from the
 //! servers.
 
-use crate::auto_encrypt::handing_out;
+use crate::auto_encrypt::auto_encrypt_server_config;
 use crate::support::cluster::*;
 use crate::support::jwt::{Signer, now};
 use crate::support::tls::*;
@@ -9,7 +9,7 @@ use crate::support::*;
 use serde_json::{Value, json};
 
 /// Returns a server configuration that serves `auto_config` to clients whose JWT names their node.
-fn authorizing(authority: &Authority, signer: &Signer) -> String {
+fn server_config(ca: &TestCa, signer: &Signer) -> String {
     let pem = signer.pem();
     format!(
         "{}
@@ -21,7 +21,7 @@ fn authorizing(authority: &Authority, signer: &Signer) -> String {
            claim_mappings {{ \"/consul/node\" = \"node\" }}
            claim_assertions = [\"value.node == \\\"${{node}}\\\"\"]
          }} }} }}",
-        handing_out(authority, "dc1").replace("auto_encrypt { allow_tls = true }", "")
+        auto_encrypt_server_config(ca, "dc1").replace("auto_encrypt { allow_tls = true }", "")
     )
 }
 
@@ -30,23 +30,23 @@ fn claims(node: &str, until: i64) -> Value {
 }
 
 /// Returns a client configuration with the CA, one server address and an intro token.
-fn knowing(authority: &Authority, server: &TestAgent, token: &str) -> String {
+fn client_config(ca: &TestCa, server: &TestAgent, token: &str) -> String {
     format!(
         "tls {{ internal_rpc {{ ca_file = {:?} verify_outgoing = true verify_server_hostname = true }} }}
          auto_config {{ enabled = true intro_token = {token:?} server_addresses = [{:?}] }}",
-        authority.file(),
+        ca.file(),
         server.address
     )
 }
 
 #[test]
-fn a_client_with_a_token_gets_everything_and_starts_again_without_servers() {
-    let (authority, signer) = (Authority::new("one"), Signer::new());
-    let text = authorizing(&authority, &signer);
+fn client_is_configured_by_intro_token_and_restarts_without_servers() {
+    let (ca, signer) = (TestCa::new("one"), Signer::new());
+    let text = server_config(&ca, &signer);
     let mut cluster = cluster_with(3, |builder| builder.acl().file("tls.hcl", &text));
     let token = signer.token(&claims("c1", now() + 600));
-    let asked = cluster.follower();
-    let text = knowing(&authority, &cluster.servers[asked], &token);
+    let follower = cluster.follower();
+    let text = client_config(&ca, &cluster.servers[follower], &token);
     let mut client = member("c1").file("auto.hcl", &text).no_wait().start();
     let server = &cluster.servers[0];
     wait_until("the client in the catalog", || server.health_of_node("c1") == "passing");
@@ -59,16 +59,16 @@ fn a_client_with_a_token_gets_everything_and_starts_again_without_servers() {
     let own = own.expect("a token of the agent");
     assert_eq!((&own["Local"], &own["NodeIdentities"][0]["NodeName"]), (&json!(true), &json!("c1")));
     let file = client.dir.join("data/auto-config.json");
-    let kept: Value = serde_json::from_slice(&std::fs::read(&file).expect("a file")).expect("JSON");
-    assert_eq!(kept["Config"]["NodeName"], "c1");
-    assert_eq!(kept["Config"]["Gossip"]["RetryJoinLAN"].as_array().map(Vec::len), Some(3));
+    let persisted: Value = serde_json::from_slice(&std::fs::read(&file).expect("a file")).expect("JSON");
+    assert_eq!(persisted["Config"]["NodeName"], "c1");
+    assert_eq!(persisted["Config"]["Gossip"]["RetryJoinLAN"].as_array().map(Vec::len), Some(3));
     for server in &mut cluster.servers {
         server.kill();
     }
     client.kill();
     client.restart_no_wait();
     wait_until("an agent without servers", || {
-        client.ask("/v1/agent/version").is_some_and(|answer| answer.status == 200)
+        client.try_get("/v1/agent/version").is_some_and(|response| response.status == 200)
     });
     assert!(client.log().contains("restored the configuration"), "{}", client.log());
     for server in &mut cluster.servers {
@@ -85,19 +85,19 @@ fn a_client_with_a_token_gets_everything_and_starts_again_without_servers() {
 }
 
 #[test]
-fn a_token_in_a_file_or_in_the_environment_is_as_good() {
-    let (authority, signer) = (Authority::new("one"), Signer::new());
-    let text = authorizing(&authority, &signer);
+fn intro_token_can_come_from_a_file_or_the_environment() {
+    let (ca, signer) = (TestCa::new("one"), Signer::new());
+    let text = server_config(&ca, &signer);
     let cluster = cluster_with(1, |builder| builder.file("tls.hcl", &text));
     let server = &cluster.servers[0];
-    let path = authority.folder().join("token");
+    let path = ca.dir().join("token");
     std::fs::write(&path, signer.token(&claims("c1", now() + 600)) + "\n").expect("a file");
     let from_file =
-        knowing(&authority, server, "x").replace("intro_token = \"x\"", &format!("intro_token_file = {path:?}"));
+        client_config(&ca, server, "x").replace("intro_token = \"x\"", &format!("intro_token_file = {path:?}"));
     let first = member("c1").file("auto.hcl", &from_file).start();
     let token = signer.token(&claims("c2", now() + 600));
     let second =
-        member("c2").file("auto.hcl", &knowing(&authority, server, "not.the.one")).env("CONSUL_INTRO_TOKEN", &token);
+        member("c2").file("auto.hcl", &client_config(&ca, server, "not.the.one")).env("CONSUL_INTRO_TOKEN", &token);
     let second = second.start();
     for client in [first, second] {
         wait_until("the client in the catalog", || server.health_of_node(&client.name) == "passing");
@@ -105,9 +105,9 @@ fn a_token_in_a_file_or_in_the_environment_is_as_good() {
 }
 
 #[test]
-fn tokens_that_prove_nothing_are_refused() {
-    let (authority, signer) = (Authority::new("one"), Signer::new());
-    let text = authorizing(&authority, &signer);
+fn invalid_intro_tokens_are_rejected() {
+    let (ca, signer) = (TestCa::new("one"), Signer::new());
+    let text = server_config(&ca, &signer);
     let cluster = cluster_with(1, |builder| builder.file("tls.hcl", &text));
     let server = &cluster.servers[0];
     let failed = "Permission denied: Failed JWT authorization: ";
@@ -120,19 +120,19 @@ fn tokens_that_prove_nothing_are_refused() {
     let started: Vec<(TestAgent, &str)> = cases
         .iter()
         .map(|(name, token, reason)| {
-            let text = knowing(&authority, server, token);
+            let text = client_config(&ca, server, token);
             (member(name).file("auto.hcl", &text).no_wait().start(), *reason)
         })
         .collect();
     for (agent, reason) in &started {
         wait_until("the error in the log", || agent.log().contains(reason));
-        assert!(agent.ask("/v1/agent/self").is_none(), "the agent must not start");
+        assert!(agent.try_get("/v1/agent/self").is_none(), "the agent must not start");
         assert!(!agent.dir.join("data/auto-config.json").exists());
     }
 }
 
 #[test]
-fn an_agent_that_cannot_tell_servers_from_others_does_not_send_its_token() {
+fn intro_token_is_not_sent_to_unverified_servers() {
     let text = "tls { internal_rpc { verify_outgoing = true } }
         auto_config { enabled = true intro_token = \"a.b.c\" server_addresses = [\"127.0.0.1\"] }";
     let mut agent = member("c1").file("auto.hcl", text).no_wait().start();
@@ -141,16 +141,16 @@ fn an_agent_that_cannot_tell_servers_from_others_does_not_send_its_token() {
 }
 
 #[test]
-fn real_consul_agents_and_ours_get_configurations_from_each_other_s_servers() {
-    let Some(consul) = reference_binary() else {
+fn auto_config_interoperates_with_consul() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
-    let (authority, signer) = (Authority::new("one"), Signer::new());
-    let files = authority.make("dc1-server", &["server.dc1.consul", "localhost"], Life::Valid);
-    let modern = authorizing(&authority, &signer);
+    let (ca, signer) = (TestCa::new("one"), Signer::new());
+    let files = ca.issue("dc1-server", &["server.dc1.consul", "localhost"], Validity::Valid);
+    let modern = server_config(&ca, &signer);
     let rules = &modern[modern.find("auto_config").expect("rules")..];
-    let common = format!("ca_file = {:?}\nverify_outgoing = true\nverify_server_hostname = true", authority.file());
+    let common = format!("ca_file = {:?}\nverify_outgoing = true\nverify_server_hostname = true", ca.file());
     let server_text = format!(
         "{common}\nencrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"\ncert_file = {:?}\nkey_file = {:?}\n\
          verify_incoming_rpc = true\nconnect {{ enabled = true }}\n{rules}",

@@ -10,37 +10,37 @@ use std::io::{Read, Write};
 const KEY: &str = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
 
 /// Returns a server configuration with full mTLS verification and `auto_encrypt.allow_tls`.
-pub fn handing_out(authority: &Authority, dc: &str) -> String {
-    let files = authority.make(&format!("{dc}-server"), &[&format!("server.{dc}.consul"), "localhost"], Life::Valid);
+pub fn auto_encrypt_server_config(ca: &TestCa, dc: &str) -> String {
+    let files = ca.issue(&format!("{dc}-server"), &[&format!("server.{dc}.consul"), "localhost"], Validity::Valid);
     format!(
         "encrypt = {KEY:?}
          tls {{ defaults {{ ca_file = {:?} cert_file = {:?} key_file = {:?} verify_incoming = true verify_outgoing = true }}
                 internal_rpc {{ verify_server_hostname = true }} }}
          auto_encrypt {{ allow_tls = true }}",
-        authority.file(),
+        ca.file(),
         files.cert,
         files.key
     )
 }
 
 /// Returns the paths of a certificate and key in the CA's directory.
-fn files_of(authority: &Authority, name: &str) -> Files {
-    let path = |end: &str| authority.folder().join(format!("{name}{end}")).to_string_lossy().into_owned();
-    Files { cert: path(".pem"), key: path("-key.pem") }
+fn files_of(ca: &TestCa, name: &str) -> CertFiles {
+    let path = |end: &str| ca.dir().join(format!("{name}{end}")).to_string_lossy().into_owned();
+    CertFiles { cert: path(".pem"), key: path("-key.pem") }
 }
 
 /// Returns a client configuration with the CA and `auto_encrypt.tls`.
-pub fn asking(authority: &Authority) -> String {
+pub fn auto_encrypt_client_config(ca: &TestCa) -> String {
     format!(
         "encrypt = {KEY:?}
          tls {{ defaults {{ ca_file = {:?} verify_outgoing = true }} internal_rpc {{ verify_server_hostname = true }} }}
          auto_encrypt {{ tls = true dns_san = [\"web.example\"] ip_san = [\"127.0.0.9\"] }}",
-        authority.file()
+        ca.file()
     )
 }
 
-fn handing_cluster(authority: &Authority, count: usize, more: &str) -> Cluster {
-    let text = format!("{}\n{more}", handing_out(authority, "dc1"));
+fn auto_encrypt_cluster(ca: &TestCa, count: usize, more: &str) -> Cluster {
+    let text = format!("{}\n{more}", auto_encrypt_server_config(ca, "dc1"));
     cluster_with(count, |builder| builder.file("tls.hcl", &text))
 }
 
@@ -50,19 +50,17 @@ fn certificates(agent: &TestAgent) -> usize {
 }
 
 #[test]
-fn a_client_with_the_ca_and_the_key_joins_a_strict_cluster_and_survives_its_restart() {
-    let authority = Authority::new("one");
-    let mut cluster = handing_cluster(&authority, 3, "");
-    let client = cluster.client("c1").file("tls.hcl", &asking(&authority)).start();
+fn client_joins_an_mtls_cluster_and_survives_server_restarts() {
+    let ca = TestCa::new("one");
+    let mut cluster = auto_encrypt_cluster(&ca, 3, "");
+    let client = cluster.client("c1").file("tls.hcl", &auto_encrypt_client_config(&ca)).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     client.write("a", "1");
     assert_eq!(client.read("a").as_deref(), Some("1"));
     assert!(!client.log().contains("no CA is configured"));
     // RPCs from a client without a certificate fail.
-    let bare = format!(
-        "encrypt = {KEY:?} tls {{ internal_rpc {{ ca_file = {:?} verify_outgoing = true }} }}",
-        authority.file()
-    );
+    let bare =
+        format!("encrypt = {KEY:?} tls {{ internal_rpc {{ ca_file = {:?} verify_outgoing = true }} }}", ca.file());
     let other = cluster.client("c2").file("tls.hcl", &bare).start();
     cluster.servers[0].wait_member("c2", "alive");
     assert_eq!(other.get("/v1/kv/a").status, 500);
@@ -76,14 +74,16 @@ fn a_client_with_the_ca_and_the_key_joins_a_strict_cluster_and_survives_its_rest
         server.wait_ready();
     }
     cluster.leader();
-    wait_until("a response through restarted servers", || client.ask("/v1/kv/a?raw").is_some_and(|a| a.text() == "1"));
+    wait_until("a response through restarted servers", || {
+        client.try_get("/v1/kv/a?raw").is_some_and(|a| a.text() == "1")
+    });
     assert_eq!(certificates(&client), 1, "the certificate is still good");
 }
 
 #[test]
-fn a_client_that_knows_no_ca_believes_the_first_answer_and_says_so() {
-    let authority = Authority::new("one");
-    let mut cluster = handing_cluster(&authority, 1, "");
+fn client_without_a_ca_trusts_on_first_use_and_warns() {
+    let ca = TestCa::new("one");
+    let mut cluster = auto_encrypt_cluster(&ca, 1, "");
     let text = format!("encrypt = {KEY:?}\nauto_encrypt {{ tls = true }}");
     let client = cluster.client("c1").file("tls.hcl", &text).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
@@ -91,24 +91,26 @@ fn a_client_that_knows_no_ca_believes_the_first_answer_and_says_so() {
     assert!(client.log().contains("no CA is configured"));
     // From then on, the client verifies servers against the CA that it received.
     cluster.servers[0].kill();
-    let stranger = Authority::new("other");
-    files_of(&authority, "dc1-server").replace_by(&stranger.make("s", &["server.dc1.consul"], Life::Valid));
+    let other_ca = TestCa::new("other");
+    files_of(&ca, "dc1-server").replace_by(&other_ca.issue("s", &["server.dc1.consul"], Validity::Valid));
     cluster.servers[0].restart_member();
     wait_until("the verification error", || {
-        client.ask("/v1/kv/a").is_some_and(|answer| answer.text().contains("certificate signed by unknown authority"))
+        client
+            .try_get("/v1/kv/a")
+            .is_some_and(|response| response.text().contains("certificate signed by unknown authority"))
     });
 }
 
 #[test]
-fn https_of_the_client_shows_the_certificate_with_the_names_that_it_wanted() {
-    let authority = Authority::new("one");
-    let cluster = handing_cluster(&authority, 1, "");
-    let text = format!("{}\nports {{ https = 8501 }}", asking(&authority));
+fn client_https_serves_the_issued_certificate_with_requested_sans() {
+    let ca = TestCa::new("one");
+    let cluster = auto_encrypt_cluster(&ca, 1, "");
+    let text = format!("{}\nports {{ https = 8501 }}", auto_encrypt_client_config(&ca));
     let client = cluster.client("c1").file("tls.hcl", &text).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
-    let tls = Tls::connect(&careless_client(None), &format!("{}:8501", client.address), "localhost", &[]);
+    let tls = Tls::connect(&insecure_client(None), &format!("{}:8501", client.address), "localhost", &[]);
     let certificate = tls.expect("a handshake").server_certificate();
-    let parsed = tribune::tls::x509::Parsed::of(&certificate).expect("readable");
+    let parsed = tribune::tls::x509::ParsedCert::from_der(&certificate).expect("readable");
     assert_eq!(parsed.dns(), ["localhost", "web.example"]);
     let uri = parsed.uris()[0];
     assert!(uri.starts_with("spiffe://") && uri.ends_with(".consul/agent/client/dc/dc1/id/c1"), "{uri}");
@@ -117,19 +119,21 @@ fn https_of_the_client_shows_the_certificate_with_the_names_that_it_wanted() {
 }
 
 #[test]
-fn a_client_needs_the_permission_to_write_its_node() {
-    let authority = Authority::new("one");
+fn auto_encrypt_requires_node_write() {
+    let ca = TestCa::new("one");
     let acl = "acl { enabled = true default_policy = \"deny\" }";
-    let text = handing_out(&authority, "dc1");
+    let text = auto_encrypt_server_config(&ca, "dc1");
     let cluster = cluster_with(1, |builder| builder.acl().file("tls.hcl", &text));
-    let refused = cluster.client("c1").file("tls.hcl", &format!("{}\n{acl}", asking(&authority))).no_wait().start();
-    wait_until("the permission error", || refused.log().contains("lacks permission 'node:write' on \\\"c1\\\""));
-    assert!(refused.ask("/v1/agent/self").is_none(), "the agent must not start");
-    drop(refused);
+    let rejected =
+        cluster.client("c1").file("tls.hcl", &format!("{}\n{acl}", auto_encrypt_client_config(&ca))).no_wait().start();
+    wait_until("the permission error", || rejected.log().contains("lacks permission 'node:write' on \\\"c1\\\""));
+    assert!(rejected.try_get("/v1/agent/self").is_none(), "the agent must not start");
+    drop(rejected);
     let (_, secret) =
         cluster.servers[0].token("node \"c2\" { policy = \"write\" } agent \"c2\" { policy = \"write\" }");
     let token = format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ agent = {secret:?} }} }}");
-    let named = |name: &str| cluster.client(name).file("tls.hcl", &format!("{}\n{token}", asking(&authority)));
+    let named =
+        |name: &str| cluster.client(name).file("tls.hcl", &format!("{}\n{token}", auto_encrypt_client_config(&ca)));
     let client = named("c2").no_wait().start();
     wait_until("the client in the catalog", || cluster.servers[0].health_of_node("c2") == "passing");
     drop(client);
@@ -138,28 +142,29 @@ fn a_client_needs_the_permission_to_write_its_node() {
 }
 
 #[test]
-fn a_client_that_has_nobody_to_ask_says_so() {
+fn client_without_server_addresses_fails_to_start() {
     let mut agent = member("c1").file("tls.hcl", "auto_encrypt { tls = true }").no_wait().start();
     assert_eq!(agent.wait_exit(), Some(1));
     assert!(agent.log().contains("no server to request a certificate from; set retry_join"), "{}", agent.log());
 }
 
 /// Encodes a msgpack string.
-fn text(text: &str) -> Vec<u8> {
-    let length = u16::try_from(text.len()).expect("short");
-    [&[0xda][..], &length.to_be_bytes(), text.as_bytes()].concat()
+fn msgpack_str(msgpack_str: &str) -> Vec<u8> {
+    let length = u16::try_from(msgpack_str.len()).expect("short");
+    [&[0xda][..], &length.to_be_bytes(), msgpack_str.as_bytes()].concat()
 }
 
 /// Encodes an RPC request.
 fn call(method: &str, fields: &[(&str, &str)]) -> Vec<u8> {
-    let mut bytes = [&[0x82][..], &text("Seq"), &[1], &text("ServiceMethod"), &text(method)].concat();
+    let mut bytes =
+        [&[0x82][..], &msgpack_str("Seq"), &[1], &msgpack_str("ServiceMethod"), &msgpack_str(method)].concat();
     bytes.push(0x80 | u8::try_from(fields.len()).expect("few"));
-    fields.iter().for_each(|(name, value)| bytes.extend([text(name), text(value)].concat()));
+    fields.iter().for_each(|(name, value)| bytes.extend([msgpack_str(name), msgpack_str(value)].concat()));
     bytes
 }
 
 /// Sends `bytes` over TLS after the plaintext prefix `before`, and returns the server's response.
-fn answer(port: &str, config: &std::sync::Arc<rustls::ClientConfig>, before: &[u8], bytes: &[u8]) -> String {
+fn exchange(port: &str, config: &std::sync::Arc<rustls::ClientConfig>, before: &[u8], bytes: &[u8]) -> String {
     let mut tls = Tls::connect(config, port, "server.dc1.consul", before).expect("a handshake");
     tls.send(bytes).expect("sent");
     let mut read = Vec::new();
@@ -185,51 +190,51 @@ fn request_for(node: &str, dns: &[&str]) -> (String, rcgen::KeyPair) {
     let mut params = rcgen::CertificateParams::new(names).expect("names");
     let uri = format!("spiffe://unknown/agent/client/dc/dc1/id/{node}");
     params.subject_alt_names.push(rcgen::SanType::URI(uri.as_str().try_into().expect("ASCII")));
-    let csr = params.serialize_request(&key).and_then(|made| made.pem()).expect("a request");
+    let csr = params.serialize_request(&key).and_then(|created| created.pem()).expect("a request");
     (csr, key)
 }
 
 #[test]
-fn those_who_come_for_a_certificate_get_nothing_else_and_it_opens_no_door_of_servers() {
-    let authority = Authority::new("one");
-    let cluster = handing_cluster(&authority, 1, "");
+fn insecure_rpc_only_signs_and_issued_certificates_cannot_join_raft() {
+    let ca = TestCa::new("one");
+    let cluster = auto_encrypt_cluster(&ca, 1, "");
     let port = format!("{}:8300", cluster.servers[0].address);
-    let nobody = authority.client(None);
+    let anonymous = ca.client(None);
     for method in ["Status.Ping", "KVS.Get", "ConnectCA.Sign", "ConnectCA.Roots", "Catalog.Register", "Nope.Nope"] {
-        let refusal = answer(&port, &nobody, &[7], &call(method, &[]));
-        assert!(refusal.contains("rpc: can't find"), "{method}: {refusal}");
+        let rejection = exchange(&port, &anonymous, &[7], &call(method, &[]));
+        assert!(rejection.contains("rpc: can't find"), "{method}: {rejection}");
     }
-    let mut lying = call("AutoEncrypt.Sign", &[]);
-    lying.pop();
-    lying.extend([0xdb, 0, 16, 0, 0]);
-    assert_eq!(answer(&port, &nobody, &[7], &lying), "", "a 1 MiB request is rejected without being read");
+    let mut oversized = call("AutoEncrypt.Sign", &[]);
+    oversized.pop();
+    oversized.extend([0xdb, 0, 16, 0, 0]);
+    assert_eq!(exchange(&port, &anonymous, &[7], &oversized), "", "a 1 MiB request is rejected without being read");
     let (csr, key) = request_for("c9", &["localhost"]);
     let sign = |dc: &str, csr: &str| call("AutoEncrypt.Sign", &[("Datacenter", dc), ("CSR", csr), ("Token", "")]);
-    let elsewhere = answer(&port, &nobody, &[7], &sign("dc2", &csr));
+    let elsewhere = exchange(&port, &anonymous, &[7], &sign("dc2", &csr));
     assert!(elsewhere.contains("mismatched datacenter (client_dc='dc2' server_dc='dc1')"), "{elsewhere}");
     for name in ["server.dc1.consul", "s1.server.dc1.consul", "*.dc1.consul"] {
-        let refusal = answer(&port, &nobody, &[7], &sign("dc1", &request_for("c9", &[name]).0));
-        assert!(refusal.contains("a name reserved for servers"), "{name}: {refusal}");
+        let rejection = exchange(&port, &anonymous, &[7], &sign("dc1", &request_for("c9", &[name]).0));
+        assert!(rejection.contains("a name reserved for servers"), "{name}: {rejection}");
     }
-    let config = answer(&port, &nobody, &[7], &call("AutoConfig.InitialConfiguration", &[]));
+    let config = exchange(&port, &anonymous, &[7], &call("AutoConfig.InitialConfiguration", &[]));
     assert!(!config.contains("BEGIN"), "{config}");
     // A valid request returns a certificate.
-    let reply = answer(&port, &nobody, &[7], &sign("dc1", &csr));
+    let reply = exchange(&port, &anonymous, &[7], &sign("dc1", &csr));
     let issued = reply.split("CertPEM").nth(1).expect("a certificate");
     let (start, end) =
         (issued.find("-----BEGIN").expect("PEM"), issued.find("-----END CERTIFICATE-----").expect("PEM"));
     let pem = format!("{}-----END CERTIFICATE-----\n", &issued[start..end]);
-    let files = files_of(&authority, "issued");
+    let files = files_of(&ca, "issued");
     std::fs::write(&files.cert, pem).expect("a file");
     std::fs::write(&files.key, key.serialize_pem()).expect("a file");
-    let holder = authority.client(Some(&files));
+    let holder = ca.client(Some(&files));
     let pong = |config| -> bool {
         let Ok(mut tls) = Tls::connect(config, &port, "server.dc1.consul", &[3]) else { return false };
         let ping = [4u8, 0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9];
         tls.send(&ping).is_ok() && tls.receive(&mut [0; 64]).is_ok_and(|length| length > 0)
     };
     assert!(pong(&holder), "a session is served");
-    assert!(!pong(&nobody), "a session requires the certificate");
+    assert!(!pong(&anonymous), "a session requires the certificate");
     let mut tls = Tls::connect(&holder, &port, "server.dc1.consul", &[3]).expect("a handshake");
     tls.send(&[16, 1, 0, 1, b'x', 0, 0]).expect("sent");
     assert!(!tls.receive(&mut [0; 8]).is_ok_and(|length| length > 0), "Raft connections are rejected");
@@ -237,19 +242,19 @@ fn those_who_come_for_a_certificate_get_nothing_else_and_it_opens_no_door_of_ser
         cluster.servers[0].log().contains("AuthorizeServerConn failed certificate validation")
     });
     // `AutoEncrypt.Sign` is not available on regular RPC connections.
-    let usual = answer(&port, &holder, &[3], &[&[0][..], &sign("dc1", &csr)].concat());
+    let usual = exchange(&port, &holder, &[3], &[&[0][..], &sign("dc1", &csr)].concat());
     assert!(usual.contains("rpc: can't find"), "{usual}");
 }
 
 #[test]
-fn an_agent_with_such_a_certificate_does_not_pass_for_a_server() {
-    let authority = Authority::new("one");
-    let cluster = handing_cluster(&authority, 1, "");
-    let client = cluster.client("c1").file("tls.hcl", &asking(&authority)).start();
+fn client_rejects_a_server_signed_by_an_untrusted_ca() {
+    let ca = TestCa::new("one");
+    let cluster = auto_encrypt_cluster(&ca, 1, "");
+    let client = cluster.client("c1").file("tls.hcl", &auto_encrypt_client_config(&ca)).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     // This listener has a certificate with the right server name, but from an untrusted CA.
-    let stranger = Authority::new("other");
-    let files = stranger.make("dc1-server", &["server.dc1.consul", "localhost"], Life::Valid);
+    let other_ca = TestCa::new("other");
+    let files = other_ca.issue("dc1-server", &["server.dc1.consul", "localhost"], Validity::Valid);
     let server =
         rustls::ServerConfig::builder_with_provider(std::sync::Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
@@ -257,7 +262,7 @@ fn an_agent_with_such_a_certificate_does_not_pass_for_a_server() {
             .with_no_client_auth();
     let key = rustls::pki_types::pem::PemObject::from_pem_file(&files.key).expect("a key");
     let server = std::sync::Arc::new(server.with_single_cert(vec![files.der()], key).expect("a server"));
-    let address = own_address();
+    let address = unique_address();
     let listener = std::net::TcpListener::bind((address.as_str(), 8300)).expect("a port");
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
@@ -267,18 +272,19 @@ fn an_agent_with_such_a_certificate_does_not_pass_for_a_server() {
             let _ = stream.write_all(b"x");
         }
     });
-    let asks = member("c2").retry_join(&[address]).file("tls.hcl", &asking(&authority)).no_wait().start();
-    wait_until("the verification error", || asks.log().contains("certificate signed by unknown authority"));
-    assert_eq!(certificates(&asks), 0);
+    let victim =
+        member("c2").retry_join(&[address]).file("tls.hcl", &auto_encrypt_client_config(&ca)).no_wait().start();
+    wait_until("the verification error", || victim.log().contains("certificate signed by unknown authority"));
+    assert_eq!(certificates(&victim), 0);
 }
 
 #[test]
-fn certificates_are_renewed_before_they_end_and_nothing_is_interrupted() {
-    let authority = Authority::new("one");
+fn certificates_are_renewed_before_expiry_without_interruption() {
+    let ca = TestCa::new("one");
     // Leaf certificates are backdated by one minute, which leaves ten seconds of validity.
     let short = "connect { ca_config { leaf_cert_ttl = \"70s\" skip_validate = true } }";
-    let mut cluster = handing_cluster(&authority, 1, short);
-    let client = cluster.client("c1").file("tls.hcl", &asking(&authority)).start();
+    let mut cluster = auto_encrypt_cluster(&ca, 1, short);
+    let client = cluster.client("c1").file("tls.hcl", &auto_encrypt_client_config(&ca)).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     client.write("a", "1");
     let index = client.get("/v1/kv/a").index();
@@ -293,7 +299,7 @@ fn certificates_are_renewed_before_they_end_and_nothing_is_interrupted() {
     // The first certificate has expired, so new connections must use the latest one.
     cluster.servers[0].kill();
     cluster.servers[0].restart_member();
-    wait_until("a response", || client.ask("/v1/kv/a?raw").is_some_and(|answer| answer.text() == "2"));
+    wait_until("a response", || client.try_get("/v1/kv/a?raw").is_some_and(|response| response.text() == "2"));
     // If the servers are down until the certificate expires, the client bootstraps again.
     cluster.servers[0].kill();
     wait_until("a failed renewal", || client.log().contains("failed to renew the certificate"));
@@ -301,19 +307,20 @@ fn certificates_are_renewed_before_they_end_and_nothing_is_interrupted() {
         client.log().contains("No servers successfully responded to the auto-encrypt")
     });
     cluster.servers[0].restart_member();
-    wait_until("a response", || client.ask("/v1/kv/a?raw").is_some_and(|answer| answer.text() == "2"));
+    wait_until("a response", || client.try_get("/v1/kv/a?raw").is_some_and(|response| response.text() == "2"));
 }
 
 #[test]
 fn a_secondary_datacenter_signs_with_an_intermediate_of_the_primary() {
-    let authority = Authority::new("one");
+    let ca = TestCa::new("one");
     let primary = "primary_datacenter = \"dc1\"";
-    let first = handing_cluster(&authority, 1, primary);
+    let first = auto_encrypt_cluster(&ca, 1, primary);
     let wan = format!("retry_join_wan = {}", hcl_list(&first.addresses()));
-    let text = format!("{}\n{primary}\n{wan}", handing_out(&authority, "dc2"));
+    let text = format!("{}\n{primary}\n{wan}", auto_encrypt_server_config(&ca, "dc2"));
     let second = member("far").server_of(1).arg("-datacenter=dc2").file("tls.hcl", &text).start();
     let join = [second.address.clone()];
-    let client = member("c2").arg("-datacenter=dc2").retry_join(&join).file("tls.hcl", &asking(&authority)).start();
+    let client =
+        member("c2").arg("-datacenter=dc2").retry_join(&join).file("tls.hcl", &auto_encrypt_client_config(&ca)).start();
     wait_until("the client in the catalog", || client.health_of_node("c2") == "passing");
     let (here, there) = (first.servers[0].get("/v1/connect/ca/roots"), second.get("/v1/connect/ca/roots"));
     assert_eq!(here.json()["ActiveRootID"], there.json()["ActiveRootID"]);
@@ -323,29 +330,29 @@ fn a_secondary_datacenter_signs_with_an_intermediate_of_the_primary() {
 }
 
 /// Returns TLS settings in the legacy top-level syntax, which old Consul versions also accept.
-fn old_words(authority: &Authority, files: Option<&Files>) -> String {
+fn legacy_tls_config(ca: &TestCa, files: Option<&CertFiles>) -> String {
     let own =
         files.map(|files| format!("cert_file = {:?}\nkey_file = {:?}\nverify_incoming = true", files.cert, files.key));
     format!(
         "encrypt = {KEY:?}\nca_file = {:?}\nverify_outgoing = true\nverify_server_hostname = true\n{}",
-        authority.file(),
+        ca.file(),
         own.unwrap_or_default()
     )
 }
 
 #[test]
-fn real_consul_agents_and_ours_get_certificates_from_each_other_s_servers() {
-    let Some(consul) = reference_binary() else {
+fn auto_encrypt_interoperates_with_consul() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
-    let authority = Authority::new("one");
-    let files = authority.make("dc1-server", &["server.dc1.consul", "localhost"], Life::Valid);
+    let ca = TestCa::new("one");
+    let files = ca.issue("dc1-server", &["server.dc1.consul", "localhost"], Validity::Valid);
     let server_text = format!(
         "{}\nconnect {{ enabled = true }}\nauto_encrypt {{ allow_tls = true }}",
-        old_words(&authority, Some(&files))
+        legacy_tls_config(&ca, Some(&files))
     );
-    let client_text = format!("{}\nauto_encrypt {{ tls = true }}", old_words(&authority, None));
+    let client_text = format!("{}\nauto_encrypt {{ tls = true }}", legacy_tls_config(&ca, None));
     for (servers, client) in [(under_test(), consul.clone()), (consul.clone(), under_test())] {
         let cluster = cluster_of(&servers, 1, |builder| builder.file("tls.hcl", &server_text));
         let client = cluster.client_of(&client, "c1").file("tls.hcl", &client_text).start();

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 #[test]
-fn filter_expressions_are_refused_with_the_reason() {
+fn invalid_filter_expressions_are_rejected_with_a_reason() {
     let agent = dev().start();
     let cases = [
         (
@@ -34,9 +34,9 @@ fn filter_expressions_are_refused_with_the_reason() {
         ("/v1/health/state/any", "Node+and", "Failed to create boolean expression evaluator: 1:"),
     ];
     for (path, filter, reason) in cases {
-        let answer = agent.get(&format!("{path}?filter={filter}"));
-        assert!(matches!(answer.status, 400 | 500), "{path} {filter}: {} {}", answer.status, answer.text());
-        assert!(answer.text().starts_with(reason), "{path} {filter}: {}", answer.text());
+        let response = agent.get(&format!("{path}?filter={filter}"));
+        assert!(matches!(response.status, 400 | 500), "{path} {filter}: {} {}", response.status, response.text());
+        assert!(response.text().starts_with(reason), "{path} {filter}: {}", response.text());
     }
     let output = agent.cli(&["catalog", "nodes", "-filter=Bogus==1"]);
     assert_eq!(output.status.code(), Some(1));
@@ -46,9 +46,9 @@ fn filter_expressions_are_refused_with_the_reason() {
 /// Errors are classified by type, so an error message echoed from user input must not change the
 /// status or cause a retry.
 #[test]
-fn words_of_errors_in_a_request_decide_nothing() {
+fn error_strings_in_user_input_do_not_affect_error_handling() {
     let agent = dev().start();
-    for words in [
+    for message in [
         "No cluster leader",
         "Permission denied",
         "ACL not found",
@@ -58,32 +58,32 @@ fn words_of_errors_in_a_request_decide_nothing() {
         "rpc error making call: Permission denied",
         "rate limit exceeded, try again later or against a different server",
     ] {
-        let escaped = words.replace(' ', "%20");
+        let escaped = message.replace(' ', "%20");
         let start = Instant::now();
         let locked = agent.put(&format!("/v1/kv/x?acquire={escaped}"), "x");
-        assert_eq!((locked.status, locked.text()), (500, format!("raft apply failed: invalid session \"{words}\"")));
-        let query = json!({ "Name": "q", "Session": words, "Service": { "Service": "web" } }).to_string();
+        assert_eq!((locked.status, locked.text()), (500, format!("raft apply failed: invalid session \"{message}\"")));
+        let query = json!({ "Name": "q", "Session": message, "Service": { "Service": "web" } }).to_string();
         let stored = agent.send("POST", "/v1/query", query);
         assert_eq!(stored.status, 500, "{}", stored.text());
-        let gone = json!({ "Node": "n", "ServiceID": "s", "CheckID": words, "Datacenter": words }).to_string();
+        let gone = json!({ "Node": "n", "ServiceID": "s", "CheckID": message, "Datacenter": message }).to_string();
         let unknown = agent.put("/v1/catalog/deregister", gone);
         assert_eq!((unknown.status, unknown.text().as_str()), (500, "No path to datacenter"));
         let filtered = agent.get(&format!("/v1/catalog/nodes?filter=%22{escaped}%22"));
         assert!(matches!(filtered.status, 400 | 500), "{} {}", filtered.status, filtered.text());
-        assert!(start.elapsed() < Duration::from_secs(5), "the request was retried because of {words:?}");
+        assert!(start.elapsed() < Duration::from_secs(5), "the request was retried because of {message:?}");
     }
 }
 
 #[test]
-fn keys_that_are_no_text_are_refused_and_touch_no_other_key() {
+fn non_utf8_keys_are_rejected_and_affect_no_other_key() {
     let agent = dev().start();
     agent.put_ok("/v1/kv/%EF%BF%BD", "the replacement character is a key as any other");
     agent.put_ok("/v1/kv/%C3%A4", "umlaut");
     for key in ["%FF", "a/%FE", "%C3", "%ED%A0%80"] {
         for method in ["GET", "PUT", "DELETE"] {
-            let answer = agent.send(method, &format!("/v1/kv/{key}"), "");
+            let response = agent.send(method, &format!("/v1/kv/{key}"), "");
             assert_eq!(
-                (answer.status, answer.text().as_str()),
+                (response.status, response.text().as_str()),
                 (400, "Invalid key name: not valid UTF-8"),
                 "{method} {key}"
             );
@@ -98,7 +98,7 @@ fn keys_that_are_no_text_are_refused_and_touch_no_other_key() {
 }
 
 #[test]
-fn bodies_and_parameters_are_refused_with_their_texts() {
+fn invalid_bodies_and_parameters_return_the_expected_errors() {
     let agent = dev().start();
     let unknown = "00000000-0000-0000-0000-000000000000";
     let renew = format!("/v1/session/renew/{unknown}");
@@ -167,8 +167,8 @@ fn bodies_and_parameters_are_refused_with_their_texts() {
         ("PUT", &renew, "", 404, &no_session),
     ];
     for (method, target, body, status, text) in cases {
-        let answer = agent.send(method, target, body);
-        assert_eq!((answer.status, answer.text().trim_end()), (status, text), "{method} {target} {body}");
+        let response = agent.send(method, target, body);
+        assert_eq!((response.status, response.text().trim_end()), (status, text), "{method} {target} {body}");
     }
     assert_eq!(agent.get("/v1/kv/a").status, 404, "nothing was written");
     assert_eq!(agent.get("/v1/agent/checks").json(), serde_json::json!({}));
@@ -177,7 +177,7 @@ fn bodies_and_parameters_are_refused_with_their_texts() {
 
 /// The directory is not writable by the agent. As root, the test runs the agent as UID 65534.
 #[test]
-fn a_data_directory_of_another_user_is_named() {
+fn unwritable_data_directory_is_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mode = |path: &std::path::Path, mode| {
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("permissions")
@@ -191,7 +191,7 @@ fn a_data_directory_of_another_user_is_named() {
     mode(&data, 0o555);
     let mut command = Command::new(&binary);
     command.args(["agent", "-server", "-bootstrap-expect=1", "-node=n", &format!("-data-dir={}", data.display())]);
-    let address = own_address();
+    let address = unique_address();
     command.args([format!("-bind={address}"), format!("-client={address}")]).current_dir("/");
     if nix::unistd::geteuid().is_root() {
         command.uid(65_534).gid(65_534);
@@ -206,7 +206,7 @@ fn a_data_directory_of_another_user_is_named() {
 }
 
 #[test]
-fn an_agent_that_is_told_to_be_closed_does_not_start_open() {
+fn invalid_authorization_config_fails_closed_at_startup() {
     let cases = [
         (
             "auto_config { authorization { enabled = true } }",

@@ -40,7 +40,7 @@ const WATCHED: [&str; 19] = [
 ];
 
 #[test]
-fn every_endpoint_answers_when_its_rows_change() {
+fn blocking_queries_return_when_their_results_change() {
     let agent = dev().start();
     let register = |port: u16, status: &str| {
         let body = json!({"Node": "far", "Address": format!("127.0.0.{port}"), "Service": {"Service": "web", "Port": port},
@@ -68,13 +68,18 @@ fn every_endpoint_answers_when_its_rows_change() {
     agent.put_ok("/v1/kv/k2", "2");
     agent.put_ok("/v1/session/create", "{}");
     for (target, index, thread) in waiting {
-        let answer = thread.join().expect("the reader ends");
-        assert!(answer.status == 200 && answer.index() > index, "{target}: {} {}", answer.status, answer.text());
+        let response = thread.join().expect("the reader ends");
+        assert!(
+            response.status == 200 && response.index() > index,
+            "{target}: {} {}",
+            response.status,
+            response.text()
+        );
     }
 }
 
 #[test]
-fn readers_of_what_is_not_there_wait_for_it() {
+fn blocking_queries_wait_for_missing_keys_and_services() {
     let agent = dev().start();
     agent.put_ok("/v1/kv/other", "x");
     let key = agent.get("/v1/kv/later");
@@ -85,13 +90,13 @@ fn readers_of_what_is_not_there_wait_for_it() {
     agent.put_ok("/v1/kv/later", "here");
     agent.put_ok("/v1/agent/service/register", r#"{"Name": "later"}"#);
     for thread in waiting {
-        let answer = thread.join().expect("the reader ends");
-        assert!(answer.status == 200 && answer.text().contains("later"), "{}", answer.text());
+        let response = thread.join().expect("the reader ends");
+        assert!(response.status == 200 && response.text().contains("later"), "{}", response.text());
     }
 }
 
 #[test]
-fn readers_of_a_missing_node_wait_for_it_and_for_nothing_else() {
+fn blocking_query_for_a_missing_node_ignores_other_nodes() {
     let agent = dev().start();
     let register = |node: &str| {
         let body = json!({"Node": node, "Address": "10.0.0.9", "Check": {"Name": "c", "Status": "passing"}});
@@ -102,40 +107,45 @@ fn readers_of_a_missing_node_wait_for_it_and_for_nothing_else() {
     let targets = ["catalog/node/later", "catalog/node-services/later", "health/node/later", "internal/ui/node/later"];
     let waiting = targets.map(|target| {
         let target = format!("/v1/{target}");
-        let answer = agent.get(&target);
-        assert!(answer.index() > 0 && !answer.text().contains("10.0.0.9"), "{target}: {}", answer.text());
-        (block(&agent, &target, answer.index()), target, answer.index())
+        let response = agent.get(&target);
+        assert!(response.index() > 0 && !response.text().contains("10.0.0.9"), "{target}: {}", response.text());
+        (block(&agent, &target, response.index()), target, response.index())
     });
     register("other");
     assert!(waiting.iter().all(|(thread, ..)| !thread.is_finished()));
     register("later");
     for (thread, target, index) in waiting {
-        let answer = thread.join().expect("the reader ends");
-        assert!(answer.status == 200 && answer.text().contains("later"), "{target}: {}", answer.text());
-        assert!(answer.index() > index, "{target}");
+        let response = thread.join().expect("the reader ends");
+        assert!(response.status == 200 && response.text().contains("later"), "{target}: {}", response.text());
+        assert!(response.index() > index, "{target}");
     }
 }
 
 /// Configuration clients watch several prefixes in turn, and most of them are empty.
 #[test]
-fn readers_of_empty_folders_learn_of_changes_beside_them() {
+fn blocking_queries_on_empty_prefixes_wake_on_sibling_changes() {
     let agent = dev().start();
     agent.put_ok("/v1/kv/config/app/color", "blue");
     let targets = ["/v1/kv/config/app-test/?recurse", "/v1/kv/config/app-test/?keys", "/v1/kv/elsewhere/?recurse"];
     let waiting = targets.map(|target| {
-        let answer = agent.get(target);
-        assert_eq!(answer.status, 404, "{target}");
-        (target, answer.index(), block(&agent, target, answer.index()))
+        let response = agent.get(target);
+        assert_eq!(response.status, 404, "{target}");
+        (target, response.index(), block(&agent, target, response.index()))
     });
     agent.put_ok("/v1/kv/config/app/color", "red");
     for (target, index, thread) in waiting {
-        let answer = thread.join().expect("the reader ends");
-        assert!(answer.status == 404 && answer.index() > index, "{target}: {} {}", answer.status, answer.index());
+        let response = thread.join().expect("the reader ends");
+        assert!(
+            response.status == 404 && response.index() > index,
+            "{target}: {} {}",
+            response.status,
+            response.index()
+        );
     }
 }
 
 #[test]
-fn a_deleted_key_wakes_its_readers_and_the_index_never_falls() {
+fn key_deletion_wakes_queries_and_the_index_never_decreases() {
     let agent = dev().start();
     agent.put_ok("/v1/kv/tree/a", "1");
     agent.put_ok("/v1/kv/tree/b", "1");
@@ -150,13 +160,17 @@ fn a_deleted_key_wakes_its_readers_and_the_index_never_falls() {
 }
 
 #[test]
-fn options_of_reads_shape_the_answer() {
+fn read_options_apply_to_the_response() {
     let agent = server().arg("-node-meta=rack:r1").start();
     agent.put_ok("/v1/kv/a", "x");
     for (mode, effective) in [("", "leader"), ("?stale", "stale"), ("?consistent", "consistent")] {
-        let answer = agent.get(&format!("/v1/catalog/nodes{mode}"));
-        assert_eq!((answer.status, answer.header("x-consul-effective-consistency")), (200, Some(effective)), "{mode}");
-        assert_eq!(answer.header("x-consul-knownleader"), Some("true"));
+        let response = agent.get(&format!("/v1/catalog/nodes{mode}"));
+        assert_eq!(
+            (response.status, response.header("x-consul-effective-consistency")),
+            (200, Some(effective)),
+            "{mode}"
+        );
+        assert_eq!(response.header("x-consul-knownleader"), Some("true"));
     }
     let count = |target: &str| agent.get(target).json().as_array().map(Vec::len);
     let cases = [
@@ -180,18 +194,18 @@ fn options_of_reads_shape_the_answer() {
 
 /// Connections are parked during a blocking query, which must be invisible to the client.
 #[test]
-fn a_connection_goes_on_after_its_waits() {
+fn connection_is_reusable_after_blocking_queries() {
     let agent = dev().start();
-    let ask = |target: &str, more: &str| format!("GET {target} HTTP/1.1\r\nHost: x\r\n{more}\r\n");
+    let format_get = |target: &str, more: &str| format!("GET {target} HTTP/1.1\r\nHost: x\r\n{more}\r\n");
     let stream = TcpStream::connect(agent.http_address()).expect("connected");
     let mut reader = BufReader::new(stream.try_clone().expect("a second handle"));
     for round in 0..3 {
         agent.put_ok("/v1/kv/k", format!("before {round}"));
         let index = agent.get("/v1/kv/k").index();
-        let waiting = ask(&format!("/v1/kv/k?raw&index={index}"), "");
+        let waiting = format_get(&format!("/v1/kv/k?raw&index={index}"), "");
         // Pipeline the next request before the response: none, part or all of it in the first
         // write.
-        let next = ask("/v1/kv/k?keys", "");
+        let next = format_get("/v1/kv/k?keys", "");
         let early = next.split_at([0, 10, next.len()][round]);
         (&stream).write_all((waiting + early.0).as_bytes()).expect("sent");
         // A few round trips give the query time to block. If it has not, the response is the same.
@@ -205,7 +219,7 @@ fn a_connection_goes_on_after_its_waits() {
     }
     let index = agent.get("/v1/kv/k").index();
     (&stream)
-        .write_all(ask(&format!("/v1/kv/k?index={index}&wait=10ms"), "Connection: close\r\n").as_bytes())
+        .write_all(format_get(&format!("/v1/kv/k?index={index}&wait=10ms"), "Connection: close\r\n").as_bytes())
         .expect("sent");
     let last = read_response(&mut reader, false).expect("the last response");
     assert_eq!((last.status, last.header("connection")), (200, Some("close")));

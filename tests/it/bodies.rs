@@ -1,14 +1,14 @@
 //! Request body limits, and delivery of error responses to clients that are still uploading.
 
-use crate::limits::{counting, exceeded};
+use crate::limits::{dev_with_metrics, exceeded};
 use crate::support::*;
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 
 fn connect(agent: &TestAgent) -> TcpStream {
     let stream = TcpStream::connect(agent.http_address()).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    stream.set_write_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
+    stream.set_write_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     stream
 }
 
@@ -27,9 +27,9 @@ fn upload(line: &str, headers: &str, length: usize, chunked: bool) -> Vec<u8> {
 }
 
 #[test]
-fn who_sends_all_before_reading_gets_the_answer_of_a_refused_request() {
+fn client_that_uploads_before_reading_receives_the_rejection() {
     let limits = "limits { http_max_conns_per_client = 100 }";
-    let agent = counting().acl().file("limits.hcl", limits).start();
+    let agent = dev_with_metrics().acl().file("limits.hcl", limits).start();
     let manager = format!("X-Consul-Token: {MANAGEMENT}\r\n");
     const LARGE: usize = 8 << 20;
     let cases: [(&str, &str, bool, u16); 9] = [
@@ -48,8 +48,13 @@ fn who_sends_all_before_reading_gets_the_answer_of_a_refused_request() {
         let what = format!("{line}, chunked: {chunked}");
         stream.write_all(&upload(line, headers, LARGE, chunked)).unwrap_or_else(|error| panic!("{what}: {error}"));
         let mut reader = BufReader::new(&stream);
-        let answer = read_response(&mut reader, false).unwrap_or_else(|error| panic!("{what}: {error}"));
-        assert_eq!((answer.status, answer.header("connection")), (status, Some("close")), "{what}: {}", answer.text());
+        let response = read_response(&mut reader, false).unwrap_or_else(|error| panic!("{what}: {error}"));
+        assert_eq!(
+            (response.status, response.header("connection")),
+            (status, Some("close")),
+            "{what}: {}",
+            response.text()
+        );
         assert_eq!(reader.read(&mut [0]).unwrap_or_else(|error| panic!("{what}: {error}")), 0, "{what}");
     }
     // Oversized headers, followed by more data.
@@ -61,7 +66,7 @@ fn who_sends_all_before_reading_gets_the_answer_of_a_refused_request() {
 }
 
 #[test]
-fn a_connection_outlives_a_refusal_when_little_is_left_to_read() {
+fn connection_survives_a_rejection_with_a_small_unread_body() {
     let agent = dev().start();
     let mut stream = connect(&agent);
     let mut reader = BufReader::new(stream.try_clone().expect("a handle"));
@@ -72,14 +77,14 @@ fn a_connection_outlives_a_refusal_when_little_is_left_to_read() {
         ("PUT /v1/kv/a", true, 200),
     ] {
         stream.write_all(&upload(line, "", 0x10000, chunked)).expect("sent");
-        let answer = read_response(&mut reader, false).expect("a response");
-        assert_eq!((answer.status, answer.header("connection")), (status, None), "{line}");
+        let response = read_response(&mut reader, false).expect("a response");
+        assert_eq!((response.status, response.header("connection")), (status, None), "{line}");
     }
 }
 
 #[test]
-fn the_bodies_of_a_client_have_a_sum_and_strangers_send_small_ones_alone() {
-    let agent = counting().acl().file("limits.hcl", "limits { kv_max_value_size = 33554432 }").start();
+fn in_flight_bodies_are_budgeted_and_large_ones_require_a_token() {
+    let agent = dev_with_metrics().acl().file("limits.hcl", "limits { kv_max_value_size = 33554432 }").start();
     let before = agent.memory("VmRSS");
     let half = |token: &str, number: usize| {
         let mut stream = connect(&agent);
@@ -90,16 +95,16 @@ fn the_bodies_of_a_client_have_a_sum_and_strangers_send_small_ones_alone() {
         stream.write_all(&vec![b'x'; 30 << 20]).expect("sent");
         stream
     };
-    let answer = |stream: &TcpStream| read_response(&mut BufReader::new(stream), false).expect("a response");
+    let read_reply = |stream: &TcpStream| read_response(&mut BufReader::new(stream), false).expect("a response");
     for number in 0..10 {
-        let unknown = answer(&half("73e8cbc5-4ef1-4b43-a5a6-61f2d3a1d4b8", number));
+        let unknown = read_reply(&half("73e8cbc5-4ef1-4b43-a5a6-61f2d3a1d4b8", number));
         assert_eq!((unknown.status, unknown.text().contains("ACL not found")), (403, true), "{}", unknown.text());
     }
     assert!(agent.memory("VmRSS") < before + 50, "{} MiB after {before}", agent.memory("VmRSS"));
     let waiting = [1, 2, 3, 4].map(|number| half(MANAGEMENT, number));
-    let refused = answer(&half(MANAGEMENT, 5));
-    assert_eq!(refused.status, 503);
-    assert_eq!(refused.text(), "Too many request bodies in flight, please try again later");
+    let rejected = read_reply(&half(MANAGEMENT, 5));
+    assert_eq!(rejected.status, 503);
+    assert_eq!(rejected.text(), "Too many request bodies in flight, please try again later");
     assert!(exceeded(&agent, "http.bodies") >= 1);
     agent.put_ok("/v1/kv/small", "still accepted");
     drop(waiting);
@@ -107,37 +112,37 @@ fn the_bodies_of_a_client_have_a_sum_and_strangers_send_small_ones_alone() {
 }
 
 #[test]
-fn the_limit_of_a_value_holds_for_chunked_bodies() {
-    let agent = counting().start();
+fn value_size_limit_applies_to_chunked_bodies() {
+    let agent = dev_with_metrics().start();
     let mut stream = connect(&agent);
     stream.write_all(&upload("PUT /v1/kv/a", "", 0x90000, true)).expect("sent");
-    let refused = read_response(&mut BufReader::new(&stream), false).expect("a response");
-    assert_eq!(refused.status, 413);
-    assert!(refused.text().starts_with("Request body too large, max size: 524288 bytes."), "{}", refused.text());
+    let rejected = read_response(&mut BufReader::new(&stream), false).expect("a response");
+    assert_eq!(rejected.status, 413);
+    assert!(rejected.text().starts_with("Request body too large, max size: 524288 bytes."), "{}", rejected.text());
     assert!(exceeded(&agent, "limits.kv_max_value_size") >= 1);
     assert_eq!(agent.get("/v1/kv/a").status, 404);
 }
 
 #[test]
-fn answers_that_nobody_reads_have_a_sum() {
-    let agent = counting().file("limits.hcl", "limits { kv_max_value_size = 33554432 }").start();
+fn unread_responses_are_limited_by_a_memory_budget() {
+    let agent = dev_with_metrics().file("limits.hcl", "limits { kv_max_value_size = 33554432 }").start();
     for number in 0..10 {
         agent.put_ok(&format!("/v1/kv/{number}"), vec![b'x'; 30 << 20]);
     }
     agent.put_ok("/v1/kv/small", "x");
-    let ask = |number: usize| {
+    let send_request = |number: usize| {
         let mut stream = connect(&agent);
         write!(stream, "GET /v1/kv/{number}?raw HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
         let mut line = [0; 12];
         stream.read_exact(&mut line).expect("a status line");
         (stream, String::from_utf8_lossy(&line[9..]).into_owned())
     };
-    let mut unread: Vec<_> = (0..9).map(ask).collect();
-    assert_eq!(ask(9).1, "503");
-    let refused = agent.get("/v1/kv/9?raw");
-    assert_eq!(refused.text(), "Too much response data has not been read yet, please try again later");
+    let mut unread: Vec<_> = (0..9).map(send_request).collect();
+    assert_eq!(send_request(9).1, "503");
+    let rejected = agent.get("/v1/kv/9?raw");
+    assert_eq!(rejected.text(), "Too much response data has not been read yet, please try again later");
     assert!(exceeded(&agent, "http.answers") >= 2);
-    unread.extend((0..9).map(ask));
+    unread.extend((0..9).map(send_request));
     assert!(unread.iter().all(|(_, status)| status == "200"), "responses already in memory are shared");
     assert_eq!(agent.get("/v1/kv/small?raw").text(), "x");
     let write = r#"[{"KV":{"Verb":"set","Key":"t","Value":""}}]"#;

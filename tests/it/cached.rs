@@ -7,8 +7,8 @@ use crate::support::*;
 const WEB: &str = r#"{"Name":"web","Port":80}"#;
 
 /// Returns `X-Cache` and whether `Age` is present.
-fn cache(answer: &Response) -> (Option<&str>, bool) {
-    (answer.header("x-cache"), answer.header("age").is_some())
+fn cache(response: &Response) -> (Option<&str>, bool) {
+    (response.header("x-cache"), response.header("age").is_some())
 }
 
 const NONE: (Option<&str>, bool) = (None, false);
@@ -28,16 +28,16 @@ const ENDPOINTS: [(&str, bool); 9] = [
     ("/v1/kv/none", false),
 ];
 
-fn endpoints_of(agent: &TestAgent) {
+fn assert_cache_headers(agent: &TestAgent) {
     agent.put_ok("/v1/agent/service/register", WEB);
     wait_until("web in the catalog", || agent.get("/v1/catalog/service/web").json()[0]["ServiceName"] == "web");
     for (target, cached) in ENDPOINTS {
         let plain = agent.get(target);
         assert_eq!(cache(&plain), NONE, "{target}");
-        let answers = [(); 2].map(|()| agent.get(&format!("{target}?cached")));
+        let responses = [(); 2].map(|()| agent.get(&format!("{target}?cached")));
         let expected = if cached { [MISS, HIT] } else { [NONE, NONE] };
-        assert_eq!(answers.each_ref().map(cache), expected, "{target}");
-        assert_eq!(answers[1].body, plain.body, "{target}");
+        assert_eq!(responses.each_ref().map(cache), expected, "{target}");
+        assert_eq!(responses[1].body, plain.body, "{target}");
     }
     let conflict = agent.get("/v1/catalog/services?cached&consistent");
     assert_eq!(conflict.text(), "Cannot specify ?cached with ?consistent, conflicting semantics.");
@@ -46,16 +46,16 @@ fn endpoints_of(agent: &TestAgent) {
 }
 
 #[test]
-fn the_endpoints_of_the_cache_say_whether_they_hit() {
-    endpoints_of(&dev().start());
-    match reference_binary() {
-        Some(binary) => endpoints_of(&AgentBuilder::new(&binary, true).start()),
+fn cached_endpoints_report_hits_and_misses() {
+    assert_cache_headers(&dev().start());
+    match consul_binary() {
+        Some(binary) => assert_cache_headers(&AgentBuilder::new(&binary, true).start()),
         None => println!("not compared: CONSUL_BIN names no Consul"),
     }
 }
 
 #[test]
-fn cached_reads_follow_the_catalog_without_asking_again() {
+fn cached_reads_are_refreshed_in_the_background() {
     let agent = dev().start();
     let target = "/v1/health/service/web?cached";
     let empty = agent.get(target);
@@ -80,7 +80,7 @@ fn cached_reads_follow_the_catalog_without_asking_again() {
 }
 
 #[test]
-fn what_is_not_refreshed_is_as_old_as_the_caller_allows() {
+fn cache_control_limits_the_age_of_unrefreshed_entries() {
     let agent = dev().start();
     let target = "/v1/catalog/datacenters?cached";
     assert_eq!(cache(&agent.get(target)), MISS);
@@ -101,15 +101,15 @@ fn prepared_queries_are_cached() {
     let query = r#"{"Name":"q","Service":{"Service":"web"}}"#;
     assert_eq!(agent.send("POST", "/v1/query", query).status, 200);
     wait_until("web by query", || agent.get("/v1/query/q/execute").json()["Nodes"][0]["Service"]["ID"] == "web");
-    let answers = [(); 2].map(|()| agent.get("/v1/query/q/execute?cached"));
-    assert_eq!(answers.each_ref().map(cache), [MISS, HIT]);
-    assert_eq!(answers[0].json()["Nodes"], answers[1].json()["Nodes"]);
+    let responses = [(); 2].map(|()| agent.get("/v1/query/q/execute?cached"));
+    assert_eq!(responses.each_ref().map(cache), [MISS, HIT]);
+    assert_eq!(responses[0].json()["Nodes"], responses[1].json()["Nodes"]);
     let none = agent.get("/v1/query/none/execute?cached");
     assert_eq!((none.status, cache(&none)), (404, NONE));
 }
 
 #[test]
-fn a_client_agent_answers_from_its_cache_while_the_servers_are_away() {
+fn client_agent_serves_from_its_cache_during_a_server_outage() {
     let mut cluster = cluster(1);
     let client =
         cluster.client("c1").hcl("dns_config { use_cache = true }\nperformance { rpc_hold_timeout = \"1s\" }").start();
@@ -132,7 +132,7 @@ fn a_client_agent_answers_from_its_cache_while_the_servers_are_away() {
 }
 
 #[test]
-fn a_kept_answer_is_not_for_a_token_that_was_taken_away() {
+fn cached_responses_are_not_served_to_a_deleted_token() {
     let cluster = cluster_with(1, AgentBuilder::acl);
     let server = &cluster.servers[0];
     let short = r#"acl { token_ttl = "1s" policy_ttl = "1s" role_ttl = "1s" }"#;
@@ -140,15 +140,15 @@ fn a_kept_answer_is_not_for_a_token_that_was_taken_away() {
     server.put_ok("/v1/catalog/register", r#"{"Node":"n","Address":"10.0.0.1","Service":{"Service":"web"}}"#);
     let (accessor, secret) = server.token(r#"service "web" { policy = "read" } node "n" { policy = "read" }"#);
     for agent in [server, &client] {
-        let ask = || agent.send_as(&secret, "GET", "/v1/health/service/web?cached", "");
-        assert_eq!([ask(), ask()].each_ref().map(cache), [MISS, HIT], "{}", agent.name);
-        assert!(ask().text().contains("10.0.0.1"));
+        let send_request = || agent.send_as(&secret, "GET", "/v1/health/service/web?cached", "");
+        assert_eq!([send_request(), send_request()].each_ref().map(cache), [MISS, HIT], "{}", agent.name);
+        assert!(send_request().text().contains("10.0.0.1"));
     }
     assert_eq!(server.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
-    let refused = |answer: &Response| answer.status == 403 && answer.text().ends_with("ACL not found");
-    let answer = server.send_as(&secret, "GET", "/v1/health/service/web?cached", "");
-    assert!(refused(&answer), "the server denies immediately: {}", answer.text());
+    let is_denied = |response: &Response| response.status == 403 && response.text().ends_with("ACL not found");
+    let response = server.send_as(&secret, "GET", "/v1/health/service/web?cached", "");
+    assert!(is_denied(&response), "the server denies immediately: {}", response.text());
     wait_until("the denial on the client agent", || {
-        refused(&client.send_as(&secret, "GET", "/v1/health/service/web?cached", ""))
+        is_denied(&client.send_as(&secret, "GET", "/v1/health/service/web?cached", ""))
     });
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 /// Returns a check of the agent's node from the catalog, or null.
 fn catalog_check(agent: &TestAgent, id: &str) -> Value {
-    let checks = agent.ask_json("/v1/health/node/node1");
+    let checks = agent.try_get_json("/v1/health/node/node1");
     checks.as_array().into_iter().flatten().find(|check| check["CheckID"] == id).cloned().unwrap_or_default()
 }
 

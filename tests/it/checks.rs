@@ -28,12 +28,12 @@ fn check(agent: &TestAgent, id: &str) -> Value {
 
 /// Waits until `predicate` accepts a check's output, and returns the check.
 #[track_caller]
-fn wait_for_output(agent: &TestAgent, id: &str, wanted: impl Fn(&str) -> bool) -> Value {
+fn wait_for_output(agent: &TestAgent, id: &str, predicate: impl Fn(&str) -> bool) -> Value {
     let mut last = Value::Null;
     let start = std::time::Instant::now();
-    while start.elapsed() < PATIENCE {
+    while start.elapsed() < WAIT_TIMEOUT {
         last = check(agent, id);
-        if last["Output"].as_str().is_some_and(&wanted) {
+        if last["Output"].as_str().is_some_and(&predicate) {
             return last;
         }
         std::thread::sleep(std::time::Duration::from_millis(20));
@@ -108,13 +108,13 @@ fn health_server() -> String {
 }
 
 #[test]
-fn every_network_check_tells_what_it_found() {
+fn network_checks_report_status_and_output() {
     let agent = agent();
     let (web, health) = (http_server(), health_server());
     let (_socket, closed) = closed_port();
     let udp = UdpSocket::bind("127.0.0.1:0").expect("socket");
     let silent = udp.local_addr().expect("address").to_string();
-    let refused = format!("dial tcp {closed}: connect: connection refused");
+    let dial_error = format!("dial tcp {closed}: connect: connection refused");
     let url = |path: &str| format!("http://{web}{path}");
     let cases = [
         ("http", json!({"HTTP": url("/fine")}), "passing", format!("HTTP GET {}: 200 OK Output: /fine", url("/fine"))),
@@ -134,10 +134,10 @@ fn every_network_check_tells_what_it_found() {
             "http-closed",
             json!({"HTTP": format!("http://{closed}/")}),
             "critical",
-            format!("Get \"http://{closed}/\": {refused}"),
+            format!("Get \"http://{closed}/\": {dial_error}"),
         ),
         ("tcp", json!({"TCP": web}), "passing", format!("TCP connect {web}: Success")),
-        ("tcp-closed", json!({"TCP": closed}), "critical", refused.clone()),
+        ("tcp-closed", json!({"TCP": closed}), "critical", dial_error.clone()),
         ("udp", json!({"UDP": silent, "Timeout": "50ms"}), "passing", format!("UDP connect {silent}: Success")),
         ("grpc", json!({"GRPC": format!("{health}/web")}), "passing", format!("gRPC check {health}/web: success")),
         (
@@ -151,11 +151,11 @@ fn every_network_check_tells_what_it_found() {
             json!({"GRPC": closed}),
             "critical",
             format!(
-                "rpc error: code = Unavailable desc = connection error: desc = \"transport: Error while dialing: {refused}\""
+                "rpc error: code = Unavailable desc = connection error: desc = \"transport: Error while dialing: {dial_error}\""
             ),
         ),
         ("h2ping", json!({"H2PING": health, "H2PingUseTLS": false}), "passing", "HTTP2 ping was successful".to_owned()),
-        ("h2ping-closed", json!({"H2PING": closed}), "critical", format!("Failed to dial to {closed}: {refused}")),
+        ("h2ping-closed", json!({"H2PING": closed}), "critical", format!("Failed to dial to {closed}: {dial_error}")),
     ];
     expect(&agent, &cases);
     for (id, kind) in [("http", "http"), ("tcp", "tcp"), ("udp", "udp"), ("grpc", "grpc"), ("h2ping", "h2ping")] {
@@ -197,11 +197,11 @@ fn scripts_are_run_limited_and_killed() {
 #[test]
 fn scripts_need_permission() {
     let agent = dev().start();
-    let answer =
+    let response =
         agent.put("/v1/agent/check/register", json!({"Name": "s", "Args": ["true"], "Interval": "1s"}).to_string());
-    assert_eq!(answer.status, 500);
+    assert_eq!(response.status, 500);
     assert_eq!(
-        answer.text(),
+        response.text(),
         "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
     );
     assert_eq!(check(&agent, "s"), Value::Null);
@@ -214,7 +214,7 @@ fn scripts_need_permission() {
 }
 
 #[test]
-fn docker_checks_say_clearly_that_there_is_no_engine() {
+fn docker_check_reports_a_missing_docker_daemon() {
     let agent = agent();
     if std::path::Path::new("/var/run/docker.sock").exists() {
         eprintln!("skipped: this machine has a Docker engine");
@@ -227,7 +227,7 @@ fn docker_checks_say_clearly_that_there_is_no_engine() {
 }
 
 #[test]
-fn ttl_checks_follow_their_clients_and_expire() {
+fn ttl_checks_accept_updates_and_expire() {
     let agent = agent();
     register(&agent, "t", json!({"TTL": "1h"}));
     for (verb, status) in [("pass", "passing"), ("warn", "warning"), ("fail", "critical")] {
@@ -277,7 +277,7 @@ fn a_killed_agent_keeps_its_healthy_services_in_discovery() {
 }
 
 #[test]
-fn a_new_check_tells_the_catalog_at_once_why_it_fails() {
+fn first_failure_output_is_synced_immediately() {
     let agent = agent();
     // Checks start as critical, so only the output changes.
     register(&agent, "broken", json!({"Args": ["/bin/sh", "-c", "echo disk full; exit 2"]}));
@@ -310,7 +310,7 @@ fn aliases_follow_a_service() {
 }
 
 #[test]
-fn the_one_check_of_a_service_is_none_when_it_says_nothing() {
+fn empty_check_field_in_a_registration_is_ignored() {
     let agent = agent();
     for (mut service, status) in [
         (json!({"Check": {}}), 200),
@@ -320,8 +320,8 @@ fn the_one_check_of_a_service_is_none_when_it_says_nothing() {
         (json!({"Port": 80, "Connect": {"SidecarService": {"Check": {}}}}), 200),
     ] {
         service["Name"] = json!("web");
-        let answer = agent.put("/v1/agent/service/register", service.to_string());
-        assert_eq!(answer.status, status, "{service}: {}", answer.text());
+        let response = agent.put("/v1/agent/service/register", service.to_string());
+        assert_eq!(response.status, status, "{service}: {}", response.text());
     }
     // The sidecar's default checks.
     let checks = agent.get("/v1/agent/checks").json();
@@ -330,7 +330,7 @@ fn the_one_check_of_a_service_is_none_when_it_says_nothing() {
 }
 
 #[test]
-fn bad_definitions_are_refused_with_the_reason() {
+fn invalid_check_definitions_are_rejected_with_a_reason() {
     let agent = agent();
     for (definition, status, text) in [
         (json!({"Name": "x"}), 400, "Invalid check: TTL must be > 0 for TTL checks"),
@@ -351,7 +351,7 @@ fn bad_definitions_are_refused_with_the_reason() {
         ),
         (json!({"Name": "x", "OSService": "ssh", "Interval": "1s"}), 500, "not implemented"),
     ] {
-        let answer = agent.put("/v1/agent/check/register", definition.to_string());
-        assert_eq!((answer.status, answer.text().as_str()), (status, text), "{definition}");
+        let response = agent.put("/v1/agent/check/register", definition.to_string());
+        assert_eq!((response.status, response.text().as_str()), (status, text), "{definition}");
     }
 }

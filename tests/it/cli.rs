@@ -9,7 +9,7 @@ fn ok(output: &Output) -> String {
     stdout(output)
 }
 
-fn refused(output: &Output, code: i32) -> String {
+fn fails(output: &Output, code: i32) -> String {
     assert_eq!(output.status.code(), Some(code), "stdout: {}\nstderr: {}", stdout(output), stderr(output));
     assert_eq!(stdout(output), "");
     stderr(output)
@@ -34,55 +34,56 @@ fn keys_are_written_read_listed_and_deleted() {
     assert!(table.contains("\nFlags            16\nKey              app/b/c\n"), "{table}");
     assert!(table.ends_with("\nSession          -\nValue            line\n\n"), "{table}");
     assert_eq!(
-        refused(&agent.cli(&["kv", "put", "-cas", "-modify-index=0", "app/a", "6"]), 1),
+        fails(&agent.cli(&["kv", "put", "-cas", "-modify-index=0", "app/a", "6"]), 1),
         "Error! Did not write to app/a: CAS performed with index=0 and key already exists.\n"
     );
     assert_eq!(ok(&agent.cli(&["kv", "delete", "-recurse", "app/"])), "Success! Deleted keys with prefix: app/\n");
-    assert_eq!(refused(&agent.cli(&["kv", "get", "app/a"]), 1), "Error! No key exists at: app/a\n");
+    assert_eq!(fails(&agent.cli(&["kv", "get", "app/a"]), 1), "Error! No key exists at: app/a\n");
 }
 
 #[test]
-fn keys_are_found_by_words_in_their_names() {
+fn kv_get_contains_searches_key_names() {
     let agent = agent();
     for key in ["app/web/Timeout", "app/web/color", "timeout"] {
         ok(&agent.cli(&["kv", "put", key, "1"]));
     }
     assert_eq!(ok(&agent.cli(&["kv", "get", "-keys", "-contains=timeout WEB"])), "app/web/Timeout\n");
     assert_eq!(ok(&agent.cli(&["kv", "get", "-keys", "-contains=nothing", "app/"])), "");
-    let alone = refused(&agent.cli(&["kv", "get", "-contains=web", "app/"]), 1);
+    let alone = fails(&agent.cli(&["kv", "get", "-contains=web", "app/"]), 1);
     assert!(alone.contains("-contains requires -keys"), "{alone}");
-    let long = refused(&agent.cli(&["kv", "get", "-keys", &format!("-contains={}", "x".repeat(300))]), 1);
+    let long = fails(&agent.cli(&["kv", "get", "-keys", &format!("-contains={}", "x".repeat(300))]), 1);
     assert!(long.contains("400 (Invalid contains: longer than 256 bytes)"), "{long}");
-    let careless = agent.delete("/v1/kv/app/?recurse&contains=color");
-    assert_eq!((careless.status, agent.get("/v1/kv/?keys").json().as_array().map(Vec::len)), (400, Some(3)));
+    let unsafe_delete = agent.delete("/v1/kv/app/?recurse&contains=color");
+    assert_eq!((unsafe_delete.status, agent.get("/v1/kv/?keys").json().as_array().map(Vec::len)), (400, Some(3)));
 }
 
 #[test]
-fn health_tells_what_is_broken_and_scripts_can_wait_for_better_times() {
+fn health_command_reports_problems_and_sets_the_exit_code() {
     let agent = agent();
     let register = |status: &str| {
-        let check =
-            format!(r#"{{"Name":"responds","CheckID":"c","ServiceID":"web","Status":"{status}","Output":"503\nmore"}}"#);
+        let check = format!(
+            r#"{{"Name":"responds","CheckID":"c","ServiceID":"web","Status":"{status}","Output":"503\nmore"}}"#
+        );
         let body = format!(r#"{{"Node":"web-1","Address":"10.0.0.7","Service":{{"Service":"web"}},"Check":{check}}}"#);
         agent.put_ok("/v1/catalog/register", body);
     };
     register("passing");
     wait_until("a healthy datacenter", || agent.cli(&["health"]).status.code() == Some(0));
-    let calm = ok(&agent.cli(&["health"]));
-    assert!(calm.starts_with("dc1: 1 of 1 server healthy, node1 is leader for "), "{calm}");
-    assert!(calm.ends_with("2 of 2 instances healthy\n\nNo problems found.\n"), "{calm}");
+    let healthy = ok(&agent.cli(&["health"]));
+    assert!(healthy.starts_with("dc1: 1 of 1 server healthy, node1 is leader for "), "{healthy}");
+    assert!(healthy.ends_with("2 of 2 instances healthy\n\nNo problems found.\n"), "{healthy}");
     register("critical");
     let broken = agent.cli(&["health", "web"]);
     assert_eq!((broken.status.code(), stderr(&broken).as_str()), (Some(2), ""));
-    let told = stdout(&broken);
+    let reported = stdout(&broken);
     assert!(
-        told.contains("\ncritical  web, 1 of 1 instance: responds, for ") && told.ends_with("web-1: 503\n"),
-        "{told}"
+        reported.contains("\ncritical  web, 1 of 1 instance: responds, for ") && reported.ends_with("web-1: 503\n"),
+        "{reported}"
     );
     assert_eq!(agent.cli(&["health", "consul"]).status.code(), Some(0), "the consul service is healthy");
     let json: serde_json::Value = serde_json::from_str(&stdout(&agent.cli(&["health", "-format=json"]))).expect("JSON");
     assert_eq!(json["Problems"][0]["Places"][0]["Output"], "503");
-    assert!(refused(&agent.cli(&["health", "nothing"]), 1).contains("Service \"nothing\" does not exist"));
+    assert!(fails(&agent.cli(&["health", "nothing"]), 1).contains("Service \"nothing\" does not exist"));
 }
 
 #[test]
@@ -97,7 +98,7 @@ fn an_export_is_imported_below_another_prefix() {
 }
 
 #[test]
-fn services_of_a_file_come_and_go() {
+fn services_are_registered_and_deregistered_from_a_file() {
     let agent = agent();
     let directory = tempfile::tempdir().expect("temporary directory");
     let file = directory.path().join("redis01_service.hcl");
@@ -111,14 +112,14 @@ fn services_of_a_file_come_and_go() {
     let nodes = ok(&agent.cli(&["catalog", "nodes", "-service=redis01"]));
     assert!(nodes.starts_with("Node   ID        Address"), "{nodes}");
     assert_eq!(ok(&agent.cli(&["services", "deregister", &file])), "Deregistered service: redis01\n");
-    let unknown = refused(&agent.cli(&["services", "deregister", "-id=redis01"]), 1);
+    let unknown = fails(&agent.cli(&["services", "deregister", "-id=redis01"]), 1);
     assert!(unknown.contains("404 (Unknown service ID \"redis01\""), "{unknown}");
-    let no_file = refused(&agent.cli(&["services", "deregister", "redis01"]), 1);
+    let no_file = fails(&agent.cli(&["services", "deregister", "redis01"]), 1);
     assert!(no_file.ends_with("\nArguments must be files. To name a service directly, use -id=redis01\n"), "{no_file}");
 }
 
 #[test]
-fn names_say_nothing_to_the_terminal() {
+fn escape_sequences_in_names_are_not_printed() {
     let agent = agent();
     let name = "web\u{1b}[2J";
     agent.put_ok(
@@ -183,12 +184,12 @@ fn a_snapshot_is_saved_inspected_decoded_and_restored() {
     assert_eq!(ok(&agent.cli(&["snapshot", "restore", &file])), "Restored snapshot\n");
     wait_until("the old value is back", || stdout(&agent.cli(&["kv", "get", "kept"])) == "1\n");
     std::fs::write(&file, b"garbage").expect("write");
-    let corrupt = refused(&agent.cli(&["snapshot", "restore", &file]), 1);
+    let corrupt = fails(&agent.cli(&["snapshot", "restore", &file]), 1);
     assert!(corrupt.starts_with("Error restoring snapshot: Unexpected response code: 500 ("), "{corrupt}");
 }
 
 #[test]
-fn a_snapshot_goes_through_pipes_and_leaves_links_alone() {
+fn snapshot_commands_support_pipes_and_preserve_symlinks() {
     let agent = agent();
     ok(&agent.cli(&["kv", "put", "kept", "1"]));
     let saved = agent.cli(&["snapshot", "save", "-"]);
@@ -207,13 +208,13 @@ fn a_snapshot_goes_through_pipes_and_leaves_links_alone() {
     std::os::unix::fs::symlink("real.snap", path("link.snap")).expect("a link");
     ok(&agent.cli(&["snapshot", "save", &path("link.snap").to_string_lossy()]));
     assert!(path("link.snap").is_symlink() && path("real.snap").is_file());
-    let refusal = refused(&agent.cli(&["snapshot", "save", &directory.path().to_string_lossy()]), 1);
-    assert!(refusal.contains("is a directory"), "{refusal}");
+    let error = fails(&agent.cli(&["snapshot", "save", &directory.path().to_string_lossy()]), 1);
+    assert!(error.contains("is a directory"), "{error}");
     assert_eq!(std::fs::read_dir(directory.path()).expect("reads").count(), 2, "nothing else is left");
 }
 
 #[test]
-fn the_agent_and_its_cluster_are_described() {
+fn members_info_raft_and_rtt_describe_the_cluster() {
     let agent = agent();
     let members = ok(&agent.cli(&["members"]));
     assert!(members.starts_with("Node   Address"), "{members}");
@@ -221,7 +222,7 @@ fn the_agent_and_its_cluster_are_described() {
         members.lines().nth(1).is_some_and(|line| line.starts_with("node1  ") && line.ends_with("default    <all>")),
         "{members}"
     );
-    assert_eq!(refused(&agent.cli(&["members", "-status=failed"]), 2), "");
+    assert_eq!(fails(&agent.cli(&["members", "-status=failed"]), 2), "");
     let info = ok(&agent.cli(&["info"]));
     assert!(info.starts_with("agent:\n\tcheck_monitors = 0\n"), "{info}");
     let peers = ok(&agent.cli(&["operator", "raft", "list-peers"]));
@@ -236,11 +237,11 @@ fn the_agent_and_its_cluster_are_described() {
     );
     let estimate = "Estimated node1 <-> node1 rtt: 0.020 ms (using LAN coordinates)\n";
     wait_until("the coordinate is known", || stdout(&agent.cli(&["rtt", "node1"])) == estimate);
-    assert_eq!(refused(&agent.cli(&["rtt", "nosuch"]), 1), "Could not find a coordinate for node \"nosuch\"\n");
+    assert_eq!(fails(&agent.cli(&["rtt", "nosuch"]), 1), "Could not find a coordinate for node \"nosuch\"\n");
 }
 
 #[test]
-fn what_is_printed_as_a_table_is_to_be_had_as_json() {
+fn table_commands_support_json_format() {
     let agent = agent();
     ok(&agent.cli(&["kv", "put", "a/b", "1"]));
     ok(&agent.cli(&["maint", "-enable", "-reason=disk"]));
@@ -258,31 +259,31 @@ fn what_is_printed_as_a_table_is_to_be_had_as_json() {
         (&["maint"], "/0/Notes", "disk"),
         (&["version"], "/RPC/Default", "2"),
     ];
-    for (words, place, expected) in cases {
-        let last: &[&str] = if words[0] == "kv" { &["-format=json", "a/b"] } else { &["-format=json"] };
-        let words = [words, last].concat();
+    for (args, pointer, expected) in cases {
+        let last: &[&str] = if args[0] == "kv" { &["-format=json", "a/b"] } else { &["-format=json"] };
+        let args = [args, last].concat();
         wait_until("the expected JSON value", || {
-            let found = serde_json::from_str(&stdout(&agent.cli(&words))).unwrap_or(serde_json::Value::Null);
-            let found = found.pointer(place).map(|found| found.as_str().map_or(found.to_string(), str::to_owned));
+            let found = serde_json::from_str(&stdout(&agent.cli(&args))).unwrap_or(serde_json::Value::Null);
+            let found = found.pointer(pointer).map(|found| found.as_str().map_or(found.to_string(), str::to_owned));
             found.as_deref() == Some(expected)
         });
     }
-    assert_eq!(refused(&agent.cli(&["members", "-format=xml"]), 1), "Unknown format: xml\n");
+    assert_eq!(fails(&agent.cli(&["members", "-format=xml"]), 1), "Unknown format: xml\n");
 }
 
 #[test]
-fn leave_ends_the_agent_with_success() {
+fn leave_stops_the_agent_with_exit_code_0() {
     let mut agent = agent();
     assert_eq!(ok(&agent.cli(&["leave"])), "Graceful leave complete\n");
     assert_eq!(agent.wait_exit(), Some(0));
 }
 
 #[test]
-fn nobody_at_the_address_is_told_with_the_way_to_an_agent() {
+fn connection_error_explains_how_to_start_an_agent() {
     let output = run_cli(crate::support::BINARY, &["kv", "get", "-http-addr=127.0.0.1:1", "a"], &[], b"");
     let expected = "Error querying Consul agent: Get \"http://127.0.0.1:1/v1/kv/a\": dial tcp 127.0.0.1:1: connect: connection refused\n";
-    let said = refused(&output, 1);
-    let advice = said.strip_prefix(expected).unwrap_or_else(|| panic!("{said}"));
+    let printed = fails(&output, 1);
+    let advice = printed.strip_prefix(expected).unwrap_or_else(|| panic!("{printed}"));
     assert!(advice.starts_with("No agent is listening at that address. Start a development agent"), "{advice}");
     assert_eq!(advice.lines().count(), 1);
 }

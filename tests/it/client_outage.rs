@@ -1,6 +1,6 @@
 //! A client agent that restarts while the servers are down uses the certificates and proxy inputs on its disk.
 
-use crate::auto_encrypt::{asking, handing_out};
+use crate::auto_encrypt::{auto_encrypt_client_config, auto_encrypt_server_config};
 use crate::support::cluster::*;
 use crate::support::mesh::*;
 use crate::support::tls::*;
@@ -33,10 +33,10 @@ fn wait_cached(agent: &TestAgent, strings: &[&str]) {
 
 #[test]
 fn auto_encrypt_client_starts_with_its_stored_certificate() {
-    let authority = Authority::new("one");
-    let settings = handing_out(&authority, "dc1");
+    let ca = TestCa::new("one");
+    let settings = auto_encrypt_server_config(&ca, "dc1");
     let mut cluster = cluster_with(1, |server| server.file("tls.hcl", &settings));
-    let mut client = cluster.client("c1").file("tls.hcl", &asking(&authority)).start();
+    let mut client = cluster.client("c1").file("tls.hcl", &auto_encrypt_client_config(&ca)).start();
     client.write("a", "1");
     assert_eq!(mode(&client.dir.join("data/auto-encrypt.json")), 0o600);
     cluster.servers[0].kill();
@@ -53,15 +53,15 @@ fn sidecars_start_from_disk_and_enforce_intentions() {
     wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
     // an HTTP check makes a proxy wait for the entries that may expose it
     let check = json!({ "HTTP": format!("http://127.0.0.1:{}/", web_server("db")), "Interval": "1s" });
-    decide(&agent, "*", "db", "allow");
-    decide(&agent, "web", "db", "allow");
-    service(&agent, "db", parrot("db")).with("Check", check).register(&agent);
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
-    service(&agent, "batch", 1).uses(&agent, "db", 5433).register(&agent);
+    set_intention(&agent, "*", "db", "allow");
+    set_intention(&agent, "web", "db", "allow");
+    service(&agent, "db", echo_server("db")).with("Check", check).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
+    service(&agent, "batch", 1).upstream(&agent, "db", 5433).register(&agent);
     let [from_web, from_batch] = [5432, 5433].map(|port| format!("{}:{port}", agent.address));
-    reaches(&from_web, "db");
-    reaches(&from_batch, "db");
-    decide(&agent, "batch", "db", "deny");
+    wait_reachable(&from_web, "db");
+    wait_reachable(&from_batch, "db");
+    set_intention(&agent, "batch", "db", "deny");
     wait_cached(&agent, &["Leaf(\"db\")", "batch"]);
     for leaf in ["Leaf(\"web\")", "Leaf(\"batch\")"] {
         wait_cached(&agent, &[leaf, "db-sidecar-proxy", "db-up"]);
@@ -73,7 +73,7 @@ fn sidecars_start_from_disk_and_enforce_intentions() {
     for _ in 0..2 {
         let denials = agent.log().matches("batch => db").count();
         agent.restart_no_wait();
-        reaches(&from_web, "db");
+        wait_reachable(&from_web, "db");
         wait_until("a denial", || {
             assert!(greeting(&from_batch).is_none(), "a denied connection passed");
             agent.log().matches("batch => db").count() > denials
@@ -82,15 +82,15 @@ fn sidecars_start_from_disk_and_enforce_intentions() {
 
     cluster.servers[0].restart_member();
     wait_until("a leader", || cluster.servers[0].known_leader().is_some());
-    decide(&cluster.servers[0], "web", "db", "deny");
+    set_intention(&cluster.servers[0], "web", "db", "deny");
     wait_until("the new intention", || greeting(&from_web).is_none());
 
     // with a server running, stored intentions are not used
-    decide(&cluster.servers[0], "batch", "db", "allow");
-    reaches(&from_batch, "db");
+    set_intention(&cluster.servers[0], "batch", "db", "allow");
+    wait_reachable(&from_batch, "db");
     agent.kill();
-    decide(&cluster.servers[0], "batch", "db", "deny");
-    decide(&cluster.servers[0], "web", "db", "allow");
+    set_intention(&cluster.servers[0], "batch", "db", "deny");
+    set_intention(&cluster.servers[0], "web", "db", "allow");
     agent.restart_no_wait();
     wait_until("traffic", || {
         assert!(greeting(&from_batch).is_none(), "a stored intention was used");
@@ -106,20 +106,20 @@ fn sidecars_use_stored_certificates_while_servers_have_no_leader() {
     let mut cluster = cluster_with(2, |server| server.acl().hcl("connect { enabled = true }"));
     let mut agent = cluster.client("c1").acl().hcl(RUN).start();
     wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
-    decide(&agent, "web", "db", "allow");
-    service(&agent, "db", parrot("db")).register(&agent);
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    set_intention(&agent, "web", "db", "allow");
+    service(&agent, "db", echo_server("db")).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let db = format!("{}:5432", agent.address);
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
     wait_cached(&agent, &["Leaf(\"db\")"]);
     wait_cached(&agent, &["Leaf(\"web\")", "db-up"]);
     let follower = cluster.follower();
     wait_until("replication", || {
-        cluster.servers[follower].ask_json("/v1/health/connect/db?stale&passing")[0].is_object()
+        cluster.servers[follower].try_get_json("/v1/health/connect/db?stale&passing")[0].is_object()
     });
     cluster.servers[1 - follower].kill();
     agent.restart_no_wait();
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
 }
 
 /// Returns the accessor and the secret of a new token for the service `db` and its sidecar.
@@ -135,13 +135,13 @@ fn sidecar_fails_closed_when_its_token_is_deleted() {
     let mut cluster = cluster_with(1, |server| server.acl().hcl("connect { enabled = true }"));
     let mut agent = cluster.client("c1").acl().hcl(RUN).start();
     wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
-    decide(&agent, "web", "db", "allow");
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
-    let (db, port) = (format!("{}:5432", agent.address), parrot("db"));
+    set_intention(&agent, "web", "db", "allow");
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
+    let (db, port) = (format!("{}:5432", agent.address), echo_server("db"));
     let register = |agent: &TestAgent| {
         let (accessor, secret) = db_token(agent);
         service(agent, "db", port).register_as(agent, &secret);
-        reaches(&db, "db");
+        wait_reachable(&db, "db");
         wait_cached(agent, &["Leaf(\"db\")"]);
         wait_cached(agent, &["Leaf(\"web\")", "db-up"]);
         wait_until("a healthy instance in the cache files", || {
@@ -165,7 +165,7 @@ fn sidecar_fails_closed_when_its_token_is_deleted() {
     assert_eq!(cluster.servers[0].delete(&token).status, 200);
     cluster.servers[0].kill();
     agent.restart_no_wait();
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
     cluster.servers[0].restart_member();
     fails_closed(&agent);
     register(&agent);
@@ -175,7 +175,7 @@ fn sidecar_fails_closed_when_its_token_is_deleted() {
 fn connect_proxy_fails_closed_when_its_token_is_deleted() {
     let agent = dev().acl().start();
     let (accessor, secret) = db_token(&agent);
-    service(&agent, "db", parrot("db")).register(&agent);
+    service(&agent, "db", echo_server("db")).register(&agent);
     let proxy = connect_proxy(&agent, &["-sidecar-for", "db", "-token", &secret]);
     let port = &agent.get("/v1/agent/service/db-sidecar-proxy").json()["Port"];
     let listens = || std::net::TcpStream::connect(format!("{}:{port}", agent.address)).is_ok();

@@ -23,7 +23,7 @@ fn wait_passing(agents: &[&TestAgent], nodes: &[&str]) {
 }
 
 #[test]
-fn a_client_agent_answers_as_a_server_does() {
+fn client_agent_serves_the_same_api_as_a_server() {
     let cluster = cluster(3);
     let client = cluster.start_client("c1");
     let server = &cluster.servers[0];
@@ -116,7 +116,7 @@ fn an_agent_that_leaves_is_gone_from_the_catalog_and_returns_with_its_services()
 }
 
 #[test]
-fn signals_leave_or_not_as_configured() {
+fn signals_cause_a_graceful_leave_as_configured() {
     let cluster = cluster(1);
     let server = &cluster.servers[0];
     let cases = [
@@ -165,7 +165,7 @@ fn failed_members_are_forced_out_or_pruned() {
     server.cli_ok(&["force-leave", "-prune", "c2"]);
     server.wait_member("c2", "");
     wait_until("no node in the catalog", || !server.lists_node("c2"));
-    if !testing_reference() {
+    if !testing_consul() {
         let unknown = server.cli(&["force-leave", "missing"]);
         assert_eq!(unknown.status.code(), Some(1));
         let message = stderr(&unknown);
@@ -177,14 +177,14 @@ fn failed_members_are_forced_out_or_pruned() {
 }
 
 #[test]
-fn a_client_without_servers_says_so_and_recovers_by_itself() {
+fn client_without_servers_returns_errors_and_recovers() {
     let server = member("s1").server_of(1);
     let address = server.planned_address().to_owned();
     let client = member("c1").retry_join(&[address]).start();
-    let answer = client.get("/v1/catalog/nodes");
-    assert_eq!((answer.status, answer.text().trim()), (500, "No known Consul servers"));
-    let refused = client.put("/v1/kv/key", "1");
-    assert_eq!((refused.status, refused.text().trim()), (500, "No known Consul servers"));
+    let response = client.get("/v1/catalog/nodes");
+    assert_eq!((response.status, response.text().trim()), (500, "No known Consul servers"));
+    let rejected = client.put("/v1/kv/key", "1");
+    assert_eq!((rejected.status, rejected.text().trim()), (500, "No known Consul servers"));
     client.put_ok("/v1/agent/service/register", web(&client));
     assert!(client.get("/v1/agent/services").json()["web"].is_object());
     let mut server = server.start();
@@ -194,8 +194,8 @@ fn a_client_without_servers_says_so_and_recovers_by_itself() {
 
     server.kill();
     wait_until("a descriptive error", || {
-        let answer = client.ask("/v1/catalog/nodes");
-        answer.is_some_and(|answer| answer.status == 500 && !answer.text().trim().is_empty())
+        let response = client.try_get("/v1/catalog/nodes");
+        response.is_some_and(|response| response.status == 500 && !response.text().trim().is_empty())
     });
     assert!(client.get("/v1/agent/services").json()["web"].is_object());
     server.restart_member();
@@ -205,7 +205,7 @@ fn a_client_without_servers_says_so_and_recovers_by_itself() {
 }
 
 #[test]
-fn a_rejoining_agent_remembers_its_cluster_after_leaving() {
+fn rejoin_after_leave_rejoins_the_previous_cluster() {
     let cluster = cluster(1);
     let server = &cluster.servers[0];
     let mut agents = Vec::new();
@@ -230,7 +230,7 @@ fn a_rejoining_agent_remembers_its_cluster_after_leaving() {
 }
 
 #[test]
-fn members_that_stay_away_are_forgotten() {
+fn failed_members_are_reaped_after_reconnect_timeout() {
     let reap = r#"reconnect_timeout = "1s""#;
     let cluster = cluster_with(1, |builder| builder.hcl(reap));
     let server = &cluster.servers[0];
@@ -245,16 +245,16 @@ fn members_that_stay_away_are_forgotten() {
 /// `server_rejoin_age_max` applies only to servers, because a client agent has no state that can go
 /// stale.
 #[test]
-fn a_client_agent_returns_after_any_time_and_keeps_no_mark_of_a_server() {
+fn client_agent_ignores_server_metadata() {
     let mut agent = member("c1").start();
-    let mark = agent.dir.join("data/server_metadata.json");
-    assert!(!mark.exists(), "a client agent must not write server metadata");
-    std::fs::write(&mark, r#"{"last_seen_unix": 1000000000}"#).expect("written");
+    let metadata = agent.dir.join("data/server_metadata.json");
+    assert!(!metadata.exists(), "a client agent must not write server metadata");
+    std::fs::write(&metadata, r#"{"last_seen_unix": 1000000000}"#).expect("written");
     agent.restart_member();
 }
 
 #[test]
-fn a_copied_machine_neither_takes_the_node_of_the_original_nor_keeps_others_out() {
+fn duplicate_node_id_neither_steals_the_node_nor_blocks_joins() {
     let cluster = cluster(1);
     let server = &cluster.servers[0];
     let mut original = cluster.start_client("c1");
@@ -271,9 +271,9 @@ fn a_copied_machine_neither_takes_the_node_of_the_original_nor_keeps_others_out(
     assert!(!server.lists_node("copy"));
     // Registering directly in the catalog is rejected too.
     let node = format!(r#"{{"ID":"{id}","Node":"copy","Address":"127.0.0.1"}}"#);
-    let refused = server.put("/v1/catalog/register", &node);
-    assert_eq!(refused.status, 500);
-    assert!(refused.text().contains("belongs to node c1"), "{}", refused.text());
+    let rejected = server.put("/v1/catalog/register", &node);
+    assert_eq!(rejected.status, 500);
+    assert!(rejected.text().contains("belongs to node c1"), "{}", rejected.text());
     // Once the original has failed, the node is renamed and its old name is removed.
     original.kill();
     wait_until("the node under its new name", || {
@@ -282,7 +282,7 @@ fn a_copied_machine_neither_takes_the_node_of_the_original_nor_keeps_others_out(
 }
 
 #[test]
-fn client_agents_find_servers_that_were_all_replaced_elsewhere() {
+fn client_agent_rejoins_after_all_servers_are_replaced() {
     let old = member("s1").server_of(1).start();
     let new = member("s2").server_of(1);
     let client = member("c1").retry_join(&[old.address.clone(), new.planned_address().to_owned()]).start();
@@ -296,7 +296,7 @@ fn client_agents_find_servers_that_were_all_replaced_elsewhere() {
 }
 
 #[test]
-fn what_waits_for_a_change_outlives_the_loss_of_all_servers() {
+fn blocking_queries_and_watches_survive_the_loss_of_all_servers() {
     let mut cluster = cluster(1);
     cluster.servers[0].write("key", "before");
     let directory = tempfile::tempdir().expect("a directory");
@@ -322,7 +322,7 @@ fn what_waits_for_a_change_outlives_the_loss_of_all_servers() {
     wait_until("no server", || client.get("/v1/kv/key").text().trim() == "No known Consul servers");
     cluster.servers[0].restart_member();
     cluster.servers[0].write("key", "after");
-    let answer = waiter.join().expect("the waiter ends");
-    assert_eq!((answer.status, answer.text().as_str()), (200, "after"));
+    let response = waiter.join().expect("the waiter ends");
+    assert_eq!((response.status, response.text().as_str()), (200, "after"));
     wait_until("the new value watched", || value("after"));
 }

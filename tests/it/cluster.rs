@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::{TcpListener, UdpSocket};
 
 #[test]
-fn three_servers_elect_a_leader_once_they_are_joined_by_hand() {
+fn three_servers_elect_a_leader_after_a_manual_join() {
     let start = |name: &str| member(name).server_of(3).start();
     let servers: Vec<TestAgent> = ["s1", "s2", "s3"].into_iter().map(start).collect();
     let cluster = Cluster { servers };
@@ -14,13 +14,11 @@ fn three_servers_elect_a_leader_once_they_are_joined_by_hand() {
     for server in &cluster.servers {
         assert_eq!(server.get("/v1/status/leader").json(), "");
         assert_eq!(server.get("/v1/status/peers").json().as_array().map_or(0, Vec::len), 0);
-        wait_until("the missing leader to be logged", || {
-            server.log().to_lowercase().contains("no cluster leader")
-        });
+        wait_until("the missing leader to be logged", || server.log().to_lowercase().contains("no cluster leader"));
     }
     wait_until("bootstrap progress to be logged", || first.log().contains("1 of 3 servers known"));
-    let refused = first.put("/v1/kv/early", "1");
-    assert_eq!((refused.status, refused.text().trim()), (500, "No cluster leader"));
+    let rejected = first.put("/v1/kv/early", "1");
+    assert_eq!((rejected.status, rejected.text().trim()), (500, "No cluster leader"));
     assert_eq!(first.get("/v1/kv/early?consistent").status, 500);
 
     let joined = first.cli_ok(&["join", &second.address, &third.address]);
@@ -48,10 +46,10 @@ fn three_servers_elect_a_leader_once_they_are_joined_by_hand() {
             assert_eq!(server.read(&format!("from/{number}")), Some(format!("{number}")));
         }
     }
-    commands_show_the_cluster(&cluster, leader);
+    assert_cli_shows_the_cluster(&cluster, leader);
 }
 
-fn commands_show_the_cluster(cluster: &Cluster, leader: usize) {
+fn assert_cli_shows_the_cluster(cluster: &Cluster, leader: usize) {
     let server = &cluster.servers[0];
     let table = server.cli_ok(&["members"]);
     let rows: Vec<Vec<&str>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
@@ -91,13 +89,13 @@ fn commands_show_the_cluster(cluster: &Cluster, leader: usize) {
         assert!(info.contains(&leads), "{leads} of {} in {info}", member.name);
     }
     wait_until("a healthy autopilot", || {
-        let health = server.ask_json("/v1/operator/autopilot/health");
+        let health = server.try_get_json("/v1/operator/autopilot/health");
         health["Healthy"] == true
             && health["FailureTolerance"] == 1
             && health["Servers"].as_array().is_some_and(|servers| servers.len() == 3)
     });
     assert!(server.cli_ok(&["operator", "autopilot", "get-config"]).contains("CleanupDeadServers = true"));
-    if !testing_reference() {
+    if !testing_consul() {
         let state = server.cli_ok(&["operator", "autopilot", "state"]);
         assert!(state.contains("Failure Tolerance:            1"), "{state}");
         assert!(server.cli_ok(&["operator", "usage", "instances"]).contains("Billable Services"));
@@ -105,7 +103,7 @@ fn commands_show_the_cluster(cluster: &Cluster, leader: usize) {
 }
 
 #[test]
-fn servers_named_by_ports_names_and_templates_are_joined() {
+fn retry_join_accepts_ports_host_names_and_templates() {
     // The port is bound on all addresses, so pick one below the ephemeral range that other tests
     // use.
     let free =
@@ -137,7 +135,7 @@ fn one_bootstrapped_server_and_two_that_expect_three_form_one_cluster() {
 }
 
 #[test]
-fn a_fourth_and_a_fifth_server_become_voters_and_the_cluster_survives_two_losses() {
+fn added_servers_become_voters_and_five_survive_two_failures() {
     let mut cluster = cluster(3);
     cluster.servers[0].write("before", "1");
     for name in ["s4", "s5"] {
@@ -160,8 +158,8 @@ fn a_fourth_and_a_fifth_server_become_voters_and_the_cluster_survives_two_losses
 }
 
 #[test]
-fn leadership_moves_to_the_server_that_is_named() {
-    if testing_reference() {
+fn leadership_transfers_to_the_named_server() {
+    if testing_consul() {
         println!("skipped: 1.8 has no transfer of leadership");
         return;
     }
@@ -170,8 +168,8 @@ fn leadership_moves_to_the_server_that_is_named() {
     let id = follower.get("/v1/agent/self").json()["Config"]["NodeID"].as_str().expect("an id").to_owned();
     // On a busy machine another server may win the election, and the command then fails.
     let transferred = wait_for("a transfer", || {
-        let asked = follower.cli(&["operator", "raft", "transfer-leader", &format!("-id={id}")]);
-        asked.status.success().then(|| stdout(&asked))
+        let output = follower.cli(&["operator", "raft", "transfer-leader", &format!("-id={id}")]);
+        output.status.success().then(|| stdout(&output))
     });
     assert_eq!(transferred, "Success\n");
     wait_until("the named server leads", || {
@@ -188,7 +186,7 @@ fn leadership_moves_to_the_server_that_is_named() {
 }
 
 #[test]
-fn dead_servers_are_removed_by_hand_when_autopilot_does_not() {
+fn remove_peer_removes_a_dead_server_when_autopilot_does_not() {
     let mut cluster = cluster_with(3, |builder| builder.hcl("autopilot { cleanup_dead_servers = false }"));
     let victim = cluster.follower();
     cluster.servers[victim].kill();
@@ -202,9 +200,9 @@ fn dead_servers_are_removed_by_hand_when_autopilot_does_not() {
         (vec!["-address=127.9.9.9:8300"], "was not found in the Raft configuration"),
         (vec![], "an address or id is required for the peer to remove"),
     ] {
-        let refused = server.cli(&[&["operator", "raft", "remove-peer"], &args[..]].concat());
-        assert_eq!(refused.status.code(), Some(1));
-        assert!(stderr(&refused).contains(message), "{}", stderr(&refused));
+        let rejected = server.cli(&[&["operator", "raft", "remove-peer"], &args[..]].concat());
+        assert_eq!(rejected.status.code(), Some(1));
+        assert!(stderr(&rejected).contains(message), "{}", stderr(&rejected));
     }
     let id = format!("-id={}", dead["ID"].as_str().expect("an id"));
     let removed = server.cli_ok(&["operator", "raft", "remove-peer", &id]);

@@ -510,22 +510,22 @@ const ACL_ON: &str =
 
 /// Starts Consul and Tribune, or prints why the test is skipped.
 fn pair() -> Option<(TestAgent, TestAgent)> {
-    let Some(reference) = reference_binary() else {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return None;
     };
-    Some((AgentBuilder::new(&reference, true).start(), dev().start()))
+    Some((AgentBuilder::new(&consul, true).start(), dev().start()))
 }
 
 pub fn compare_requests(table: &[Request]) {
-    let Some((reference, ours)) = pair() else { return };
-    compare(&reference, &ours, table, &[]);
+    let Some((consul, ours)) = pair() else { return };
+    compare(&consul, &ours, table, &[]);
 }
 
-fn compare(reference: &TestAgent, ours: &TestAgent, table: &[Request], headers: &[(&str, &str)]) {
+fn compare(consul: &TestAgent, ours: &TestAgent, table: &[Request], headers: &[(&str, &str)]) {
     let mut differences = Vec::new();
     for (method, target, body) in table {
-        let expected = shape(reference, &reference.send_with(method, target, headers, body));
+        let expected = shape(consul, &consul.send_with(method, target, headers, body));
         let got = shape(ours, &ours.send_with(method, target, headers, body));
         if expected != got {
             differences.push(format!("{method} {target} {body}\n  consul:  {expected}\n  tribune: {got}"));
@@ -535,16 +535,16 @@ fn compare(reference: &TestAgent, ours: &TestAgent, table: &[Request], headers: 
 }
 
 /// Summarizes a response: status, content type, presence of an index, and the masked body.
-pub fn shape(agent: &TestAgent, answer: &Response) -> String {
-    let body = match serde_json::from_slice::<Value>(&answer.body) {
+pub fn shape(agent: &TestAgent, response: &Response) -> String {
+    let body = match serde_json::from_slice::<Value>(&response.body) {
         Ok(value) => masked(value, agent).to_string(),
-        Err(_) => mask_text(&answer.text(), agent),
+        Err(_) => mask_text(&response.text(), agent),
     };
     // Older Consul versions omit the content type for an empty body.
-    let kind = answer.header("content-type").filter(|_| !answer.body.is_empty()).unwrap_or("-");
-    let indexed = answer.headers.contains_key("x-consul-index");
-    let allow = answer.header("allow").unwrap_or("-");
-    format!("{} {kind} index:{indexed} allow:{allow} {body}", answer.status)
+    let kind = response.header("content-type").filter(|_| !response.body.is_empty()).unwrap_or("-");
+    let indexed = response.headers.contains_key("x-consul-index");
+    let allow = response.header("allow").unwrap_or("-");
+    format!("{} {kind} index:{indexed} allow:{allow} {body}", response.status)
 }
 
 fn masked(value: Value, agent: &TestAgent) -> Value {
@@ -564,12 +564,12 @@ fn masked(value: Value, agent: &TestAgent) -> Value {
                 .iter()
                 .any(|name| fields.get(*name).is_some_and(is_virtual_address));
             let same = own || has_virtual || fields.get("CreateIndex") == fields.get("ModifyIndex");
-            let kept = fields
+            let retained = fields
                 .into_iter()
                 .filter(|(key, value)| !NEWER_FIELDS.contains(&key.as_str()) && !is_virtual_address(value))
                 // The kind of the service behind a gateway.
                 .filter(|(key, value)| key != "ServiceKind" || value != "service");
-            let fields: Map<String, Value> = kept
+            let fields: Map<String, Value> = retained
                 .map(|(key, value)| match key.as_str() {
                     "CreateIndex" => (key, "#".into()),
                     "ModifyIndex" => (key, if same { "#".into() } else { "#+".into() }),
@@ -612,39 +612,39 @@ pub fn mask_text(text: &str, agent: &TestAgent) -> String {
 }
 
 #[test]
-fn kv_answers_are_those_of_the_reference() {
+fn kv_responses_match_consul() {
     compare_requests(KV);
 }
 
 #[test]
-fn catalog_and_health_answers_are_those_of_the_reference() {
+fn catalog_and_health_responses_match_consul() {
     compare_requests(CATALOG);
 }
 
 #[test]
-fn agent_answers_are_those_of_the_reference() {
+fn agent_responses_match_consul() {
     compare_requests(AGENT);
 }
 
 #[test]
-fn session_and_txn_answers_are_those_of_the_reference() {
+fn session_and_txn_responses_match_consul() {
     compare_requests(SESSIONS_AND_TXN);
 }
 
 #[test]
-fn prepared_query_answers_are_those_of_the_reference() {
+fn prepared_query_responses_match_consul() {
     compare_requests(QUERIES);
 }
 
 #[test]
-fn access_control_answers_are_those_of_the_reference() {
-    let Some(reference) = reference_binary() else {
+fn acl_responses_match_consul() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
-    let reference = AgentBuilder::new(&reference, true).file("acl.hcl", ACL_ON).start();
+    let consul = AgentBuilder::new(&consul, true).file("acl.hcl", ACL_ON).start();
     let ours = dev().file("acl.hcl", ACL_ON).start();
-    compare(&reference, &ours, ACL, &[("X-Consul-Token", "5b1c7e9a-0d42-4f6b-8a53-c7e1d2f3a4b5")]);
+    compare(&consul, &ours, ACL, &[("X-Consul-Token", "5b1c7e9a-0d42-4f6b-8a53-c7e1d2f3a4b5")]);
 }
 
 /// DNS queries to compare after [`REGISTRATIONS`] are applied. Empty non-terminals are left out
@@ -688,17 +688,17 @@ const DNS: &[(&str, RecordType)] = &[
 ];
 
 /// Catalog registrations needed by the DNS and CLI tables.
-const NAMED: &[&str] = &[
+const REGISTRATIONS: &[&str] = &[
     r#"{"Node":"ext","Address":"10.0.0.9","NodeMeta":{"rack":"1"},"Service":{"Service":"web","Tags":["Primary"],"Port":80},"Check":{"Name":"c","Status":"passing","ServiceID":"web"}}"#,
     r#"{"Node":"ext","Address":"10.0.0.9","NodeMeta":{"rack":"1"},"Service":{"Service":"sick","Port":81},"Check":{"Name":"s","Status":"critical","ServiceID":"sick"}}"#,
     r#"{"Node":"ext","Address":"10.0.0.9","NodeMeta":{"rack":"1"},"Service":{"Service":"named","Address":"www.example.com","Port":82}}"#,
 ];
 
 fn prepared() -> Option<[TestAgent; 2]> {
-    let (reference, ours) = pair()?;
-    let agents = [reference, ours];
+    let (consul, ours) = pair()?;
+    let agents = [consul, ours];
     for agent in &agents {
-        for body in NAMED {
+        for body in REGISTRATIONS {
             agent.put_ok("/v1/catalog/register", body);
         }
         for definition in [
@@ -716,29 +716,29 @@ fn prepared() -> Option<[TestAgent; 2]> {
 /// Summarizes a DNS response: rcode, AA flag, sorted answer records and the size of the authority
 /// section.
 fn dns_shape(agent: &TestAgent, name: &str, kind: RecordType) -> String {
-    let mut question = Message::new(7, MessageType::Query, OpCode::Query);
-    question.add_query(Query::query(Name::from_ascii(name).expect("a name"), kind));
-    let bytes = agent.dns_udp(&question.to_vec().expect("a packet")).expect("a response");
-    let answer = Message::from_vec(&bytes).expect("a DNS message");
-    let mut answers: Vec<String> =
-        answer.answers.iter().map(|record| format!("{} {}", record.name, record.data)).collect();
-    answers.retain(|text| !text.contains("consul-version"));
-    answers.sort();
+    let mut query = Message::new(7, MessageType::Query, OpCode::Query);
+    query.add_query(Query::query(Name::from_ascii(name).expect("a name"), kind));
+    let bytes = agent.dns_udp(&query.to_vec().expect("a packet")).expect("a response");
+    let response = Message::from_vec(&bytes).expect("a DNS message");
+    let mut records: Vec<String> =
+        response.answers.iter().map(|record| format!("{} {}", record.name, record.data)).collect();
+    records.retain(|text| !text.contains("consul-version"));
+    records.sort();
     let text = format!(
-        "{:?} aa:{} answers:{answers:?} authority:{}",
-        answer.metadata.response_code,
-        answer.metadata.authoritative,
-        answer.authorities.len()
+        "{:?} aa:{} answers:{records:?} authority:{}",
+        response.metadata.response_code,
+        response.metadata.authoritative,
+        response.authorities.len()
     );
     mask_text(&text, agent)
 }
 
 #[test]
-fn dns_answers_are_those_of_the_reference() {
-    let Some([reference, ours]) = prepared() else { return };
+fn dns_responses_match_consul() {
+    let Some([consul, ours]) = prepared() else { return };
     let mut differences = Vec::new();
     for (name, kind) in DNS {
-        let (expected, got) = (dns_shape(&reference, name, *kind), dns_shape(&ours, name, *kind));
+        let (expected, got) = (dns_shape(&consul, name, *kind), dns_shape(&ours, name, *kind));
         if expected != got {
             differences.push(format!("{name} {kind}\n  consul:  {expected}\n  tribune: {got}"));
         }
@@ -795,11 +795,11 @@ const COMMANDS: &[&[&str]] = &[
 ];
 
 #[test]
-fn command_outputs_are_those_of_the_reference() {
-    let Some([reference, ours]) = prepared() else { return };
+fn cli_output_matches_consul() {
+    let Some([consul, ours]) = prepared() else { return };
     let mut differences = Vec::new();
     for args in COMMANDS {
-        let [expected, got] = [&reference, &ours].map(|agent| {
+        let [expected, got] = [&consul, &ours].map(|agent| {
             let output = agent.cli(args);
             mask_text(&format!("{:?} out: {} err: {}", output.status.code(), stdout(&output), stderr(&output)), agent)
         });

@@ -7,7 +7,7 @@ use crate::support::*;
 use serde_json::{Value, json};
 
 /// The oldest Consul version for which the tables are valid.
-const OLDEST: (u32, u32) = (1, 15);
+const MIN_CONSUL_VERSION: (u32, u32) = (1, 15);
 
 /// Method, target and body, run in order. `{id}` is replaced by the most recently returned
 /// intention ID.
@@ -204,12 +204,12 @@ const INTENTIONS: &[Request] = &[
 
 /// Starts Consul and Tribune. Returns `None` without a recent enough Consul.
 fn pair() -> Option<[TestAgent; 2]> {
-    let binary = reference_binary()?;
+    let binary = consul_binary()?;
     let version = std::process::Command::new(&binary).arg("version").output().expect("a running process");
     let version = stdout(&version);
     let mut numbers = version.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse::<u32>().ok());
     let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    (version >= OLDEST).then(|| [AgentBuilder::new(&binary, true).start(), dev().start()])
+    (version >= MIN_CONSUL_VERSION).then(|| [AgentBuilder::new(&binary, true).start(), dev().start()])
 }
 
 macro_rules! pair_or_skip {
@@ -248,8 +248,8 @@ fn masked(value: &Value, agent: &TestAgent) -> Value {
 }
 
 /// Appends the paths at which two values differ to `out`.
-fn difference(path: &str, theirs: &Value, ours: &Value, out: &mut String) {
-    match (theirs, ours) {
+fn difference(path: &str, from_consul: &Value, ours: &Value, out: &mut String) {
+    match (from_consul, ours) {
         (Value::Object(a), Value::Object(b)) => {
             for key in a.keys().chain(b.keys().filter(|key| !a.contains_key(*key))) {
                 let [a, b] = [a, b].map(|map| map.get(key).cloned().unwrap_or_else(|| json!("(nothing)")));
@@ -259,23 +259,23 @@ fn difference(path: &str, theirs: &Value, ours: &Value, out: &mut String) {
         (Value::Array(a), Value::Array(b)) if a.len() == b.len() => {
             a.iter().zip(b).enumerate().for_each(|(at, (a, b))| difference(&format!("{path}[{at}]"), a, b, out));
         }
-        _ if theirs == ours => {}
-        _ => out.push_str(&format!("  {path}\n    consul:  {theirs}\n    tribune: {ours}\n")),
+        _ if from_consul == ours => {}
+        _ => out.push_str(&format!("  {path}\n    consul:  {from_consul}\n    tribune: {ours}\n")),
     }
 }
 
 /// Describes the differences between Consul's and Tribune's responses. An index header that only
 /// Tribune sends is allowed.
-fn compare_answers(agents: &[TestAgent; 2], answers: [Response; 2]) -> String {
-    let shown = |agent: &TestAgent, answer: &Response| {
-        let text = || Value::from(mask_text(&answer.text(), agent));
-        let body = serde_json::from_slice(&answer.body).map_or_else(|_| text(), |body| masked(&body, agent));
-        json!({"status": answer.status, "type": answer.header("content-type"), "body": body})
+fn compare_responses(agents: &[TestAgent; 2], responses: [Response; 2]) -> String {
+    let shown = |agent: &TestAgent, response: &Response| {
+        let text = || Value::from(mask_text(&response.text(), agent));
+        let body = serde_json::from_slice(&response.body).map_or_else(|_| text(), |body| masked(&body, agent));
+        json!({"status": response.status, "type": response.header("content-type"), "body": body})
     };
     let mut out = String::new();
-    let [theirs, ours] = &answers;
-    difference("", &shown(&agents[0], theirs), &shown(&agents[1], ours), &mut out);
-    let [has, wants] = [ours, theirs].map(|answer| answer.headers.contains_key("x-consul-index"));
+    let [from_consul, ours] = &responses;
+    difference("", &shown(&agents[0], from_consul), &shown(&agents[1], ours), &mut out);
+    let [has, wants] = [ours, from_consul].map(|response| response.headers.contains_key("x-consul-index"));
     if wants && !has { out + "  no index\n" } else { out }
 }
 
@@ -285,17 +285,17 @@ fn compare(table: &[Request]) {
     let mut differences = Vec::new();
     for (method, target, body) in table {
         let mut number = 0;
-        let answers = agents.each_ref().map(|agent| {
+        let responses = agents.each_ref().map(|agent| {
             let id = &mut ids[number];
             number += 1;
-            let answer = agent.send(method, &target.replace("{id}", id), *body);
-            let made = serde_json::from_slice::<Value>(&answer.body).ok();
-            if let Some(made) = made.as_ref().and_then(|made| made["ID"].as_str()) {
-                made.clone_into(id);
+            let response = agent.send(method, &target.replace("{id}", id), *body);
+            let created = serde_json::from_slice::<Value>(&response.body).ok();
+            if let Some(created) = created.as_ref().and_then(|created| created["ID"].as_str()) {
+                created.clone_into(id);
             }
-            answer
+            response
         });
-        let different = compare_answers(&agents, answers);
+        let different = compare_responses(&agents, responses);
         if !different.is_empty() {
             differences.push(format!("{method} {target} {body}\n{different}"));
         }
@@ -304,34 +304,34 @@ fn compare(table: &[Request]) {
 }
 
 #[test]
-fn config_entries_are_those_of_the_reference() {
+fn config_entries_match_consul() {
     compare(ENTRIES);
 }
 
 #[test]
-fn intentions_are_those_of_the_reference() {
+fn intentions_match_consul() {
     compare(INTENTIONS);
 }
 
 /// Reuses the scenarios of the discovery chain compiler in the `mesh` crate.
 #[test]
-fn discovery_chains_are_those_of_the_reference() {
+fn discovery_chains_match_consul() {
     let agents = pair_or_skip!();
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/mesh/chain/scenarios");
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/src/mesh/chain/scenarios");
     let mut differences = Vec::new();
-    for file in std::fs::read_dir(folder).expect("scenarios") {
+    for file in std::fs::read_dir(dir).expect("scenarios") {
         let path = file.expect("a file").path();
         let scenario: Value = serde_json::from_slice(&std::fs::read(&path).expect("readable")).expect("JSON");
         let entries = scenario["entries"].as_array().expect("a list");
-        let ask = &scenario["ask"];
+        let params = &scenario["ask"];
         let service = scenario["service"].as_str().expect("a name");
-        let datacenter = ask["datacenter"].as_str().unwrap_or_default();
-        let overrides = json!({"OverrideProtocol": ask["protocol"], "OverrideConnectTimeout": ask["connect_timeout"],
-            "OverrideMeshGateway": {"Mode": ask["mesh_gateway"]}});
-        let answers = agents.each_ref().map(|agent| {
+        let datacenter = params["datacenter"].as_str().unwrap_or_default();
+        let overrides = json!({"OverrideProtocol": params["protocol"], "OverrideConnectTimeout": params["connect_timeout"],
+            "OverrideMeshGateway": {"Mode": params["mesh_gateway"]}});
+        let responses = agents.each_ref().map(|agent| {
             entries.iter().for_each(|entry| drop(agent.put_ok("/v1/config", entry.to_string())));
             let target = format!("/v1/discovery-chain/{service}?compile-dc={datacenter}");
-            let answer = match ask.is_null() {
+            let response = match params.is_null() {
                 true => agent.get(&target),
                 false => agent.send("POST", &target, overrides.to_string()),
             };
@@ -345,9 +345,9 @@ fn discovery_chains_are_those_of_the_reference() {
                 let gone = agent.send("DELETE", &format!("/v1/config/{kind}/{name}"), "");
                 assert_eq!(gone.status, 200, "{}", gone.text());
             }
-            answer
+            response
         });
-        let different = compare_answers(&agents, answers);
+        let different = compare_responses(&agents, responses);
         if !different.is_empty() {
             differences.push(format!("{}\n{different}", path.file_stem().expect("a name").display()));
         }

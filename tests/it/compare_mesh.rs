@@ -114,7 +114,7 @@ const PROXIES: &[Request] = &[
 ];
 
 #[test]
-fn answers_about_proxies_are_those_of_the_reference() {
+fn proxy_responses_match_consul() {
     compare_requests(PROXIES);
 }
 
@@ -187,6 +187,6 @@ const GATEWAYS: &[Request] = &[
 ];
 
 #[test]
-fn answers_about_gateways_are_those_of_the_reference() {
+fn gateway_responses_match_consul() {
     compare_requests(GATEWAYS);
 }

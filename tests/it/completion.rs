@@ -8,9 +8,9 @@ use std::process::{Command, Output, Stdio};
 
 /// Creates a directory whose `tribune` is the binary under test.
 fn bin() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().expect("temporary directory");
-    std::os::unix::fs::symlink(BINARY, folder.path().join("tribune")).expect("a link");
-    folder
+    let dir = tempfile::tempdir().expect("temporary directory");
+    std::os::unix::fs::symlink(BINARY, dir.path().join("tribune")).expect("a link");
+    dir
 }
 
 fn script(name: &str) -> PathBuf {
@@ -66,11 +66,14 @@ fn agent() -> TestAgent {
 #[track_caller]
 fn expect(expected: &[(&str, &str)], complete: impl Fn(&[&str]) -> Vec<String>) {
     let lines: Vec<&str> = expected.iter().map(|(line, _)| *line).collect();
-    let wanted: Vec<&str> = expected.iter().map(|(_, found)| *found).collect();
+    let candidates: Vec<&str> = expected.iter().map(|(_, found)| *found).collect();
     let mut last = Vec::new();
     let start = std::time::Instant::now();
-    while last != wanted {
-        assert!(start.elapsed() < crate::support::PATIENCE, "for {lines:#?}\n{last:#?}\ninstead of {wanted:#?}");
+    while last != candidates {
+        assert!(
+            start.elapsed() < crate::support::WAIT_TIMEOUT,
+            "for {lines:#?}\n{last:#?}\ninstead of {candidates:#?}"
+        );
         last = complete(&lines);
     }
 }
@@ -84,23 +87,23 @@ fn bash_words(line: &str) -> Vec<String> {
         }
     };
     let mut letters = line.chars();
-    let mut blank = true;
+    let mut after_separator = true;
     while let Some(letter) = letters.next() {
-        blank = false;
+        after_separator = false;
         match (letter, quote) {
             ('\\', _) => word.extend([letter, letters.next().unwrap_or(' ')]),
             ('\'' | '"', None) => (quote = Some(letter), word.push(letter)).1,
-            (' ', None) => (push(&mut word), blank = true).1,
+            (' ', None) => (push(&mut word), after_separator = true).1,
             (':' | '=', None) => {
                 push(&mut word);
                 push(&mut letter.to_string());
-                blank = true;
+                after_separator = true;
             }
             _ => word.push(letter),
         }
     }
     push(&mut word);
-    if blank {
+    if after_separator {
         words.push(String::new());
     }
     words
@@ -123,8 +126,8 @@ fn bash(lines: &[&str], address: &str) -> Vec<String> {
 }
 "#;
     for line in lines {
-        let words: Vec<String> = bash_words(line).iter().map(|word| quoted(word)).collect();
-        program += &format!("try {} {}\n", quoted(line), words.join(" "));
+        let args: Vec<String> = bash_words(line).iter().map(|word| quoted(word)).collect();
+        program += &format!("try {} {}\n", quoted(line), args.join(" "));
     }
     run(&["bash", "--norc"], &program, address).lines().map(str::to_owned).collect()
 }
@@ -221,7 +224,7 @@ fn zsh_completes_commands_flags_and_names_and_quotes_them() {
 }
 
 #[test]
-fn zsh_quotes_names_with_the_line_that_is_installed_too() {
+fn zsh_quotes_names_with_bashcompinit() {
     if !installed("zsh") {
         return;
     }
@@ -296,9 +299,9 @@ fn completion_is_silent_without_an_agent() {
             let _ = client.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n\xff{]x");
         }
     });
-    let refused = "127.0.0.1:1".to_owned();
+    let closed = "127.0.0.1:1".to_owned();
     let nonsense = "nosuch://x".to_owned();
-    for address in addresses.iter().chain([&refused, &nonsense]) {
+    for address in addresses.iter().chain([&closed, &nonsense]) {
         let output = complete("tribune kv get a", address);
         assert_eq!(
             (output.status.code(), &output.stdout[..], &output.stderr[..]),
@@ -311,7 +314,7 @@ fn completion_is_silent_without_an_agent() {
 }
 
 #[test]
-fn the_protocol_of_the_reference_brings_names_too() {
+fn complete_c_protocol_also_completes_names() {
     let agent = agent();
     let found = wait_for("keys", || {
         let output = complete("tribune kv get app/c", &agent.http_address());
@@ -321,12 +324,12 @@ fn the_protocol_of_the_reference_brings_names_too() {
 }
 
 #[test]
-fn scripts_and_pages_are_written_under_the_name_of_the_program() {
-    let folder = tempfile::tempdir().expect("temporary directory");
-    let consul = folder.path().join("consul");
+fn generated_scripts_and_man_pages_use_the_program_name() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let consul = dir.path().join("consul");
     std::os::unix::fs::symlink(BINARY, &consul).expect("a link");
     let generate = |what: &str| {
-        let to = folder.path().join(what);
+        let to = dir.path().join(what);
         let output = Command::new(&consul).args(["generate", what]).arg(&to).output().expect("the command starts");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let mut names: Vec<String> = std::fs::read_dir(to)
@@ -345,11 +348,11 @@ fn scripts_and_pages_are_written_under_the_name_of_the_program() {
 
 #[test]
 fn manual_pages_render_without_warnings() {
-    let folder = tempfile::tempdir().expect("temporary directory");
-    let output = Command::new(BINARY).args(["generate", "man"]).arg(folder.path()).output().expect("the command starts");
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let output = Command::new(BINARY).args(["generate", "man"]).arg(dir.path()).output().expect("the command starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let pages: Vec<PathBuf> =
-        std::fs::read_dir(folder.path()).expect("a directory").map(|entry| entry.expect("an entry").path()).collect();
+        std::fs::read_dir(dir.path()).expect("a directory").map(|entry| entry.expect("an entry").path()).collect();
     // Each renderer, with the flags that enable its warnings.
     let tools: [&[&str]; 3] = [
         &["groff", "-man", "-Tutf8", "-ww", "-z"],
@@ -365,8 +368,8 @@ fn manual_pages_render_without_warnings() {
             let output =
                 Command::new(tool[0]).args(&tool[1..]).arg(page).env("MANWIDTH", "80").env("MANPAGER", "cat").output();
             let output = output.expect("the command starts");
-            let said = if tool[0] == "mandoc" { &output.stdout } else { &output.stderr };
-            assert_eq!(String::from_utf8_lossy(said), "", "{} of {}", tool[0], page.display());
+            let warnings = if tool[0] == "mandoc" { &output.stdout } else { &output.stderr };
+            assert_eq!(String::from_utf8_lossy(warnings), "", "{} of {}", tool[0], page.display());
             if tool[0] == "man" {
                 let text = String::from_utf8_lossy(&output.stdout).replace('\u{8}', "");
                 assert!(text.contains("NAME"), "{} is empty", page.display());

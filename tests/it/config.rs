@@ -34,10 +34,10 @@ fn validate(name: &str, text: &str) -> (Option<i32>, String, String) {
 }
 
 /// Runs an agent that is expected to fail at startup.
-fn refused(args: &[&str]) -> Output {
-    let mut words = vec!["agent"];
-    words.extend(args);
-    run_cli(BINARY, &words, &[], b"")
+fn run_failing_agent(args: &[&str]) -> Output {
+    let mut command = vec!["agent"];
+    command.extend(args);
+    run_cli(BINARY, &command, &[], b"")
 }
 
 #[test]
@@ -54,14 +54,14 @@ fn the_sample_file_validates_with_its_warnings() {
 #[test]
 fn the_sample_file_runs_with_loopback_addresses() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let place = |name: &str| dir.path().join(name).display().to_string();
-    let address = own_address();
+    let path_of = |name: &str| dir.path().join(name).display().to_string();
+    let address = unique_address();
     let text = SAMPLE
         .replace("192.168.1.164\"\nserver", "node1\"\nserver")
         .replace("192.168.1.164", &address)
         .replace("0.0.0.0", &address)
-        .replace("/data01/consul", &place("data"))
-        .replace("/opt/soft/consul/log/", &format!("{}/", place("logs")));
+        .replace("/data01/consul", &path_of("data"))
+        .replace("/opt/soft/consul/log/", &format!("{}/", path_of("logs")));
     fs::create_dir(dir.path().join("logs")).expect("a directory");
     let agent = AgentBuilder::new(BINARY, true)
         .address(&address)
@@ -72,11 +72,11 @@ fn the_sample_file_runs_with_loopback_addresses() {
     assert_eq!(own["Config"]["Datacenter"], "beijing-c");
     assert_eq!(own["Config"]["NodeName"], "node1");
     wait_until("the service of the file", || agent.get("/v1/catalog/service/web").text().contains("\"web\""));
-    wait_until("the log file", || Path::new(&place("logs/consul.log")).exists());
+    wait_until("the log file", || Path::new(&path_of("logs/consul.log")).exists());
 }
 
 #[test]
-fn bad_files_are_refused_by_name_place_and_reason() {
+fn invalid_files_are_rejected_with_name_location_and_reason() {
     let dir = "data_dir = \"/nowhere/tribune\"\nbind_addr = \"127.0.0.1\"\n";
     let cases = [
         (
@@ -137,7 +137,7 @@ fn bad_files_are_refused_by_name_place_and_reason() {
 }
 
 #[test]
-fn validate_reads_directories_and_knows_its_flags() {
+fn validate_reads_directories_and_supports_its_flags() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().display().to_string();
     fs::write(dir.path().join("a.json"), "{\"data_dir\": \"/nowhere/tribune\"}").expect("written");
@@ -167,7 +167,7 @@ fn validate_reads_directories_and_knows_its_flags() {
 }
 
 #[test]
-fn an_agent_that_cannot_start_says_why_and_ends_with_1() {
+fn startup_errors_are_reported_with_exit_code_1() {
     let cases: [(&[&str], &str); 9] = [
         (
             &["-bind=127.0.0.1"],
@@ -192,17 +192,17 @@ fn an_agent_that_cannot_start_says_why_and_ends_with_1() {
         (&["-dev", "extra"], "==> Unexpected extra arguments: [extra]\n"),
     ];
     for (args, text) in cases {
-        let output = refused(args);
+        let output = run_failing_agent(args);
         assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(1), text), "{args:?}");
     }
-    let output = refused(&["-dev", "-bogus"]);
+    let output = run_failing_agent(&["-dev", "-bogus"]);
     let text = stderr(&output);
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(text, "flag provided but not defined: -bogus\nSee 'tribune agent -help'.\n");
 }
 
 #[test]
-fn a_port_in_use_is_named() {
+fn port_in_use_is_reported() {
     let first = dev().start();
     let mut second = dev().address(&first.address).no_wait().start();
     assert_eq!(second.wait_exit(), Some(1), "{}", second.log());
@@ -213,7 +213,7 @@ fn a_port_in_use_is_named() {
 }
 
 #[test]
-fn one_data_directory_serves_one_agent() {
+fn data_directory_is_locked_by_one_agent() {
     let first = server().start();
     let mut second = server().dir(&first.dir).no_wait().start();
     assert_eq!(second.wait_exit(), Some(1), "{}", first.log());
@@ -223,12 +223,13 @@ fn one_data_directory_serves_one_agent() {
 }
 
 #[test]
-fn a_data_directory_that_cannot_be_used_is_named() {
+fn unusable_data_directory_is_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("file");
     fs::write(&file, "").expect("written");
-    let start =
-        |path: &str| refused(&["-server", "-bootstrap-expect=1", "-bind=127.0.0.1", &format!("-data-dir={path}")]);
+    let start = |path: &str| {
+        run_failing_agent(&["-server", "-bootstrap-expect=1", "-bind=127.0.0.1", &format!("-data-dir={path}")])
+    };
     let file = file.display().to_string();
     let output = start(&file);
     assert_eq!(
@@ -248,9 +249,9 @@ fn a_reload_with_a_bad_file_changes_nothing() {
     let agent = dev().file("a.hcl", "service { name = \"one\" }").start();
     let path = agent.dir.join("config/a.hcl");
     fs::write(&path, "service { name = \"two\" } bogus = 1").expect("written");
-    let answer = agent.put("/v1/agent/reload", "");
-    assert_eq!(answer.status, 500, "{}", answer.text());
-    assert!(answer.text().contains("invalid config key bogus"), "{}", answer.text());
+    let response = agent.put("/v1/agent/reload", "");
+    assert_eq!(response.status, 500, "{}", response.text());
+    assert!(response.text().contains("invalid config key bogus"), "{}", response.text());
     assert!(agent.get("/v1/agent/services").json().get("one").is_some());
     fs::write(&path, "service { name = \"two\" }").expect("written");
     agent.put_ok("/v1/agent/reload", "");
@@ -259,7 +260,7 @@ fn a_reload_with_a_bad_file_changes_nothing() {
 }
 
 #[test]
-fn what_would_stop_the_start_is_found_before_with_its_place() {
+fn validate_finds_startup_errors_with_their_location() {
     let service =
         "service {\n name = \"web\"\n check {\n  args = [\"/bin/sh\", \"-c\", \"exit 0\"]\n  interval = \"9s\"\n }\n}";
     // (configuration, line number, start of the error message)
@@ -272,23 +273,23 @@ fn what_would_stop_the_start_is_found_before_with_its_place() {
         ("watches = [{ type = \"key\" args = [\"true\"] }]", 3, "Must specify a single key to watch"),
     ];
     for (text, line, beginning) in cases {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let data = folder.path().join("data").display().to_string();
-        let address = own_address();
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let data = dir.path().join("data").display().to_string();
+        let address = unique_address();
         let whole = format!("data_dir = {data:?}\nbind_addr = \"{address}\" client_addr = \"{address}\"\n{text}\n");
         let (code, out, err) = validate("a.hcl", &whole);
         assert_eq!((code, out.as_str()), (Some(1), ""), "{text}: {err}");
         let expected = format!("Config validation failed: a.hcl:{line}: {beginning}");
         assert!(err.starts_with(&expected), "{text}: {err}");
         // Startup fails with the same message.
-        let file = folder.path().join("a.hcl");
+        let file = dir.path().join("a.hcl");
         fs::write(&file, &whole).expect("written");
-        let output = refused(&["-server", "-bootstrap", &format!("-config-file={}", file.display())]);
-        let said = stdout(&output) + &stderr(&output);
-        assert_eq!(output.status.code(), Some(1), "{text}: {said}");
+        let output = run_failing_agent(&["-server", "-bootstrap", &format!("-config-file={}", file.display())]);
+        let printed = stdout(&output) + &stderr(&output);
+        assert_eq!(output.status.code(), Some(1), "{text}: {printed}");
         let reason = err.trim_end().rsplit(&format!("a.hcl:{line}: ")).next().expect("a reason").to_owned();
         let reason = reason.trim_start_matches("node_id is invalid: ");
-        assert!(said.replace("\\\"", "\"").contains(reason), "{text}: {reason:?} is not in {said}");
+        assert!(printed.replace("\\\"", "\"").contains(reason), "{text}: {reason:?} is not in {printed}");
     }
     let sockets = "addresses { http = \"unix:///nowhere/x\" }\nunix_sockets { user = \"no such user\" }";
     let (code, _, err) =

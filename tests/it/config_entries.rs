@@ -1,7 +1,7 @@
 //! Config entries, discovery chains and intentions through the HTTP API and the CLI.
 
 use crate::support::cluster::*;
-use crate::support::tls::{Authority, Life};
+use crate::support::tls::{TestCa, Validity};
 use crate::support::*;
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 fn ready(agent: AgentBuilder) -> TestAgent {
     let agent = agent.start();
     wait_until("the CA", || {
-        agent.ask_json("/v1/connect/ca/roots")["ActiveRootID"].as_str().is_some_and(|id| !id.is_empty())
+        agent.try_get_json("/v1/connect/ca/roots")["ActiveRootID"].as_str().is_some_and(|id| !id.is_empty())
     });
     agent
 }
@@ -37,9 +37,9 @@ fn entries_are_written_read_listed_and_deleted_by_command() {
     let index = format!("-modify-index={}", stored["ModifyIndex"]);
 
     std::fs::write(file, "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http2\"\n").expect("written");
-    let refused = agent.cli(&["config", "write", "-cas", file]);
+    let rejected = agent.cli(&["config", "write", "-cas", file]);
     assert_eq!(
-        (refused.status.code(), stderr(&refused)),
+        (rejected.status.code(), stderr(&rejected)),
         (Some(1), "Config entry not updated: service-defaults/web\n".into())
     );
     let json = br#"{"kind":"service-defaults","name":"web","protocol":"grpc"}"#;
@@ -47,9 +47,9 @@ fn entries_are_written_read_listed_and_deleted_by_command() {
         stdout(&agent.cli_with_stdin(&["config", "write", "-cas", &index, "-"], json)),
         "Config entry written: service-defaults/web\n"
     );
-    let refused = agent.cli(&["config", "delete", "-filename", file, "-cas", &index]);
+    let rejected = agent.cli(&["config", "delete", "-filename", file, "-cas", &index]);
     assert_eq!(
-        (refused.status.code(), stderr(&refused)),
+        (rejected.status.code(), stderr(&rejected)),
         (Some(1), "Config entry not deleted: service-defaults/web\n".into())
     );
     assert_eq!(agent.cli_ok(&["config", "delete", "-filename", file]), "Config entry deleted: service-defaults/web\n");
@@ -60,9 +60,9 @@ fn entries_are_written_read_listed_and_deleted_by_command() {
 }
 
 #[test]
-fn what_is_read_can_be_written_whatever_its_kind() {
-    let (agent, authority) = (ready(dev()), Authority::new("public"));
-    let files = authority.make("own", &["www.example.com"], Life::Valid);
+fn every_config_entry_kind_round_trips() {
+    let (agent, ca) = (ready(dev()), TestCa::new("public"));
+    let files = ca.issue("own", &["www.example.com"], Validity::Valid);
     let text = |path: &str| std::fs::read_to_string(path).expect("a file");
     let parents = json!([{ "Kind": "api-gateway", "Name": "g" }]);
     let examples = [
@@ -106,16 +106,16 @@ fn what_is_read_can_be_written_whatever_its_kind() {
     // `bound-api-gateway` is not user-writable, and `sameness-group` is Enterprise-only.
     let mut kinds: Vec<String> = examples.iter().map(|example| word(example, "Kind")).collect();
     kinds.extend(["bound-api-gateway", "sameness-group"].map(str::to_owned));
-    let told = stderr(&agent.cli(&["config", "list"]));
-    let told = told.strip_prefix("Must specify the -kind parameter\nValid kinds are ").expect("the kinds");
-    let mut all: Vec<&str> = told.trim_end_matches(".\n").split(", ").collect();
+    let reported = stderr(&agent.cli(&["config", "list"]));
+    let reported = reported.strip_prefix("Must specify the -kind parameter\nValid kinds are ").expect("the kinds");
+    let mut all: Vec<&str> = reported.trim_end_matches(".\n").split(", ").collect();
     all.sort_unstable();
     kinds.sort();
     assert_eq!(all, kinds, "each has an example");
 }
 
 #[test]
-fn odd_names_and_missing_ones_are_understood_or_told() {
+fn unusual_and_missing_entry_names_are_handled() {
     let agent = ready(dev());
     for name in [".", "..", "a/b", "a/.."] {
         write(&agent, json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }));
@@ -125,35 +125,35 @@ fn odd_names_and_missing_ones_are_understood_or_told() {
     }
     for name in [&b"a\xffb"[..], br"a\u0000b", &b"x".repeat(5000)] {
         let body = [br#"{ "Kind": "service-defaults", "Name": ""#, name, br#"" }"#].concat();
-        let refused = agent.put("/v1/config", body);
-        assert!(refused.status != 200 && refused.text().contains("Name "), "{}", refused.text());
+        let rejected = agent.put("/v1/config", body);
+        assert!(rejected.status != 200 && rejected.text().contains("Name "), "{}", rejected.text());
         let body = [br#"{ "SourceName": "web", "DestinationName": ""#, name, br#"", "Action": "allow" }"#].concat();
-        let refused = agent.send("POST", "/v1/connect/intentions", body);
-        assert!(refused.status == 400 && refused.text().contains("DestinationName "), "{}", refused.text());
+        let rejected = agent.send("POST", "/v1/connect/intentions", body);
+        assert!(rejected.status == 400 && rejected.text().contains("DestinationName "), "{}", rejected.text());
     }
-    assert_eq!(agent.ask_json("/v1/config/service-defaults"), json!([]));
+    assert_eq!(agent.try_get_json("/v1/config/service-defaults"), json!([]));
 
     write(&agent, json!({ "Kind": "mesh" }));
     assert!(agent.cli_ok(&["config", "read", "-kind=mesh"]).contains("\"Kind\": \"mesh\""));
     assert_eq!(agent.cli_ok(&["config", "delete", "-kind=mesh"]), "Config entry deleted: mesh/mesh\n");
-    let refusals: [(&[&str], &str); 4] = [
+    let cases: [(&[&str], &str); 4] = [
         (&["config", "read", "-kind=foo", "-name=a"], "\nValid kinds are service-defaults, proxy-defaults, "),
         (&["config", "list", "-kind=foo"], "\nValid kinds are service-defaults, proxy-defaults, "),
         (&["config", "delete", "-name=a"], "\nValid kinds are service-defaults, proxy-defaults, "),
         (&["config", "read", "-kind=service-defaults"], "Must specify the -name parameter"),
     ];
-    for (words, next) in refusals {
-        let output = agent.cli(words);
-        assert_eq!(output.status.code(), Some(1), "{words:?}");
-        assert!(stderr(&output).contains(next), "{words:?}: {}", stderr(&output));
+    for (args, next) in cases {
+        let output = agent.cli(args);
+        assert_eq!(output.status.code(), Some(1), "{args:?}");
+        assert!(stderr(&output).contains(next), "{args:?}: {}", stderr(&output));
     }
     let two = b"Kind = \"service-defaults\"\nName = \"a\"\nKind = \"service-defaults\"\nName = \"b\"\n";
-    let refused = stderr(&agent.cli_with_stdin(&["config", "write", "-"], two));
-    assert!(refused.ends_with("At 3:1: a second Kind begins here; put each in a separate file\n"), "{refused}");
+    let rejected = stderr(&agent.cli_with_stdin(&["config", "write", "-"], two));
+    assert!(rejected.ends_with("At 3:1: a second Kind begins here; put each in a separate file\n"), "{rejected}");
 }
 
 #[test]
-fn a_null_in_free_settings_harms_nobody() {
+fn null_in_opaque_config_survives_a_restart() {
     // Consul servers crash when they apply this entry, and at every later startup.
     let mut agent = server().start();
     let entry = json!({"Kind": "proxy-defaults", "Config": {"a": {"c": [null]}}});
@@ -164,16 +164,16 @@ fn a_null_in_free_settings_harms_nobody() {
 }
 
 #[test]
-fn settings_that_are_nested_too_deep_are_refused_and_not_stored() {
+fn deeply_nested_config_is_rejected_and_not_stored() {
     let agent = dev().start();
     let deep = (0..200).fold(json!(1), |inner, _| json!([inner]));
-    let answer = agent.put("/v1/config", json!({"Kind": "proxy-defaults", "Config": {"a": deep}}).to_string());
-    assert_eq!(answer.status, 400, "{}", answer.text());
+    let response = agent.put("/v1/config", json!({"Kind": "proxy-defaults", "Config": {"a": deep}}).to_string());
+    assert_eq!(response.status, 400, "{}", response.text());
     assert_eq!(agent.get("/v1/config/proxy-defaults/global").status, 404);
 }
 
 #[test]
-fn a_change_wakes_who_waits_for_a_chain_or_an_entry() {
+fn entry_change_wakes_blocking_queries_on_chains_and_entries() {
     let agent = ready(dev());
     write(&agent, json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": "1s"}));
     for target in ["/v1/discovery-chain/web", "/v1/config/service-resolver/web", "/v1/config/service-resolver"] {
@@ -181,20 +181,22 @@ fn a_change_wakes_who_waits_for_a_chain_or_an_entry() {
         assert!(index > 0, "{target}");
         let waiter = {
             let (address, target) = (agent.http_address(), format!("{target}?index={index}&wait=60s"));
-            std::thread::spawn(move || request_within(PATIENCE, &address, "GET", &target, &[], b"").expect("a response"))
+            std::thread::spawn(move || {
+                request_within(WAIT_TIMEOUT, &address, "GET", &target, &[], b"").expect("a response")
+            })
         };
         let timeout = format!("{index}ms");
         write(&agent, json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": timeout}));
-        let answer = waiter.join().expect("completion").text();
+        let response = waiter.join().expect("completion").text();
         assert!(
-            answer.contains(&timeout) || answer.contains(&format!("{}", index as f64 / 1000.0)),
-            "{target}: {answer}"
+            response.contains(&timeout) || response.contains(&format!("{}", index as f64 / 1000.0)),
+            "{target}: {response}"
         );
     }
 }
 
 #[test]
-fn entries_of_the_configuration_are_created_and_then_belong_to_users() {
+fn bootstrap_entries_do_not_overwrite_user_changes() {
     let config = r#"config_entries { bootstrap = [
         { kind = "proxy-defaults" name = "global" config { protocol = "http" } },
         { kind = "service-defaults" name = "web" protocol = "grpc" },
@@ -208,7 +210,7 @@ fn entries_of_the_configuration_are_created_and_then_belong_to_users() {
 }
 
 #[test]
-fn other_datacenters_have_copies_and_send_writes_to_the_primary() {
+fn entries_replicate_to_secondaries_and_writes_go_to_the_primary() {
     let primary = "-hcl=primary_datacenter = \"dc1\"";
     let near = member("near").server_of(1).arg(primary).start();
     let join = format!("-retry-join-wan={}", near.address);
@@ -218,7 +220,7 @@ fn other_datacenters_have_copies_and_send_writes_to_the_primary() {
     write(&near, json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
     write(&near, json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}));
     let names = |agent: &TestAgent| -> Vec<String> {
-        let entries = agent.ask_json("/v1/config/");
+        let entries = agent.try_get_json("/v1/config/");
         let name = |entry: &Value| format!("{}/{}", entry["Kind"].as_str().unwrap(), entry["Name"].as_str().unwrap());
         entries.as_array().into_iter().flatten().map(name).collect()
     };
@@ -226,7 +228,7 @@ fn other_datacenters_have_copies_and_send_writes_to_the_primary() {
 
     wait_until("a write through the other datacenter", || {
         let entry = json!({"Kind": "service-defaults", "Name": "db", "Protocol": "tcp"}).to_string();
-        far.try_put("/v1/config", &entry).is_ok_and(|answer| answer.status == 200)
+        far.try_put("/v1/config", &entry).is_ok_and(|response| response.status == 200)
     });
     assert_eq!(near.get("/v1/config/service-defaults/db").status, 200);
     near.delete("/v1/config/service-splitter/web");
@@ -235,7 +237,7 @@ fn other_datacenters_have_copies_and_send_writes_to_the_primary() {
 }
 
 #[test]
-fn proxies_show_what_entries_say_about_them() {
+fn merge_central_config_applies_service_defaults() {
     let agent = dev().start();
     let proxy = json!({"Node": "far", "Address": "10.0.0.1", "Service": {"Kind": "connect-proxy", "Service": "web-proxy", "Port": 1,
         "Proxy": {"DestinationServiceName": "web", "Config": {"own": 1}}}});
@@ -254,20 +256,20 @@ fn proxies_show_what_entries_say_about_them() {
 }
 
 #[test]
-fn without_the_service_mesh_entries_work_and_the_rest_says_why_not() {
+fn with_connect_disabled_entries_work_and_mesh_endpoints_fail() {
     let agent = server().arg("-hcl=connect { enabled = false }").start();
     write(&agent, json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}));
     for target in
         ["/v1/connect/intentions", "/v1/discovery-chain/web", "/v1/connect/intentions/match?by=source&name=web"]
     {
-        let answer = agent.get(target);
+        let response = agent.get(target);
         let text = "Connect must be enabled in order to use this endpoint";
-        assert_eq!((answer.status, answer.text().as_str()), (500, text), "{target}");
+        assert_eq!((response.status, response.text().as_str()), (500, text), "{target}");
     }
 }
 
 #[test]
-fn intentions_are_made_checked_and_explained_by_command() {
+fn cli_creates_checks_and_explains_intentions() {
     let agent = ready(dev());
     assert_eq!(agent.cli(&["intention", "list"]).status.code(), Some(2));
     assert_eq!(agent.cli_ok(&["intention", "check", "web", "db"]), "Allowed\n");
@@ -317,12 +319,11 @@ fn intentions_are_made_checked_and_explained_by_command() {
         ("other/web", "Namespaces is a Consul Enterprise feature"),
         ("part/default/web", "Partitions is a Consul Enterprise feature"),
     ] {
-        for words in
-            [&["create", name, "api"][..], &["create", "api", name], &["delete", "api", name], &["match", name]]
+        for args in [&["create", name, "api"][..], &["create", "api", name], &["delete", "api", name], &["match", name]]
         {
-            let output = agent.cli(&[&["intention"], words].concat());
-            assert_eq!(output.status.code(), Some(1), "{words:?}");
-            assert!(stderr(&output).contains(reason), "{words:?}: {}", stderr(&output));
+            let output = agent.cli(&[&["intention"], args].concat());
+            assert_eq!(output.status.code(), Some(1), "{args:?}");
+            assert!(stderr(&output).contains(reason), "{args:?}: {}", stderr(&output));
         }
         let target = format!("/v1/connect/intentions/exact?source={name}&destination=api");
         assert!(agent.put(&target, r#"{"Action": "allow"}"#).text().ends_with(reason), "{target}");
@@ -345,7 +346,7 @@ fn intentions_are_made_checked_and_explained_by_command() {
 }
 
 #[test]
-fn the_policy_for_calls_that_no_intention_is_about_can_be_set() {
+fn default_intention_policy_is_configurable() {
     let agent = ready(dev().arg("-hcl=default_intention_policy = \"deny\""));
     assert_eq!(agent.get("/v1/connect/intentions/check?source=a&destination=b").json(), json!({"Allowed": false}));
 }

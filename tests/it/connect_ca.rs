@@ -3,19 +3,19 @@
 use crate::support::cluster::*;
 use crate::support::*;
 use serde_json::{Value, json};
-use tribune::tls::x509::Parsed;
+use tribune::tls::x509::ParsedCert;
 
 /// Waits for the CA to initialize and returns its roots.
 fn roots(agent: &TestAgent) -> Value {
     wait_for("a root", || {
-        let answer = agent.ask("/v1/connect/ca/roots")?;
-        let roots = (answer.status == 200).then(|| answer.json())?;
+        let response = agent.try_get("/v1/connect/ca/roots")?;
+        let roots = (response.status == 200).then(|| response.json())?;
         (roots["ActiveRootID"] != "").then_some(roots)
     })
 }
 
 #[test]
-fn a_new_cluster_has_a_root_that_everybody_may_know() {
+fn new_cluster_publishes_a_ca_root() {
     let agent = dev().start();
     let roots = roots(&agent);
     let root = &roots["Roots"][0];
@@ -27,7 +27,7 @@ fn a_new_cluster_has_a_root_that_everybody_may_know() {
     assert_eq!(chain.header("content-type"), Some("application/pem-certificate-chain"));
     assert_eq!(chain.text(), root["RootCert"].as_str().expect("a string"));
     let certificates = tribune::tls::pem::certificates(&chain.body).expect("a certificate");
-    assert_eq!(Parsed::of(&certificates[0]).expect("readable").uris(), [format!("spiffe://{domain}")]);
+    assert_eq!(ParsedCert::from_der(&certificates[0]).expect("readable").uris(), [format!("spiffe://{domain}")]);
     let bad = agent.get("/v1/connect/ca/roots?pem=x");
     assert_eq!((bad.status, bad.text().as_str()), (400, "The 'pem' query parameter must be a boolean value"));
     for expected in ["MISS", "HIT"] {
@@ -38,7 +38,7 @@ fn a_new_cluster_has_a_root_that_everybody_may_know() {
 }
 
 #[test]
-fn a_cluster_has_the_id_that_its_configuration_gives_it() {
+fn configured_cluster_id_sets_the_trust_domain() {
     let id = "2B3C3ABF-C4B0-4D48-8D40-2C26FD0C2E11";
     let agent = dev().arg(format!("-hcl=connect {{ ca_config {{ cluster_id = \"{id}\" }} }}")).start();
     let domain = format!("{}.consul", id.to_lowercase());
@@ -46,28 +46,28 @@ fn a_cluster_has_the_id_that_its_configuration_gives_it() {
     assert_eq!(roots["TrustDomain"], domain.as_str());
     let chain = agent.get("/v1/connect/ca/roots?pem=true");
     let certificates = tribune::tls::pem::certificates(&chain.body).expect("a certificate");
-    assert_eq!(Parsed::of(&certificates[0]).expect("readable").uris(), [format!("spiffe://{domain}")]);
+    assert_eq!(ParsedCert::from_der(&certificates[0]).expect("readable").uris(), [format!("spiffe://{domain}")]);
 }
 
 #[test]
-fn the_configuration_is_read_and_changed_by_command() {
+fn cli_reads_and_updates_the_ca_configuration() {
     let agent = dev().start();
     let before = roots(&agent);
     let config = agent.get("/v1/connect/ca/configuration").json();
-    let lives = json!({ "IntermediateCertTTL": "8760h", "LeafCertTTL": "72h", "RootCertTTL": "87600h" });
-    assert_eq!((&config["Provider"], &config["Config"], &config["State"]), (&json!("consul"), &lives, &Value::Null));
+    let ttls = json!({ "IntermediateCertTTL": "8760h", "LeafCertTTL": "72h", "RootCertTTL": "87600h" });
+    assert_eq!((&config["Provider"], &config["Config"], &config["State"]), (&json!("consul"), &ttls, &Value::Null));
     let shown = agent.cli_ok(&["connect", "ca", "get-config"]);
     assert!(shown.starts_with("{\n\t\"Provider\": \"consul\",\n"), "{shown}");
-    let refused = [
+    let invalid = [
         (r#"{"Provider":"foo"}"#, "could not initialize provider: unknown CA provider \"foo\""),
         (
             r#"{"Provider":"consul","Config":{"LeafCertTTL":"1m"}}"#,
             "error configuring provider: leaf cert TTL must be greater or equal than 1h0m0s",
         ),
     ];
-    for (body, text) in refused {
-        let answer = agent.put("/v1/connect/ca/configuration", body);
-        assert_eq!((answer.status, answer.text().as_str()), (500, text));
+    for (body, text) in invalid {
+        let response = agent.put("/v1/connect/ca/configuration", body);
+        assert_eq!((response.status, response.text().as_str()), (500, text));
     }
     let state = agent.put("/v1/connect/ca/configuration", r#"{"Provider":"consul","State":{"a":"b"}}"#);
     assert_eq!(state.status, 400, "{}", state.text());
@@ -83,7 +83,7 @@ fn the_configuration_is_read_and_changed_by_command() {
 }
 
 #[test]
-fn a_key_that_the_operator_brings_makes_a_new_root_that_the_old_one_vouches_for_and_is_never_shown() {
+fn custom_key_rotates_to_a_cross_signed_root_and_stays_hidden() {
     let agent = dev().start();
     let before = roots(&agent);
     let (_, key) = tribune::tls::x509::Key::generate().expect("a key");
@@ -124,18 +124,18 @@ fn the_root_survives_restarts_snapshots_and_another_leader() {
 }
 
 #[test]
-fn without_the_authority_its_endpoints_say_so() {
+fn ca_endpoints_fail_when_connect_is_disabled() {
     let agent = dev().hcl("connect { enabled = false }").start();
     for target in ["/v1/connect/ca/roots", "/v1/connect/ca/configuration"] {
-        let answer = agent.get(target);
+        let response = agent.get(target);
         let text = "Connect must be enabled in order to use this endpoint";
-        assert_eq!((answer.status, answer.text().as_str()), (500, text));
+        assert_eq!((response.status, response.text().as_str()), (500, text));
     }
 }
 
 #[test]
-fn a_real_consul_goes_on_with_our_root_and_we_with_its() {
-    let Some(consul) = reference_binary() else {
+fn ca_root_carries_over_in_snapshots_to_and_from_consul() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
@@ -153,7 +153,7 @@ fn a_real_consul_goes_on_with_our_root_and_we_with_its() {
 }
 
 #[test]
-fn an_operator_sees_how_long_the_authority_is_good_and_replaces_its_root() {
+fn cli_shows_root_expiry_and_rotates_the_root() {
     let agent = dev().start();
     let before = roots(&agent)["ActiveRootID"].clone();
     let days = |row: &[&str]| row[3].parse::<i64>().expect("a number of days");
@@ -177,7 +177,7 @@ fn an_operator_sees_how_long_the_authority_is_good_and_replaces_its_root() {
 }
 
 #[test]
-fn a_root_that_ends_soon_is_warned_of_or_replaced() {
+fn expiring_custom_root_is_logged_and_can_be_replaced() {
     // An operator-supplied root is never replaced automatically, even when it is about to expire.
     let now = tribune::types::Timestamp::now().unix();
     let (key, pem) = tribune::tls::x509::Key::generate().expect("a key");
@@ -186,7 +186,7 @@ fn a_root_that_ends_soon_is_warned_of_or_replaced() {
     let common_name = "brought".to_owned();
     let request = tribune::tls::x509::Request::new(usage, now - year, now + 20 * 86_400 + 43_200);
     let request = tribune::tls::x509::Request { common_name, ..request };
-    let cert = tribune::tls::x509::pem_text("CERTIFICATE", &request.self_signed(&key).expect("a certificate"));
+    let cert = tribune::tls::x509::encode_pem("CERTIFICATE", &request.self_signed(&key).expect("a certificate"));
     let settings = json!({ "connect": { "ca_config": { "private_key": pem, "root_cert": cert } } });
     let brought = dev().file("ca.json", &settings.to_string()).start();
     let id = roots(&brought)["ActiveRootID"].clone();

@@ -5,33 +5,33 @@ use crate::support::cluster::*;
 use crate::support::*;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use tribune::tls::x509::{Key, Parsed};
+use tribune::tls::x509::{Key, ParsedCert};
 use tribune::tls::{pem, verify};
 
 const LEAF: &str = "/v1/agent/connect/ca/leaf/web";
 
 /// Waits for the CA and returns the leaf certificate of `web`.
 fn leaf(agent: &TestAgent) -> Response {
-    wait_for("a certificate", || agent.ask(LEAF).filter(|answer| answer.status == 200))
+    wait_for("a certificate", || agent.try_get(LEAF).filter(|response| response.status == 200))
 }
 
 /// Returns a string field of a JSON object.
-fn text<'a>(answer: &'a Value, field: &str) -> &'a str {
-    answer[field].as_str().unwrap_or_else(|| panic!("no {field}: {answer}"))
+fn string_field<'a>(response: &'a Value, field: &str) -> &'a str {
+    response[field].as_str().unwrap_or_else(|| panic!("no {field}: {response}"))
 }
 
 /// Returns the active root as PEM.
 fn active_root(agent: &TestAgent) -> String {
     let roots = agent.get("/v1/connect/ca/roots").json();
     let rows = roots["Roots"].as_array().expect("rows");
-    text(rows.iter().find(|row| row["Active"] == true).expect("an active root"), "RootCert").to_owned()
+    string_field(rows.iter().find(|row| row["Active"] == true).expect("an active root"), "RootCert").to_owned()
 }
 
 /// Returns whether a leaf certificate verifies against this root alone.
-fn passes(leaf: &Value, root: &str) -> bool {
-    let chain = pem::certificates(text(leaf, "CertPEM").as_bytes()).expect("certificates");
+fn verifies(leaf: &Value, root: &str) -> bool {
+    let chain = pem::certificates(string_field(leaf, "CertPEM").as_bytes()).expect("certificates");
     let roots = Arc::new(pem::store(&pem::certificates(root.as_bytes()).expect("a root")));
-    verify::leads_to(&chain, &roots, "web").is_ok()
+    verify::verify_client_chain(&chain, &roots, "web").is_ok()
 }
 
 /// Rotates the CA root.
@@ -42,39 +42,43 @@ fn rotate(agent: &TestAgent) {
 }
 
 #[test]
-fn a_service_has_one_certificate_however_many_ask_at_once() {
+fn concurrent_requests_share_one_leaf_certificate() {
     let agent = dev().start();
     leaf(&agent);
-    let answers: Vec<Value> = std::thread::scope(|scope| {
-        let ask = || agent.get("/v1/agent/connect/ca/leaf/db").json();
-        let askers: Vec<_> = (0..20).map(|_| scope.spawn(ask)).collect();
-        askers.into_iter().map(|asker| asker.join().expect("a response")).collect()
+    let responses: Vec<Value> = std::thread::scope(|scope| {
+        let send_request = || agent.get("/v1/agent/connect/ca/leaf/db").json();
+        let clients: Vec<_> = (0..20).map(|_| scope.spawn(send_request)).collect();
+        clients.into_iter().map(|client| client.join().expect("a response")).collect()
     });
-    assert!(answers.iter().all(|answer| *answer == answers[0]), "{answers:?}");
+    assert!(responses.iter().all(|response| *response == responses[0]), "{responses:?}");
     let found = agent.get("/v1/agent/connect/ca/leaf/db");
-    assert_eq!((found.header("x-cache"), found.json()), (Some("HIT"), answers[0].clone()));
-    let (found, db) = (found.index(), &answers[0]);
-    assert_eq!((db["ModifyIndex"].as_u64(), text(db, "Service")), (Some(found), "db"));
-    let chain = pem::certificates(text(db, "CertPEM").as_bytes()).expect("certificates");
+    assert_eq!((found.header("x-cache"), found.json()), (Some("HIT"), responses[0].clone()));
+    let (found, db) = (found.index(), &responses[0]);
+    assert_eq!((db["ModifyIndex"].as_u64(), string_field(db, "Service")), (Some(found), "db"));
+    let chain = pem::certificates(string_field(db, "CertPEM").as_bytes()).expect("certificates");
     let domain = agent.get("/v1/connect/ca/roots").json()["TrustDomain"].as_str().expect("a string").to_owned();
     let uri = format!("spiffe://{domain}/ns/default/dc/dc1/svc/db");
-    assert_eq!((Parsed::of(&chain[0]).expect("readable").uris(), text(db, "ServiceURI")), (vec![uri.as_str()], &*uri));
-    let key = text(db, "PrivateKeyPEM");
-    pem::identity_of(text(db, "CertPEM").as_bytes(), key.as_bytes()).expect("the key belongs to the certificate");
-    assert!(passes(db, &active_root(&agent)));
+    assert_eq!(
+        (ParsedCert::from_der(&chain[0]).expect("readable").uris(), string_field(db, "ServiceURI")),
+        (vec![uri.as_str()], &*uri)
+    );
+    let key = string_field(db, "PrivateKeyPEM");
+    pem::identity_of(string_field(db, "CertPEM").as_bytes(), key.as_bytes())
+        .expect("the key belongs to the certificate");
+    assert!(verifies(db, &active_root(&agent)));
     assert!(!agent.log().contains(key.lines().nth(1).expect("a line of the key")));
 }
 
 #[test]
-fn certificates_are_renewed_before_they_end_and_who_waits_is_told() {
+fn leaf_renewal_before_expiry_wakes_blocking_queries() {
     // Certificates are backdated by one minute.
-    let lives = r#"leaf_cert_ttl = "80s" skip_validate = true"#;
-    let agent = dev().hcl(&format!("connect {{ ca_config {{ {lives} }} }}")).start();
+    let ttls = r#"leaf_cert_ttl = "80s" skip_validate = true"#;
+    let agent = dev().hcl(&format!("connect {{ ca_config {{ {ttls} }} }}")).start();
     let mut last = leaf(&agent);
     for _ in 0..2 {
         let next = agent.get(&format!("{LEAF}?index={}&wait=60s", last.index()));
         assert!(next.index() > last.index() && next.json()["SerialNumber"] != last.json()["SerialNumber"]);
-        assert!(text(&next.json(), "ValidBefore") > text(&last.json(), "ValidBefore"));
+        assert!(string_field(&next.json(), "ValidBefore") > string_field(&last.json(), "ValidBefore"));
         last = next;
     }
     let same = agent.get(&format!("{LEAF}?index={}&wait=100ms", last.index()));
@@ -82,7 +86,7 @@ fn certificates_are_renewed_before_they_end_and_who_waits_is_told() {
 }
 
 #[test]
-fn a_new_root_gives_new_certificates_that_those_with_the_old_root_accept() {
+fn leaves_of_a_new_root_verify_against_the_old_root() {
     let cluster = cluster(3);
     let client = cluster.start_client("c1");
     let (before, old) = (leaf(&client), active_root(&client));
@@ -94,23 +98,23 @@ fn a_new_root_gives_new_certificates_that_those_with_the_old_root_accept() {
     for (leaf, root, passes_with) in
         [(&before, &old, true), (&after, &old, true), (&after, &new, true), (&before, &new, false)]
     {
-        assert_eq!(passes(&leaf.json(), root), passes_with);
+        assert_eq!(verifies(&leaf.json(), root), passes_with);
     }
     let known = client.get("/v1/agent/connect/ca/roots").json()["Roots"].as_array().map(Vec::len);
     assert_eq!(known, Some(2), "the old root is still trusted");
 }
 
 #[test]
-fn only_who_may_write_a_service_has_its_certificate() {
+fn leaf_certificate_requires_service_write() {
     let agent = dev().acl().start();
     leaf(&agent);
     let (accessor, writer) = agent.token(r#"service "web" { policy = "write" }"#);
     let (_, reader) = agent.token(r#"service_prefix "" { policy = "read" }"#);
-    let answer = agent.send_as(&writer, "GET", LEAF, "");
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = agent.send_as(&writer, "GET", LEAF, "");
+    assert_eq!(response.status, 200, "{}", response.text());
     assert_eq!(agent.send_as(&reader, "GET", LEAF, "").status, 403);
     assert_eq!(agent.send_as(&writer, "GET", "/v1/agent/connect/ca/leaf/db", "").status, 403);
-    let target = format!("{LEAF}?index={}&wait=60s", answer.index());
+    let target = format!("{LEAF}?index={}&wait=60s", response.index());
     let waiting = std::thread::scope(|scope| {
         let waiter = scope.spawn(|| agent.send_as(&writer, "GET", &target, ""));
         assert_eq!(agent.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
@@ -120,7 +124,7 @@ fn only_who_may_write_a_service_has_its_certificate() {
 }
 
 #[test]
-fn requests_that_make_no_sense_are_refused() {
+fn invalid_leaf_requests_are_rejected() {
     let agent = dev().start();
     leaf(&agent);
     let cases = [
@@ -128,18 +132,21 @@ fn requests_that_make_no_sense_are_refused() {
         ("/v1/agent/connect/ca/leaf/web?dc=dc2", "Leaf certificates are only available for the agent's own datacenter"),
     ];
     for (target, expected) in cases {
-        let answer = agent.get(target);
-        assert_eq!((answer.status, answer.text().as_str()), (400, expected));
+        let response = agent.get(target);
+        assert_eq!((response.status, response.text().as_str()), (400, expected));
     }
     assert_eq!(agent.get(&format!("{LEAF}?dc=dc1")).status, 200);
     let off = dev().hcl("connect { enabled = false }").start();
-    let answer = off.get(LEAF);
-    assert_eq!((answer.status, answer.text().as_str()), (500, "Connect must be enabled in order to use this endpoint"));
+    let response = off.get(LEAF);
+    assert_eq!(
+        (response.status, response.text().as_str()),
+        (500, "Connect must be enabled in order to use this endpoint")
+    );
 }
 
 #[test]
-fn agents_of_both_makes_have_certificates_signed_by_servers_of_the_other() {
-    let Some(consul) = reference_binary() else {
+fn leaf_signing_interoperates_with_consul() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
@@ -148,43 +155,43 @@ fn agents_of_both_makes_have_certificates_signed_by_servers_of_the_other() {
         let cluster = cluster_of(&servers, 1, edit);
         let client = cluster.client_of(&client, "c1").hcl("connect { enabled = true }").start();
         let (before, old) = (leaf(&client), active_root(&client));
-        assert!(passes(&before.json(), &old));
+        assert!(verifies(&before.json(), &old));
         rotate(&cluster.servers[0]);
         let after = client.get(&format!("{LEAF}?index={}&wait=60s", before.index()));
         let new = active_root(&client);
-        assert!(old != new && passes(&after.json(), &old) && passes(&after.json(), &new));
+        assert!(old != new && verifies(&after.json(), &old) && verifies(&after.json(), &new));
     }
 }
 
 #[test]
-fn a_secondary_datacenter_signs_with_the_root_of_the_primary_one_and_follows_it() {
+fn secondary_datacenter_chains_to_the_primary_root_across_rotation() {
     let primary = member("one").server_of(1).start();
     let settings =
         format!("datacenter = \"dc2\"\nprimary_datacenter = \"dc1\"\nretry_join_wan = [{:?}]", primary.address);
     let secondary = member("two").server_of(1).hcl(&settings).start();
     let (near, old) = (leaf(&primary), active_root(&primary));
     let far = leaf(&secondary);
-    assert!(text(&far.json(), "ServiceURI").ends_with("/dc/dc2/svc/web"));
-    assert!(passes(&far.json(), &old) && passes(&near.json(), &old));
+    assert!(string_field(&far.json(), "ServiceURI").ends_with("/dc/dc2/svc/web"));
+    assert!(verifies(&far.json(), &old) && verifies(&near.json(), &old));
     rotate(&primary);
     let next = secondary.get(&format!("{LEAF}?index={}&wait=60s", far.index()));
     let new = active_root(&primary);
-    assert!(new != old && passes(&next.json(), &new) && passes(&next.json(), &old));
+    assert!(new != old && verifies(&next.json(), &new) && verifies(&next.json(), &old));
     wait_until("the new root in the other datacenter", || active_root(&secondary) == new);
 }
 
 #[test]
-fn the_certificate_of_an_ingress_gateway_is_good_for_hosts() {
+fn ingress_gateway_leaf_includes_its_hosts_as_sans() {
     let agent = dev().start();
     let names = |leaf: &Value| {
-        let chain = pem::certificates(text(leaf, "CertPEM").as_bytes()).expect("certificates");
-        Parsed::of(&chain[0]).expect("readable").dns().join(" ")
+        let chain = pem::certificates(string_field(leaf, "CertPEM").as_bytes()).expect("certificates");
+        ParsedCert::from_der(&chain[0]).expect("readable").dns().join(" ")
     };
     assert_eq!(names(&leaf(&agent).json()), "");
     let found = agent.get(&format!("{LEAF}?ingress&host=www.example.com&host=*.shop.example")).json();
     assert_eq!(names(&found), "www.example.com *.shop.example *.ingress.consul *.ingress.dc1.consul");
     for (host, status) in [("a..b", 400), ("%C3%A4.example", 400), ("server.dc1.consul", 500)] {
-        let refused = agent.get(&format!("{LEAF}?ingress&host={host}"));
-        assert_eq!(refused.status, status, "{host}: {}", refused.text());
+        let rejected = agent.get(&format!("{LEAF}?ingress&host={host}"));
+        assert_eq!(rejected.status, status, "{host}: {}", rejected.text());
     }
 }

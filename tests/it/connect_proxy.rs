@@ -9,111 +9,111 @@ use std::time::Duration;
 /// Starts `web` and `db` with a proxy each. Returns the address of `web`'s upstream for `db`, and
 /// the proxies.
 fn pair(agent: &TestAgent) -> (String, [ProxyProcess; 2]) {
-    service(agent, "db", parrot("db")).register(agent);
-    service(agent, "web", parrot("web")).uses(agent, "db", 5432).register(agent);
+    service(agent, "db", echo_server("db")).register(agent);
+    service(agent, "web", echo_server("web")).upstream(agent, "db", 5432).register(agent);
     let proxies = ["db", "web"].map(|id| connect_proxy(agent, &["-sidecar-for", id]));
     (format!("{}:5432", agent.address), proxies)
 }
 
 /// Asserts that traffic flows, that a deny intention closes open connections, and that the log
 /// names the intention.
-fn rules_hold(agent: &TestAgent) {
+fn assert_intentions_are_enforced(agent: &TestAgent) {
     let (db, proxies) = pair(agent);
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
     let mut times = Vec::new();
     for _ in 0..4 {
-        decide(agent, "web", "db", "allow");
-        let stream = reaches(&db, "db");
+        set_intention(agent, "web", "db", "allow");
+        let stream = wait_reachable(&db, "db");
         // Measured from the acknowledgement of the write.
-        decide(agent, "web", "db", "deny");
-        times.push(ends(stream));
+        set_intention(agent, "web", "db", "deny");
+        times.push(wait_closed(stream));
     }
     println!("intention propagation times: {times:?}");
     // Use the minimum, to exclude scheduling noise on a busy machine.
     assert!(times.iter().min() < Some(&Duration::from_millis(100)), "{times:?}");
     assert!(greeting(&db).is_none(), "new connections are denied too");
     wait_until("the rule in the log", || proxies[0].log().contains("rule=\"web => db\""));
-    decide(agent, "web", "db", "allow");
-    reaches(&db, "db");
+    set_intention(agent, "web", "db", "allow");
+    wait_reachable(&db, "db");
 }
 
 #[test]
-fn a_rule_closes_open_connections_within_a_tenth_of_a_second() {
-    rules_hold(&dev().start());
+fn deny_intention_closes_open_connections_within_100ms() {
+    assert_intentions_are_enforced(&dev().start());
 }
 
 #[test]
-fn a_real_consul_agent_serves_our_proxy() {
-    let Some(consul) = reference_binary() else {
+fn proxy_works_with_a_consul_agent() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
     let agent = AgentBuilder::new(&consul, true).hcl("connect { enabled = true }").start();
     let (db, _proxies) = pair(&agent);
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
     // Older Consul versions cannot write an intention by source and destination name.
     let body = json!({ "SourceName": "web", "DestinationName": "db", "SourceType": "consul", "Action": "deny" });
-    let stream = reaches(&db, "db");
-    let answer = agent.send("POST", "/v1/connect/intentions", body.to_string());
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    ends(stream);
+    let stream = wait_reachable(&db, "db");
+    let response = agent.send("POST", "/v1/connect/intentions", body.to_string());
+    assert_eq!(response.status, 200, "{}", response.text());
+    wait_closed(stream);
     wait_until("new connections are denied", || greeting(&db).is_none());
 }
 
 #[test]
-fn proxies_go_on_while_the_agent_is_away_and_follow_it_when_it_is_back() {
+fn proxies_keep_serving_during_an_agent_outage_and_reconnect() {
     let mut agent = server().start();
     let (db, _proxies) = pair(&agent);
-    let mut stream = reaches(&db, "db");
+    let mut stream = wait_reachable(&db, "db");
     agent.kill();
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
     use std::io::{Read, Write};
     stream.write_all(b"still there?").expect("written");
     stream.read_exact(&mut [0; 12]).expect("the connection still echoes");
     agent.restart();
-    decide(&agent, "web", "db", "deny");
-    ends(stream);
+    set_intention(&agent, "web", "db", "deny");
+    wait_closed(stream);
 }
 
 #[test]
-fn a_proxy_that_is_asked_to_end_lets_requests_finish() {
+fn sigterm_drains_in_flight_requests() {
     let agent = dev().start();
     let entry = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } });
     agent.put_ok("/v1/config", entry.to_string());
-    let (slow, under_way) = std::sync::mpsc::channel();
-    service(&agent, "db", telling_web_server("db", slow)).register(&agent);
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    let (slow, in_flight) = std::sync::mpsc::channel();
+    service(&agent, "db", notifying_web_server("db", slow)).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let [_db, mut web] = ["db", "web"].map(|id| connect_proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    wait_until("db responds", || request(&address, "GET", "/", &[], b"").is_ok_and(|answer| answer.status == 200));
-    let asking = {
+    wait_until("db responds", || request(&address, "GET", "/", &[], b"").is_ok_and(|response| response.status == 200));
+    let slow_request = {
         let address = address.clone();
-        std::thread::spawn(move || request(&address, "GET", "/slow", &[], b"").map(|answer| answer.text()))
+        std::thread::spawn(move || request(&address, "GET", "/slow", &[], b"").map(|response| response.text()))
     };
-    under_way.recv_timeout(std::time::Duration::from_secs(60)).expect("the request is in flight");
+    in_flight.recv_timeout(std::time::Duration::from_secs(60)).expect("the request is in flight");
     web.terminate();
     wait_until("no new connections", || TcpStream::connect(&address).is_err());
-    assert_eq!(asking.join().expect("no panic").ok().as_deref(), Some("db"));
+    assert_eq!(slow_request.join().expect("no panic").ok().as_deref(), Some("db"));
     assert_eq!(web.wait_exit(), Some(0));
     assert!(web.log().contains("Consul Connect proxy shutdown"));
 }
 
 #[test]
-fn flags_alone_make_a_proxy_that_registers_itself() {
+fn proxy_configured_by_flags_registers_itself() {
     let agent = dev().start();
-    let (own, application) = (&agent.address, format!("127.0.0.1:{}", parrot("db")));
+    let (own, application) = (&agent.address, format!("127.0.0.1:{}", echo_server("db")));
     let listen = format!("{own}:8443");
     let args = ["-service", "db", "-service-addr", &application, "-listen", &listen, "-register", "-register-id", "1"];
     let mut db = connect_proxy(&agent, &args);
     let upstream = format!("db:{own}:8181");
     let metrics = format!("{own}:9102");
     let web = connect_proxy(&agent, &["-service", "web", "-upstream", &upstream, "-metrics-addr", &metrics]);
-    reaches(&format!("{own}:8181"), "db");
-    let said = format!(
+    wait_reachable(&format!("{own}:8181"), "db");
+    let banner = format!(
         "Consul Connect proxy starting...\nConfiguration mode: Flags\n           Service: db\n   Public listener: {listen} => \
          {application}\n\nLog data will now stream in as it occurs:\n\n"
     );
-    assert!(db.log().starts_with(&said), "{}", db.log());
+    assert!(db.log().starts_with(&banner), "{}", db.log());
     assert!(web.log().contains(&format!("          Upstream: db => {own}:8181\n   Public listener: Disabled\n")));
     let registered = agent.get("/v1/agent/service/db-proxy-1").json();
     assert_eq!((&registered["Kind"], &registered["Port"]), (&json!("connect-proxy"), &json!(8443)));
@@ -126,7 +126,7 @@ fn flags_alone_make_a_proxy_that_registers_itself() {
 }
 
 #[test]
-fn what_is_wrong_is_said_as_the_reference_says_it() {
+fn proxy_command_errors_match_consul() {
     let agent = dev().start();
     let prepare = "Error preparing configuration: ";
     let cases: [(&[&str], &str, &str); 11] = [
@@ -166,25 +166,25 @@ fn what_is_wrong_is_said_as_the_reference_says_it() {
 }
 
 #[test]
-fn who_may_not_see_a_proxy_is_told_so() {
+fn missing_proxy_error_mentions_acls() {
     let agent = dev().acl().start();
     service(&agent, "web", 1).register(&agent);
     let address = format!("-http-addr={}", agent.http_address());
-    let said = |words: &[&str], token: &str| {
+    let envoy_stderr = |flags: &[&str], token: &str| {
         let token = format!("-token={token}");
-        let args = [&["connect", "envoy", &address, &token], words].concat();
+        let args = [&["connect", "envoy", &address, &token], flags].concat();
         stderr(&run_cli(BINARY, &args, &[], b""))
     };
     let (_, weak) = agent.token("agent_prefix \"\" { policy = \"read\" }");
     let (web, gateway) = (["-sidecar-for", "web"], ["-gateway", "mesh"]);
-    for (words, token, texts) in [
+    for (flags, token, texts) in [
         (web, "", ["No sidecar proxy registered for web", "ACLs are enabled. Pass a token"]),
         (web, &weak, ["No sidecar proxy registered for web", "'acl token create -service-identity="]),
         (gateway, "", ["No mesh-gateway services registered", "ACLs are enabled. Pass a token"]),
         (gateway, &weak, ["No mesh-gateway services registered", "that the token may see"]),
     ] {
-        let said = said(&words, token);
-        assert!(texts.iter().all(|text| said.contains(text)), "{words:?}: {said}");
+        let error = envoy_stderr(&flags, token);
+        assert!(texts.iter().all(|text| error.contains(text)), "{flags:?}: {error}");
     }
-    assert!(said(&gateway, MANAGEMENT).ends_with("registered with this agent\n"));
+    assert!(envoy_stderr(&gateway, MANAGEMENT).ends_with("registered with this agent\n"));
 }

@@ -92,7 +92,7 @@ impl Client {
     }
 
     fn look_up(&mut self, kind: RecordType) {
-        let question = dns::question("web.service.consul", kind, None);
+        let question = dns::encode_query("web.service.consul", kind, None);
         self.dns.send(&question).expect("the question goes out");
         let mut answer = [0; 512];
         let length = self.dns.recv(&mut answer).expect("an answer");
@@ -121,10 +121,10 @@ fn costs_of_agent(dir: &Path) -> Vec<(&'static str, u64)> {
     let mut command = callgrind(&counts, COUNTED);
     command.push(format!("--dump-before={MARKED}"));
     let command: Vec<&str> = command.iter().map(String::as_str).collect();
-    let agent = AgentBuilder::new(BINARY, true).beneath(&command).arg("-log-level=warn").no_wait().start();
+    let agent = AgentBuilder::new(BINARY, true).wrapper(&command).arg("-log-level=warn").no_wait().start();
     let address = agent.http_address();
     let put = || request(&address, "PUT", "/v1/kv/read", &[], VALUE.as_bytes()).ok();
-    wait_longer(PATIENCE, "a leader", || put().filter(|answer| answer.status == 200));
+    wait_with_timeout(PATIENCE, "a leader", || put().filter(|answer| answer.status == 200));
     let mut client = Client::new(&agent).expect("the agent listens");
     for number in 1..=3 {
         let service = format!(
@@ -147,7 +147,7 @@ fn costs_of_agent(dir: &Path) -> Vec<(&'static str, u64)> {
 #[test]
 #[ignore = "runs beneath callgrind, for the test of all paths"]
 fn ten_members_gossip() {
-    let mut pool = Pool::acquainted(10, 1, lan);
+    let mut pool = Pool::converged(10, 1, lan);
     pool.run(Duration::from_secs(2));
     for second in 3..=SECONDS + 2 {
         gossip_for_a_second(&mut pool, Duration::from_secs(second));

@@ -18,18 +18,18 @@ fn instance(node: &str, address: &str) -> String {
 #[track_caller]
 fn wait_datacenters(agent: &TestAgent, names: &[&str]) {
     wait_until(&format!("datacenters {names:?} on {}", agent.name), || {
-        agent.ask_json("/v1/catalog/datacenters") == serde_json::json!(names)
+        agent.try_get_json("/v1/catalog/datacenters") == serde_json::json!(names)
     });
 }
 
 #[test]
-fn datacenters_are_joined_and_asked_for_each_other() {
+fn wan_join_enables_cross_datacenter_requests() {
     let mut near = datacenter("near", 3);
     let mut far = datacenter("far", 1);
     let client = near.client("c1").arg("-datacenter=near").start();
     let server = &near.servers[near.follower()];
-    let refused = server.get("/v1/kv/key?dc=far");
-    assert_eq!((refused.status, refused.text().trim()), (500, "No path to datacenter"));
+    let rejected = server.get("/v1/kv/key?dc=far");
+    assert_eq!((rejected.status, rejected.text().trim()), (500, "No path to datacenter"));
 
     let joined = server.cli_ok(&["join", "-wan", &far.servers[0].address]);
     assert_eq!(joined, "Successfully joined cluster by contacting 1 nodes.\n");
@@ -48,8 +48,8 @@ fn datacenters_are_joined_and_asked_for_each_other() {
     wait_datacenters(&far.servers[0], &["far", "near"]);
     assert_eq!(client.cli_ok(&["catalog", "datacenters"]), "near\nfar\n");
 
-    reads_and_writes_cross(server, &client, &far.servers[0]);
-    names_cross(server, &client, &far.servers[0]);
+    assert_cross_datacenter_http(server, &client, &far.servers[0]);
+    assert_cross_datacenter_dns(server, &client, &far.servers[0]);
     let rtt = wait_for("coordinates of both", || {
         let output = server.cli(&["rtt", "-wan", "near-s1.near", "far-s1.far"]);
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
@@ -59,23 +59,24 @@ fn datacenters_are_joined_and_asked_for_each_other() {
     far.servers[0].kill();
     for agent in [&near.servers[near.leader()], &client] {
         let started = Instant::now();
-        let refused = agent.get("/v1/kv/key?dc=far");
-        assert_eq!(refused.status, 500, "{}", refused.text());
-        assert!(!refused.text().trim().is_empty());
+        let rejected = agent.get("/v1/kv/key?dc=far");
+        assert_eq!(rejected.status, 500, "{}", rejected.text());
+        assert!(!rejected.text().trim().is_empty());
         assert!(started.elapsed().as_secs() < 10, "a dead datacenter took {:?}", started.elapsed());
     }
     near.servers[0].write("alone", "1");
     far.servers[0].restart_member();
     wait_until("the other datacenter is back", || {
-        client.ask("/v1/kv/key?raw&dc=far").is_some_and(|answer| answer.text() == "from a client")
+        client.try_get("/v1/kv/key?raw&dc=far").is_some_and(|response| response.text() == "from a client")
     });
     let near_leader = near.leader();
     near.servers[near_leader].kill();
-    let wanted = || far.servers[0].ask("/v1/kv/alone?raw&dc=near").is_some_and(|answer| answer.text() == "1");
-    wait_until("a response through the remaining servers", wanted);
+    let is_served =
+        || far.servers[0].try_get("/v1/kv/alone?raw&dc=near").is_some_and(|response| response.text() == "1");
+    wait_until("a response through the remaining servers", is_served);
 }
 
-fn reads_and_writes_cross(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
+fn assert_cross_datacenter_http(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
     server.put_ok("/v1/kv/key?dc=far", "from a server");
     assert_eq!(far.get("/v1/kv/key?raw").text(), "from a server");
     assert_eq!(client.put_ok("/v1/kv/key?dc=far", "from a client").text(), "true");
@@ -107,11 +108,11 @@ fn reads_and_writes_cross(server: &TestAgent, client: &TestAgent, far: &TestAgen
     assert_eq!(far.get(&format!("/v1/session/info/{id}")).json()[0]["Node"], "far-s1");
     client.put_ok("/v1/event/fire/deploy?dc=far", "v1");
     wait_until("the event in the other datacenter", || {
-        far.ask_json("/v1/event/list").as_array().is_some_and(|events| events.iter().any(|e| e["Name"] == "deploy"))
+        far.try_get_json("/v1/event/list").as_array().is_some_and(|events| events.iter().any(|e| e["Name"] == "deploy"))
     });
 }
 
-fn names_cross(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
+fn assert_cross_datacenter_dns(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
     let address = BTreeSet::from(["10.9.9.9".to_owned()]);
     for agent in [server, client] {
         assert_eq!(agent.resolve("web.service.far.consul."), Some(address.clone()));
@@ -126,15 +127,15 @@ fn names_cross(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
     let created = if id.status == 200 { id } else { server.send("POST", "/v1/query", query) };
     assert_eq!(created.status, 200, "{}", created.text());
     for agent in [server, client] {
-        let answer = agent.get("/v1/query/web/execute").json();
-        assert_eq!((&answer["Datacenter"], &answer["Failovers"]), (&"far".into(), &1.into()), "{answer}");
+        let response = agent.get("/v1/query/web/execute").json();
+        assert_eq!((&response["Datacenter"], &response["Failovers"]), (&"far".into(), &1.into()), "{response}");
         // DNS uses stale reads, so it may reach a server that does not have the query yet.
         wait_until("the query by name", || agent.resolve("web.query.consul.").as_ref() == Some(&address));
     }
 }
 
 #[test]
-fn servers_find_other_datacenters_by_themselves_and_bring_their_neighbours() {
+fn retry_join_wan_on_one_server_brings_in_its_whole_datacenter() {
     let far = datacenter("far", 1);
     let join = format!("retry_join_wan = {}", hcl_list(&far.addresses()));
     let builders = (1..=3).map(|number| member(&format!("near-s{number}"))).collect();

@@ -11,7 +11,7 @@ use serde_json::json;
 
 /// String fields of a response by tag number. Other fields are skipped.
 #[derive(Clone, PartialEq, Message)]
-struct Texts {
+struct StringFields {
     #[prost(string, tag = "2")]
     second: String,
     #[prost(string, tag = "5")]
@@ -28,7 +28,7 @@ struct List {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Question {
+struct BootstrapRequest {
     #[prost(string, tag = "2")]
     node: String,
     #[prost(string, tag = "6")]
@@ -50,17 +50,17 @@ async fn call(agent: &TestAgent, method: &str, token: &str, message: Vec<u8>) ->
         .header("x-consul-token", token)
         .body(Full::new(Bytes::from(body)))
         .expect("a request");
-    let answer = sender.send_request(request).await.expect("a response");
+    let response = sender.send_request(request).await.expect("a response");
     let status = |headers: &hyper::HeaderMap| {
         let text = |name: &str| headers.get(name).map(|text| text.to_str().expect("a string").to_owned());
         text("grpc-status")
             .filter(|status| status != "0")
             .map(|status| format!("{status} {}", text("grpc-message").unwrap_or_default()))
     };
-    if let Some(error) = status(answer.headers()) {
+    if let Some(error) = status(response.headers()) {
         return Err(error);
     }
-    let (mut body, mut read) = (answer.into_body(), Vec::new());
+    let (mut body, mut read) = (response.into_body(), Vec::new());
     while !body.is_end_stream() {
         let Some(frame) = body.frame().await else { break };
         match frame.expect("a frame").into_data() {
@@ -82,25 +82,25 @@ async fn call(agent: &TestAgent, method: &str, token: &str, message: Vec<u8>) ->
 }
 
 #[test]
-fn an_envoy_needs_no_agent_beside_it() {
+fn envoy_runs_for_a_catalog_only_proxy() {
     if !has_envoy() {
         return;
     }
     let agent = dev().start();
     let address = agent.address.clone();
     let proxy =
-        json!({ "DestinationServiceName": "db", "DestinationServiceID": "db", "LocalServicePort": parrot("db") });
+        json!({ "DestinationServiceName": "db", "DestinationServiceID": "db", "LocalServicePort": echo_server("db") });
     let proxy = json!({ "Kind": "connect-proxy", "ID": "db-proxy", "Service": "db-proxy", "Address": address, "Port": 20000, "Proxy": proxy });
     let row = json!({ "Node": "virtual", "Address": address, "Service": proxy });
     agent.put_ok("/v1/catalog/register", row.to_string());
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let _db = connect_envoy(&agent, &["-proxy-id", "db-proxy", "-node-name", "virtual"]);
     let _web = connect_proxy(&agent, &["-sidecar-for", "web"]);
-    reaches(&format!("{address}:5432"), "db");
+    wait_reachable(&format!("{address}:5432"), "db");
 }
 
 #[test]
-fn the_grpc_port_answers_what_dataplanes_ask() {
+fn grpc_port_serves_the_dataplane_apis() {
     let agent = dev().acl().start();
     let (_, token) = agent.token(r#"service "db" { policy = "write" } node_prefix "" { policy = "read" }"#);
     let proxy = json!({ "DestinationServiceName": "db" });
@@ -108,25 +108,26 @@ fn the_grpc_port_answers_what_dataplanes_ask() {
     let row = json!({ "Node": "virtual", "Address": "127.0.0.9", "Service": proxy });
     agent.put_ok("/v1/catalog/register", row.to_string());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let ask = |method: &str, token: &str, message: Vec<u8>| {
+    let send_request = |method: &str, token: &str, message: Vec<u8>| {
         runtime.block_on(call(&agent, &format!("hashicorp.consul.{method}"), token, message))
     };
-    let question = Question { node: "virtual".into(), proxy: "db-proxy".into() }.encode_to_vec();
-    let bootstrap = ask("dataplane.DataplaneService/GetEnvoyBootstrapParams", &token, question.clone());
-    let found = Texts::decode(&bootstrap.expect("a response")[..]).expect("a message");
+    let params = BootstrapRequest { node: "virtual".into(), proxy: "db-proxy".into() }.encode_to_vec();
+    let bootstrap = send_request("dataplane.DataplaneService/GetEnvoyBootstrapParams", &token, params.clone());
+    let found = StringFields::decode(&bootstrap.expect("a response")[..]).expect("a message");
     assert_eq!([found.second, found.fifth, found.eighth], ["db", "dc1", "virtual"]);
     for (method, rows) in [
         ("dataplane.DataplaneService/GetSupportedDataplaneFeatures", 4),
         ("serverdiscovery.ServerDiscoveryService/WatchServers", 1),
     ] {
-        let found = List::decode(&ask(method, &token, Vec::new()).expect("a response")[..]).expect("a message");
+        let found =
+            List::decode(&send_request(method, &token, Vec::new()).expect("a response")[..]).expect("a message");
         assert_eq!(found.rows.len(), rows, "{method}");
-        let refused = ask(method, "", Vec::new()).expect_err("anonymous calls are denied");
-        assert!(refused.starts_with("7 "), "{refused}");
+        let rejected = send_request(method, "", Vec::new()).expect_err("anonymous calls are denied");
+        assert!(rejected.starts_with("7 "), "{rejected}");
     }
-    let roots = ask("connectca.ConnectCAService/WatchRoots", &token, Vec::new()).expect("a response");
-    assert!(Texts::decode(&roots[..]).expect("a message").second.ends_with(".consul"));
-    let stranger = Question { node: "virtual".into(), proxy: "other".into() }.encode_to_vec();
+    let roots = send_request("connectca.ConnectCAService/WatchRoots", &token, Vec::new()).expect("a response");
+    assert!(StringFields::decode(&roots[..]).expect("a message").second.ends_with(".consul"));
+    let unknown_proxy = BootstrapRequest { node: "virtual".into(), proxy: "other".into() }.encode_to_vec();
     for (method, message, status) in [
         ("dataplane.DataplaneService/GetEnvoyBootstrapParams", Vec::new(), "3 "),
         ("connectca.ConnectCAService/Sign", Vec::new(), "13 "),
@@ -134,15 +135,15 @@ fn the_grpc_port_answers_what_dataplanes_ask() {
         ("acl.ACLService/Forget", Vec::new(), "12 unknown%20method"),
         ("other.Service/Method", Vec::new(), "12 unknown%20service"),
         ("dataplane.DataplaneService/GetEnvoyBootstrapParams", vec![0xff; 9], "3 "),
-        ("dataplane.DataplaneService/GetEnvoyBootstrapParams", stranger, "5 "),
+        ("dataplane.DataplaneService/GetEnvoyBootstrapParams", unknown_proxy, "5 "),
     ] {
-        let refused = ask(method, &token, message).expect_err("an error status");
-        assert!(refused.starts_with(status), "{method}: {refused}");
+        let rejected = send_request(method, &token, message).expect_err("an error status");
+        assert!(rejected.starts_with(status), "{method}: {rejected}");
     }
 }
 
 #[test]
-fn names_are_answered_over_grpc_as_the_token_may_see_them() {
+fn dns_over_grpc_applies_the_callers_token() {
     #[derive(Clone, PartialEq, Message)]
     struct Packet {
         #[prost(bytes = "vec", tag = "1")]
@@ -155,20 +156,24 @@ fn names_are_answered_over_grpc_as_the_token_may_see_them() {
     wait_until("the service in the catalog", || agent.get("/v1/health/service/db").text().contains("127.0.0.44"));
     let (_, token) = agent.token(r#"service "db" { policy = "read" } node_prefix "" { policy = "read" }"#);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let ask = |token: &str, bytes: Vec<u8>| {
+    let send_request = |token: &str, bytes: Vec<u8>| {
         let message = Packet { bytes, protocol: 2 }.encode_to_vec();
-        let answer = runtime.block_on(call(&agent, "hashicorp.consul.dns.DNSService/Query", token, message))?;
-        Ok::<_, String>(Packet::decode(&answer[..]).expect("a message").bytes)
+        let response = runtime.block_on(call(&agent, "hashicorp.consul.dns.DNSService/Query", token, message))?;
+        Ok::<_, String>(Packet::decode(&response[..]).expect("a message").bytes)
     };
-    let mut question = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    let mut query = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in ["db", "service", "consul", ""] {
-        question.push(label.len() as u8);
-        question.extend(label.as_bytes());
+        query.push(label.len() as u8);
+        query.extend(label.as_bytes());
     }
-    question.extend([0, 1, 0, 1]);
+    query.extend([0, 1, 0, 1]);
     // ID, rcode and answer count from the header, and whether the packet ends with the address.
-    let seen = |answer: &[u8]| (answer[1], answer[3] & 15, answer[7], answer.ends_with(&[127, 0, 0, 44]));
-    assert_eq!(seen(&ask(&token, question.clone()).expect("a response")), (7, 0, 1, true));
-    assert_eq!(seen(&ask("", question).expect("a response")), (7, 3, 0, false), "the service is hidden without a token");
-    assert_eq!(ask(&token, vec![1, 2, 3]).expect_err("an invalid query"), "3 msg%20is%20no%20DNS%20question");
+    let seen = |response: &[u8]| (response[1], response[3] & 15, response[7], response.ends_with(&[127, 0, 0, 44]));
+    assert_eq!(seen(&send_request(&token, query.clone()).expect("a response")), (7, 0, 1, true));
+    assert_eq!(
+        seen(&send_request("", query).expect("a response")),
+        (7, 3, 0, false),
+        "the service is hidden without a token"
+    );
+    assert_eq!(send_request(&token, vec![1, 2, 3]).expect_err("an invalid query"), "3 msg%20is%20no%20DNS%20question");
 }

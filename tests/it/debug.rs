@@ -24,10 +24,10 @@ fn unpack(path: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn an_interrupted_recording_is_written_with_what_there_is() {
+fn interrupted_capture_still_writes_an_archive() {
     let agent = dev().start();
-    let folder = tempfile::tempdir().expect("a directory");
-    let output = folder.path().join("rec");
+    let dir = tempfile::tempdir().expect("a directory");
+    let output = dir.path().join("rec");
     let mut child = Command::new(BINARY)
         .args(["debug", "-capture=host", "-capture=agent", "-capture=cluster", "-capture=logs", "-duration=10m"])
         .arg(format!("-output={}", output.display()))
@@ -60,7 +60,7 @@ fn an_interrupted_recording_is_written_with_what_there_is() {
     );
     assert!(text.starts_with(&start), "{text}");
     assert!(text.ends_with(&format!("Saved debug archive: {}.tar.gz\n", output.display())), "{text}");
-    let files = unpack(&folder.path().join("rec.tar.gz"));
+    let files = unpack(&dir.path().join("rec.tar.gz"));
     let names: Vec<&str> = files.keys().map(String::as_str).collect();
     assert_eq!(names, ["agent.json", "consul.log", "host.json", "index.json", "listpeers.json", "members.json"]);
     let json = |name: &str| serde_json::from_slice::<serde_json::Value>(&files[name]).expect("JSON");
@@ -73,11 +73,11 @@ fn an_interrupted_recording_is_written_with_what_there_is() {
 }
 
 #[test]
-fn what_cannot_be_recorded_is_refused_first() {
+fn invalid_debug_arguments_are_rejected_before_capture() {
     let agent = dev().start();
-    let folder = tempfile::tempdir().expect("a directory");
-    let exists = format!("-output={}", folder.path().display());
-    let existing = format!("output directory already exists: {}", folder.path().display());
+    let dir = tempfile::tempdir().expect("a directory");
+    let exists = format!("-output={}", dir.path().display());
+    let existing = format!("output directory already exists: {}", dir.path().display());
     let cases: [(&[&str], &str); 5] = [
         (&["-duration=1s"], "duration must be longer than 10s"),
         (&["-interval=1s"], "interval must be longer than 10s"),
@@ -90,6 +90,6 @@ fn what_cannot_be_recorded_is_refused_first() {
         assert_eq!(stderr(&output), format!("Capture validation failed: {error}\n"), "{flags:?}");
         assert_eq!(output.status.code(), Some(1));
     }
-    let words = agent.cli(&["debug", "x"]);
-    assert_eq!(stderr(&words), "debug: Too many arguments provided, expected 0\n");
+    let extra = agent.cli(&["debug", "x"]);
+    assert_eq!(stderr(&extra), "debug: Too many arguments provided, expected 0\n");
 }

@@ -48,7 +48,7 @@ impl Drop for SmallDisk {
     }
 }
 
-fn noise(len: usize) -> Vec<u8> {
+fn random_bytes(len: usize) -> Vec<u8> {
     let mut bytes = vec![0; len];
     rand::rng().fill_bytes(&mut bytes);
     bytes
@@ -56,16 +56,16 @@ fn noise(len: usize) -> Vec<u8> {
 
 #[test]
 fn writes_of_one_key_never_fill_a_small_disk() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let Some(_disk) = SmallDisk::mount(&folder.path().join("data"), 60) else { return };
-    let mut agent = server().dir(folder.path()).start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let Some(_disk) = SmallDisk::mount(&dir.path().join("data"), 60) else { return };
+    let mut agent = server().dir(dir.path()).start();
     let mut last = Vec::new();
     for _ in 0..250 {
-        last = noise(400_000);
+        last = random_bytes(400_000);
         // Writes are briefly rejected if the disk fills faster than a snapshot can compact the log.
         wait_until("a write", || agent.put("/v1/kv/a", &last).status == 200);
     }
-    let archive = folder.path().join("backup.snap");
+    let archive = dir.path().join("backup.snap");
     let saved = agent.cli(&["snapshot", "save", &archive.to_string_lossy()]);
     assert!(saved.status.success(), "{}", stderr(&saved));
     agent.restart();
@@ -73,19 +73,19 @@ fn writes_of_one_key_never_fill_a_small_disk() {
 }
 
 #[test]
-fn a_server_whose_disk_others_have_filled_answers_what_it_knows_also_after_a_restart() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let Some(disk) = SmallDisk::mount(&folder.path().join("data"), 100) else { return };
-    let mut agent = server().dir(folder.path()).start();
+fn server_with_a_full_disk_serves_reads_even_after_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let Some(disk) = SmallDisk::mount(&dir.path().join("data"), 100) else { return };
+    let mut agent = server().dir(dir.path()).start();
     agent.put_ok("/v1/kv/a", "1");
     let filler = disk.fill();
-    let refused = agent.put("/v1/kv/b", "1");
-    assert!(refused.text().contains("this server is read-only until there is space again"), "{}", refused.text());
+    let rejected = agent.put("/v1/kv/b", "1");
+    assert!(rejected.text().contains("this server is read-only until there is space again"), "{}", rejected.text());
     assert_eq!(agent.get("/v1/kv/a?raw").text(), "1");
     agent.restart_no_wait();
     let address = agent.http_address();
     wait_until("a stale read", || {
-        request(&address, "GET", "/v1/kv/a?raw&stale", &[], b"").is_ok_and(|answer| answer.text() == "1")
+        request(&address, "GET", "/v1/kv/a?raw&stale", &[], b"").is_ok_and(|response| response.text() == "1")
     });
     assert_eq!(agent.child.try_wait().expect("poll the process"), None, "the agent keeps running");
     fs::remove_file(filler).expect("removed");
@@ -112,20 +112,20 @@ int fdatasync(int fd) { return sync_with(SYS_fdatasync, fd); }
 "#;
 
 #[test]
-fn a_server_whose_disk_fails_ends_with_an_error_and_works_when_it_is_started_anew() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let (source, library) = (folder.path().join("sync.c"), folder.path().join("sync.so"));
+fn fsync_failure_stops_the_server_and_a_restart_recovers() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (source, library) = (dir.path().join("sync.c"), dir.path().join("sync.so"));
     fs::write(&source, BROKEN_SYNC).expect("written");
     let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
     if !compiled.as_ref().is_ok_and(std::process::ExitStatus::success) {
         println!("skipped, there is no C compiler: {compiled:?}");
         return;
     }
-    let broken = folder.path().join("broken");
+    let broken = dir.path().join("broken");
     let mut agent = server()
         .env("LD_PRELOAD", &library.to_string_lossy())
         .env("BROKEN_DISK", &broken.to_string_lossy())
-        .dir(folder.path())
+        .dir(dir.path())
         .start();
     agent.put_ok("/v1/kv/a", "1");
     fs::write(&broken, "").expect("written");
@@ -151,17 +151,17 @@ fn readable(path: &Path, found: &mut Vec<String>) {
 }
 
 #[test]
-fn only_the_owner_reads_what_a_server_keeps_whatever_the_umask() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let script = folder.path().join("open");
+fn data_directory_is_private_regardless_of_umask() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let script = dir.path().join("open");
     fs::write(&script, format!("#!/bin/sh\numask 0\nexec {BINARY} \"$@\"\n")).expect("written");
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("set");
     let key = "encrypt = \"cg8StVXbQJ0gPvMd9o7yrg==\"";
-    let mut agent = AgentBuilder::new(&script.to_string_lossy(), false).file("key.hcl", key).dir(folder.path()).start();
+    let mut agent = AgentBuilder::new(&script.to_string_lossy(), false).file("key.hcl", key).dir(dir.path()).start();
     agent.put_ok("/v1/agent/service/register", r#"{"Name":"web","Check":{"TTL":"1h"}}"#);
     let archive = agent.get("/v1/snapshot").body;
     agent.put_ok("/v1/snapshot", &archive);
-    let data = folder.path().join("data");
+    let data = dir.path().join("data");
     let check = || {
         let mut found = Vec::new();
         readable(&data, &mut found);
@@ -181,10 +181,10 @@ fn only_the_owner_reads_what_a_server_keeps_whatever_the_umask() {
 }
 
 #[test]
-fn three_servers_restore_an_archive_that_fits_into_no_message() {
+fn three_servers_restore_a_snapshot_larger_than_any_raft_message() {
     let cluster = cluster(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
-    let value = noise(500_000);
+    let value = random_bytes(500_000);
     for n in 0..24 {
         cluster.servers[leader].put_ok(&format!("/v1/kv/large/{n}"), &value);
     }

@@ -21,7 +21,7 @@ fn write_until_gone(address: &str, writer: usize, first: u64, acknowledged: &Ato
     while !stop.load(Ordering::Relaxed) {
         let target = format!("/v1/kv/w{writer}/{:08}", last + 1);
         match request(address, "PUT", &target, &[], format!("value {}", last + 1).as_bytes()) {
-            Ok(answer) if answer.status == 200 && answer.body == b"true" => last += 1,
+            Ok(response) if response.status == 200 && response.body == b"true" => last += 1,
             _ => break,
         }
         acknowledged.fetch_add(1, Ordering::Relaxed);
@@ -30,11 +30,11 @@ fn write_until_gone(address: &str, writer: usize, first: u64, acknowledged: &Ato
 }
 
 fn entries(agent: &TestAgent, prefix: &str) -> BTreeMap<String, (String, u64)> {
-    let answer = agent.get(&format!("/v1/kv/{prefix}?recurse"));
-    if answer.status == 404 {
+    let response = agent.get(&format!("/v1/kv/{prefix}?recurse"));
+    if response.status == 404 {
         return BTreeMap::new();
     }
-    let rows = answer.json();
+    let rows = response.json();
     let decode = |row: &Value| {
         let value = row["Value"].as_str().unwrap_or_default();
         let bytes = base64::engine::general_purpose::STANDARD.decode(value).expect("base64");
@@ -62,10 +62,10 @@ fn acknowledged_writes_survive_twenty_kills_during_concurrent_writes() {
                 std::thread::spawn(move || write_until_gone(&address, writer, first, &acknowledged, &stop))
             })
             .collect();
-        let wanted = random.random_range(1..60);
-        wait_until("some writes", || acknowledged.load(Ordering::Relaxed) >= wanted);
-        let pause = Instant::now() + Duration::from_micros(random.random_range(0..20_000));
-        while Instant::now() < pause {
+        let expected = random.random_range(1..60);
+        wait_until("some writes", || acknowledged.load(Ordering::Relaxed) >= expected);
+        let kill_at = Instant::now() + Duration::from_micros(random.random_range(0..20_000));
+        while Instant::now() < kill_at {
             std::hint::spin_loop();
         }
         agent.kill();
@@ -116,7 +116,7 @@ fn vector(name: &str) -> PathBuf {
 }
 
 #[test]
-fn recorded_archives_restore_with_the_contents_that_their_json_lists() {
+fn recorded_consul_snapshots_restore_their_expected_contents() {
     for name in ["snapshot-acl", "snapshot-connect"] {
         let agent = server().start();
         let archive = std::fs::read(vector(&format!("{name}.snap"))).expect("the archive");
@@ -154,9 +154,9 @@ fn recorded_archives_restore_with_the_contents_that_their_json_lists() {
         for kind in ["ACLToken", "ACLPolicy", "ConfigEntry", "PreparedQuery"] {
             let count = |kind: &str| expected["totals_by_type"][kind]["count"].as_u64().unwrap_or(0);
             // The legacy intentions, which all have one destination here, become one config entry.
-            let wanted = count(kind) + if kind == "ConfigEntry" { count("Intention") } else { 0 };
+            let expected_count = count(kind) + if kind == "ConfigEntry" { count("Intention") } else { 0 };
             let row = stats["Stats"].as_array().expect("stats").iter().find(|row| row["Name"] == kind);
-            assert_eq!(row.and_then(|row| row["Count"].as_u64()).unwrap_or(0), wanted, "{name}: {kind}");
+            assert_eq!(row.and_then(|row| row["Count"].as_u64()).unwrap_or(0), expected_count, "{name}: {kind}");
         }
     }
 }
@@ -196,7 +196,7 @@ fn a_restored_snapshot_survives_a_kill() {
 }
 
 #[test]
-fn a_damaged_archive_is_refused_before_anything_changes() {
+fn corrupt_snapshot_is_rejected_without_changing_state() {
     let agent = server().start();
     agent.put_ok("/v1/kv/precious", "1");
     let archive = agent.get("/v1/snapshot").body;
@@ -206,9 +206,9 @@ fn a_damaged_archive_is_refused_before_anything_changes() {
     let cases: [(&str, &[u8]); 4] =
         [("empty", b""), ("no gzip", b"hello"), ("cut", &archive[..archive.len() / 2]), ("flipped", &flipped)];
     for (what, bytes) in cases {
-        let answer = agent.put("/v1/snapshot", bytes);
-        assert_eq!(answer.status, 500, "{what}: {}", answer.text());
-        assert!(!answer.text().is_empty(), "{what}");
+        let response = agent.put("/v1/snapshot", bytes);
+        assert_eq!(response.status, 500, "{what}: {}", response.text());
+        assert!(!response.text().is_empty(), "{what}");
         assert_eq!(agent.get("/v1/kv/precious").status, 200, "{what}");
     }
 }

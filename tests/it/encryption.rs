@@ -16,43 +16,43 @@ fn encrypted(key: &str) -> String {
 
 /// Asserts that joins fail in both directions and change neither member list.
 #[track_caller]
-fn assert_kept_out(stranger: &TestAgent, server: &TestAgent, members: usize) {
-    let joined = stranger.cli(&["join", &server.address]);
+fn assert_cannot_join(outsider: &TestAgent, server: &TestAgent, members: usize) {
+    let joined = outsider.cli(&["join", &server.address]);
     assert_eq!(joined.status.code(), Some(1), "{}", stdout(&joined));
     assert!(stderr(&joined).contains("Error joining address"), "{}", stderr(&joined));
-    assert_eq!(stranger.members().len(), 1);
-    let reverse = server.cli(&["join", &stranger.address]);
+    assert_eq!(outsider.members().len(), 1);
+    let reverse = server.cli(&["join", &outsider.address]);
     assert_eq!(reverse.status.code(), Some(1), "{}", stdout(&reverse));
     assert_eq!(server.members().len(), members);
-    assert!(!server.lists_node(&stranger.name));
+    assert!(!server.lists_node(&outsider.name));
 }
 
 #[test]
-fn only_agents_with_the_key_get_in() {
+fn only_agents_with_the_gossip_key_can_join() {
     let key = new_key();
     let cluster = cluster_with(3, |builder| builder.hcl(&encrypted(&key)));
     let server = &cluster.servers[0];
     assert!(server.cli_ok(&["info"]).contains("encrypted = true"));
-    let stranger = member("wrong").hcl(&encrypted(&new_key())).start();
-    assert_kept_out(&stranger, server, 3);
+    let outsider = member("wrong").hcl(&encrypted(&new_key())).start();
+    assert_cannot_join(&outsider, server, 3);
     let open = member("open").start();
-    assert_kept_out(&open, server, 3);
-    let friend = cluster.client("c1").hcl(&encrypted(&key)).start();
-    wait_until("the client in the catalog", || friend.health_of_node("c1") == "passing");
+    assert_cannot_join(&open, server, 3);
+    let member_with_key = cluster.client("c1").hcl(&encrypted(&key)).start();
+    wait_until("the client in the catalog", || member_with_key.health_of_node("c1") == "passing");
     server.wait_alive(4);
 }
 
 #[test]
-fn a_stranger_that_keeps_knocking_does_not_fill_the_log() {
-    if testing_reference() {
+fn repeated_joins_with_a_wrong_key_do_not_flood_the_log() {
+    if testing_consul() {
         println!("skipped: Consul logs every packet");
         return;
     }
     let cluster = cluster_with(1, |builder| builder.hcl(&encrypted(&new_key())));
     let server = &cluster.servers[0];
     let before = server.log().lines().filter(|line| line.contains("WARN") || line.contains("ERROR")).count();
-    let stranger = cluster.client("wrong").hcl(&encrypted(&new_key())).start();
-    wait_until("twenty tries", || stranger.log().matches("will retry").count() >= 20);
+    let outsider = cluster.client("wrong").hcl(&encrypted(&new_key())).start();
+    wait_until("twenty tries", || outsider.log().matches("will retry").count() >= 20);
     let log = server.log();
     let after = log.lines().filter(|line| line.contains("WARN") || line.contains("ERROR")).count();
     assert!(after > before, "the failure is logged at least once");
@@ -93,17 +93,17 @@ fn keys_are_rotated_across_the_cluster_and_survive_restarts() {
     assert_eq!(early.status.code(), Some(1));
     assert!(stderr(&early).contains("primary key is not allowed"), "{}", stderr(&early));
     server.cli_ok(&["keyring", "-use", &new]);
-    if !testing_reference() {
+    if !testing_consul() {
         assert_eq!(listed(server, &["-list-primary"]), everywhere(&new));
     }
     server.cli_ok(&["keyring", "-remove", &old]);
     assert_eq!(listed(server, &["-list"]), everywhere(&new));
 
     let late = cluster.client("c2").hcl(&encrypted(&old)).start();
-    assert_kept_out(&late, server, 4);
+    assert_cannot_join(&late, server, 4);
     drop(late);
-    let friend = cluster.client("c3").hcl(&encrypted(&new)).start();
-    wait_until("the client in the catalog", || friend.health_of_node("c3") == "passing");
+    let member_with_key = cluster.client("c3").hcl(&encrypted(&new)).start();
+    wait_until("the client in the catalog", || member_with_key.health_of_node("c3") == "passing");
 
     // The keyring file takes precedence over the configured key.
     let follower = cluster.follower();
@@ -118,34 +118,34 @@ fn keys_are_rotated_across_the_cluster_and_survive_restarts() {
 #[test]
 fn agents_of_another_datacenter_stay_out_of_the_lan_pool() {
     let cluster = cluster(1);
-    let stranger = member("far").arg("-datacenter=elsewhere").start();
-    let joined = stranger.cli(&["join", &cluster.servers[0].address]);
+    let outsider = member("far").arg("-datacenter=elsewhere").start();
+    let joined = outsider.cli(&["join", &cluster.servers[0].address]);
     assert_eq!(joined.status.code(), Some(1));
     let message = stderr(&joined);
     assert!(message.contains("wrong datacenter"), "{message}");
     assert_eq!(cluster.servers[0].members().len(), 1);
-    assert_eq!(stranger.members().len(), 1);
+    assert_eq!(outsider.members().len(), 1);
 }
 
 #[test]
-fn two_agents_of_one_name_do_not_both_get_in() {
+fn duplicate_node_name_is_rejected() {
     let cluster = cluster(1);
     let first = cluster.start_client("twin");
     let second = cluster.client("twin").start();
     let known =
-        |agent: &TestAgent| agent.ask_json("/v1/catalog/node/twin")["Node"]["Address"].as_str().map(str::to_owned);
+        |agent: &TestAgent| agent.try_get_json("/v1/catalog/node/twin")["Node"]["Address"].as_str().map(str::to_owned);
     wait_until("the conflict to be logged", || {
-        let words = ["conflict", "is reserved by node"];
+        let messages = ["conflict", "is reserved by node"];
         [&first, &second, &cluster.servers[0]].iter().any(|agent| {
             let log = agent.log().to_lowercase();
-            words.iter().any(|word| log.contains(word))
+            messages.iter().any(|word| log.contains(word))
         })
     });
     assert_eq!(known(&cluster.servers[0]), Some(first.address.clone()));
 }
 
 #[test]
-fn members_from_addresses_that_are_not_allowed_are_dropped() {
+fn members_outside_the_allowed_cidrs_are_dropped() {
     let server = member("s1").server_of(1);
     let network = |address: &str| address.rsplit_once('.').expect("IPv4").0.to_owned() + ".0/24";
     let own = network(server.planned_address());

@@ -8,11 +8,11 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 fn events(agent: &TestAgent) -> Vec<Value> {
-    agent.ask_json("/v1/event/list").as_array().cloned().unwrap_or_default()
+    agent.try_get_json("/v1/event/list").as_array().cloned().unwrap_or_default()
 }
 
 #[test]
-fn events_reach_the_agents_that_they_are_meant_for() {
+fn events_reach_the_agents_that_match_their_filters() {
     let cluster = cluster(3);
     let (first, second) = (cluster.start_client("c1"), cluster.start_client("c2"));
     first.put_ok("/v1/agent/service/register", r#"{"Name":"web","Tags":["v1"]}"#);
@@ -51,7 +51,7 @@ fn events_reach_the_agents_that_they_are_meant_for() {
         ("?service=web&tag=v1", vec!["c1"]),
         ("?node=%5Es", vec!["s1", "s2", "s3"]),
     ];
-    for (number, (filter, wanted)) in cases.iter().enumerate() {
+    for (number, (filter, expected)) in cases.iter().enumerate() {
         let name = format!("filtered-{number}");
         cluster.servers[number % 3].put_ok(&format!("/v1/event/fire/{name}{filter}"), "");
         // A later unfiltered event shows that the filtered one has had time to reach every agent.
@@ -61,7 +61,7 @@ fn events_reach_the_agents_that_they_are_meant_for() {
                 events(agent).iter().filter_map(|event| event["Name"].as_str().map(str::to_owned)).collect()
             };
             wait_until("the marker event", || names(agent).contains(&format!("after-{number}")));
-            if wanted.contains(&agent.name.as_str()) {
+            if expected.contains(&agent.name.as_str()) {
                 wait_until("the filtered event", || names(agent).contains(&name));
             } else {
                 assert!(!names(agent).contains(&name), "{filter} on {}", agent.name);
@@ -82,12 +82,12 @@ fn events_reach_the_agents_that_they_are_meant_for() {
 }
 
 #[test]
-fn coordinates_tell_distances_and_sort_answers() {
+fn coordinates_estimate_rtt_and_sort_results() {
     let cluster = cluster(1);
     let client = cluster.start_client("c1");
     for agent in [&cluster.servers[0], &client] {
         wait_until("coordinates of both nodes", || {
-            agent.ask_json("/v1/coordinate/nodes").as_array().is_some_and(|rows| rows.len() == 2)
+            agent.try_get_json("/v1/coordinate/nodes").as_array().is_some_and(|rows| rows.len() == 2)
         });
     }
     for args in [&["rtt", "s1", "c1"][..], &["rtt", "s1"]] {
@@ -98,13 +98,13 @@ fn coordinates_tell_distances_and_sort_answers() {
     assert_eq!(unknown.status.code(), Some(1));
     assert!(stderr(&unknown).contains("Could not find a coordinate for node"), "{}", stderr(&unknown));
     // Two distant nodes in opposite directions, with the real agents near the origin.
-    for (node, place) in [("east", 2.0), ("west", -3.0)] {
+    for (node, x) in [("east", 2.0), ("west", -3.0)] {
         client.put_ok("/v1/catalog/register", format!(r#"{{"Node":"{node}","Address":"10.0.0.1"}}"#));
-        let coordinate = format!(r#"{{"Vec":[{place},0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0.00001}}"#);
+        let coordinate = format!(r#"{{"Vec":[{x},0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0.00001}}"#);
         client.put_ok("/v1/coordinate/update", format!(r#"{{"Node":"{node}","Coord":{coordinate}}}"#));
     }
     let order = |agent: &TestAgent, near: &str| -> Vec<String> {
-        let nodes = agent.ask_json(&format!("/v1/catalog/nodes?near={near}"));
+        let nodes = agent.try_get_json(&format!("/v1/catalog/nodes?near={near}"));
         nodes.as_array().into_iter().flatten().map(|row| row["Node"].as_str().unwrap_or("").to_owned()).collect()
     };
     for agent in [&cluster.servers[0], &client] {
@@ -121,14 +121,14 @@ fn coordinates_tell_distances_and_sort_answers() {
 }
 
 #[test]
-fn cached_answers_and_names_outlive_the_servers() {
+fn cached_http_and_dns_results_survive_a_server_outage() {
     let mut cluster = cluster(1);
     let client = cluster.client("c1").hcl("dns_config { use_cache = true }").start();
     client.put_ok("/v1/agent/service/register", r#"{"Name":"web","Port":80}"#);
     let target = "/v1/health/service/web?cached";
-    let rows = |answer: &Response| answer.json().as_array().map_or(0, Vec::len);
+    let rows = |response: &Response| response.json().as_array().map_or(0, Vec::len);
     wait_until("a cached response with the service", || {
-        client.ask(target).is_some_and(|answer| answer.status == 200 && rows(&answer) == 1)
+        client.try_get(target).is_some_and(|response| response.status == 200 && rows(&response) == 1)
     });
     let hit = client.get(target);
     assert_eq!(hit.header("x-cache"), Some("HIT"));
@@ -137,10 +137,10 @@ fn cached_answers_and_names_outlive_the_servers() {
     let services = "/v1/catalog/services?cached";
     assert_eq!(client.get(services).header("x-cache"), Some("MISS"));
     cluster.servers[0].kill();
-    wait_until("plain requests fail", || client.ask("/v1/health/service/web").is_some_and(|a| a.status == 500));
+    wait_until("plain requests fail", || client.try_get("/v1/health/service/web").is_some_and(|a| a.status == 500));
     for target in [target, services] {
-        let answer = client.get(target);
-        assert_eq!((answer.status, answer.header("x-cache")), (200, Some("HIT")), "{}", answer.text());
+        let response = client.get(target);
+        assert_eq!((response.status, response.header("x-cache")), (200, Some("HIT")), "{}", response.text());
     }
     assert_eq!(rows(&client.get(target)), 1);
     assert_eq!(client.resolve("web.service.consul.").map(|found| found.len()), Some(1));
@@ -148,7 +148,7 @@ fn cached_answers_and_names_outlive_the_servers() {
 }
 
 #[test]
-fn names_and_stale_reads_are_answered_without_a_leader() {
+fn dns_and_stale_reads_work_without_a_leader() {
     let stale = r#"discovery_max_stale = "1h""#;
     let mut cluster = cluster_with(3, |builder| builder.hcl(stale));
     let client = cluster.client("c1").hcl(stale).start();
@@ -166,11 +166,11 @@ fn names_and_stale_reads_are_answered_without_a_leader() {
     for agent in [survivor, &client] {
         wait_until("the name without a leader", || agent.resolve(name).is_some_and(|found| found.len() == 1));
         wait_until("the catalog without a leader", || {
-            let answer = agent.ask("/v1/catalog/service/web");
-            answer.is_some_and(|answer| answer.status == 200 && answer.text().contains("\"web\""))
+            let response = agent.try_get("/v1/catalog/service/web");
+            response.is_some_and(|response| response.status == 200 && response.text().contains("\"web\""))
         });
-        let refused = agent.get("/v1/kv/key");
-        assert_eq!(refused.status, 500, "{}", refused.text());
+        let rejected = agent.get("/v1/kv/key");
+        assert_eq!(rejected.status, 500, "{}", rejected.text());
     }
 }
 
@@ -195,7 +195,7 @@ fn commands_run_on_all_agents_that_allow_it() {
 }
 
 #[test]
-fn one_of_two_holders_runs_at_a_time() {
+fn lock_command_admits_one_holder_at_a_time() {
     let cluster = cluster(3);
     let client = cluster.start_client("c1");
     let start = |agent: &TestAgent| {
@@ -216,8 +216,8 @@ fn one_of_two_holders_runs_at_a_time() {
     let mut first = start(&client);
     held(&mut first);
     let mut second = start(&cluster.servers[0]);
-    let refused = cluster.servers[1].cli(&["lock", "-timeout=100ms", "jobs/one", "true"]);
-    assert_eq!(refused.status.code(), Some(1), "{}", stderr(&refused));
+    let rejected = cluster.servers[1].cli(&["lock", "-timeout=100ms", "jobs/one", "true"]);
+    assert_eq!(rejected.status.code(), Some(1), "{}", stderr(&rejected));
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(first.id() as i32), nix::sys::signal::Signal::SIGTERM)
         .expect("the command can be signalled");
     first.wait().expect("the first ends");

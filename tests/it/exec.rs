@@ -5,7 +5,7 @@ use crate::support::*;
 use std::process::Output;
 
 /// Starts an agent with remote execution enabled.
-fn willing() -> TestAgent {
+fn exec_agent() -> TestAgent {
     dev().arg("-hcl=disable_remote_exec = false").start()
 }
 
@@ -21,8 +21,8 @@ fn sorted(output: &Output) -> Vec<String> {
 }
 
 #[test]
-fn output_and_exit_code_come_back() {
-    let agent = willing();
+fn exec_returns_output_and_exit_code() {
+    let agent = exec_agent();
     // (arguments, stdin, exit code, output lines)
     type Case<'a> = (&'a [&'a str], &'a [u8], i32, &'a [&'a str]);
     let cases: [Case<'_>; 4] = [
@@ -62,8 +62,8 @@ fn output_and_exit_code_come_back() {
 }
 
 #[test]
-fn every_step_is_told_on_demand() {
-    let agent = willing();
+fn verbose_exec_prints_every_step() {
+    let agent = exec_agent();
     let text = stdout(&exec(&agent, &["-verbose", "true"], b""));
     let steps = [
         "Created remote execution session: ",
@@ -78,7 +78,7 @@ fn every_step_is_told_on_demand() {
 }
 
 #[test]
-fn agents_take_no_part_unless_they_are_told_to() {
+fn remote_exec_is_disabled_by_default() {
     let agent = dev().start();
     let output = exec(&agent, &["echo no"], b"");
     assert_eq!(stdout(&output), "0 / 0 node(s) completed / acknowledged\n");
@@ -87,7 +87,7 @@ fn agents_take_no_part_unless_they_are_told_to() {
 }
 
 #[test]
-fn what_cannot_be_asked_is_refused_first() {
+fn invalid_exec_arguments_are_rejected() {
     let cases = [
         (&["exec"][..], "Must specify a command to execute\n\nUsage: tribune exec"),
         (&["exec", "-shell=false", "-"], "Cannot configure -shell=false when reading from stdin\n"),

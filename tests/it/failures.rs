@@ -24,9 +24,9 @@ impl Writer {
                 }
                 let address = format!("{}:8500", addresses[number % addresses.len()]);
                 let target = format!("/v1/kv/steady/{number}");
-                let patience = std::time::Duration::from_secs(5);
-                match request_within(patience, &address, "PUT", &target, &[], format!("{number}").as_bytes()) {
-                    Ok(answer) if answer.status == 200 && answer.body == b"true" => {
+                let timeout = std::time::Duration::from_secs(5);
+                match request_within(timeout, &address, "PUT", &target, &[], format!("{number}").as_bytes()) {
+                    Ok(response) if response.status == 200 && response.body == b"true" => {
                         written.push(number);
                         count.fetch_add(1, Ordering::Relaxed);
                     }
@@ -41,8 +41,8 @@ impl Writer {
     /// Waits until this many more writes were acknowledged.
     #[track_caller]
     fn wait_more(&self, count: usize) {
-        let wanted = self.acknowledged.load(Ordering::Relaxed) + count;
-        wait_until("more acknowledged writes", || self.acknowledged.load(Ordering::Relaxed) >= wanted);
+        let expected = self.acknowledged.load(Ordering::Relaxed) + count;
+        wait_until("more acknowledged writes", || self.acknowledged.load(Ordering::Relaxed) >= expected);
     }
 
     /// Stops writing and asserts that a consistent read through each agent finds every acknowledged
@@ -53,7 +53,7 @@ impl Writer {
         let written = self.thread.join().expect("the writer ends");
         for agent in agents {
             let keys = wait_for("all keys", || {
-                agent.ask("/v1/kv/steady/?keys&consistent").filter(|answer| answer.status == 200)
+                agent.try_get("/v1/kv/steady/?keys&consistent").filter(|response| response.status == 200)
             });
             let keys = keys.json();
             let keys: std::collections::HashSet<&str> =
@@ -67,7 +67,7 @@ impl Writer {
 }
 
 #[test]
-fn writes_go_on_when_the_leader_is_killed() {
+fn writes_continue_when_the_leader_is_killed() {
     let mut cluster = cluster(3);
     let client = cluster.start_client("c1");
     let mut everyone = cluster.addresses();
@@ -87,7 +87,7 @@ fn writes_go_on_when_the_leader_is_killed() {
 }
 
 #[test]
-fn writes_go_on_when_a_follower_is_killed() {
+fn writes_continue_when_a_follower_is_killed() {
     let mut cluster = cluster(3);
     let leader = cluster.leader();
     let victim = (leader + 1) % 3;
@@ -104,7 +104,7 @@ fn writes_go_on_when_a_follower_is_killed() {
 }
 
 #[test]
-fn a_minority_refuses_writes_and_consistent_reads_until_the_majority_is_back() {
+fn minority_rejects_writes_and_consistent_reads_until_quorum_returns() {
     let mut cluster = cluster(3);
     cluster.servers[0].write("kept", "1");
     cluster.wait_replicated("kept", "1");
@@ -115,11 +115,11 @@ fn a_minority_refuses_writes_and_consistent_reads_until_the_majority_is_back() {
     }
     let server = &cluster.servers[survivor];
     wait_until("the survivor knows of no leader", || server.known_leader().is_none());
-    let refused = server.put("/v1/kv/kept", "2");
-    assert_eq!((refused.status, refused.text().trim()), (500, "No cluster leader"));
+    let rejected = server.put("/v1/kv/kept", "2");
+    assert_eq!((rejected.status, rejected.text().trim()), (500, "No cluster leader"));
     for query in ["", "?consistent"] {
-        let refused = server.get(&format!("/v1/kv/kept{query}"));
-        assert_eq!((refused.status, refused.text().trim()), (500, "No cluster leader"), "{query}");
+        let rejected = server.get(&format!("/v1/kv/kept{query}"));
+        assert_eq!((rejected.status, rejected.text().trim()), (500, "No cluster leader"), "{query}");
     }
     let stale = server.get("/v1/kv/kept?raw&stale");
     assert_eq!((stale.status, stale.text().as_str()), (200, "1"));
@@ -133,7 +133,7 @@ fn a_minority_refuses_writes_and_consistent_reads_until_the_majority_is_back() {
 }
 
 #[test]
-fn everything_is_there_after_all_servers_were_killed_and_restarted() {
+fn acknowledged_writes_survive_killing_all_servers() {
     let mut cluster = cluster(3);
     let writer = Writer::start(cluster.addresses());
     writer.wait_more(50);
@@ -149,7 +149,7 @@ fn everything_is_there_after_all_servers_were_killed_and_restarted() {
 }
 
 #[test]
-fn all_servers_with_new_addresses_and_old_data_form_a_leader_again() {
+fn cluster_recovers_when_all_servers_change_address() {
     let mut cluster = cluster(3);
     cluster.servers[0].write("kept", "1");
     cluster.wait_replicated("kept", "1");
@@ -157,7 +157,7 @@ fn all_servers_with_new_addresses_and_old_data_form_a_leader_again() {
     for server in &mut cluster.servers {
         server.kill();
     }
-    let new: Vec<String> = (0..3).map(|_| own_address()).collect();
+    let new: Vec<String> = (0..3).map(|_| unique_address()).collect();
     for (server, address) in cluster.servers.iter_mut().zip(&new) {
         server.move_to(address);
         server.write_config("join.hcl", &format!("retry_join = {}", hcl_list(&new)));
@@ -174,7 +174,7 @@ fn all_servers_with_new_addresses_and_old_data_form_a_leader_again() {
     });
     for server in &cluster.servers {
         wait_until("the new address in the catalog", || {
-            let node = server.ask_json(&format!("/v1/catalog/node/{}", server.name));
+            let node = server.try_get_json(&format!("/v1/catalog/node/{}", server.name));
             node["Node"]["Address"] == server.address.as_str()
         });
     }
@@ -209,7 +209,7 @@ fn the_last_server_of_a_lost_cluster_is_recovered_with_peers_json() {
 }
 
 #[test]
-fn a_server_that_joins_gets_snapshot_and_log_while_writes_go_on() {
+fn joining_server_catches_up_by_snapshot_and_log_during_writes() {
     let snapshots = "raft_snapshot_threshold = 50\nraft_snapshot_interval = \"100ms\"\nraft_trailing_logs = 10";
     let mut cluster = cluster_with(3, |builder| builder.hcl(snapshots));
     for number in 0..200 {
@@ -223,18 +223,18 @@ fn a_server_that_joins_gets_snapshot_and_log_while_writes_go_on() {
     writer.wait_more(20);
     let joined = &cluster.servers[3];
     wait_until("all old keys on the new server", || {
-        let keys = joined.ask_json("/v1/kv/bulk/?keys&stale");
+        let keys = joined.try_get_json("/v1/kv/bulk/?keys&stale");
         keys.as_array().is_some_and(|keys| keys.len() == 200)
     });
     writer.check(&cluster.servers);
 }
 
 /// Makes autopilot remove dead servers quickly.
-const IMPATIENT: &str = "autopilot { dead_server_timeout = \"1s\" }";
+const FAST_CLEANUP: &str = "autopilot { dead_server_timeout = \"1s\" }";
 
 #[test]
 fn autopilot_removes_dead_servers_but_never_too_many() {
-    let mut cluster = cluster_with(5, |builder| builder.hcl(IMPATIENT));
+    let mut cluster = cluster_with(5, |builder| builder.hcl(FAST_CLEANUP));
     let leader = cluster.leader();
     let followers: Vec<usize> = (0..5).filter(|number| *number != leader).collect();
     for number in &followers[..2] {
@@ -278,7 +278,7 @@ fn sessions_and_their_locks_survive_the_loss_of_the_leader() {
     cluster.servers[old].put_ok(&format!("/v1/session/destroy/{lost}"), "");
     for server in &cluster.servers {
         wait_until("the end of the session on every server", || {
-            server.ask_json(&format!("/v1/session/info/{lost}?stale")).as_array().is_some_and(Vec::is_empty)
+            server.try_get_json(&format!("/v1/session/info/{lost}?stale")).as_array().is_some_and(Vec::is_empty)
         });
     }
     cluster.servers[old].kill();
@@ -286,11 +286,11 @@ fn sessions_and_their_locks_survive_the_loss_of_the_leader() {
     assert_ne!(old, new);
     let server = &cluster.servers[new];
     let taken = |key: &str, session: &str| {
-        let answer = wait_for("a response from the new leader", || {
-            let answer = server.try_put(&format!("/v1/kv/{key}?acquire={session}"), "rival").ok()?;
-            (answer.status == 200).then_some(answer)
+        let response = wait_for("a response from the new leader", || {
+            let response = server.try_put(&format!("/v1/kv/{key}?acquire={session}"), "rival").ok()?;
+            (response.status == 200).then_some(response)
         });
-        answer.text().trim() == "true"
+        response.text().trim() == "true"
     };
     assert!(!taken("held", &rival), "the lock is still held");
     assert!(!taken("lost", &rival), "the lock delay continues under the new leader");
@@ -328,8 +328,8 @@ fn a_session_without_checks_outlives_the_server_that_was_replaced() {
 }
 
 #[test]
-fn autopilot_keeps_as_many_voters_as_it_was_told_to() {
-    let mut cluster = cluster_with(5, |builder| builder.hcl(IMPATIENT));
+fn autopilot_respects_min_quorum() {
+    let mut cluster = cluster_with(5, |builder| builder.hcl(FAST_CLEANUP));
     let leader = cluster.leader();
     cluster.servers[leader].cli_ok(&["operator", "autopilot", "set-config", "-min-quorum=4"]);
     let followers: Vec<usize> = (0..5).filter(|number| *number != leader).collect();

@@ -22,7 +22,7 @@ const CLIENTS: usize = 6;
 /// Keys in use at the same time.
 const KEYS: usize = 4;
 /// Timeout for one operation, after which its outcome is unknown.
-const PATIENCE_OF_CLIENTS: Duration = Duration::from_secs(3);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// State shared by all clients.
 struct Shared {
@@ -32,7 +32,7 @@ struct Shared {
     /// Makes every written value unique.
     next_value: AtomicU64,
     keys: Mutex<Keys>,
-    answered: AtomicU64,
+    completed: AtomicU64,
 }
 
 /// Keys in use, and how many operations each has had; a full key is replaced by a fresh one.
@@ -43,14 +43,14 @@ struct Keys {
 
 impl Keys {
     fn choose(&mut self, random: &mut StdRng) -> u32 {
-        let place = random.random_range(0..self.used.len());
+        let slot = random.random_range(0..self.used.len());
         // Reserve capacity for the final reads.
-        if self.used[place].1 + 8 >= MAX_PER_KEY {
-            self.used[place] = (self.next, 0);
+        if self.used[slot].1 + 8 >= MAX_PER_KEY {
+            self.used[slot] = (self.next, 0);
             self.next += 1;
         }
-        self.used[place].1 += 1;
-        self.used[place].0
+        self.used[slot].1 += 1;
+        self.used[slot].0
     }
 }
 
@@ -74,35 +74,35 @@ impl Shared {
         };
         let target = format!("/v1/kv/f/{key}{query}");
         let called = self.now();
-        let answer = request_within(PATIENCE_OF_CLIENTS, &address, method, &target, &[], body.as_bytes());
-        let answered = Some(self.now());
-        if answer.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused) {
+        let response = request_within(CLIENT_TIMEOUT, &address, method, &target, &[], body.as_bytes());
+        let returned = Some(self.now());
+        if response.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused) {
             return None;
         }
-        let answer = answer.ok().filter(|answer| matches!(answer.status, 200 | 404));
-        let event = |operation, answered| Event { key, operation, called, answered };
-        let done = answer.as_ref().map(|answer| answer.body == b"true");
-        match (request, answer) {
+        let response = response.ok().filter(|response| matches!(response.status, 200 | 404));
+        let event = |operation, returned| Event { key, operation, called, responded: returned };
+        let done = response.as_ref().map(|response| response.body == b"true");
+        match (request, response) {
             (Request::Read { .. }, None) => None,
-            (Request::Read { .. }, Some(answer)) if answer.status == 404 => {
-                Some((event(Operation::Read(None), answered), None))
+            (Request::Read { .. }, Some(response)) if response.status == 404 => {
+                Some((event(Operation::Read(None), returned), None))
             }
-            (Request::Read { .. }, Some(answer)) => {
-                let row = &answer.json()[0];
+            (Request::Read { .. }, Some(response)) => {
+                let row = &response.json()[0];
                 let bytes = base64::Engine::decode(
                     &base64::engine::general_purpose::STANDARD,
                     row["Value"].as_str().expect("written values are never empty"),
                 );
                 let value = String::from_utf8(bytes.expect("base64")).expect("digits").parse().expect("a number");
-                Some((event(Operation::Read(Some(value)), answered), row["ModifyIndex"].as_u64()))
+                Some((event(Operation::Read(Some(value)), returned), row["ModifyIndex"].as_u64()))
             }
             (Request::Write(value), _) => {
-                let answered = answered.filter(|_| done == Some(true));
-                Some((event(Operation::Write(value), answered), None))
+                let returned = returned.filter(|_| done == Some(true));
+                Some((event(Operation::Write(value), returned), None))
             }
             (Request::Swap { expected, new, .. }, _) => {
                 let operation = Operation::Swap { expected, new, done: done == Some(true) };
-                Some((event(operation, answered.filter(|_| done.is_some())), None))
+                Some((event(operation, returned.filter(|_| done.is_some())), None))
             }
         }
     }
@@ -129,7 +129,7 @@ fn client(shared: &Shared, seed: u64) -> Vec<Event> {
         let fresh = shared.next_value.fetch_add(1, Ordering::Relaxed);
         let request = match random.random_range(0..100) {
             // In Consul, a default-mode read may be stale for up to the leader lease.
-            0..35 => Request::Read { consistent: testing_reference() },
+            0..35 => Request::Read { consistent: testing_consul() },
             35..45 => Request::Read { consistent: true },
             45..70 => Request::Write(Some(fresh)),
             70..75 => Request::Write(None),
@@ -143,8 +143,8 @@ fn client(shared: &Shared, seed: u64) -> Vec<Event> {
                 if let Operation::Read(value) = event.operation {
                     seen.insert(key, (value, index.unwrap_or(0)));
                 }
-                if event.answered.is_some() {
-                    shared.answered.fetch_add(1, Ordering::Relaxed);
+                if event.responded.is_some() {
+                    shared.completed.fetch_add(1, Ordering::Relaxed);
                 } else {
                     server = random.random_range(0..shared.addresses.len());
                 }
@@ -232,7 +232,7 @@ fn run(mut cluster: Cluster, network: Option<&Network>) {
         stop: AtomicBool::new(false),
         next_value: AtomicU64::new(1),
         keys: Mutex::new(keys),
-        answered: AtomicU64::new(0),
+        completed: AtomicU64::new(0),
     });
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| {
@@ -246,8 +246,8 @@ fn run(mut cluster: Cluster, network: Option<&Network>) {
         server.wait_ready();
     }
     cluster.wait_voters(cluster.servers.len());
-    let before = shared.answered.load(Ordering::Relaxed);
-    wait_until("clients are served again", || shared.answered.load(Ordering::Relaxed) > before + 50);
+    let before = shared.completed.load(Ordering::Relaxed);
+    wait_until("clients are served again", || shared.completed.load(Ordering::Relaxed) > before + 50);
     shared.stop.store(true, Ordering::Relaxed);
     let mut history: Vec<Event> =
         clients.into_iter().flat_map(|client| client.join().expect("the client ends")).collect();
@@ -257,7 +257,7 @@ fn run(mut cluster: Cluster, network: Option<&Network>) {
         let last = wait_for("a last read", || shared.send(server, key, Request::Read { consistent: true }));
         history.push(last.0);
     }
-    let unknown = history.iter().filter(|event| event.answered.is_none()).count();
+    let unknown = history.iter().filter(|event| event.responded.is_none()).count();
     println!("{} operations on {keys} keys, {unknown} with unknown outcome", history.len());
     assert!(history.len() - unknown > 200, "too few operations completed to prove anything, seed {seed}");
     if let Err(violation) = linearizability::check(&history) {

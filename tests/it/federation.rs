@@ -4,7 +4,7 @@
 use crate::support::cluster::*;
 use crate::support::mesh::*;
 use crate::support::page::blocks;
-use crate::support::tls::{Authority, Life};
+use crate::support::tls::{TestCa, Validity};
 use crate::support::*;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 const PAGE: &str = include_str!("../../docs/mesh-federation.md");
 
 /// The page's configuration for all servers, in the syntax of Consul before 1.12.
-const OLD: &str = r#"
+const LEGACY_CONFIG: &str = r#"
 primary_datacenter = "east"
 connect {
   enabled = true
@@ -33,61 +33,65 @@ fn of_page(title: &str) -> &'static str {
 }
 
 /// Returns a builder for a server. `gateway` is the address of a gateway in the primary datacenter.
-fn prepared(
+fn server_builder(
     binary: &str,
-    authority: &Authority,
+    ca: &TestCa,
     (datacenter, number): (&str, usize),
     gateway: Option<&str>,
 ) -> AgentBuilder {
     let node = format!("{datacenter}-s{number}");
     let common = format!("server.{datacenter}.consul");
-    let files = authority.make(&node, &[&common, &format!("{node}.{common}")], Life::Valid);
-    let text = if binary == BINARY { of_page("all servers") } else { OLD };
-    let text = text.replace("/etc/tribune/ca.pem", &authority.file());
+    let files = ca.issue(&node, &[&common, &format!("{node}.{common}")], Validity::Valid);
+    let text = if binary == BINARY { of_page("all servers") } else { LEGACY_CONFIG };
+    let text = text.replace("/etc/tribune/ca.pem", &ca.file());
     let text = text.replace("/etc/tribune/server.pem", &files.cert).replace("/etc/tribune/server-key.pem", &files.key);
-    let place = format!("datacenter = {datacenter:?}\nports {{ grpc = 8502 }}");
-    let server = member_of(binary, &node).hcl(&text).hcl(&place);
+    let location = format!("datacenter = {datacenter:?}\nports {{ grpc = 8502 }}");
+    let server = member_of(binary, &node).hcl(&text).hcl(&location);
     match gateway {
-        Some(place) => server.hcl(&of_page("servers of the other datacenters").replace("198.51.100.1:8443", place)),
+        Some(gateway_address) => {
+            server.hcl(&of_page("servers of the other datacenters").replace("198.51.100.1:8443", gateway_address))
+        }
         None => server,
     }
 }
 
 /// Starts the only server of a datacenter, with an advertised WAN address on which nothing listens.
-fn server_in(binary: &str, authority: &Authority, datacenter: &str, gateway: Option<&str>) -> TestAgent {
-    let server = prepared(binary, authority, (datacenter, 1), gateway).server_of(1);
-    server.hcl(&format!("advertise_addr_wan = {:?}", own_address())).start()
+fn server_in(binary: &str, ca: &TestCa, datacenter: &str, gateway: Option<&str>) -> TestAgent {
+    let server = server_builder(binary, ca, (datacenter, 1), gateway).server_of(1);
+    server.hcl(&format!("advertise_addr_wan = {:?}", unique_address())).start()
 }
 
 /// Starts the mesh gateway of a datacenter.
 fn gateway(agent: &TestAgent) -> (ProxyProcess, String) {
-    let place = format!("{}:8443", agent.address);
-    let args = ["-gateway=mesh", "-register", "-expose-servers", "-address", &place];
-    (connect_proxy(agent, &args), place)
+    let gateway_address = format!("{}:8443", agent.address);
+    let args = ["-gateway=mesh", "-register", "-expose-servers", "-address", &gateway_address];
+    (connect_proxy(agent, &args), gateway_address)
 }
 
-fn is_answered(agent: &TestAgent, datacenter: &str) -> bool {
-    agent.ask(&format!("/v1/catalog/nodes?dc={datacenter}")).is_some_and(|answer| answer.status == 200)
+fn can_reach(agent: &TestAgent, datacenter: &str) -> bool {
+    agent.try_get(&format!("/v1/catalog/nodes?dc={datacenter}")).is_some_and(|response| response.status == 200)
 }
 
 /// Returns the datacenters whose gateways are in the federation state.
-fn told(agent: &TestAgent) -> BTreeSet<String> {
-    let gateways = agent.ask_json("/v1/internal/federation-states/mesh-gateways");
+fn datacenters_with_gateways(agent: &TestAgent) -> BTreeSet<String> {
+    let gateways = agent.try_get_json("/v1/internal/federation-states/mesh-gateways");
     gateways.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
 }
 
 /// Federates two datacenters, each running one of `binaries`. The first is the primary.
-fn federate(authority: &Authority, binaries: [&str; 2]) -> ([TestAgent; 2], [ProxyProcess; 2]) {
-    let east = server_in(binaries[0], authority, "east", None);
-    let (east_gateway, place) = gateway(&east);
-    wait_until("the primary knows its gateway", || told(&east) == BTreeSet::from(["east".to_owned()]));
-    let west = server_in(binaries[1], authority, "west", Some(&place));
-    wait_until("the primary responds", || is_answered(&west, "east"));
+fn federate(ca: &TestCa, binaries: [&str; 2]) -> ([TestAgent; 2], [ProxyProcess; 2]) {
+    let east = server_in(binaries[0], ca, "east", None);
+    let (east_gateway, gateway_address) = gateway(&east);
+    wait_until("the primary knows its gateway", || {
+        datacenters_with_gateways(&east) == BTreeSet::from(["east".to_owned()])
+    });
+    let west = server_in(binaries[1], ca, "west", Some(&gateway_address));
+    wait_until("the primary responds", || can_reach(&west, "east"));
     let (west_gateway, _) = gateway(&west);
-    wait_until("the primary reaches the new datacenter", || is_answered(&east, "west"));
+    wait_until("the primary reaches the new datacenter", || can_reach(&east, "west"));
     let both = BTreeSet::from(["east".to_owned(), "west".to_owned()]);
     for agent in [&east, &west] {
-        wait_until("both gateways in the federation state", || told(agent) == both);
+        wait_until("both gateways in the federation state", || datacenters_with_gateways(agent) == both);
         wait_until("both servers alive in the WAN pool", || {
             let members = agent.wan_members();
             members.len() == 2 && members.values().all(|status| *status == "alive")
@@ -98,17 +102,17 @@ fn federate(authority: &Authority, binaries: [&str; 2]) -> ([TestAgent; 2], [Pro
 
 /// Asserts that writes, config entries and snapshots cross datacenters. Retries, because a server
 /// that had no gateway yet may be marked as failed until it rejoins.
-fn everything_crosses(east: &TestAgent, west: &TestAgent) {
+fn assert_federated(east: &TestAgent, west: &TestAgent) {
     for (agent, target, text) in [(east, "west", "from east"), (west, "east", "from west")] {
         let target = format!("/v1/kv/key?dc={target}");
         wait_until("a write to the other datacenter", || agent.put(&target, text).status == 200);
     }
     assert_eq!((east.read("key"), west.read("key")), (Some("from west".into()), Some("from east".into())));
     east.put_ok("/v1/config", json!({ "Kind": "service-defaults", "Name": "web", "Protocol": "http" }).to_string());
-    wait_until("the entry to replicate", || west.ask_json("/v1/config/service-defaults/web")["Protocol"] == "http");
-    let folder = tempfile::tempdir().expect("a directory");
+    wait_until("the entry to replicate", || west.try_get_json("/v1/config/service-defaults/web")["Protocol"] == "http");
+    let dir = tempfile::tempdir().expect("a directory");
     for (agent, other) in [(east, "west"), (west, "east")] {
-        let archive = folder.path().join(other).display().to_string();
+        let archive = dir.path().join(other).display().to_string();
         let datacenter = format!("-datacenter={other}");
         let save = ["snapshot", "save", &datacenter, &archive];
         let inspect = || stdout(&run_cli(BINARY, &["snapshot", "inspect", &archive], &[], b""));
@@ -120,36 +124,36 @@ fn everything_crosses(east: &TestAgent, west: &TestAgent) {
 }
 
 #[test]
-fn servers_reach_each_other_through_gateways_alone() {
-    let authority = Authority::new("servers");
-    let ([east, west], [mut east_gateway, _west_gateway]) = federate(&authority, [BINARY; 2]);
-    everything_crosses(&east, &west);
-    let refused = west.put("/v1/agent/join/127.0.0.1?wan=1", "");
+fn servers_federate_through_mesh_gateways_only() {
+    let ca = TestCa::new("servers");
+    let ([east, west], [mut east_gateway, _west_gateway]) = federate(&ca, [BINARY; 2]);
+    assert_federated(&east, &west);
+    let rejected = west.put("/v1/agent/join/127.0.0.1?wan=1", "");
     let text = "WAN join is disabled when wan federation via mesh gateways is enabled";
-    assert_eq!((refused.status, refused.text().trim()), (500, text));
+    assert_eq!((rejected.status, rejected.text().trim()), (500, text));
 
     east_gateway.terminate();
     assert_eq!(east_gateway.wait_exit(), Some(0));
-    wait_until("no connectivity without the gateway", || !is_answered(&west, "east") && !is_answered(&east, "west"));
+    wait_until("no connectivity without the gateway", || !can_reach(&west, "east") && !can_reach(&east, "west"));
     let (_again, _) = gateway(&east);
     for (agent, other) in [(&east, "west"), (&west, "east")] {
-        wait_until("connectivity to return", || is_answered(agent, other));
+        wait_until("connectivity to return", || can_reach(agent, other));
     }
 }
 
 #[test]
-fn datacenters_with_several_servers_go_on_without_their_leaders() {
+fn gateway_federation_survives_the_loss_of_each_leader() {
     const EACH: usize = 3;
-    let authority = Authority::new("servers");
+    let ca = TestCa::new("servers");
     let several = |datacenter: &str, gateway: Option<&str>| {
-        let server = |number| prepared(BINARY, &authority, (datacenter, number), gateway);
+        let server = |number| server_builder(BINARY, &ca, (datacenter, number), gateway);
         start_together((1..=EACH).map(server).collect(), |builder| builder.server_of(EACH))
     };
     let east = several("east", None);
-    let (_east_gateway, place) = gateway(&east.servers[east.follower()]);
-    let west = several("west", Some(&place));
+    let (_east_gateway, gateway_address) = gateway(&east.servers[east.follower()]);
+    let west = several("west", Some(&gateway_address));
     for server in &west.servers {
-        wait_until("the primary responds", || is_answered(server, "east"));
+        wait_until("the primary responds", || can_reach(server, "east"));
     }
     let (_west_gateway, _) = gateway(&west.servers[west.follower()]);
     let mut both = [east, west];
@@ -157,7 +161,7 @@ fn datacenters_with_several_servers_go_on_without_their_leaders() {
     let whole = |both: &[Cluster; 2]| {
         for (cluster, other) in both.iter().zip(others) {
             for server in &cluster.servers {
-                wait_until("the other datacenter responds", || is_answered(server, other));
+                wait_until("the other datacenter responds", || can_reach(server, other));
                 wait_until("all servers alive in the WAN pool", || {
                     let members = server.wan_members();
                     members.len() == 2 * EACH && members.values().all(|status| *status == "alive")
@@ -174,11 +178,11 @@ fn datacenters_with_several_servers_go_on_without_their_leaders() {
                 .servers
                 .iter()
                 .enumerate()
-                .filter(|(number, _)| cluster.servers[*number].ask("/v1/agent/self").is_some());
+                .filter(|(number, _)| cluster.servers[*number].try_get("/v1/agent/self").is_some());
             for (number, server) in running {
                 let key = format!("/v1/kv/{at}-{number}?dc={other}");
                 wait_until("a write to the other datacenter", || {
-                    server.try_put(&key, "x").is_ok_and(|answer| answer.status == 200)
+                    server.try_put(&key, "x").is_ok_and(|response| response.status == 200)
                 });
             }
         }
@@ -188,32 +192,32 @@ fn datacenters_with_several_servers_go_on_without_their_leaders() {
 }
 
 #[test]
-fn envoys_let_servers_through_too() {
+fn servers_federate_through_an_envoy_gateway() {
     if !has_envoy() {
         return;
     }
-    let authority = Authority::new("servers");
-    let east = server_in(BINARY, &authority, "east", None);
-    let place = format!("{}:8443", east.address);
-    let args = ["-gateway=mesh", "-register", "-expose-servers", "-address", &place];
+    let ca = TestCa::new("servers");
+    let east = server_in(BINARY, &ca, "east", None);
+    let gateway_address = format!("{}:8443", east.address);
+    let args = ["-gateway=mesh", "-register", "-expose-servers", "-address", &gateway_address];
     let _envoy = connect_envoy(&east, &args);
-    let west = server_in(BINARY, &authority, "west", Some(&place));
-    wait_until("the primary responds", || is_answered(&west, "east"));
+    let west = server_in(BINARY, &ca, "west", Some(&gateway_address));
+    wait_until("the primary responds", || can_reach(&west, "east"));
     let (_west_gateway, _) = gateway(&west);
-    wait_until("the primary reaches the new datacenter", || is_answered(&east, "west"));
-    everything_crosses(&east, &west);
+    wait_until("the primary reaches the new datacenter", || can_reach(&east, "west"));
+    assert_federated(&east, &west);
 }
 
 #[test]
-fn a_datacenter_of_consul_is_reached_through_gateways_too() {
-    let Some(reference) = reference_binary() else {
+fn gateway_federation_interoperates_with_consul() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
-    let authority = Authority::new("servers");
-    for binaries in [[BINARY, &reference], [&reference, BINARY]] {
-        let ([east, west], _gateways) = federate(&authority, binaries);
-        everything_crosses(&east, &west);
+    let ca = TestCa::new("servers");
+    for binaries in [[BINARY, &consul], [&consul, BINARY]] {
+        let ([east, west], _gateways) = federate(&ca, binaries);
+        assert_federated(&east, &west);
     }
 }
 
@@ -224,16 +228,16 @@ fn health(agent: &TestAgent) -> String {
 
 /// Waits until `health` reports a fault with this remedy.
 #[track_caller]
-fn blames(agent: &TestAgent, fault: &str, remedy: &str) {
+fn wait_for_fault(agent: &TestAgent, fault: &str, remedy: &str) {
     wait_until(&format!("{fault:?} and {remedy:?}"), || {
-        let told = health(agent);
-        let mut lines = told.lines().skip_while(|line| !(line.starts_with("fault ") && line.contains(fault)));
+        let reported = health(agent);
+        let mut lines = reported.lines().skip_while(|line| !(line.starts_with("fault ") && line.contains(fault)));
         lines.next().is_some() && lines.next().is_some_and(|line| line.contains(remedy))
     });
 }
 
 #[track_caller]
-fn blames_nobody(agent: &TestAgent) {
+fn wait_for_no_fault(agent: &TestAgent) {
     wait_until("no fault", || health(agent).ends_with("Nothing is broken.\n"));
 }
 
@@ -247,38 +251,38 @@ fn register_gateway(agent: &TestAgent, text: &str) {
 }
 
 #[test]
-fn health_says_what_keeps_datacenters_behind_gateways_apart() {
-    let authority = Authority::new("servers");
+fn health_diagnoses_broken_gateway_federation() {
+    let ca = TestCa::new("servers");
     let start = |datacenter: &str, gateway: Option<&str>| {
-        let server = prepared(BINARY, &authority, (datacenter, 1), gateway).server_of(1);
+        let server = server_builder(BINARY, &ca, (datacenter, 1), gateway).server_of(1);
         server.hcl("connect { run_sidecars = true }").start()
     };
     let whole = of_page("gateway.hcl");
-    let deaf = whole.replace("consul-wan-federation", "something-else");
+    let not_exposing = whole.replace("consul-wan-federation", "something-else");
     let east = start("east", None);
-    blames(&east, "there is no mesh gateway", "-expose-servers");
-    register_gateway(&east, &deaf);
-    blames(&east, "the mesh gateway mesh-gateway on east-s1 does not expose the servers", "-expose-servers");
+    wait_for_fault(&east, "there is no mesh gateway", "-expose-servers");
+    register_gateway(&east, &not_exposing);
+    wait_for_fault(&east, "the mesh gateway mesh-gateway on east-s1 does not expose the servers", "-expose-servers");
     let west = start("west", Some(&format!("{}:8443", east.address)));
-    blames(&west, "the primary datacenter east is unknown here: dial server.east.consul", "-expose-servers");
+    wait_for_fault(&west, "the primary datacenter east is unknown here: dial server.east.consul", "-expose-servers");
     register_gateway(&east, whole);
-    blames(&east, "1 of 1 servers of the datacenter west are unreachable: west-s1", "-expose-servers");
+    wait_for_fault(&east, "1 of 1 servers of the datacenter west are unreachable: west-s1", "-expose-servers");
     register_gateway(&west, whole);
-    blames_nobody(&east);
-    blames_nobody(&west);
+    wait_for_no_fault(&east);
+    wait_for_no_fault(&west);
 }
 
 #[test]
-fn health_says_which_names_of_datacenters_are_wrong() {
-    let authority = Authority::new("servers");
+fn health_diagnoses_wrong_datacenter_names() {
+    let ca = TestCa::new("servers");
     let start = |datacenter: &str, more: &str| {
         let node = format!("{datacenter}-s1");
         // Both certificates are for `dc1`.
-        let files = authority.make(&node, &["server.dc1.consul", &format!("{node}.server.dc1.consul")], Life::Valid);
+        let files = ca.issue(&node, &["server.dc1.consul", &format!("{node}.server.dc1.consul")], Validity::Valid);
         let tls = format!(
             "tls {{ internal_rpc {{ ca_file = {:?} cert_file = {:?} key_file = {:?}
              verify_incoming = true verify_outgoing = true verify_server_hostname = true }} }}",
-            authority.file(),
+            ca.file(),
             files.cert,
             files.key
         );
@@ -286,17 +290,17 @@ fn health_says_which_names_of_datacenters_are_wrong() {
     };
     let one = start("dc1", "");
     let other = start("dc2", &format!("primary_datacenter = \"dc3\"\nretry_join_wan = [{:?}]", one.address));
-    blames(&one, "not server.dc2.consul", "-dc=dc2");
-    blames(&other, "other datacenters reject the servers of dc2: x509: ", "correct datacenter");
-    blames(&other, "the primary datacenter dc3 is unknown here", "primary_datacenter");
+    wait_for_fault(&one, "not server.dc2.consul", "-dc=dc2");
+    wait_for_fault(&other, "other datacenters reject the servers of dc2: x509: ", "correct datacenter");
+    wait_for_fault(&other, "the primary datacenter dc3 is unknown here", "primary_datacenter");
     let upstream = json!({ "DestinationName": "db", "Datacenter": "dc9", "LocalBindPort": 5432 });
     let sidecar = json!({ "SidecarService": { "Proxy": { "Upstreams": [upstream] } } });
     service(&one, "web", 1).with("Connect", sidecar).register(&one);
-    blames(&one, "web-sidecar-proxy on dc1-s1 uses db in the datacenter dc9", "correct the datacenter");
+    wait_for_fault(&one, "web-sidecar-proxy on dc1-s1 uses db in the datacenter dc9", "correct the datacenter");
 }
 
 #[test]
-fn health_says_which_upstreams_lead_nowhere() {
+fn health_diagnoses_unreachable_upstreams() {
     let agent = dev().start();
     let upstreams = json!([
         { "DestinationName": "db", "LocalBindPort": 5432 },
@@ -309,10 +313,22 @@ fn health_says_which_upstreams_lead_nowhere() {
         .with("Connect", json!({ "SidecarService": { "Proxy": { "Upstreams": upstreams } } }))
         .register(&agent);
     let web = format!("web-sidecar-proxy on {} uses", agent.name);
-    blames(&agent, &format!("{web} db, which is not registered"), "register db with connect { sidecar_service {} }");
-    blames(&agent, &format!("{web} mail, which has no proxy"), "register mail with connect { sidecar_service {} }");
-    blames(&agent, &format!("{web} db of the peer west, which is unknown here"), "peering establish -name=west");
-    blames(&agent, &format!("{web} the prepared query near, which does not exist"), "PUT /v1/query");
+    wait_for_fault(
+        &agent,
+        &format!("{web} db, which is not registered"),
+        "register db with connect { sidecar_service {} }",
+    );
+    wait_for_fault(
+        &agent,
+        &format!("{web} mail, which has no proxy"),
+        "register mail with connect { sidecar_service {} }",
+    );
+    wait_for_fault(
+        &agent,
+        &format!("{web} db of the peer west, which is unknown here"),
+        "peering establish -name=west",
+    );
+    wait_for_fault(&agent, &format!("{web} the prepared query near, which does not exist"), "PUT /v1/query");
     let of_web = stdout(&agent.cli(&["health", "web"]));
     assert!(of_web.contains(&format!("{web} mail")), "{of_web}");
     let of_db = stdout(&agent.cli(&["health", "db"]));
@@ -323,7 +339,7 @@ fn health_says_which_upstreams_lead_nowhere() {
     let query = json!({ "Name": "near", "Service": { "Service": "db" } });
     assert_eq!(agent.send("POST", "/v1/query", query.to_string()).status, 200);
     wait_until("the fixed upstreams to leave the report", || {
-        let told = health(&agent);
-        !["db, ", "mail, ", "near"].iter().any(|gone| told.contains(gone)) && told.contains("the peer west")
+        let reported = health(&agent);
+        !["db, ", "mail, ", "near"].iter().any(|gone| reported.contains(gone)) && reported.contains("the peer west")
     });
 }

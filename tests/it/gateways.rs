@@ -3,7 +3,7 @@
 use crate::support::cluster::*;
 use crate::support::mesh::*;
 use crate::support::page::blocks;
-use crate::support::tls::{Authority, Files, Life, Tls};
+use crate::support::tls::{CertFiles, TestCa, Tls, Validity};
 use crate::support::*;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -22,16 +22,16 @@ fn write(agent: &TestAgent, entry: Value) {
 
 /// Sends a GET with this `Host` header. Returns the status and body, or `None` if there is no
 /// response.
-fn ask(address: &str, host: &str) -> Option<(u16, String)> {
+fn get_host(address: &str, host: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).ok()?;
     write!(stream, "GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").ok()?;
-    let answer = read_response(&mut BufReader::new(stream), false).ok()?;
-    Some((answer.status, answer.text()))
+    let response = read_response(&mut BufReader::new(stream), false).ok()?;
+    Some((response.status, response.text()))
 }
 
 /// Connects with TLS, verifies `host` against `root`, and returns the first two bytes received.
-fn secret_greeting(address: &str, host: &str, root: &str) -> Option<[u8; 2]> {
+fn tls_greeting(address: &str, host: &str, root: &str) -> Option<[u8; 2]> {
     let trusted = tribune::tls::pem::certificates(root.as_bytes()).expect("a root");
     let config = Clients::trusting(&trusted).get(false, Alpn::Nothing).expect("a client");
     let mut greeting = [0; 2];
@@ -40,7 +40,7 @@ fn secret_greeting(address: &str, host: &str, root: &str) -> Option<[u8; 2]> {
 }
 
 #[test]
-fn callers_from_outside_reach_what_an_ingress_gateway_exposes_and_nothing_else() {
+fn ingress_gateway_exposes_only_its_configured_services() {
     let agent = dev().hcl(RUN).start();
     write(&agent, json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } }));
     for name in ["web", "api", "secret"] {
@@ -49,29 +49,31 @@ fn callers_from_outside_reach_what_an_ingress_gateway_exposes_and_nothing_else()
     let entry = json!({ "Kind": "ingress-gateway", "Name": "entrance", "Listeners": [
         { "Port": 8080, "Protocol": "http", "Services": [{ "Name": "web", "Hosts": ["www.example"] }, { "Name": "api" }] } ] });
     write(&agent, entry);
-    let place = format!("{}:8443", agent.address);
+    let gateway_address = format!("{}:8443", agent.address);
     let mut gateway =
-        connect_proxy(&agent, &["-gateway=ingress", "-register", "-service", "entrance", "-address", &place]);
+        connect_proxy(&agent, &["-gateway=ingress", "-register", "-service", "entrance", "-address", &gateway_address]);
     let port = format!("{}:8080", agent.address);
-    wait_until("web", || ask(&port, "www.example") == Some((200, "web".into())));
-    wait_until("api", || ask(&port, "api.ingress.consul:8080") == Some((200, "api".into())));
+    wait_until("web", || get_host(&port, "www.example") == Some((200, "web".into())));
+    wait_until("api", || get_host(&port, "api.ingress.consul:8080") == Some((200, "api".into())));
     for host in ["secret", "secret.ingress.consul", "web.ingress.consul", "127.0.0.1"] {
-        assert_eq!(ask(&port, host).expect("a response").0, 404, "{host}");
+        assert_eq!(get_host(&port, host).expect("a response").0, 404, "{host}");
     }
     wait_until("the gateway in the catalog", || {
         agent.get("/v1/health/ingress/web?passing").json().as_array().is_some_and(|rows| rows.len() == 1)
     });
-    decide(&agent, "entrance", "web", "deny");
-    wait_until("intentions to apply to the gateway", || ask(&port, "www.example").is_some_and(|(status, _)| status != 200));
+    set_intention(&agent, "entrance", "web", "deny");
+    wait_until("intentions to apply to the gateway", || {
+        get_host(&port, "www.example").is_some_and(|(status, _)| status != 200)
+    });
     gateway.terminate();
     assert_eq!(gateway.wait_exit(), Some(0));
     assert_eq!(agent.get("/v1/agent/service/entrance").status, 404);
 }
 
 #[test]
-fn an_agent_runs_its_gateways_and_their_certificate_is_for_hosts() {
+fn agent_runs_an_ingress_gateway_with_tls_for_its_hosts() {
     let agent = dev().hcl(RUN).start();
-    service(&agent, "db", parrot("db")).register(&agent);
+    service(&agent, "db", echo_server("db")).register(&agent);
     write(
         &agent,
         json!({ "Kind": "ingress-gateway", "Name": "entrance", "TLS": { "Enabled": true },
@@ -82,7 +84,7 @@ fn an_agent_runs_its_gateways_and_their_certificate_is_for_hosts() {
     let roots = agent.get("/v1/agent/connect/ca/roots").json();
     let root = roots["Roots"][0]["RootCert"].as_str().expect("a root").to_owned();
     let address = format!("{}:5432", agent.address);
-    let greets = |host: &str| secret_greeting(&address, host, &root) == Some(*b"db");
+    let greets = |host: &str| tls_greeting(&address, host, &root) == Some(*b"db");
     wait_until("db with TLS", || greets("db.ingress.consul"));
     assert!(greets("db.ingress.dc1.consul") && !greets("db.example"));
     agent.put_ok("/v1/agent/service/deregister/entrance", "");
@@ -90,7 +92,7 @@ fn an_agent_runs_its_gateways_and_their_certificate_is_for_hosts() {
 }
 
 /// Starts a TLS server that sends `name`, and returns its port on 127.0.0.1.
-fn secret_parrot(files: &Files, name: &'static str) -> u16 {
+fn tls_greeter(files: &CertFiles, name: &'static str) -> u16 {
     let (config, listener) = (files.server(), TcpListener::bind("127.0.0.1:0").expect("a port"));
     let port = listener.local_addr().expect("an address").port();
     std::thread::spawn(move || {
@@ -111,41 +113,41 @@ fn allow_temporary_files() -> String {
 }
 
 #[test]
-fn services_outside_join_the_mesh_through_a_terminating_gateway() {
+fn terminating_gateway_connects_external_services() {
     let agent = dev().hcl(RUN).hcl(&allow_temporary_files()).start();
-    let authority = Authority::new("outside");
-    let safe = secret_parrot(&authority.make("safe", &["safe.example"], Life::Valid), "safe");
-    for (name, port) in [("bank", parrot("bank")), ("safe", safe)] {
+    let ca = TestCa::new("outside");
+    let safe = tls_greeter(&ca.issue("safe", &["safe.example"], Validity::Valid), "safe");
+    for (name, port) in [("bank", echo_server("bank")), ("safe", safe)] {
         let outside = json!({ "Name": name, "Address": "127.0.0.1", "Port": port });
         agent.put_ok("/v1/agent/service/register", outside.to_string());
     }
     let own = agent.address.clone();
-    service(&agent, "web", 1).uses(&agent, "bank", 5432).uses(&agent, "safe", 5433).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "bank", 5432).upstream(&agent, "safe", 5433).register(&agent);
     write(
         &agent,
         json!({ "Kind": "terminating-gateway", "Name": "exit", "Services": [
-        { "Name": "bank" }, { "Name": "safe", "CAFile": authority.file(), "SNI": "safe.example" } ] }),
+        { "Name": "bank" }, { "Name": "safe", "CAFile": ca.file(), "SNI": "safe.example" } ] }),
     );
     let gateway = json!({ "Kind": "terminating-gateway", "Name": "exit", "Address": own, "Port": 8443 });
     agent.put_ok("/v1/agent/service/register", gateway.to_string());
-    reaches(&format!("{own}:5433"), "safe");
+    wait_reachable(&format!("{own}:5433"), "safe");
     let bank = format!("{own}:5432");
     let mut times = Vec::new();
     for _ in 0..4 {
-        let stream = reaches(&bank, "bank");
-        decide(&agent, "web", "bank", "deny");
-        times.push(ends(stream));
+        let stream = wait_reachable(&bank, "bank");
+        set_intention(&agent, "web", "bank", "deny");
+        times.push(wait_closed(stream));
         assert!(greeting(&bank).is_none(), "new connections are denied too");
-        decide(&agent, "web", "bank", "allow");
+        set_intention(&agent, "web", "bank", "allow");
     }
     println!("intention propagation times: {times:?}");
     // Use the minimum, to exclude scheduling noise on a busy machine.
     assert!(times.iter().min() < Some(&Duration::from_millis(100)), "{times:?}");
-    reaches(&format!("{own}:5433"), "safe");
+    wait_reachable(&format!("{own}:5433"), "safe");
 }
 
 #[test]
-fn the_log_names_files_of_certificates_that_are_missing() {
+fn missing_gateway_certificate_files_are_logged() {
     let agent = dev().hcl(RUN).hcl(&allow_temporary_files()).start();
     let missing = agent.dir.join("missing.pem").display().to_string();
     agent
@@ -171,7 +173,7 @@ fn datacenters_reach_each_other_through_mesh_gateways() {
     };
     let near = start("dc1", String::new());
     let far = start("dc2", format!("retry_join_wan = [{:?}]", near.address));
-    service(&far, "db", parrot("db")).register(&far);
+    service(&far, "db", echo_server("db")).register(&far);
     let upstream = json!({ "DestinationName": "db", "Datacenter": "dc2", "LocalBindAddress": near.address, "LocalBindPort": 5432 });
     let sidecar = json!({ "SidecarService": { "Proxy": { "Upstreams": [upstream] } } });
     service(&near, "web", 1).with("Connect", sidecar).register(&near);
@@ -186,18 +188,18 @@ fn datacenters_reach_each_other_through_mesh_gateways() {
     };
     let db = format!("{}:5432", near.address);
     mode("none");
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
     mode("remote");
     wait_until("there is no gateway in dc2", || greeting(&db).is_none());
     gateway(&far);
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
     mode("local");
     wait_until("there is no gateway in dc1", || greeting(&db).is_none());
     gateway(&near);
-    let stream = reaches(&db, "db");
+    let stream = wait_reachable(&db, "db");
     // mTLS is end to end, so intentions for `db` still apply to `web`.
-    decide(&near, "web", "db", "deny");
-    ends(stream);
+    set_intention(&near, "web", "db", "deny");
+    wait_closed(stream);
 }
 
 #[test]
@@ -208,9 +210,9 @@ fn an_api_gateway_follows_its_routes() {
         service(&agent, name, web_server(name)).register(&agent);
         write(&agent, json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }));
     }
-    service(&agent, "db", parrot("db")).register(&agent);
-    let authority = Authority::new("public");
-    let files = authority.make("db", &["db.example"], Life::Valid);
+    service(&agent, "db", echo_server("db")).register(&agent);
+    let ca = TestCa::new("public");
+    let files = ca.issue("db", &["db.example"], Validity::Valid);
     let text = |path: &str| std::fs::read_to_string(path).expect("a file");
     write(
         &agent,
@@ -233,27 +235,28 @@ fn an_api_gateway_follows_its_routes() {
         json!({ "Kind": "tcp-route", "Name": "db", "Parents": [{ "Name": "api", "SectionName": "db" }],
         "Services": [{ "Name": "db" }] }),
     );
-    let place = format!("{own}:8443");
-    let _gateway = connect_proxy(&agent, &["-gateway=api", "-register", "-service", "api", "-address", &place]);
+    let gateway_address = format!("{own}:8443");
+    let _gateway =
+        connect_proxy(&agent, &["-gateway=api", "-register", "-service", "api", "-address", &gateway_address]);
     let shop = format!("{own}:8080");
     let mut seen = BTreeSet::new();
     wait_until("both services", || {
-        seen.extend(ask(&shop, "shop.example").filter(|(status, _)| *status == 200).map(|(_, name)| name));
+        seen.extend(get_host(&shop, "shop.example").filter(|(status, _)| *status == 200).map(|(_, name)| name));
         seen.len() == 2
     });
-    assert_eq!(ask(&shop, "other.example").expect("a response").0, 404);
-    let root = text(&authority.file());
-    wait_until("db with TLS", || secret_greeting(&format!("{own}:5432"), "db.example", &root) == Some(*b"db"));
+    assert_eq!(get_host(&shop, "other.example").expect("a response").0, 404);
+    let root = text(&ca.file());
+    wait_until("db with TLS", || tls_greeting(&format!("{own}:5432"), "db.example", &root) == Some(*b"db"));
 }
 
 #[test]
-fn a_gateway_stands_for_those_services_that_its_token_may_write() {
+fn terminating_gateway_serves_only_services_its_token_can_write() {
     let agent = dev().acl().hcl(RUN).start();
     let rules = r#"service "exit" { policy = "write" } service "bank" { policy = "write" } service "safe" { policy = "read" }
         node_prefix "" { policy = "read" }"#;
     let (_, own) = agent.token(rules);
     for name in ["bank", "safe"] {
-        let outside = json!({ "Name": name, "Address": "127.0.0.1", "Port": parrot(name) });
+        let outside = json!({ "Name": name, "Address": "127.0.0.1", "Port": echo_server(name) });
         agent.put_ok("/v1/agent/service/register", outside.to_string());
     }
     write(
@@ -263,26 +266,26 @@ fn a_gateway_stands_for_those_services_that_its_token_may_write() {
     let gateway =
         json!({ "Kind": "terminating-gateway", "Name": "exit", "Address": agent.address, "Port": 8443, "Token": own });
     agent.put_ok("/v1/agent/service/register", gateway.to_string());
-    service(&agent, "web", 1).uses(&agent, "bank", 5432).uses(&agent, "safe", 5433).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "bank", 5432).upstream(&agent, "safe", 5433).register(&agent);
     let [bank, safe] = [5432, 5433].map(|port| format!("{}:{port}", agent.address));
     wait_until("the proxy of web", || TcpStream::connect(&bank).is_ok());
     assert!(greeting(&bank).is_none(), "connections are denied by default");
-    decide(&agent, "web", "bank", "allow");
-    decide(&agent, "web", "safe", "allow");
-    reaches(&bank, "bank");
+    set_intention(&agent, "web", "bank", "allow");
+    set_intention(&agent, "web", "safe", "allow");
+    wait_reachable(&bank, "bank");
     assert!(greeting(&safe).is_none(), "the gateway has no certificate for this service");
 }
 
 #[test]
-fn a_real_consul_agent_serves_our_gateways() {
-    let Some(consul) = reference_binary() else {
+fn gateways_work_with_a_consul_agent() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
     let agent = AgentBuilder::new(&consul, true).hcl("connect { enabled = true }").start();
     let own = agent.address.clone();
-    service(&agent, "db", parrot("db")).register(&agent);
-    let bank = json!({ "Name": "bank", "Address": "127.0.0.1", "Port": parrot("bank") });
+    service(&agent, "db", echo_server("db")).register(&agent);
+    let bank = json!({ "Name": "bank", "Address": "127.0.0.1", "Port": echo_server("bank") });
     agent.put_ok("/v1/agent/service/register", bank.to_string());
     write(
         &agent,
@@ -299,12 +302,12 @@ fn a_real_consul_agent_serves_our_gateways() {
         start("ingress", "entrance", 8443),
         start("terminating", "exit", 8444),
     ];
-    reaches(&format!("{own}:5432"), "db");
-    reaches(&format!("{own}:5433"), "bank");
+    wait_reachable(&format!("{own}:5432"), "db");
+    wait_reachable(&format!("{own}:5433"), "bank");
 }
 
 #[test]
-fn the_files_of_the_page_are_good() {
+fn gateway_examples_in_the_docs_are_valid() {
     let agent = dev().start();
     for name in ["web", "shop", "shop-next"] {
         write(&agent, json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }));

@@ -12,7 +12,7 @@ const UNKNOWN_API: &str = "Invalid URL path: not a recognized HTTP API endpoint\
 const UNKNOWN_PATH: &str = "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n";
 
 #[test]
-fn paths_lead_where_the_table_says() {
+fn paths_are_routed_redirected_or_rejected() {
     let agent = dev().start();
     // Target, status, Location, body.
     let cases: &[(&str, u16, &str, &str)] = &[
@@ -50,10 +50,10 @@ fn paths_lead_where_the_table_says() {
         ("/robots.txt", 200, "", "# http://www.robotstxt.org\nUser-agent: *\nDisallow: *\n"),
     ];
     for (target, status, location, body) in cases {
-        let answer = agent.get(target);
-        assert_eq!(answer.status, *status, "{target}");
-        assert_eq!(answer.header("location").unwrap_or(""), *location, "{target}");
-        assert_eq!(answer.text(), *body, "{target}");
+        let response = agent.get(target);
+        assert_eq!(response.status, *status, "{target}");
+        assert_eq!(response.header("location").unwrap_or(""), *location, "{target}");
+        assert_eq!(response.text(), *body, "{target}");
     }
     let page = agent.get("/ui/anything");
     assert_eq!((page.status, page.header("content-type")), (200, Some("text/html; charset=utf-8")));
@@ -61,7 +61,7 @@ fn paths_lead_where_the_table_says() {
 }
 
 #[test]
-fn a_write_to_an_unclean_path_is_sent_on_as_a_write() {
+fn write_to_an_unclean_path_is_redirected_with_307() {
     let agent = dev().start();
     for (target, clean) in [
         ("/v1/catalog//register", "/v1/catalog/register"),
@@ -122,7 +122,7 @@ fn every_key_can_be_written_read_listed_and_deleted() {
 }
 
 #[test]
-fn every_id_that_is_taken_can_be_removed() {
+fn every_accepted_id_can_be_deregistered() {
     let agent = dev().start();
     for id in ODD.into_iter().chain(["a\nb", "\u{2028}"]) {
         let service = serde_json::json!({ "ID": id, "Name": "web", "Check": { "TTL": "1h" } });
@@ -144,7 +144,7 @@ fn every_id_that_is_taken_can_be_removed() {
 }
 
 #[test]
-fn methods_that_are_not_listed_are_refused_with_the_list() {
+fn unsupported_methods_return_405_with_allow() {
     let agent = dev().start();
     let wrong = agent.send("POST", "/v1/kv/a", "x");
     assert_eq!((wrong.status, wrong.text().as_str()), (405, "method POST not allowed"));
@@ -158,7 +158,7 @@ fn methods_that_are_not_listed_are_refused_with_the_list() {
 }
 
 #[test]
-fn reads_carry_the_headers_of_their_kind() {
+fn read_responses_have_the_expected_headers() {
     let agent = dev().start();
     agent.put_ok("/v1/kv/a", "value");
     let health = agent.get("/v1/health/service/consul?stale");
@@ -219,7 +219,7 @@ fn json_is_compact_on_servers_and_indented_in_development() {
 }
 
 #[test]
-fn large_answers_are_compressed_for_those_who_can_read_them() {
+fn large_responses_are_gzipped_when_accepted() {
     let agent = server().start();
     let value = "0123456789".repeat(1000);
     agent.put_ok("/v1/kv/big", &value);
@@ -249,12 +249,12 @@ fn a_blocking_read_waits_for_its_key_and_for_no_other() {
     agent.put_ok("/v1/kv/other", "x");
     assert!(!waiter.is_finished());
     agent.put_ok("/v1/kv/watched", "2");
-    let answer = waiter.join().expect("the waiter ends");
-    assert_eq!(answer.text(), "2");
-    assert!(answer.index() > index);
+    let response = waiter.join().expect("the waiter ends");
+    assert_eq!(response.text(), "2");
+    assert!(response.index() > index);
     let start = Instant::now();
-    let unchanged = agent.get(&format!("/v1/kv/watched?wait=50ms&index={}", answer.index()));
-    assert_eq!((unchanged.status, unchanged.index()), (200, answer.index()));
+    let unchanged = agent.get(&format!("/v1/kv/watched?wait=50ms&index={}", response.index()));
+    assert_eq!((unchanged.status, unchanged.index()), (200, response.index()));
     assert!(start.elapsed() >= Duration::from_millis(50), "a wait may not end early when nothing changed");
 }
 
@@ -295,7 +295,7 @@ fn the_http_configuration_is_applied() {
 }
 
 #[test]
-fn pages_of_other_websites_change_nothing_unless_they_are_let_in() {
+fn csrf_protection_rejects_cross_site_requests_unless_allowed() {
     let welcome =
         "-hcl=http_config { response_headers { \"Access-Control-Allow-Origin\" = \"https://wiki.example\" } }";
     let agent = dev().arg(welcome).start();
@@ -319,13 +319,13 @@ fn pages_of_other_websites_change_nothing_unless_they_are_let_in() {
         ("PUT", "/v1/kv/a", &[("Origin", "https://evil.example")], 200),
     ];
     for (method, target, headers, status) in cases {
-        let answer = agent.send_with(method, target, headers, "{}");
-        assert_eq!(answer.status, *status, "{method} {target} {headers:?}: {}", answer.text());
+        let response = agent.send_with(method, target, headers, "{}");
+        assert_eq!(response.status, *status, "{method} {target} {headers:?}: {}", response.text());
     }
 }
 
 #[test]
-fn a_form_of_another_website_is_refused_in_a_real_browser() {
+fn csrf_form_post_is_rejected_in_a_real_browser() {
     let agent = dev().start();
     let Some(browser) = browser::Browser::start(&agent.address) else { return };
     // With `text/plain` encoding, the field's name and value form the JSON of an intention.
@@ -336,7 +336,7 @@ fn a_form_of_another_website_is_refused_in_a_real_browser() {
     );
     browser.command("Page.navigate", serde_json::json!({ "url": format!("data:text/html,{form}") }));
     browser.run("document.forms[0].submit()", serde_json::json!([]));
-    browser.see(&["Rejected a cross-site request from another website (null)."]);
+    browser.wait_for_text(&["Rejected a cross-site request from another website (null)."]);
     assert_eq!(agent.get("/v1/connect/intentions").json(), serde_json::json!([]));
 }
 
@@ -361,7 +361,7 @@ fn bodies_have_limits() {
 
 /// `nc -N` and some old libraries half-close the connection after sending.
 #[test]
-fn who_closes_the_sending_half_still_gets_the_answer() {
+fn half_closed_connection_still_receives_the_response() {
     let agent = dev().start();
     agent.put_ok("/v1/kv/large", vec![b'x'; 500_000]);
     let requests = [
@@ -373,9 +373,9 @@ fn who_closes_the_sending_half_still_gets_the_answer() {
         let mut stream = TcpStream::connect(agent.http_address()).expect("a connection");
         stream.write_all(request.as_bytes()).expect("sent");
         stream.shutdown(Shutdown::Write).expect("half closed");
-        let (begun, mut answer) = (Instant::now(), String::new());
-        stream.read_to_string(&mut answer).expect("a response");
-        assert!(answer.trim_end().ends_with(end), "{request}: {} bytes", answer.len());
+        let (begun, mut response) = (Instant::now(), String::new());
+        stream.read_to_string(&mut response).expect("a response");
+        assert!(response.trim_end().ends_with(end), "{request}: {} bytes", response.len());
         assert!(begun.elapsed() < Duration::from_secs(9), "the connection closes after the response");
     }
 }
@@ -386,18 +386,18 @@ fn a_client_has_a_limited_number_of_connections() {
     let address = agent.http_address();
     let open = || {
         let mut stream = TcpStream::connect(&address).expect("a connection");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
         stream.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
-        let answer = read_response(&mut BufReader::new(stream.try_clone().expect("a handle")), false);
-        (stream, answer.map(|answer| answer.status).unwrap_or(0))
+        let response = read_response(&mut BufReader::new(stream.try_clone().expect("a handle")), false);
+        (stream, response.map(|response| response.status).unwrap_or(0))
     };
     // Connections of the harness may still be closing: wait until three are free.
-    let kept = wait_for("three free connection slots", || {
+    let retained = wait_for("three free connection slots", || {
         let connections: Vec<_> = (0..3).map(|_| open()).collect();
         connections.iter().all(|(_, status)| *status == 200).then_some(connections)
     });
     assert_eq!(open().1, 429, "the fourth connection is rejected");
-    drop(kept);
+    drop(retained);
     wait_until("a slot to be free again", || open().1 == 200);
 }
 
@@ -407,16 +407,16 @@ fn unix_sockets_serve_the_same_api() {
     let path = dir.path().join("http.sock");
     let hcl = format!("-hcl=addresses {{ http = \"unix://{}\" }} unix_sockets {{ mode = \"0600\" }}", path.display());
     let mut agent = dev().arg(hcl).no_wait().start();
-    let answer = wait_for("the socket to respond", || {
+    let response = wait_for("the socket to respond", || {
         assert!(agent.child.try_wait().expect("a process").is_none(), "the agent ended:\n{}", agent.log());
         let mut stream = UnixStream::connect(&path).ok()?;
         stream
             .write_all(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nConnection: close\r\n\r\nx")
             .ok()?;
-        let answer = read_response(&mut BufReader::new(stream), false).ok()?;
-        (answer.status == 200).then_some(answer)
+        let response = read_response(&mut BufReader::new(stream), false).ok()?;
+        (response.status == 200).then_some(response)
     });
-    assert_eq!(answer.text(), "true");
+    assert_eq!(response.text(), "true");
     use std::os::unix::fs::PermissionsExt;
     let mode = std::fs::metadata(&path).expect("the socket").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -431,16 +431,16 @@ fn cleartext_http2_is_understood() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let text = runtime.block_on(async {
         let client = reqwest::Client::builder().http2_prior_knowledge().build().expect("a client");
-        let answer =
+        let response =
             client.get(format!("http://{}/v1/kv/a?raw", agent.http_address())).send().await.expect("a response");
-        assert_eq!(answer.version(), reqwest::Version::HTTP_2);
-        answer.text().await.expect("a body")
+        assert_eq!(response.version(), reqwest::Version::HTTP_2);
+        response.text().await.expect("a body")
     });
     assert_eq!(text, "over two");
 }
 
 #[test]
-fn a_snapshot_saved_over_http_brings_everything_back() {
+fn snapshot_round_trips_over_http() {
     let agent = server().start();
     agent.put_ok("/v1/kv/kept", "1");
     let saved = agent.get("/v1/snapshot");
@@ -459,7 +459,7 @@ fn a_snapshot_saved_over_http_brings_everything_back() {
 }
 
 #[test]
-fn a_chunked_upload_is_put_together() {
+fn chunked_upload_is_reassembled() {
     let agent = dev().start();
     let mut stream = TcpStream::connect(agent.http_address()).expect("a connection");
     let head = "PUT /v1/kv/chunks HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n";
@@ -467,17 +467,17 @@ fn a_chunked_upload_is_put_together() {
     for piece in ["3\r\none\r\n", "4\r\n two\r\n", "6\r\n three\r\n", "0\r\n\r\n"] {
         stream.write_all(piece.as_bytes()).expect("sent");
     }
-    let answer = read_response(&mut BufReader::new(stream), false).expect("a response");
-    assert_eq!((answer.status, answer.text().trim()), (200, "true"));
+    let response = read_response(&mut BufReader::new(stream), false).expect("a response");
+    assert_eq!((response.status, response.text().trim()), (200, "true"));
     assert_eq!(agent.get("/v1/kv/chunks?raw").text(), "one two three");
 }
 
 #[test]
-fn the_log_can_be_watched() {
+fn monitor_endpoint_streams_the_log() {
     let agent = dev().start();
     assert_eq!(agent.get("/v1/agent/monitor?loglevel=foo").text(), "Unknown log level: foo");
     let mut stream = TcpStream::connect(agent.http_address()).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     stream.write_all(b"GET /v1/agent/monitor?loglevel=debug HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
     let mut seen = String::new();
     let mut buffer = [0; 4096];

@@ -33,9 +33,9 @@ fn agent_with_secrets() -> TestAgent {
 }
 
 /// Sends many requests with a token in every position that accepts one.
-fn ask_with_tokens(agent: &TestAgent) {
+fn send_requests_with_tokens(agent: &TestAgent) {
     let token = "c0ffee00-0009-4000-8000-0123456789ab";
-    secrets::note(token);
+    secrets::record(token);
     let bearer = format!("Bearer {token}");
     for method in ["GET", "PUT", "DELETE", "POST"] {
         for path in ["/v1/kv/a", "/v1/agent/self", "/v1/catalog/nodes", "/v1/nope", "/v1/session/create", "/ui/"] {
@@ -77,7 +77,7 @@ fn no_log_shows_a_secret() {
         }
         seen
     });
-    ask_with_tokens(&agent);
+    send_requests_with_tokens(&agent);
     agent.write_config("bad.hcl", "check { token = \"c0ffee00-0010-4000-8000-0123456789ab\" ttl = 7 }");
     assert!(!agent.cli(&["reload"]).status.success());
     assert!(agent.log().contains("/v1/kv/a?"), "requests are logged");
@@ -96,7 +96,7 @@ fn no_log_shows_a_secret() {
 }
 
 #[test]
-fn no_recording_shows_a_secret() {
+fn no_debug_archive_shows_a_secret() {
     let agent = agent_with_secrets();
     let dir = tempfile::tempdir().expect("a directory");
     let output = dir.path().join("recording");
@@ -111,17 +111,17 @@ fn no_recording_shows_a_secret() {
         })
     };
     while !recorder.is_finished() {
-        ask_with_tokens(&agent);
+        send_requests_with_tokens(&agent);
     }
     let recorded = recorder.join().expect("the recorder ends");
     assert!(recorded.status.success(), "{}{}", stdout(&recorded), stderr(&recorded));
-    let mut folders = vec![output];
+    let mut pending = vec![output];
     let mut files = 0;
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).expect("a directory").flatten() {
+    while let Some(directory) = pending.pop() {
+        for entry in std::fs::read_dir(directory).expect("a directory").flatten() {
             let path = entry.path();
             if path.is_dir() {
-                folders.push(path);
+                pending.push(path);
                 continue;
             }
             files += 1;
@@ -298,7 +298,7 @@ fn debug_forms() -> Vec<(&'static str, String)> {
 }
 
 #[test]
-fn no_debug_form_shows_a_secret() {
+fn no_debug_output_shows_a_secret() {
     for (name, shown) in debug_forms() {
         assert!(!shown.contains(KEY), "{name}: {shown}");
         assert!(name.starts_with("Key") || shown.contains("<hidden>"), "{name} has no redaction marker: {shown}");
@@ -307,7 +307,7 @@ fn no_debug_form_shows_a_secret() {
 
 /// Variable values are fields, also in JSON logs, and the message is constant.
 #[test]
-fn figures_are_fields_of_the_log_and_not_part_of_its_messages() {
+fn log_values_are_fields_and_not_part_of_the_message() {
     let json = |member: AgentBuilder| member.hcl("log_json = true").arg("-log-level=trace");
     let mut cluster = cluster_with(3, json);
     let client = json(cluster.client("client")).start();

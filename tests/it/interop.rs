@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 
 /// Returns the path of Consul, or prints a skip message.
 fn consul() -> Option<String> {
-    let binary = reference_binary();
+    let binary = consul_binary();
     if binary.is_none() {
         println!("skipped: CONSUL_BIN names no Consul");
     }
@@ -18,14 +18,14 @@ fn consul() -> Option<String> {
 }
 
 /// Exercises the whole lifecycle of a client agent against servers of the other implementation.
-fn live(cluster: &Cluster, mut client: TestAgent) {
+fn exercise_client(cluster: &Cluster, mut client: TestAgent) {
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     cluster.wait_alive(cluster.servers.len() + 1);
     register_and_discover(cluster, &client);
     write_and_lock(cluster, &client);
-    fire_and_hear(cluster, &client);
-    ask_everything(cluster, &client);
-    die_and_return(cluster, &mut client);
+    exchange_events(cluster, &client);
+    exercise_remaining_apis(cluster, &client);
+    crash_and_rejoin(cluster, &mut client);
     client.cli_ok(&["leave"]);
     client.wait_exit();
     for server in &cluster.servers {
@@ -43,9 +43,9 @@ fn register_and_discover(cluster: &Cluster, client: &TestAgent) {
         std::thread::spawn(move || {
             wait_for("a waiting query with the service", || {
                 let target = format!("/v1/health/service/web?wait=10s&index={index}");
-                let answer = request(&address, "GET", &target, &[], b"").expect("a response");
-                index = answer.index();
-                answer.json().as_array().is_some_and(|rows| !rows.is_empty()).then_some(answer)
+                let response = request(&address, "GET", &target, &[], b"").expect("a response");
+                index = response.index();
+                response.json().as_array().is_some_and(|rows| !rows.is_empty()).then_some(response)
             })
         })
     };
@@ -61,8 +61,8 @@ fn register_and_discover(cluster: &Cluster, client: &TestAgent) {
         wait_until("the service in DNS", || agent.resolve("v1.web.service.consul.").as_ref() == Some(&address));
     }
     for target in ["/v1/catalog/nodes", "/v1/catalog/services", "/v1/catalog/service/web", "/v1/health/state/any"] {
-        let (ours, theirs) = (client.get(target), server.get(target));
-        assert_eq!(without_versions(ours.json()), without_versions(theirs.json()), "{target}");
+        let (from_client, from_server) = (client.get(target), server.get(target));
+        assert_eq!(without_versions(from_client.json()), without_versions(from_server.json()), "{target}");
     }
     let row = client.get("/v1/health/service/web?cached").json();
     assert_eq!((&row[0]["Service"]["Meta"]["a"], &row[0]["Node"]["Node"]), (&json!("b"), &json!("c1")));
@@ -76,8 +76,9 @@ fn without_versions(value: Value) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(without_versions).collect(),
         Value::Object(fields) => {
-            let kept = fields.into_iter().filter(|(name, value)| !NEWER.contains(&name.as_str()) && !value.is_null());
-            kept.map(|(name, value)| (name, without_versions(value))).collect()
+            let retained =
+                fields.into_iter().filter(|(name, value)| !NEWER.contains(&name.as_str()) && !value.is_null());
+            retained.map(|(name, value)| (name, without_versions(value))).collect()
         }
         other => other,
     }
@@ -109,8 +110,13 @@ fn write_and_lock(cluster: &Cluster, client: &TestAgent) {
         {"KV":{"Verb":"get","Key":"mixed"}},
         {"Node":{"Verb":"get","Node":{"Node":"c1"}}}
     ]"#;
-    let answer = client.put("/v1/txn", operations);
-    assert_eq!((answer.status, answer.json()["Results"].as_array().map(Vec::len)), (200, Some(3)), "{}", answer.text());
+    let response = client.put("/v1/txn", operations);
+    assert_eq!(
+        (response.status, response.json()["Results"].as_array().map(Vec::len)),
+        (200, Some(3)),
+        "{}",
+        response.text()
+    );
     let failed = client.put("/v1/txn", r#"[{"KV":{"Verb":"check-index","Key":"mixed","Index":1}}]"#);
     assert_eq!((failed.status, failed.json()["Errors"].as_array().map(Vec::len)), (409, Some(1)), "{}", failed.text());
     let read = client.put("/v1/txn", r#"[{"KV":{"Verb":"get-tree","Key":"txn/"}}]"#).json();
@@ -119,9 +125,9 @@ fn write_and_lock(cluster: &Cluster, client: &TestAgent) {
     assert_eq!(server.get("/v1/kv/txn/?keys").status, 404);
 }
 
-fn fire_and_hear(cluster: &Cluster, client: &TestAgent) {
+fn exchange_events(cluster: &Cluster, client: &TestAgent) {
     let names = |agent: &TestAgent| -> Vec<String> {
-        let events = agent.ask_json("/v1/event/list");
+        let events = agent.try_get_json("/v1/event/list");
         events.as_array().into_iter().flatten().map(|event| event["Name"].as_str().unwrap_or("").to_owned()).collect()
     };
     client.put_ok("/v1/event/fire/from-client?service=%5Eweb%24", "payload");
@@ -133,14 +139,14 @@ fn fire_and_hear(cluster: &Cluster, client: &TestAgent) {
             wait_until(&format!("{name} on {}", agent.name), || names(agent).contains(&name.to_owned()));
         }
     }
-    let heard = cluster.servers[0].ask_json("/v1/event/list");
+    let heard = cluster.servers[0].try_get_json("/v1/event/list");
     let event = heard.as_array().into_iter().flatten().find(|event| event["Name"] == "to-all").expect("just seen");
     assert_eq!(event["Payload"], "cGF5bG9hZA==");
 }
 
-fn ask_everything(cluster: &Cluster, client: &TestAgent) {
+fn exercise_remaining_apis(cluster: &Cluster, client: &TestAgent) {
     wait_until("the coordinates of the client and a server", || {
-        let nodes = client.ask_json("/v1/coordinate/nodes");
+        let nodes = client.try_get_json("/v1/coordinate/nodes");
         ["c1", "s1"]
             .iter()
             .all(|name| nodes.as_array().is_some_and(|rows| rows.iter().any(|row| row["Node"] == **name)))
@@ -183,10 +189,12 @@ fn ask_everything(cluster: &Cluster, client: &TestAgent) {
     assert!(client.cli_ok(&["snapshot", "save", &file]).contains("Saved and verified snapshot"));
     client.delete("/v1/kv/saved");
     client.cli_ok(&["snapshot", "restore", &file]);
-    wait_until("the restored key", || client.ask("/v1/kv/saved?raw").is_some_and(|answer| answer.text() == "1"));
+    wait_until("the restored key", || {
+        client.try_get("/v1/kv/saved?raw").is_some_and(|response| response.text() == "1")
+    });
 }
 
-fn die_and_return(cluster: &Cluster, client: &mut TestAgent) {
+fn crash_and_rejoin(cluster: &Cluster, client: &mut TestAgent) {
     client.kill();
     for server in &cluster.servers {
         server.wait_member("c1", "failed");
@@ -200,23 +208,23 @@ fn die_and_return(cluster: &Cluster, client: &mut TestAgent) {
 }
 
 #[test]
-fn a_real_client_agent_lives_with_our_servers() {
+fn consul_client_works_with_tribune_servers() {
     let Some(consul) = consul() else { return };
     let cluster = cluster(3);
     let client = cluster.client_of(&consul, "c1").start();
-    live(&cluster, client);
+    exercise_client(&cluster, client);
 }
 
 #[test]
-fn our_client_agent_lives_with_real_servers() {
+fn tribune_client_works_with_consul_servers() {
     let Some(consul) = consul() else { return };
     let cluster = cluster_of(&consul, 3, |builder| builder);
     let client = cluster.client("c1").start();
-    live(&cluster, client);
+    exercise_client(&cluster, client);
 }
 
 #[test]
-fn a_client_agent_of_another_make_survives_the_loss_of_the_leader() {
+fn mixed_cluster_client_survives_the_loss_of_the_leader() {
     let Some(consul) = consul() else { return };
     for (servers, client) in [(under_test(), consul.clone()), (consul.clone(), under_test())] {
         let mut cluster = cluster_of(&servers, 3, |builder| builder);
@@ -233,7 +241,7 @@ fn a_client_agent_of_another_make_survives_the_loss_of_the_leader() {
 }
 
 #[test]
-fn keys_rotate_in_pools_of_both_makes() {
+fn gossip_keys_rotate_in_mixed_pools() {
     let Some(consul) = consul() else { return };
     for (servers, client) in [(under_test(), consul.clone()), (consul.clone(), under_test())] {
         let key = || stdout(&run_cli(&servers, &["keygen"], &[], b"")).trim().to_owned();
@@ -257,7 +265,7 @@ fn keys_rotate_in_pools_of_both_makes() {
 }
 
 #[test]
-fn datacenters_of_both_makes_reach_each_other() {
+fn tribune_and_consul_datacenters_federate() {
     let Some(consul) = consul() else { return };
     let datacenter = |binary: &str, name: &str| {
         let builders = vec![member_of(binary, &format!("{name}-s1"))];
@@ -267,7 +275,7 @@ fn datacenters_of_both_makes_reach_each_other() {
     let (ours, theirs) = (&ours.servers[0], &theirs.servers[0]);
     ours.cli_ok(&["join", "-wan", &theirs.address]);
     for (agent, list) in [(ours, ["ours", "theirs"]), (theirs, ["theirs", "ours"])] {
-        wait_until("both datacenters", || agent.ask_json("/v1/catalog/datacenters") == json!(list));
+        wait_until("both datacenters", || agent.try_get_json("/v1/catalog/datacenters") == json!(list));
     }
     let instance = r#"{"Node":"n","Address":"10.9.9.9","Service":{"Service":"web","Port":80}}"#;
     for (from, to, name) in [(ours, theirs, "theirs"), (theirs, ours, "ours")] {
@@ -286,9 +294,11 @@ fn datacenters_of_both_makes_reach_each_other() {
         let address = BTreeSet::from(["10.9.9.9".to_owned()]);
         assert_eq!(from.resolve(&format!("web.service.{name}.consul.")), Some(address));
         from.put_ok(&format!("/v1/event/fire/across?dc={name}"), "");
-        wait_until("the event", || to.ask("/v1/event/list").is_some_and(|answer| answer.text().contains("across")));
+        wait_until("the event", || {
+            to.try_get("/v1/event/list").is_some_and(|response| response.text().contains("across"))
+        });
         wait_until("coordinates of both", || {
-            let areas = from.ask_json("/v1/coordinate/datacenters");
+            let areas = from.try_get_json("/v1/coordinate/datacenters");
             areas.as_array().is_some_and(|areas| areas.len() == 2)
         });
     }
@@ -304,7 +314,7 @@ struct Serf {
 
 impl Serf {
     fn start(binary: &str, name: &str, key: &str) -> Serf {
-        let (address, dir) = (own_address(), tempfile::tempdir().expect("a temporary directory"));
+        let (address, dir) = (unique_address(), tempfile::tempdir().expect("a temporary directory"));
         let events = dir.path().join("events");
         let child = Command::new(binary)
             .args(["agent", "-profile=local", &format!("-node={name}"), "-tag", "role=visitor"])
@@ -336,7 +346,7 @@ impl Serf {
         row.is_some_and(|row| row[2] == status)
     }
 
-    fn heard(&self) -> String {
+    fn received_events(&self) -> String {
         let bytes = std::fs::read(self.dir.path().join("events")).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
@@ -350,7 +360,7 @@ impl Drop for Serf {
 }
 
 #[test]
-fn a_real_serf_agent_is_a_member_of_our_pool() {
+fn serf_agent_joins_a_tribune_pool() {
     let Some(binary) = serf_binary() else {
         println!("skipped: SERF_BIN names no Serf");
         return;
@@ -377,7 +387,8 @@ fn a_real_serf_agent_is_a_member_of_our_pool() {
 
     client.put_ok("/v1/event/fire/deploy", "payload");
     wait_until("the event at the visitor", || {
-        serf.heard().contains("SERF_USER_EVENT=consul:event:deploy") && serf.heard().contains("payload")
+        serf.received_events().contains("SERF_USER_EVENT=consul:event:deploy")
+            && serf.received_events().contains("payload")
     });
     server.cli_ok(&["keyring", "-install", &new]);
     assert!(server.cli_ok(&["keyring", "-list"]).contains(&format!("{new} [3/3]")));

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 const MESH: &str = "connect { enabled = true }";
 
-fn wait_authority(agent: &TestAgent) -> String {
+fn wait_for_ca(agent: &TestAgent) -> String {
     wait_for("the CA", || {
-        let id = agent.ask_json("/v1/connect/ca/roots")["ActiveRootID"].as_str().unwrap_or_default().to_owned();
+        let id = agent.try_get_json("/v1/connect/ca/roots")["ActiveRootID"].as_str().unwrap_or_default().to_owned();
         (!id.is_empty()).then_some(id)
     })
 }
@@ -36,8 +36,8 @@ fn fill(agent: &TestAgent) {
     for (source, action) in [("api", "allow"), ("*", "deny")] {
         let intention =
             json!({"SourceName": source, "DestinationName": "web", "Action": action, "SourceType": "consul"});
-        let made = agent.send("POST", "/v1/connect/intentions", intention.to_string());
-        assert_eq!(made.status, 200, "{}", made.text());
+        let created = agent.send("POST", "/v1/connect/intentions", intention.to_string());
+        assert_eq!(created.status, 200, "{}", created.text());
     }
 }
 
@@ -48,14 +48,14 @@ fn assert_filled(agent: &TestAgent) {
     assert_eq!(entry("service-router/web")["Routes"][0]["Destination"]["NumRetries"], 3);
     assert_eq!(entry("ingress-gateway/in")["Listeners"][0]["Services"][0]["Hosts"], json!(["a.b"]));
     let found = agent.get("/v1/connect/intentions/match?by=destination&name=web").json();
-    let told = |at: usize| (found["web"][at]["SourceName"].clone(), found["web"][at]["Action"].clone());
-    assert_eq!([told(0), told(1)], [(json!("api"), json!("allow")), (json!("*"), json!("deny"))]);
+    let intention = |at: usize| (found["web"][at]["SourceName"].clone(), found["web"][at]["Action"].clone());
+    assert_eq!([intention(0), intention(1)], [(json!("api"), json!("allow")), (json!("*"), json!("deny"))]);
 }
 
 /// Exercises the mesh RPCs that a client agent sends to its servers.
 fn use_mesh(cluster: &Cluster, client: &TestAgent) {
     let server = &cluster.servers[0];
-    let root = wait_authority(server);
+    let root = wait_for_ca(server);
     fill(client);
     assert_filled(client);
     assert_filled(server);
@@ -65,11 +65,11 @@ fn use_mesh(cluster: &Cluster, client: &TestAgent) {
 
     client.put_ok("/v1/agent/service/register", r#"{"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}"#);
     wait_until("the proxy in the catalog", || {
-        server.ask_json("/v1/health/connect/web").as_array().is_some_and(|rows| rows.len() == 1)
+        server.try_get_json("/v1/health/connect/web").as_array().is_some_and(|rows| rows.len() == 1)
     });
     let leaf = wait_for("a certificate", || {
-        let answer = client.ask("/v1/agent/connect/ca/leaf/web").filter(|answer| answer.status == 200)?;
-        Some(answer.json())
+        let response = client.try_get("/v1/agent/connect/ca/leaf/web").filter(|response| response.status == 200)?;
+        Some(response.json())
     });
     assert!(leaf["ServiceURI"].as_str().is_some_and(|uri| uri.ends_with("/ns/default/dc/dc1/svc/web")), "{leaf}");
     assert_eq!(client.get("/v1/agent/connect/ca/roots").json()["ActiveRootID"], root.as_str());
@@ -92,8 +92,8 @@ fn use_mesh(cluster: &Cluster, client: &TestAgent) {
 }
 
 #[test]
-fn client_agents_use_the_mesh_of_servers_of_another_make() {
-    let Some(consul) = reference_binary() else {
+fn mesh_apis_work_in_mixed_clusters() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
@@ -106,18 +106,18 @@ fn client_agents_use_the_mesh_of_servers_of_another_make() {
 }
 
 #[test]
-fn snapshots_carry_entries_and_intentions_to_the_other_make() {
-    let Some(consul) = reference_binary() else {
+fn snapshots_carry_entries_and_intentions_to_and_from_consul() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
     let [theirs, ours] = [&consul, &under_test()].map(|binary| cluster_of(binary, 1, |builder| builder.hcl(MESH)));
     let (theirs, ours) = (&theirs.servers[0], &ours.servers[0]);
-    wait_authority(theirs);
+    wait_for_ca(theirs);
     fill(theirs);
     ours.put_ok("/v1/snapshot", theirs.get("/v1/snapshot").body);
     wait_until("the restored state", || {
-        ours.ask("/v1/config/proxy-defaults/global").is_some_and(|one| one.status == 200)
+        ours.try_get("/v1/config/proxy-defaults/global").is_some_and(|one| one.status == 200)
     });
     assert_filled(ours);
 
@@ -125,14 +125,14 @@ fn snapshots_carry_entries_and_intentions_to_the_other_make() {
     // have.
     let fresh = cluster_with(1, |builder| builder.hcl(MESH));
     let fresh = &fresh.servers[0];
-    wait_authority(fresh);
+    wait_for_ca(fresh);
     let entry = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "grpc"}});
     write(fresh, entry.clone());
     let listener = json!({"Port": 80, "Protocol": "grpc", "Services": [{"Name": "db"}]});
     write(fresh, json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": [listener]}));
     theirs.put_ok("/v1/snapshot", fresh.get("/v1/snapshot").body);
     wait_until("the restored state there", || {
-        theirs.ask_json("/v1/config/proxy-defaults/global")["Config"] == entry["Config"]
+        theirs.try_get_json("/v1/config/proxy-defaults/global")["Config"] == entry["Config"]
     });
     assert_eq!(theirs.get("/v1/config/ingress-gateway/in").json()["Listeners"][0]["Port"], 80);
 }

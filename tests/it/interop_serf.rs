@@ -1,7 +1,7 @@
 //! Tribune's gossip pool together with real `serf` agents (`spec/gossip.md` 8). Run with
 //! `SERF_BIN=/usr/bin/serf cargo test`.
 
-use crate::support::{PATIENCE, own_address};
+use crate::support::{WAIT_TIMEOUT, unique_address};
 use bytes::Bytes;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -36,13 +36,13 @@ struct Serf {
 
 impl Serf {
     fn start(binary: &str, name: &str, arguments: &[&str]) -> Serf {
-        let (ip, directory) = (own_address(), tempfile::tempdir().unwrap());
-        let told = directory.path().join("events");
+        let (ip, directory) = (unique_address(), tempfile::tempdir().unwrap());
+        let events = directory.path().join("events");
         let log = std::fs::File::create(directory.path().join("log")).unwrap();
         let process = Command::new(binary)
             .args(["agent", "-profile=local", "-log-level=debug", &format!("-node={name}")])
             .args([format!("-bind={ip}:7946"), format!("-rpc-addr={ip}:7373")])
-            .arg(format!("-event-handler=user=echo $SERF_USER_EVENT $(cat) >> {}", told.display()))
+            .arg(format!("-event-handler=user=echo $SERF_USER_EVENT $(cat) >> {}", events.display()))
             .arg("-event-handler=query:load=echo from-$SERF_SELF_NAME-$(cat)")
             .args(arguments)
             .stdin(Stdio::null())
@@ -82,7 +82,7 @@ impl Serf {
     }
 
     /// Returns the user events that the agent's handler has received.
-    fn told(&self) -> String {
+    fn received_events(&self) -> String {
         std::fs::read_to_string(self.directory.path().join("events")).unwrap_or_default()
     }
 
@@ -108,7 +108,7 @@ async fn until(what: &str, mut done: impl FnMut() -> bool) {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    assert!(timeout(PATIENCE, wait).await.is_ok(), "timed out waiting: {what}");
+    assert!(timeout(WAIT_TIMEOUT, wait).await.is_ok(), "timed out waiting: {what}");
 }
 
 async fn until_status(pool: &Pool, name: &str, status: MemberStatus) {
@@ -119,7 +119,7 @@ async fn until_status(pool: &Pool, name: &str, status: MemberStatus) {
 }
 
 fn config(name: &str) -> PoolConfig {
-    let bind = SocketAddr::new(own_address().parse().unwrap(), 7946);
+    let bind = SocketAddr::new(unique_address().parse().unwrap(), 7946);
     PoolConfig {
         timing: Timing::local(),
         tags: Tags::from([("role".to_owned(), "ours".to_owned())]),
@@ -137,11 +137,11 @@ async fn next_user_event(events: &mut mpsc::Receiver<Event>) -> (String, Bytes, 
             }
         }
     };
-    timeout(PATIENCE, next).await.expect("no user event came")
+    timeout(WAIT_TIMEOUT, next).await.expect("no user event came")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn serf_agents_and_our_pool_are_members_of_each_other() {
+async fn serf_agents_and_tribune_pool_share_membership() {
     let Some(binary) = serf_binary() else { return };
     let one = Serf::start(&binary, "one", &["-tag", "role=theirs", "-tag", "rack=7"]);
     let mut two = Serf::start(&binary, "two", &[]);
@@ -196,11 +196,7 @@ async fn serf_agents_and_our_pool_are_members_of_each_other() {
     let again = Pool::start(config("again")).await.unwrap();
     assert_eq!(again.join(&[format!("one/{}", one.gossip())]).await, Ok(1));
     one.until_status("again", "alive").await;
-    assert_eq!(
-        again.member("ours").map(|member| member.status),
-        None,
-        "left members are not added by a push/pull"
-    );
+    assert_eq!(again.member("ours").map(|member| member.status), None, "left members are not added by a push/pull");
     again.shutdown().await;
     one.until_status("again", "failed").await;
 
@@ -231,8 +227,10 @@ async fn events_and_queries_flow_both_ways() {
     pool.user_event("restart", Bytes::from_static(b"now"), false).await.unwrap();
     assert_eq!(next_user_event(&mut events).await.0, "restart");
     for serf in [&one, &two] {
-        until("both events are handled", || serf.told().contains("deploy v1") && serf.told().contains("restart now"))
-            .await;
+        until("both events are handled", || {
+            serf.received_events().contains("deploy v1") && serf.received_events().contains("restart now")
+        })
+        .await;
     }
 
     // Queries from Tribune to Serf.
@@ -241,17 +239,17 @@ async fn events_and_queries_flow_both_ways() {
         payload: Bytes::from_static(b"now"),
         request_ack: true,
         relay_factor: 1,
-        timeout: PATIENCE,
+        timeout: WAIT_TIMEOUT,
         ..QueryRequest::default()
     };
     let only = QueryRequest { filter_tags: BTreeMap::from([("role".into(), "^theirs$".into())]), ..request.clone() };
-    for (request, wanted) in [
+    for (request, expected) in [
         (request, &["ack one", "ack ours", "ack two", "one: from-one-now", "two: from-two-now"][..]),
         (only, &["ack one", "one: from-one-now"][..]),
     ] {
         let mut responses = pool.query(request).await.unwrap();
         let mut seen = Vec::new();
-        while seen.len() < wanted.len() {
+        while seen.len() < expected.len() {
             seen.push(match responses.next().await.expect("a reply before the deadline") {
                 QueryReply::Ack { from } => format!("ack {from}"),
                 QueryReply::Response { from, payload } => {
@@ -260,11 +258,11 @@ async fn events_and_queries_flow_both_ways() {
             });
         }
         seen.sort();
-        assert_eq!(seen, wanted);
+        assert_eq!(seen, expected);
     }
 
     // A query from Serf to Tribune.
-    let answering = tokio::spawn(async move {
+    let responder = tokio::spawn(async move {
         while let Some(event) = events.recv().await {
             if let Event::Query(query) = event
                 && query.name == "uptime"
@@ -274,12 +272,12 @@ async fn events_and_queries_flow_both_ways() {
             }
         }
     });
-    let answers = tokio::task::block_in_place(|| two.run(&["query", "-node=ours", "-timeout=5s", "uptime"])).unwrap();
+    let output = tokio::task::block_in_place(|| two.run(&["query", "-node=ours", "-timeout=5s", "uptime"])).unwrap();
     assert!(
-        answers.contains("Ack from 'ours'") && answers.contains("Response from 'ours': two asks, 3 days"),
-        "{answers}"
+        output.contains("Ack from 'ours'") && output.contains("Response from 'ours': two asks, 3 days"),
+        "{output}"
     );
-    answering.await.unwrap();
+    responder.await.unwrap();
     pool.shutdown().await;
 }
 
@@ -289,19 +287,19 @@ fn saved_keys(path: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn encryption_and_rotation_of_keys_cross_over() {
+async fn encryption_and_key_rotation_interoperate_with_serf() {
     let Some(binary) = serf_binary() else { return };
     let directory = tempfile::tempdir().unwrap();
-    let theirs = directory.path().join("theirs.json");
-    std::fs::write(&theirs, format!("[\"{}\"]", KEYS[0])).unwrap();
-    let one = Serf::start(&binary, "one", &[&format!("-keyring-file={}", theirs.display())]);
+    let serf_keyring = directory.path().join("theirs.json");
+    std::fs::write(&serf_keyring, format!("[\"{}\"]", KEYS[0])).unwrap();
+    let one = Serf::start(&binary, "one", &[&format!("-keyring-file={}", serf_keyring.display())]);
     one.ready().await;
 
     // Joins without the key, or with a different one, fail.
     for keys in [vec![], vec![decode_key(KEYS[1]).unwrap()]] {
-        let stranger = Pool::start(PoolConfig { keys, ..config("outsider") }).await.unwrap();
-        assert!(stranger.join(&[one.gossip()]).await.is_err());
-        stranger.shutdown().await;
+        let outsider = Pool::start(PoolConfig { keys, ..config("outsider") }).await.unwrap();
+        assert!(outsider.join(&[one.gossip()]).await.is_err());
+        outsider.shutdown().await;
     }
     let ours: PathBuf = directory.path().join("ours.json");
     let with_key =
@@ -321,7 +319,7 @@ async fn encryption_and_rotation_of_keys_cross_over() {
     assert_eq!(encode_key(&pool.keys()[0]), KEYS[1]);
     let removed = pool.remove_key(&decode_key(KEYS[0]).unwrap(), 0).await;
     assert_eq!((removed.error, removed.num_responses), (None, 2));
-    assert_eq!((saved_keys(&theirs), saved_keys(&ours)), (vec![KEYS[1].to_owned()], vec![KEYS[1].to_owned()]));
+    assert_eq!((saved_keys(&serf_keyring), saved_keys(&ours)), (vec![KEYS[1].to_owned()], vec![KEYS[1].to_owned()]));
     let listed = pool.list_keys(0).await;
     assert_eq!(listed.keys, BTreeMap::from([(KEYS[1].to_owned(), 2)]));
 
@@ -330,14 +328,14 @@ async fn encryption_and_rotation_of_keys_cross_over() {
     assert_eq!(pool.use_key(&decode_key(KEYS[0]).unwrap(), 0).await.error, None);
     run(&["keys", &format!("-remove={}", KEYS[1])]).unwrap();
     assert_eq!(pool.keys(), [decode_key(KEYS[0]).unwrap()]);
-    let refused = run(&["keys", &format!("-remove={}", KEYS[0])]).unwrap_err();
-    assert!(refused.contains("2/2"), "{refused}");
+    let rejected = run(&["keys", &format!("-remove={}", KEYS[0])]).unwrap_err();
+    assert!(rejected.contains("2/2"), "{rejected}");
 
     // Events still flow with the remaining key.
     one.run(&["event", "-coalesce=false", "after"]).unwrap();
     let mut events = pool.subscribe();
     pool.user_event("before", Bytes::new(), false).await.unwrap();
     next_user_event(&mut events).await;
-    until("our event arrives", || one.told().contains("before")).await;
+    until("our event arrives", || one.received_events().contains("before")).await;
     pool.shutdown().await;
 }

@@ -9,8 +9,8 @@ fn keys(agent: &TestAgent, query: &str) -> Value {
 
 /// Runs a transaction and returns the status and body.
 fn txn(agent: &TestAgent, ops: Value) -> (u16, Value) {
-    let answer = agent.put("/v1/txn", ops.to_string());
-    (answer.status, answer.json())
+    let response = agent.put("/v1/txn", ops.to_string());
+    (response.status, response.json())
 }
 
 #[test]
@@ -30,8 +30,8 @@ fn writes_obey_flags_and_indexes() {
         ("DELETE", "/v1/kv/never".to_string(), "true"),
     ];
     for (method, target, expected) in cases {
-        let answer = agent.send(method, &target, "two");
-        assert_eq!((answer.status, answer.text().trim()), (200, expected), "{method} {target}");
+        let response = agent.send(method, &target, "two");
+        assert_eq!((response.status, response.text().trim()), (200, expected), "{method} {target}");
     }
     let entry = agent.get("/v1/kv/a").json()[0].clone();
     assert_eq!(entry["CreateIndex"], index, "an update keeps the create index");
@@ -60,7 +60,7 @@ fn lists_fold_at_the_separator_and_delete_recursively() {
 }
 
 #[test]
-fn the_command_line_reads_and_writes_bytes_as_they_are() {
+fn kv_cli_preserves_binary_values() {
     let agent = dev().start();
     let bytes: Vec<u8> = (0..=255).collect();
     let put = agent.cli_with_stdin(&["kv", "put", "bytes", "-"], &bytes);
@@ -84,9 +84,9 @@ fn the_command_line_reads_and_writes_bytes_as_they_are() {
     assert_eq!(ok(&["kv", "get", "empty"]), "\n");
     assert_eq!(ok(&["kv", "get", "-keys", "-separator=", ""]), "bytes\ndecoded\nempty\nfile\n");
     let index = agent.get("/v1/kv/file").json()[0]["ModifyIndex"].to_string();
-    let refused = agent.cli(&["kv", "put", "-cas", "-modify-index=1", "file", "x"]);
+    let rejected = agent.cli(&["kv", "put", "-cas", "-modify-index=1", "file", "x"]);
     assert_eq!(
-        (refused.status.code(), stderr(&refused).as_str()),
+        (rejected.status.code(), stderr(&rejected).as_str()),
         (Some(1), "Error! Did not write to file: CAS failed\n")
     );
     ok(&["kv", "put", "-cas", &format!("-modify-index={index}"), "file", "x"]);
@@ -100,13 +100,16 @@ fn the_command_line_reads_and_writes_bytes_as_they_are() {
 }
 
 #[test]
-fn transactions_apply_whole_or_not_at_all() {
+fn transactions_are_atomic() {
     let agent = dev().start();
     let set = |key: &str, value: &str| json!({"KV": {"Verb": "set", "Key": key, "Value": value, "Flags": 5}});
-    let (status, answer) =
+    let (status, response) =
         txn(&agent, json!([set("t/1", "b25l"), set("t/2", "dHdv"), {"KV": {"Verb": "get", "Key": "t/1"}}]));
-    assert_eq!((status, answer["Errors"].is_null(), answer["Results"].as_array().map(Vec::len)), (200, true, Some(3)));
-    assert_eq!(answer["Results"][2]["KV"]["Value"], "b25l");
+    assert_eq!(
+        (status, response["Errors"].is_null(), response["Results"].as_array().map(Vec::len)),
+        (200, true, Some(3))
+    );
+    assert_eq!(response["Results"][2]["KV"]["Value"], "b25l");
     let index = agent.get("/v1/kv/t/1").json()[0]["ModifyIndex"].clone();
 
     let failing = [
@@ -132,8 +135,8 @@ fn transactions_apply_whole_or_not_at_all() {
         (json!({"Verb": "foo", "Key": "t/1"}), "unknown KV operation: foo".to_string()),
     ];
     for (op, what) in failing {
-        let (status, answer) = txn(&agent, json!([set("t/3", "eA=="), {"KV": op}]));
-        assert_eq!((status, &answer["Errors"][0]["What"]), (409, &json!(what)), "{answer}");
+        let (status, response) = txn(&agent, json!([set("t/3", "eA=="), {"KV": op}]));
+        assert_eq!((status, &response["Errors"][0]["What"]), (409, &json!(what)), "{response}");
         assert_eq!(agent.get("/v1/kv/t/3").status, 404, "{what}: nothing of it is applied");
     }
     let rest = json!([
@@ -143,15 +146,15 @@ fn transactions_apply_whole_or_not_at_all() {
         {"KV": {"Verb": "get-tree", "Key": "t/"}},
         {"KV": {"Verb": "delete-tree", "Key": "t/"}},
     ]);
-    let (status, answer) = txn(&agent, rest);
-    assert_eq!(status, 200, "{answer}");
+    let (status, response) = txn(&agent, rest);
+    assert_eq!(status, 200, "{response}");
     assert_eq!(agent.get("/v1/kv/t/?keys").status, 404);
 }
 
 #[test]
 fn transactions_reach_the_catalog() {
     let agent = dev().arg("-datacenter=csdc01").start();
-    let (status, answer) = txn(
+    let (status, response) = txn(
         &agent,
         json!([
             {"Node": {"Verb": "set", "Node": {"Node": "far", "Address": "127.0.0.9"}}},
@@ -159,13 +162,13 @@ fn transactions_reach_the_catalog() {
             {"Check": {"Verb": "set", "Check": {"Node": "far", "CheckID": "c", "Name": "c", "ServiceID": "s1", "Status": "passing"}}},
         ]),
     );
-    assert_eq!((status, &answer["Results"][0]["Node"]["Datacenter"]), (200, &json!("csdc01")), "{answer}");
+    assert_eq!((status, &response["Results"][0]["Node"]["Datacenter"]), (200, &json!("csdc01")), "{response}");
     assert_eq!(agent.get("/v1/health/service/s?passing").json()[0]["Node"]["Datacenter"], "csdc01");
-    let (status, answer) =
+    let (status, response) =
         txn(&agent, json!([{"Service": {"Verb": "set", "Node": "nowhere", "Service": {"Service": "s"}}}]));
-    assert_eq!((status, &answer["Errors"][0]["What"]), (409, &json!("Missing node registration")), "{answer}");
-    let (status, answer) = txn(&agent, json!([{"Node": {"Verb": "delete", "Node": {"Node": "far"}}}]));
-    assert_eq!(status, 200, "{answer}");
+    assert_eq!((status, &response["Errors"][0]["What"]), (409, &json!("Missing node registration")), "{response}");
+    let (status, response) = txn(&agent, json!([{"Node": {"Verb": "delete", "Node": {"Node": "far"}}}]));
+    assert_eq!(status, 200, "{response}");
     assert_eq!(agent.get("/v1/health/service/s").json(), json!([]));
 }
 
@@ -192,12 +195,12 @@ fn an_export_brings_every_key_back_byte_for_byte() {
 }
 
 fn keys_with(agent: &TestAgent) -> Vec<Value> {
-    let answer = agent.get("/v1/kv/?recurse");
-    if answer.status == 404 { Vec::new() } else { answer.json().as_array().cloned().unwrap_or_default() }
+    let response = agent.get("/v1/kv/?recurse");
+    if response.status == 404 { Vec::new() } else { response.json().as_array().cloned().unwrap_or_default() }
 }
 
 #[test]
-fn an_import_that_stops_says_what_is_there() {
+fn failed_import_reports_how_many_keys_were_written() {
     let agent = dev().arg("-hcl=limits { kv_max_value_size = 8 txn_max_req_len = 8 }").start();
     let entry = |key: &str, value: &str| json!({"key": key, "flags": 0, "value": value});
     let import = |entries: Value| agent.cli_with_stdin(&["kv", "import", "-"], entries.to_string().as_bytes());

@@ -8,13 +8,13 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// A `lock` in the background whose output can be read line by line.
-struct Locking {
+struct LockProcess {
     child: Child,
     output: BufReader<ChildStdout>,
 }
 
-impl Locking {
-    fn start(agent: &TestAgent, args: &[&str]) -> Locking {
+impl LockProcess {
+    fn start(agent: &TestAgent, args: &[&str]) -> LockProcess {
         // Reset SIGHUP, because the tests themselves may run under `nohup`.
         let mut child = Command::new("env")
             .args(["--default-signal=HUP", BINARY, "lock"])
@@ -26,18 +26,18 @@ impl Locking {
             .spawn()
             .expect("the command starts");
         let output = BufReader::new(child.stdout.take().expect("piped"));
-        Locking { child, output }
+        LockProcess { child, output }
     }
 
     /// Reads output up to the `expected` line, and panics if it never appears.
     #[track_caller]
-    fn wait_line(&mut self, wanted: &str) {
+    fn wait_line(&mut self, expected: &str) {
         let mut line = String::new();
         loop {
             line.clear();
             let read = self.output.read_line(&mut line).expect("a pipe");
-            assert!(read > 0, "{wanted:?} was not printed");
-            if line.trim_end() == wanted {
+            assert!(read > 0, "{expected:?} was not printed");
+            if line.trim_end() == expected {
                 return;
             }
         }
@@ -75,7 +75,7 @@ fn the_child_runs_under_the_lock_and_everything_is_cleaned_up() {
 }
 
 #[test]
-fn a_failing_child_is_told_and_its_code_counts_only_when_asked_for() {
+fn child_failure_is_reported_and_exit_code_is_opt_in() {
     let agent = dev().start();
     for (flags, code) in [(&["lock", "a", "exit 3"][..], 0), (&["lock", "-child-exit-code", "a", "exit 3"], 2)] {
         let output = agent.cli(flags);
@@ -87,22 +87,22 @@ fn a_failing_child_is_told_and_its_code_counts_only_when_asked_for() {
 }
 
 #[test]
-fn standard_input_reaches_the_child_only_when_asked_for() {
+fn stdin_reaches_the_child_only_with_pass_stdin() {
     let agent = dev().start();
     assert_eq!(stdout(&agent.cli_with_stdin(&["lock", "a", "cat"], b"in\n")), "");
     assert_eq!(stdout(&agent.cli_with_stdin(&["lock", "-pass-stdin", "a", "cat"], b"in\n")), "in\n");
 }
 
 #[test]
-fn a_second_holder_waits_or_gives_up() {
+fn second_contender_waits_or_times_out() {
     let agent = dev().start();
-    let mut first = Locking::start(&agent, &["-verbose", "a", "exec sleep 60"]);
+    let mut first = LockProcess::start(&agent, &["-verbose", "a", "exec sleep 60"]);
     first.wait_line("Starting handler");
-    let refused = agent.cli(&["lock", "-timeout=50ms", "a", "true"]);
-    assert_eq!(stderr(&refused), "Shutdown triggered or timeout during lock acquisition\n");
-    assert_eq!(refused.status.code(), Some(1));
+    let rejected = agent.cli(&["lock", "-timeout=50ms", "a", "true"]);
+    assert_eq!(stderr(&rejected), "Shutdown triggered or timeout during lock acquisition\n");
+    assert_eq!(rejected.status.code(), Some(1));
     assert_eq!(sessions(&agent), 1, "a timeout leaves no session behind");
-    let mut second = Locking::start(&agent, &["-verbose", "a", "true"]);
+    let mut second = LockProcess::start(&agent, &["-verbose", "a", "true"]);
     second.wait_line("Attempting lock acquisition");
     first.signal(Signal::SIGTERM);
     let (out, err, code) = first.finish();
@@ -113,9 +113,10 @@ fn a_second_holder_waits_or_gives_up() {
 }
 
 #[test]
-fn a_child_that_ignores_the_end_of_its_lock_is_killed() {
+fn child_that_ignores_sigterm_is_killed_after_losing_the_lock() {
     let agent = dev().start();
-    let mut locking = Locking::start(&agent, &["-verbose", "a", "trap '' TERM; echo ready; while :; do sleep 1; done"]);
+    let mut locking =
+        LockProcess::start(&agent, &["-verbose", "a", "trap '' TERM; echo ready; while :; do sleep 1; done"]);
     locking.wait_line("ready");
     let entry = agent.get("/v1/kv/a/.lock").json();
     assert_eq!(entry[0]["Flags"], 0x2ddc_cbc0_58a5_0c18_u64);
@@ -128,25 +129,25 @@ fn a_child_that_ignores_the_end_of_its_lock_is_killed() {
 }
 
 /// Returns whether a process exists and is not a zombie.
-fn lives(pid: &str) -> bool {
+fn is_running(pid: &str) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     status.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))
 }
 
 #[test]
-fn a_child_ends_with_the_time_of_its_lock_when_the_agent_says_nothing_any_more() {
+fn child_is_killed_within_the_session_ttl_when_the_agent_hangs() {
     let agent = dev().start();
     // Both the shell and its child ignore SIGTERM.
     let child = "trap '' TERM; sh -c 'echo $$; while :; do sleep 0.1; done' & while :; do sleep 1; done";
-    let mut locking = Locking::start(&agent, &["-verbose", "a", child]);
+    let mut locking = LockProcess::start(&agent, &["-verbose", "a", child]);
     locking.wait_line("Starting handler");
     let mut pid = String::new();
     locking.output.read_line(&mut pid).expect("a pipe");
-    assert!(lives(pid.trim()), "{pid}");
+    assert!(is_running(pid.trim()), "{pid}");
     agent.signal(Signal::SIGSTOP);
     let silent = Instant::now();
     locking.wait_line("Lock lost, killing child");
-    wait_until("the grandchild to exit", || !lives(pid.trim()));
+    wait_until("the grandchild to exit", || !is_running(pid.trim()));
     // The session TTL, plus slack for a busy machine.
     assert!(silent.elapsed() < Duration::from_secs(15 + 3), "{:?}", silent.elapsed());
     let (_, errors, code) = locking.finish();
@@ -156,10 +157,10 @@ fn a_child_ends_with_the_time_of_its_lock_when_the_agent_says_nothing_any_more()
 }
 
 #[test]
-fn a_semaphore_has_room_for_as_many_as_agreed() {
+fn semaphore_admits_up_to_its_limit() {
     let agent = dev().start();
     let hold = |args: &[&str]| {
-        let mut locking = Locking::start(&agent, args);
+        let mut locking = LockProcess::start(&agent, args);
         locking.wait_line("Starting handler");
         locking
     };
@@ -185,18 +186,18 @@ fn a_semaphore_has_room_for_as_many_as_agreed() {
 }
 
 #[test]
-fn a_semaphore_is_shared_with_the_reference() {
-    let Some(reference) = reference_binary() else {
+fn semaphore_is_shared_with_the_consul_cli() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
     let agent = dev().start();
-    let mut ours = Locking::start(&agent, &["-verbose", "-n=2", "sem", "exec sleep 60"]);
+    let mut ours = LockProcess::start(&agent, &["-verbose", "-n=2", "sem", "exec sleep 60"]);
     ours.wait_line("Starting handler");
     let env = [("CONSUL_HTTP_ADDR", &*agent.http_address())];
-    let theirs = run_cli(&reference, &["lock", "-verbose", "-n=2", "sem", "echo inside"], &env, b"");
-    assert!(stdout(&theirs).contains("\ninside\n"), "{}", stdout(&theirs));
-    let blocked = run_cli(&reference, &["lock", "-timeout=100ms", "mutex", "true"], &env, b"");
+    let from_consul = run_cli(&consul, &["lock", "-verbose", "-n=2", "sem", "echo inside"], &env, b"");
+    assert!(stdout(&from_consul).contains("\ninside\n"), "{}", stdout(&from_consul));
+    let blocked = run_cli(&consul, &["lock", "-timeout=100ms", "mutex", "true"], &env, b"");
     assert_eq!(blocked.status.code(), Some(0));
     ours.signal(Signal::SIGTERM);
     assert_eq!(ours.finish().2, Some(0));
@@ -217,11 +218,11 @@ fn arguments_are_checked_first() {
 }
 
 /// Starts a lock whose child has a child of its own. Returns the process ID of that grandchild.
-fn lock_with_grandchild(agent: &TestAgent, prefix: &str) -> (Locking, String) {
-    let mut locking = Locking::start(agent, &[prefix, "ulimit -c 0; sleep 120 & echo $!; wait"]);
+fn lock_with_grandchild(agent: &TestAgent, prefix: &str) -> (LockProcess, String) {
+    let mut locking = LockProcess::start(agent, &[prefix, "ulimit -c 0; sleep 120 & echo $!; wait"]);
     let mut pid = String::new();
     locking.output.read_line(&mut pid).expect("a pipe");
-    assert!(lives(pid.trim()), "{pid}");
+    assert!(is_running(pid.trim()), "{pid}");
     (locking, pid.trim().to_owned())
 }
 
@@ -231,7 +232,7 @@ fn terminating_signals_end_the_child_and_release_the_lock() {
     for signal in [Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGUSR1] {
         let (locking, grandchild) = lock_with_grandchild(&agent, "a");
         locking.signal(signal);
-        wait_until("the grandchild to end", || !lives(&grandchild));
+        wait_until("the grandchild to end", || !is_running(&grandchild));
         assert_eq!(locking.finish().2, Some(0), "{signal}");
         assert_eq!(sessions(&agent), 0, "{signal}");
     }
@@ -242,7 +243,7 @@ fn sigkill_ends_the_child() {
     let agent = dev().start();
     let (locking, grandchild) = lock_with_grandchild(&agent, "a");
     locking.signal(Signal::SIGKILL);
-    wait_until("the grandchild to end", || !lives(&grandchild));
+    wait_until("the grandchild to end", || !is_running(&grandchild));
     assert_eq!(locking.finish().2, None);
 }
 

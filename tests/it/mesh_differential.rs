@@ -3,10 +3,10 @@
 //!
 //! The tests that need Envoy run when `ENVOY_BIN` or `PATH` has it.
 
-use crate::mesh_traffic::Start;
+use crate::mesh_traffic::StartProxy;
 use crate::support::jwt::Signer;
 use crate::support::mesh::*;
-use crate::support::tls::{Files, Tls, careless_client};
+use crate::support::tls::{CertFiles, Tls, insecure_client};
 use crate::support::*;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -343,8 +343,8 @@ impl Received {
 
     /// Returns whether the intentions forbid what a lenient application makes of this request.
     fn is_forbidden(&self) -> bool {
-        let mut words = self.line.split(' ');
-        let (method, target) = (words.next().unwrap_or_default().to_uppercase(), words.next().unwrap_or_default());
+        let mut parts = self.line.split(' ');
+        let (method, target) = (parts.next().unwrap_or_default().to_uppercase(), parts.next().unwrap_or_default());
         let path = target.split('?').next().unwrap_or_default().replace("%2F", "/").replace("%2f", "/");
         let is_below = |prefix| path.trim_start_matches('/').starts_with(prefix);
         method == "DELETE"
@@ -443,11 +443,11 @@ impl Mesh {
             std::fs::write(&path, leaf[field].as_str().expect("PEM")).expect("a file");
             path.display().to_string()
         });
-        Mesh { client: careless_client(Some(&Files { cert, key })), agent }
+        Mesh { client: insecure_client(Some(&CertFiles { cert, key })), agent }
     }
 
     /// Starts an instance of `db` behind a proxy that listens on `port` of the agent's own address.
-    fn sidecar(&self, start: Start, port: u16, proxy: Value) -> Sidecar {
+    fn sidecar(&self, start: StartProxy, port: u16, proxy: Value) -> Sidecar {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let app_port = listener.local_addr().expect("an address").port();
         let log = record_all(listener);
@@ -592,8 +592,8 @@ fn custom_envoy_listener_normalizes_paths_and_checks_upgrades() {
 }
 
 /// Returns the built-in proxy and, if it is installed, Envoy.
-fn proxies() -> impl Iterator<Item = Start> {
-    [connect_proxy as Start].into_iter().chain(has_envoy().then_some(connect_envoy as Start))
+fn proxies() -> impl Iterator<Item = StartProxy> {
+    [connect_proxy as StartProxy].into_iter().chain(has_envoy().then_some(connect_envoy as StartProxy))
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The mesh fails closed: agent restarts under Envoy, required extensions, socket paths and exposed checks.
 
-use crate::mesh_traffic::{Start, gateway, scenarios};
+use crate::mesh_traffic::{StartProxy, gateway, scenarios};
 use crate::support::cluster::*;
 use crate::support::mesh::*;
 use crate::support::*;
@@ -47,19 +47,19 @@ fn client_agent_restart_changes_no_envoy_listener() {
     agent.put_ok("/v1/config", required_ext_authz("api").to_string());
     let defaults = json!({ "Kind": "service-defaults", "Name": "web", "Expose": { "Checks": true } });
     agent.put_ok("/v1/config", defaults.to_string());
-    service(&agent, "db", parrot("db")).register(&agent);
+    service(&agent, "db", echo_server("db")).register(&agent);
     service(&agent, "api", web_server("api")).register(&agent);
     let port = web_server("web");
     let check = json!({ "HTTP": format!("http://127.0.0.1:{port}/health"), "Interval": "1s" });
     service(&agent, "web", port)
         .with("Check", check)
-        .uses(&agent, "db", 5432)
-        .uses(&agent, "api", 5433)
+        .upstream(&agent, "db", 5432)
+        .upstream(&agent, "api", 5433)
         .register(&agent);
     let admins = [19000, 19001, 19002].map(|port| format!("{own}:{port}"));
     let _envoys = [("db", 0), ("api", 1), ("web", 2)]
         .map(|(id, index)| connect_envoy(&agent, &["-sidecar-for", id, "-admin-bind", &admins[index]]));
-    let mut stream = reaches(&format!("{own}:5432"), "db");
+    let mut stream = wait_reachable(&format!("{own}:5432"), "db");
     let api = format!("{own}:5433");
     wait_until("ext-authz denies", || status(&api, "/") == Some(403));
     wait_until("the exposed check", || status(&format!("{own}:21500"), "/health") == Some(200));
@@ -77,7 +77,7 @@ fn client_agent_restart_changes_no_envoy_listener() {
         }
         agent.restart_no_wait();
         if are_servers_down {
-            wait_longer(3 * PATIENCE, "failed queries of all proxies", || {
+            wait_with_timeout(3 * WAIT_TIMEOUT, "failed queries of all proxies", || {
                 let log = agent.log();
                 let has_failed = |id: &&str| {
                     let proxy = format!("proxy={id}-sidecar-proxy");
@@ -87,7 +87,7 @@ fn client_agent_restart_changes_no_envoy_listener() {
             });
             cluster.servers[0].restart();
         }
-        wait_longer(3 * PATIENCE, "a listener update in each Envoy", || {
+        wait_with_timeout(3 * WAIT_TIMEOUT, "a listener update in each Envoy", || {
             assert_ne!(status(&api, "/"), Some(200), "a request bypassed ext-authz");
             let now = counters("listener_manager.lds.update_success");
             now.iter().zip(&updates).all(|(now, before)| now > before).then_some(())
@@ -105,7 +105,7 @@ fn agent_proxy_rejects_traffic_while_an_extension_is_required() {
     defaults["EnvoyExtensions"][0]["Required"] = json!(false);
     agent.put_ok("/v1/config", defaults.to_string());
     service(&agent, "api", web_server("api")).register(&agent);
-    service(&agent, "web", 1).uses(&agent, "api", 5432).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "api", 5432).register(&agent);
     let api = format!("{}:5432", agent.address);
     wait_until("an optional extension is ignored", || status(&api, "/") == Some(200));
     agent.put_ok("/v1/config", required_ext_authz("api").to_string());
@@ -277,7 +277,7 @@ fn configuration_files_may_name_any_socket() {
     wait_until("the socket is exposed", || status(&format!("{address}:21600"), "/info") == Some(200));
 }
 
-fn exposed_check_listener_rejects_other_source_addresses(proxy: Start) {
+fn exposed_check_listener_rejects_other_source_addresses(proxy: StartProxy) {
     let agent = dev().start();
     let port = web_server("db");
     let check = json!({ "CheckID": "health", "HTTP": format!("http://127.0.0.1:{port}/health"), "Interval": "1s" });
@@ -294,9 +294,9 @@ fn exposed_check_listener_rejects_other_source_addresses(proxy: Start) {
         socket.bind(&address(source, 0)).expect("a source address");
         socket.connect(&address(&agent.address, 21500)).ok()?;
         let mut stream = TcpStream::from(socket);
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).ok()?;
         stream.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n").ok()?;
         read_response(&mut BufReader::new(stream), false).ok().map(|response| response.status)
     };
-    assert_eq!((status_from(&agent.address), status_from(&own_address())), (Some(200), None));
+    assert_eq!((status_from(&agent.address), status_from(&unique_address())), (Some(200), None));
 }

@@ -14,7 +14,7 @@ use std::io::{Read, Write};
 use std::time::Instant;
 
 /// A function that starts a proxy for an agent.
-pub type Start = fn(&TestAgent, &[&str]) -> ProxyProcess;
+pub type StartProxy = fn(&TestAgent, &[&str]) -> ProxyProcess;
 
 macro_rules! scenarios {
     ($($name:ident),* $(,)?) => {
@@ -50,26 +50,26 @@ scenarios! {
 }
 
 /// Sets the default protocol of all services to HTTP.
-fn speak_http(agent: &TestAgent) {
+fn use_http_protocol(agent: &TestAgent) {
     let entry = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } });
     agent.put_ok("/v1/config", entry.to_string());
 }
 
-fn intentions_apply_to_requests_on_open_connections(proxy: Start) {
+fn intentions_apply_to_requests_on_open_connections(proxy: StartProxy) {
     let agent = dev().start();
-    speak_http(&agent);
+    use_http_protocol(&agent);
     service(&agent, "db", web_server("db")).register(&agent);
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let _proxies = ["db", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    wait_until("db responds", || request(&address, "GET", "/", &[], b"").is_ok_and(|answer| answer.status == 200));
+    wait_until("db responds", || request(&address, "GET", "/", &[], b"").is_ok_and(|response| response.status == 200));
     let mut connection = Connection::open(&address);
     // The built-in proxy closes the connection between the proxies, so the caller's proxy responds
     // with 503.
     let holds =
         |action: &str, status: u16| if action == "allow" { status == 200 } else { [403, 503].contains(&status) };
     for action in ["deny", "allow", "deny", "allow"] {
-        decide(&agent, "web", "db", action);
+        set_intention(&agent, "web", "db", action);
         let decided = Instant::now();
         wait_until("the intention to apply", || holds(action, connection.get("/")));
         println!("{action} after {:?}", decided.elapsed());
@@ -86,73 +86,73 @@ fn intentions_apply_to_requests_on_open_connections(proxy: Start) {
         // Envoy normalizes paths once the first path rule exists, but only on new connections
         // between the proxies.
         wait_until(&format!("a denial of {evasion}"), || {
-            request(&address, "GET", evasion, &[], b"").is_ok_and(|answer| answer.status == 403)
+            request(&address, "GET", evasion, &[], b"").is_ok_and(|response| response.status == 403)
         });
     }
 }
 
-fn intentions_resist_upper_case_names_and_repeated_headers(proxy: Start) {
+fn intentions_resist_upper_case_names_and_repeated_headers(proxy: StartProxy) {
     let agent = dev().start();
-    speak_http(&agent);
+    use_http_protocol(&agent);
     let role = |action: &str, form: &str, text: &str| json!({ "Action": action, "HTTP": { "Header": [{ "Name": "x-role", form: text }] } });
     let rest = json!({ "Action": "allow", "HTTP": { "PathPrefix": "/" } });
     let permissions = [role("deny", "Exact", "admin"), role("deny", "Regex", "^root[0-9]$"), rest];
     let entry = json!({ "Kind": "service-intentions", "Name": "db", "Sources": [{ "Name": "web", "Permissions": permissions }] });
     agent.put_ok("/v1/config", entry.to_string());
     service(&agent, "db", web_server("db")).register(&agent);
-    service(&agent, "WEB", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "WEB", 1).upstream(&agent, "db", 5432).register(&agent);
     let _proxies = ["db", "WEB"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    let ask = |roles: &[&str]| {
+    let send_request = |roles: &[&str]| {
         let headers: Vec<_> = roles.iter().map(|role| ("x-role", *role)).collect();
-        request(&address, "GET", "/", &headers, b"").map_or(0, |answer| answer.status)
+        request(&address, "GET", "/", &headers, b"").map_or(0, |response| response.status)
     };
-    wait_until("other roles to be allowed", || ask(&["user"]) == 200);
+    wait_until("other roles to be allowed", || send_request(&["user"]) == 200);
     for roles in [&["admin"][..], &["admin", "admin"], &["user", "admin"], &["root1", "user"], &["user", "root1"]] {
-        assert_eq!(ask(roles), 403, "{roles:?}");
+        assert_eq!(send_request(roles), 403, "{roles:?}");
     }
-    assert_eq!((ask(&[]), ask(&["user", "users"])), (200, 200));
+    assert_eq!((send_request(&[]), send_request(&["user", "users"])), (200, 200));
 }
 
-fn mesh_entry_controls_normalization_and_tls_versions(proxy: Start) {
+fn mesh_entry_controls_normalization_and_tls_versions(proxy: StartProxy) {
     let agent = dev().start();
-    speak_http(&agent);
+    use_http_protocol(&agent);
     service(&agent, "db", web_server("db")).register(&agent);
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let _proxies = ["db", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    let answers = |path: &str, headers: &[(&str, &str)], status: u16| {
+    let wait_status = |path: &str, headers: &[(&str, &str)], status: u16| {
         wait_until(&format!("{status} for {path} {headers:?}"), || {
-            request(&address, "GET", path, headers, b"").is_ok_and(|answer| answer.status == status)
+            request(&address, "GET", path, headers, b"").is_ok_and(|response| response.status == status)
         });
     };
     let underscore = [("x_user", "a")];
-    answers("/a%2Fb", &underscore, 200);
-    let reading =
+    wait_status("/a%2Fb", &underscore, 200);
+    let normalization =
         json!({ "PathWithEscapedSlashesAction": "REJECT_REQUEST", "HeadersWithUnderscoresAction": "REJECT_REQUEST" });
-    let mut entry = json!({ "Kind": "mesh", "HTTP": { "Incoming": { "RequestNormalization": reading } } });
+    let mut entry = json!({ "Kind": "mesh", "HTTP": { "Incoming": { "RequestNormalization": normalization } } });
     agent.put_ok("/v1/config", entry.to_string());
-    answers("/a%2Fb", &[], 400);
-    answers("/a/b", &underscore, 400);
-    answers("/a/b", &[], 200);
+    wait_status("/a%2Fb", &[], 400);
+    wait_status("/a/b", &underscore, 400);
+    wait_status("/a/b", &[], 200);
     // Envoy's outbound maximum is TLS 1.2 unless it is raised explicitly.
     entry["TLS"] = json!({ "Incoming": { "TLSMinVersion": "TLSv1_3" }, "Outgoing": { "TLSMaxVersion": "TLSv1_3" } });
     entry["HTTP"]["Incoming"] = json!({});
     agent.put_ok("/v1/config", entry.to_string());
     // Once the normalization change is visible, the TLS change in the same entry has been applied
     // too.
-    answers("/a%2Fb", &[], 200);
+    wait_status("/a%2Fb", &[], 200);
     entry["TLS"]["Outgoing"] = json!({ "TLSMaxVersion": "TLSv1_2" });
     agent.put_ok("/v1/config", entry.to_string());
-    answers("/a/b", &[], 503);
+    wait_status("/a/b", &[], 503);
     entry["TLS"]["Outgoing"] = json!({ "TLSMaxVersion": "TLSv1_3" });
     agent.put_ok("/v1/config", entry.to_string());
-    answers("/a/b", &[], 200);
+    wait_status("/a/b", &[], 200);
 }
 
-fn one_healthy_instance_of_two_gets_all_requests(proxy: Start) {
+fn one_healthy_instance_of_two_gets_all_requests(proxy: StartProxy) {
     let agent = dev().start();
-    speak_http(&agent);
+    use_http_protocol(&agent);
     let entry = json!({ "Kind": "service-resolver", "Name": "db", "Failover": { "*": { "Service": "spare" } } });
     agent.put_ok("/v1/config", entry.to_string());
     service(&agent, "spare", web_server("spare")).register(&agent);
@@ -161,32 +161,32 @@ fn one_healthy_instance_of_two_gets_all_requests(proxy: Start) {
         let sidecar = json!({ "SidecarService": { "Check": check } });
         service(&agent, "db", web_server(id)).with("ID", id.into()).with("Connect", sidecar).register(&agent);
     }
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let _proxies = ["db-1", "db-2", "spare", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    let ask = || request(&address, "GET", "/", &[], b"").ok().filter(|answer| answer.status == 200);
-    let ask = || ask().map(|answer| answer.text()).unwrap_or_default();
+    let get_ok = || request(&address, "GET", "/", &[], b"").ok().filter(|response| response.status == 200);
+    let responder = || get_ok().map(|response| response.text()).unwrap_or_default();
     let (mut seen, both) = (std::collections::BTreeSet::new(), ["db-1", "db-2"].map(str::to_owned));
     wait_until("both instances", || {
-        seen.insert(ask());
+        seen.insert(responder());
         both.iter().all(|id| seen.contains(id))
     });
     agent.put_ok("/v1/agent/check/fail/db-2-up", "");
     let mut in_a_row = 0;
     wait_until("all requests to reach the healthy instance", || {
-        in_a_row = if ask() == "db-1" { in_a_row + 1 } else { 0 };
+        in_a_row = if responder() == "db-1" { in_a_row + 1 } else { 0 };
         in_a_row == 30
     });
-    let elsewhere = (0..200).filter(|_| ask() != "db-1").count();
+    let elsewhere = (0..200).filter(|_| responder() != "db-1").count();
     assert_eq!(elsewhere, 0, "of 200 requests");
 }
 
 /// Method, path, headers, and the service that must respond.
-type Asked = (&'static str, &'static str, &'static [(&'static str, &'static str)], &'static str);
+type RouteCase = (&'static str, &'static str, &'static [(&'static str, &'static str)], &'static str);
 
-fn router_matches_path_header_query_and_method(proxy: Start) {
+fn router_matches_path_header_query_and_method(proxy: StartProxy) {
     let agent = dev().start();
-    speak_http(&agent);
+    use_http_protocol(&agent);
     let route = |matching: serde_json::Value, service: &str| json!({ "Match": { "HTTP": matching }, "Destination": { "Service": service, "PrefixRewrite": "/" } });
     let by_header = json!({ "PathPrefix": "/", "Header": [{ "Name": "x-debug", "Exact": "1" }] });
     let by_parameter = json!({ "PathExact": "/find", "QueryParam": [{ "Name": "new", "Present": true }] });
@@ -204,11 +204,11 @@ fn router_matches_path_header_query_and_method(proxy: Start) {
     for name in names {
         service(&agent, name, web_server(name)).register(&agent);
     }
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let _proxies = names.map(|id| proxy(&agent, &["-sidecar-for", id]));
     let _web = proxy(&agent, &["-sidecar-for", "web"]);
     let address = format!("{}:5432", agent.address);
-    let cases: [Asked; 7] = [
+    let cases: [RouteCase; 7] = [
         ("GET", "/", &[], "db"),
         ("GET", "/admin/x", &[], "admin"),
         ("GET", "/other", &[("X-Debug", "1")], "debug"),
@@ -217,14 +217,14 @@ fn router_matches_path_header_query_and_method(proxy: Start) {
         ("GET", "/find", &[], "db"),
         ("PUT", "/x", &[], "writer"),
     ];
-    for (method, path, headers, wanted) in cases {
-        wait_until(&format!("{method} {path} {headers:?} leads to {wanted}"), || {
-            request(&address, method, path, headers, b"").is_ok_and(|answer| answer.text() == wanted)
+    for (method, path, headers, expected) in cases {
+        wait_until(&format!("{method} {path} {headers:?} leads to {expected}"), || {
+            request(&address, method, path, headers, b"").is_ok_and(|response| response.text() == expected)
         });
     }
 }
 
-fn splitter_sends_a_canary_its_share_of_requests(proxy: Start) {
+fn splitter_sends_a_canary_its_share_of_requests(proxy: StartProxy) {
     let agent = dev().start();
     let write = |entry: serde_json::Value| agent.put_ok("/v1/config", entry.to_string());
     write(json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } }));
@@ -236,27 +236,27 @@ fn splitter_sends_a_canary_its_share_of_requests(proxy: Start) {
     };
     version("db-1", "v1", "old");
     version("db-2", "v2", "new");
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let subset = |name: &str| json!({ "Filter": format!("Service.Meta.version == {name}") });
     write(json!({ "Kind": "service-resolver", "Name": "db", "Subsets": { "v1": subset("v1"), "v2": subset("v2") } }));
     write(json!({ "Kind": "service-splitter", "Name": "db",
         "Splits": [{ "Weight": 90, "ServiceSubset": "v1" }, { "Weight": 10, "ServiceSubset": "v2" }] }));
     let _proxies = ["db-1", "db-2", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    let ask = || request(&address, "GET", "/", &[], b"").ok().filter(|answer| answer.status == 200);
+    let send_request = || request(&address, "GET", "/", &[], b"").ok().filter(|response| response.status == 200);
     let mut seen = BTreeMap::new();
     wait_until("both versions", || {
-        seen.extend(ask().map(|answer| (answer.text(), 0)));
+        seen.extend(send_request().map(|response| (response.text(), 0)));
         seen.len() == 2
     });
     // With a 10 % weight, 1000 samples fall outside this range about once in a million runs.
     for _ in 0..1000 {
-        *seen.entry(ask().expect("a response").text()).or_default() += 1;
+        *seen.entry(send_request().expect("a response").text()).or_default() += 1;
     }
     assert!((55..=150).contains(&seen["new"]), "{seen:?}");
 }
 
-fn intentions_can_require_a_jwt_with_claims(proxy: Start) {
+fn intentions_can_require_a_jwt_with_claims(proxy: StartProxy) {
     let (agent, signer) = (dev().start(), Signer::new());
     let write = |entry: serde_json::Value| agent.put_ok("/v1/config", entry.to_string());
     let keys = STANDARD.encode(json!({ "keys": [signer.jwk()] }).to_string());
@@ -264,56 +264,56 @@ fn intentions_can_require_a_jwt_with_claims(proxy: Start) {
     write(
         json!({ "Kind": "jwt-provider", "Name": "okta", "Issuer": "me", "JSONWebKeySet": { "Local": { "JWKS": keys } } }),
     );
-    let wanted = json!({ "Name": "okta", "VerifyClaims": [{ "Path": ["role"], "Value": "admin" }] });
-    write(json!({ "Kind": "service-intentions", "Name": "db", "JWT": { "Providers": [wanted] },
+    let provider = json!({ "Name": "okta", "VerifyClaims": [{ "Path": ["role"], "Value": "admin" }] });
+    write(json!({ "Kind": "service-intentions", "Name": "db", "JWT": { "Providers": [provider] },
         "Sources": [{ "Name": "web", "Action": "allow" }] }));
     service(&agent, "db", web_server("db")).register(&agent);
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let _proxies = ["db", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    let ask = |role: &str| {
+    let send_request = |role: &str| {
         let token = signer.token(&json!({ "iss": "me", "role": role, "exp": now() + 600 }));
         let bearer = format!("Bearer {token}");
-        request(&address, "GET", "/", &[("Authorization", &bearer)], b"").map_or(0, |answer| answer.status)
+        request(&address, "GET", "/", &[("Authorization", &bearer)], b"").map_or(0, |response| response.status)
     };
-    wait_until("the admin role to be allowed", || ask("admin") == 200);
-    assert_eq!(ask("guest"), 403);
+    wait_until("the admin role to be allowed", || send_request("admin") == 200);
+    assert_eq!(send_request("guest"), 403);
     let without = request(&address, "GET", "/", &[], b"").expect("a response").status;
     assert!([401, 403].contains(&without), "{without}");
 }
 
-fn failover_applies_while_no_instance_is_healthy(proxy: Start) {
+fn failover_applies_while_no_instance_is_healthy(proxy: StartProxy) {
     let agent = dev().start();
-    service(&agent, "spare", parrot("spare")).register(&agent);
+    service(&agent, "spare", echo_server("spare")).register(&agent);
     let entry = json!({ "Kind": "service-resolver", "Name": "db", "Failover": { "*": { "Service": "spare" } } });
     agent.put_ok("/v1/config", entry.to_string());
-    service(&agent, "db", parrot("db")).register(&agent);
-    service(&agent, "web", parrot("web")).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "db", echo_server("db")).register(&agent);
+    service(&agent, "web", echo_server("web")).upstream(&agent, "db", 5432).register(&agent);
     let _proxies = ["db", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let db = format!("{}:5432", agent.address);
     let _spare = proxy(&agent, &["-sidecar-for", "spare"]);
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
     agent.put_ok("/v1/agent/check/fail/db-up", "");
-    reaches(&db, "spare");
+    wait_reachable(&db, "spare");
     agent.put_ok("/v1/agent/check/pass/db-up", "");
-    reaches(&db, "db");
+    wait_reachable(&db, "db");
 }
 
-fn root_rotation_loses_no_request(proxy: Start) {
+fn root_rotation_loses_no_request(proxy: StartProxy) {
     let agent = dev().start();
     let entry = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } });
     agent.put_ok("/v1/config", entry.to_string());
     service(&agent, "db", web_server("db")).register(&agent);
-    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let _proxies = ["db", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    wait_until("db responds", || request(&address, "GET", "/", &[], b"").is_ok_and(|answer| answer.status == 200));
+    wait_until("db responds", || request(&address, "GET", "/", &[], b"").is_ok_and(|response| response.status == 200));
     let load = Load::start(&address, 4);
     load.wait_more(50);
     for _ in 0..2 {
         let leaves = ["db", "web"].map(|name| format!("/v1/agent/connect/ca/leaf/{name}"));
         let before = leaves.clone().map(|leaf| agent.get(&leaf).index());
-        rotate(&agent);
+        rotate_root(&agent);
         for (leaf, before) in leaves.iter().zip(before) {
             wait_until("a new certificate", || agent.get(&format!("{leaf}?index={before}&wait=5s")).index() > before);
         }
@@ -323,19 +323,19 @@ fn root_rotation_loses_no_request(proxy: Start) {
 }
 
 /// Starts a gateway at port 8443 of the agent's address.
-pub fn gateway(agent: &TestAgent, proxy: Start, kind: &str, name: &str) -> ProxyProcess {
-    let place = format!("{}:8443", agent.address);
+pub fn gateway(agent: &TestAgent, proxy: StartProxy, kind: &str, name: &str) -> ProxyProcess {
+    let address = format!("{}:8443", agent.address);
     let kind = format!("-gateway={kind}");
-    let mut words = vec![kind.as_str(), "-register", "-service", name, "-address", &place];
+    let mut args = vec![kind.as_str(), "-register", "-service", name, "-address", &address];
     if kind.ends_with("mesh") {
-        words.extend(["-wan-address", &place]);
+        args.extend(["-wan-address", &address]);
     }
-    proxy(agent, &words)
+    proxy(agent, &args)
 }
 
-fn api_and_ingress_gateways_expose_only_their_routes(proxy: Start) {
+fn api_and_ingress_gateways_expose_only_their_routes(proxy: StartProxy) {
     let agent = dev().start();
-    speak_http(&agent);
+    use_http_protocol(&agent);
     for name in ["web", "api", "secret"] {
         service(&agent, name, web_server(name)).register(&agent);
     }
@@ -353,9 +353,9 @@ fn api_and_ingress_gateways_expose_only_their_routes(proxy: Start) {
         &agent,
         &["-gateway=api", "-register", "-service", "front", "-address", &format!("{}:8444", agent.address)],
     );
-    let ask = |port: u16, host: &str| {
-        let answer = request(&format!("{}:{port}", agent.address), "GET", "/", &[("Host", host)], b"").ok()?;
-        Some((answer.status, if answer.status == 200 { answer.text() } else { String::new() }))
+    let send_request = |port: u16, host: &str| {
+        let response = request(&format!("{}:{port}", agent.address), "GET", "/", &[("Host", host)], b"").ok()?;
+        Some((response.status, if response.status == 200 { response.text() } else { String::new() }))
     };
     let cases = [
         (8080, "www.example", 200, "web"),
@@ -367,46 +367,46 @@ fn api_and_ingress_gateways_expose_only_their_routes(proxy: Start) {
     ];
     for (port, host, status, name) in cases {
         wait_until(&format!("{status} {name} for {host} at {port}"), || {
-            ask(port, host) == Some((status, name.to_owned()))
+            send_request(port, host) == Some((status, name.to_owned()))
         });
     }
 }
 
 /// Returns whether data is echoed at `address`. A greeting is not enough, because Envoy evaluates
 /// RBAC only when the caller sends data.
-pub fn talks(address: &str) -> bool {
+pub fn echoes(address: &str) -> bool {
     let Some((mut stream, _)) = greeting(address) else { return false };
     stream.write_all(b"x").is_ok() && matches!(stream.read(&mut [0; 1]), Ok(1))
 }
 
-fn external_services_are_reached_through_a_terminating_gateway(proxy: Start) {
+fn external_services_are_reached_through_a_terminating_gateway(proxy: StartProxy) {
     let agent = dev().start();
     for name in ["bank", "vault"] {
-        let outside = json!({ "Name": name, "Address": "127.0.0.1", "Port": parrot(name) });
+        let outside = json!({ "Name": name, "Address": "127.0.0.1", "Port": echo_server(name) });
         agent.put_ok("/v1/agent/service/register", outside.to_string());
     }
-    service(&agent, "web", 1).uses(&agent, "bank", 5432).uses(&agent, "vault", 5433).register(&agent);
+    service(&agent, "web", 1).upstream(&agent, "bank", 5432).upstream(&agent, "vault", 5433).register(&agent);
     let entry =
         json!({ "Kind": "terminating-gateway", "Name": "exit", "Services": [{ "Name": "bank" }, { "Name": "vault" }] });
     agent.put_ok("/v1/config", entry.to_string());
     let _proxies = [gateway(&agent, proxy, "terminating", "exit"), proxy(&agent, &["-sidecar-for", "web"])];
     let [bank, vault] = [5432, 5433].map(|port| format!("{}:{port}", agent.address));
-    let stream = reaches(&bank, "bank");
-    reaches(&vault, "vault");
-    decide(&agent, "web", "bank", "deny");
-    println!("denied after {:?}", ends(stream));
-    wait_until("new connections to be denied", || !talks(&bank));
-    reaches(&vault, "vault");
+    let stream = wait_reachable(&bank, "bank");
+    wait_reachable(&vault, "vault");
+    set_intention(&agent, "web", "bank", "deny");
+    println!("denied after {:?}", wait_closed(stream));
+    wait_until("new connections to be denied", || !echoes(&bank));
+    wait_reachable(&vault, "vault");
 }
 
-fn datacenters_reach_each_other_through_mesh_gateways(proxy: Start) {
+fn datacenters_reach_each_other_through_mesh_gateways(proxy: StartProxy) {
     let start = |name: &str, more: String| {
         let setting = format!("datacenter = {name:?}\nprimary_datacenter = \"dc1\"\nports {{ grpc = 8502 }}\n{more}");
         member(name).server_of(1).hcl(&setting).start()
     };
     let near = start("dc1", String::new());
     let far = start("dc2", format!("retry_join_wan = [{:?}]", near.address));
-    service(&far, "db", parrot("db")).register(&far);
+    service(&far, "db", echo_server("db")).register(&far);
     let upstream = json!({ "DestinationName": "db", "Datacenter": "dc2", "LocalBindAddress": near.address, "LocalBindPort": 5432 });
     let sidecar = json!({ "SidecarService": { "Proxy": { "Upstreams": [upstream] } } });
     service(&near, "web", 1).with("Connect", sidecar).register(&near);
@@ -415,8 +415,8 @@ fn datacenters_reach_each_other_through_mesh_gateways(proxy: Start) {
     let _proxies = [proxy(&far, &["-sidecar-for", "db"]), proxy(&near, &["-sidecar-for", "web"])];
     let _gateways = [&near, &far].map(|agent| gateway(agent, proxy, "mesh", "mesh-gateway"));
     let db = format!("{}:5432", near.address);
-    let stream = reaches(&db, "db");
+    let stream = wait_reachable(&db, "db");
     // mTLS is end to end, so intentions for `db` still apply to `web`.
-    decide(&near, "web", "db", "deny");
-    ends(stream);
+    set_intention(&near, "web", "db", "deny");
+    wait_closed(stream);
 }

@@ -2,7 +2,7 @@
 //! to it.
 
 use crate::support::cluster::*;
-use crate::support::page::{Desk, command, commands};
+use crate::support::page::{Sandbox, command, commands};
 use crate::support::*;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -13,21 +13,21 @@ const PAGE: &str = include_str!("../../docs/migration.md");
 
 /// Returns the path of Consul, or prints a skip message.
 fn consul() -> Option<String> {
-    let binary = reference_binary();
+    let binary = consul_binary();
     if binary.is_none() {
         println!("skipped: CONSUL_BIN names no Consul");
     }
     binary
 }
 
-fn desk(consul: &str) -> Desk {
-    let desk = Desk::new();
-    desk.program("consul", consul);
-    desk
+fn sandbox_with_consul(consul: &str) -> Sandbox {
+    let sandbox = Sandbox::new();
+    sandbox.program("consul", consul);
+    sandbox
 }
 
-fn key(desk: &Desk) -> String {
-    desk.run("tribune keygen").expect("a key").trim().to_owned()
+fn key(sandbox: &Sandbox) -> String {
+    sandbox.run("tribune keygen").expect("a key").trim().to_owned()
 }
 
 fn encrypt(key: &str) -> String {
@@ -40,11 +40,12 @@ fn node_id(agent: &TestAgent) -> String {
 
 /// Registers local state on a client agent: a service with a TTL check and a TCP check, and a node
 /// check.
-fn furnish(client: &TestAgent) {
+fn register_local_state(client: &TestAgent) {
     let port = format!(r#"{{"CheckID":"port","TCP":"{}","Interval":"200ms"}}"#, client.http_address());
-    let told = r#"{"CheckID":"ttl","TTL":"1h"}"#;
-    let service =
-        format!(r#"{{"Name":"web","ID":"web-1","Port":80,"Tags":["v1"],"Meta":{{"a":"b"}},"Checks":[{told},{port}]}}"#);
+    let ttl_check = r#"{"CheckID":"ttl","TTL":"1h"}"#;
+    let service = format!(
+        r#"{{"Name":"web","ID":"web-1","Port":80,"Tags":["v1"],"Meta":{{"a":"b"}},"Checks":[{ttl_check},{port}]}}"#
+    );
     client.put_ok("/v1/agent/service/register", service);
     client.put_ok("/v1/agent/check/register", r#"{"ID":"disk","Name":"disk","TTL":"1h"}"#);
     client.put_ok("/v1/agent/check/update/ttl", r#"{"Status":"warning","Output":"so so"}"#);
@@ -53,23 +54,23 @@ fn furnish(client: &TestAgent) {
 
 /// Waits until the catalog shows the node with everything from [`register_local_state`].
 #[track_caller]
-fn wait_furnished(agent: &TestAgent, node: &str, id: &str) {
-    let wanted: BTreeSet<(&str, &str)> =
+fn wait_local_state_synced(agent: &TestAgent, node: &str, id: &str) {
+    let expected: BTreeSet<(&str, &str)> =
         [("serfHealth", "passing"), ("ttl", "warning"), ("port", "passing"), ("disk", "passing")].into();
     wait_until(&format!("{node} as it was, seen by {}", agent.name), || {
-        let rows = agent.ask_json(&format!("/v1/health/node/{node}"));
+        let rows = agent.try_get_json(&format!("/v1/health/node/{node}"));
         let rows = rows.as_array().cloned().unwrap_or_default();
         let found: BTreeSet<(&str, &str)> =
             rows.iter().filter_map(|row| Some((row["CheckID"].as_str()?, row["Status"].as_str()?))).collect();
-        let told = rows.iter().any(|row| row["CheckID"] == "ttl" && row["Output"] == "so so");
-        found == wanted && told && agent.ask_json(&format!("/v1/catalog/node/{node}"))["Node"]["ID"] == id
+        let has_output = rows.iter().any(|row| row["CheckID"] == "ttl" && row["Output"] == "so so");
+        found == expected && has_output && agent.try_get_json(&format!("/v1/catalog/node/{node}"))["Node"]["ID"] == id
     });
-    let service = &agent.ask_json("/v1/catalog/service/web")[0];
+    let service = &agent.try_get_json("/v1/catalog/service/web")[0];
     assert_eq!((&service["ServiceID"], &service["ServiceTags"]), (&json!("web-1"), &json!(["v1"])));
 }
 
 /// Returns the agent's local status of the TTL check.
-fn told(client: &TestAgent) -> String {
+fn ttl_check_status(client: &TestAgent) -> String {
     client.get("/v1/agent/checks").json()["ttl"]["Status"].as_str().expect("a state").to_owned()
 }
 
@@ -95,16 +96,16 @@ fn wait_own_nodes(cluster: &Cluster) {
     for server in &cluster.servers {
         let own = json!(node_id(server));
         wait_until(&format!("the id of {} in the catalog", server.name), || {
-            cluster.servers[0].ask_json(&format!("/v1/catalog/node/{}", server.name))["Node"]["ID"] == own
+            cluster.servers[0].try_get_json(&format!("/v1/catalog/node/{}", server.name))["Node"]["ID"] == own
         });
     }
 }
 
 /// Runs a line against an agent.
 #[track_caller]
-fn against(desk: &Desk, agent: &TestAgent, line: &str) -> String {
+fn against(sandbox: &Sandbox, agent: &TestAgent, line: &str) -> String {
     let address = agent.http_address();
-    desk.run_with(&[("CONSUL_HTTP_ADDR", &address)], line).unwrap_or_else(|error| panic!("{error}"))
+    sandbox.run_with(&[("CONSUL_HTTP_ADDR", &address)], line).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Returns a typical Consul server configuration.
@@ -119,18 +120,18 @@ fn server_file(data: &str, address: &str, key: &str) -> String {
 fn servers_and_client_agents_move_side_by_side() {
     const SECTION: &str = "Side-by-side migration";
     let Some(consul) = consul() else { return };
-    let desk = desk(&consul);
-    let (old_key, new_key) = (key(&desk), key(&desk));
+    let sandbox = sandbox_with_consul(&consul);
+    let (old_key, new_key) = (key(&sandbox), key(&sandbox));
     let builders: Vec<AgentBuilder> = (1..=3).map(|number| member_of(&consul, &format!("old-{number}"))).collect();
     let old = start_together(builders, |builder| {
         let file = server_file("/var/lib/consul", builder.planned_address(), &old_key);
         builder.file("server.hcl", &file)
     });
     let mut client = old.client_of(&consul, "c1").hcl(&encrypt(&old_key)).start();
-    furnish(&client);
+    register_local_state(&client);
     fill(&old.servers[0]);
     let id = node_id(&client);
-    wait_furnished(&old.servers[0], "c1", &id);
+    wait_local_state_synced(&old.servers[0], "c1", &id);
 
     // 1. Start servers from Consul's configuration files, with their own addresses, directories and
     //    gossip key.
@@ -141,53 +142,53 @@ fn servers_and_client_agents_move_side_by_side() {
     let new: Vec<AgentBuilder> = (1..=3).map(|number| member(&format!("new-{number}"))).collect();
     let addresses: Vec<String> = new.iter().map(|builder| builder.planned_address().to_owned()).collect();
     let start = |(builder, old): (AgentBuilder, &TestAgent)| {
-        let dir = desk.path().join(builder.planned_name());
+        let dir = sandbox.path().join(builder.planned_name());
         let config = dir.join("config");
         fs::create_dir_all(&config).expect("a directory");
-        desk.place("/etc/consul.d", &old.dir.join("config").display().to_string());
-        desk.place("/etc/tribune.d", &config.display().to_string());
-        desk.run(copy).unwrap_or_else(|error| panic!("{error}"));
+        sandbox.substitute("/etc/consul.d", &old.dir.join("config").display().to_string());
+        sandbox.substitute("/etc/tribune.d", &config.display().to_string());
+        sandbox.run(copy).unwrap_or_else(|error| panic!("{error}"));
         let file = server_file(&dir.join("data").display().to_string(), builder.planned_address(), &new_key);
         fs::write(config.join("server.hcl"), file).expect("a file");
         let builder = builder.dir(&dir).retry_join(&addresses);
         fs::write(config.join("join.hcl"), format!("retry_join = {}", hcl_list(&addresses))).expect("a file");
-        desk.run(validate).unwrap_or_else(|error| panic!("{error}"));
+        sandbox.run(validate).unwrap_or_else(|error| panic!("{error}"));
         builder.no_wait().start()
     };
     let mut cluster = Cluster { servers: new.into_iter().zip(&old.servers).map(start).collect() };
     cluster.servers.iter_mut().for_each(TestAgent::wait_ready);
     cluster.wait_voters(3);
-    assert_eq!(against(&desk, &cluster.servers[0], list).matches("true").count(), 3);
+    assert_eq!(against(&sandbox, &cluster.servers[0], list).matches("true").count(), 3);
 
     // 2. Move the state.
     for line in blocks[1].lines() {
-        against(&desk, if line.starts_with("consul") { &old.servers[0] } else { &cluster.servers[0] }, line);
+        against(&sandbox, if line.starts_with("consul") { &old.servers[0] } else { &cluster.servers[0] }, line);
     }
     assert_filled(&cluster.servers[0]);
 
     // 3. Move the client agent, which still runs Consul.
     let (leave, start) = blocks[2].split_once("# in its configuration").expect("the configuration is changed");
     let start = start.split_once('\n').expect("several lines").1;
-    desk.place("/var/lib/consul", &client.dir.join("data").display().to_string());
-    desk.run_on(&mut client, leave);
+    sandbox.substitute("/var/lib/consul", &client.dir.join("data").display().to_string());
+    sandbox.run_on(&mut client, leave);
     client.wait_exit();
     client.write_config("join.hcl", &format!("retry_join = {}", hcl_list(&addresses)));
     client.write_config("extra-2.hcl", &encrypt(&new_key));
     let config = fs::read_dir(client.dir.join("config")).expect("a directory").flatten();
     let keys = config.filter(|entry| fs::read_to_string(entry.path()).is_ok_and(|text| text.contains(&old_key)));
     keys.for_each(|entry| fs::write(entry.path(), encrypt(&new_key)).expect("a file"));
-    desk.run_on(&mut client, start);
-    assert_eq!(told(&client), "warning");
-    wait_furnished(&cluster.servers[0], "c1", &id);
-    assert!(against(&desk, &client, "tribune members").contains("new-1"));
+    sandbox.run_on(&mut client, start);
+    assert_eq!(ttl_check_status(&client), "warning");
+    wait_local_state_synced(&cluster.servers[0], "c1", &id);
+    assert!(against(&sandbox, &client, "tribune members").contains("new-1"));
 
     // 4. Replace its binary.
     let (_, moved) = blocks[3].split_once("mv ").expect("the data is moved");
     let moved = moved.lines().next().expect("a line");
     client.stop();
     fs::create_dir(client.dir.join("moved")).expect("a directory");
-    desk.place("/var/lib/tribune", &client.dir.join("moved").display().to_string());
-    desk.run(&format!("mv {}", moved.replace("chown ", ": chown "))).unwrap_or_else(|error| panic!("{error}"));
+    sandbox.substitute("/var/lib/tribune", &client.dir.join("moved").display().to_string());
+    sandbox.run(&format!("mv {}", moved.replace("chown ", ": chown "))).unwrap_or_else(|error| panic!("{error}"));
     let data = format!("-data-dir={}", client.dir.join("moved").display());
     client.edit_args(|args| {
         let flag = args.iter_mut().find(|arg| arg.starts_with("-data-dir=")).expect("a data directory flag");
@@ -196,8 +197,8 @@ fn servers_and_client_agents_move_side_by_side() {
     client.use_binary(BINARY);
     wait_until("the node to leave the catalog", || !cluster.servers[0].lists_node("c1"));
     client.start_again();
-    assert_eq!(told(&client), "warning");
-    wait_furnished(&cluster.servers[0], "c1", &id);
+    assert_eq!(ttl_check_status(&client), "warning");
+    wait_local_state_synced(&cluster.servers[0], "c1", &id);
     assert_eq!(node_id(&client), id);
     assert_eq!(client.read("config/color").as_deref(), Some("blue"));
 
@@ -216,15 +217,15 @@ fn servers_and_client_agents_move_side_by_side() {
 fn servers_are_replaced_in_place_and_client_agents_find_them() {
     const SECTION: &str = "In-place migration";
     let Some(consul) = consul() else { return };
-    let desk = desk(&consul);
-    let key = key(&desk);
+    let sandbox = sandbox_with_consul(&consul);
+    let key = key(&sandbox);
     let mut old = cluster_of(&consul, 3, |builder| builder.hcl(&encrypt(&key)));
     let client = old.client_of(&consul, "c1").hcl(&encrypt(&key)).start();
-    furnish(&client);
+    register_local_state(&client);
     fill(&old.servers[0]);
     let id = node_id(&client);
-    wait_furnished(&old.servers[0], "c1", &id);
-    against(&desk, &old.servers[0], command(PAGE, SECTION, "consul snapshot save"));
+    wait_local_state_synced(&old.servers[0], "c1", &id);
+    against(&sandbox, &old.servers[0], command(PAGE, SECTION, "consul snapshot save"));
     let addresses = old.addresses();
     let stopped = Instant::now();
     for server in &mut old.servers {
@@ -238,11 +239,11 @@ fn servers_are_replaced_in_place_and_client_agents_find_them() {
     cluster.servers.iter_mut().for_each(TestAgent::wait_ready);
     cluster.wait_voters(3);
     let leader = cluster.leader();
-    against(&desk, &cluster.servers[leader], command(PAGE, SECTION, "tribune snapshot restore"));
+    against(&sandbox, &cluster.servers[leader], command(PAGE, SECTION, "tribune snapshot restore"));
     println!("restored {:?} after the stop", stopped.elapsed());
     assert_filled(&cluster.servers[0]);
     wait_until("a key through the client agent", || client.read("config/color").as_deref() == Some("blue"));
-    wait_furnished(&cluster.servers[0], "c1", &id);
+    wait_local_state_synced(&cluster.servers[0], "c1", &id);
     println!("the client agent is back {:?} after the stop", stopped.elapsed());
     wait_own_nodes(&cluster);
     println!("the servers are back {:?} after the stop", stopped.elapsed());
@@ -254,34 +255,34 @@ fn servers_are_replaced_in_place_and_client_agents_find_them() {
 fn a_cluster_goes_back_to_consul() {
     const SECTION: &str = "Roll back to Consul";
     let Some(consul) = consul() else { return };
-    let desk = desk(&consul);
-    let (here, there) = (key(&desk), key(&desk));
-    let cluster = cluster_with(3, |builder| builder.hcl(&encrypt(&here)));
-    let mut client = cluster.client("c1").file("key.hcl", &encrypt(&here)).start();
-    furnish(&client);
+    let sandbox = sandbox_with_consul(&consul);
+    let (tribune_key, consul_key) = (key(&sandbox), key(&sandbox));
+    let cluster = cluster_with(3, |builder| builder.hcl(&encrypt(&tribune_key)));
+    let mut client = cluster.client("c1").file("key.hcl", &encrypt(&tribune_key)).start();
+    register_local_state(&client);
     fill(&cluster.servers[0]);
     let id = node_id(&client);
-    wait_furnished(&cluster.servers[0], "c1", &id);
+    wait_local_state_synced(&cluster.servers[0], "c1", &id);
     let builders = (1..=3).map(|number| member_of(&consul, &format!("old-{number}"))).collect();
-    let old = start_together(builders, |builder| builder.server_of(3).hcl(&encrypt(&there)));
-    against(&desk, &cluster.servers[0], command(PAGE, SECTION, "tribune snapshot save"));
-    against(&desk, &old.servers[0], command(PAGE, SECTION, "consul snapshot restore"));
+    let old = start_together(builders, |builder| builder.server_of(3).hcl(&encrypt(&consul_key)));
+    against(&sandbox, &cluster.servers[0], command(PAGE, SECTION, "tribune snapshot save"));
+    against(&sandbox, &old.servers[0], command(PAGE, SECTION, "consul snapshot restore"));
     assert_filled(&old.servers[0]);
 
     let blocks = commands(PAGE, SECTION);
     let (leave, start) = blocks[1].split_once("# in the configuration").expect("the configuration is changed");
     let start = start.split_once('\n').expect("several lines").1;
-    desk.run_on(&mut client, leave);
+    sandbox.run_on(&mut client, leave);
     client.wait_exit();
-    client.write_config("key.hcl", &encrypt(&there));
+    client.write_config("key.hcl", &encrypt(&consul_key));
     client.write_config("join.hcl", &format!("retry_join = {}", hcl_list(&old.addresses())));
     client.write_config("service.hcl", r#"service { name = "api" port = 90 }"#);
     client.use_binary(&consul);
-    desk.run_on(&mut client, start);
+    sandbox.run_on(&mut client, start);
     wait_until("the service of a file", || old.servers[0].passing("api").contains("c1"));
-    wait_until("the old service to be removed", || old.servers[0].ask_json("/v1/catalog/service/web") == json!([]));
-    furnish(&client);
-    wait_furnished(&old.servers[0], "c1", &id);
+    wait_until("the old service to be removed", || old.servers[0].try_get_json("/v1/catalog/service/web") == json!([]));
+    register_local_state(&client);
+    wait_local_state_synced(&old.servers[0], "c1", &id);
     assert_eq!(node_id(&client), id);
     assert!(!client.log().contains("Failed decoding"), "{}", client.log());
     assert_filled(&old.servers[0]);

@@ -2,8 +2,8 @@
 //! missing metric would stay silent forever.
 
 use crate::support::cluster::{cluster, cluster_with, member};
-use crate::support::tls::{Authority, Life};
-use crate::support::{AgentBuilder, PATIENCE, TestAgent, server, wait_until};
+use crate::support::tls::{TestCa, Validity};
+use crate::support::{AgentBuilder, TestAgent, WAIT_TIMEOUT, server, wait_until};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -79,15 +79,15 @@ fn is_rare(name: &str) -> bool {
 
 /// Returns the names of all series that an agent exports.
 fn exported(agent: &TestAgent) -> BTreeSet<String> {
-    let answer = agent.get("/v1/agent/metrics?format=prometheus");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    let text = answer.text();
+    let response = agent.get("/v1/agent/metrics?format=prometheus");
+    assert_eq!(response.status, 200, "{}", response.text());
+    let text = response.text();
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.map(|line| line.split(['{', ' ']).next().unwrap_or("").to_owned()).collect()
 }
 
 #[test]
-fn every_metric_of_the_dashboard_the_alerts_and_the_page_on_operations_is_exported() {
+fn every_dashboard_alert_and_documented_metric_is_exported() {
     let servers = cluster(3);
     let client = servers.start_client("web-1");
     let gone = member("web-2").retry_join(&servers.addresses()).start();
@@ -108,14 +108,14 @@ fn every_metric_of_the_dashboard_the_alerts_and_the_page_on_operations_is_export
     client.resolve("1.0.0.127.in-addr.arpa.");
     client.get("/v1/health/service/web?cached");
 
-    let mut wanted = dashboard_names();
-    wanted.extend(alert_names());
-    wanted.extend(documented_names());
+    let mut expected = dashboard_names();
+    expected.extend(alert_names());
+    expected.extend(documented_names());
     let agents: Vec<&TestAgent> = servers.servers.iter().chain([&client]).collect();
     let missing = || {
         let have: BTreeSet<String> = agents.iter().flat_map(|agent| exported(agent)).collect();
         let known = |name: &str| have.contains(name) || have.contains(&format!("{name}_count"));
-        wanted.iter().filter(|name| !known(name) && !is_rare(name)).cloned().collect::<Vec<String>>()
+        expected.iter().filter(|name| !known(name) && !is_rare(name)).cloned().collect::<Vec<String>>()
     };
     let start = Instant::now();
     loop {
@@ -123,13 +123,13 @@ fn every_metric_of_the_dashboard_the_alerts_and_the_page_on_operations_is_export
         if missing.is_empty() {
             break;
         }
-        assert!(start.elapsed() < PATIENCE, "no agent exports {missing:?}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "no agent exports {missing:?}");
         std::thread::sleep(Duration::from_millis(200));
     }
 }
 
 #[test]
-fn what_a_server_declares_it_also_records() {
+fn declared_server_metrics_are_recorded() {
     let servers = cluster(3);
     let leader = &servers.servers[servers.leader()];
     leader.put_ok("/v1/kv/a", "b");
@@ -162,15 +162,15 @@ fn what_a_server_declares_it_also_records() {
 }
 
 #[test]
-fn access_control_is_counted_where_it_happens() {
+fn acl_metrics_are_exported_by_the_right_agent() {
     let servers = cluster_with(1, |builder| builder.acl());
     let server = &servers.servers[0];
     let client = AgentBuilder::acl(servers.client("c1")).start();
     for (kind, body) in
         [("policy", r#"{"Name": "a"}"#), ("role", r#"{"Name": "a"}"#), ("token", r#"{"Description": "a"}"#)]
     {
-        let made = server.put_ok(&format!("/v1/acl/{kind}"), body).json();
-        let id = made["ID"].as_str().or(made["AccessorID"].as_str()).expect("an id");
+        let created = server.put_ok(&format!("/v1/acl/{kind}"), body).json();
+        let id = created["ID"].as_str().or(created["AccessorID"].as_str()).expect("an id");
         assert_eq!(server.delete(&format!("/v1/acl/{kind}/{id}")).status, 200, "{kind}");
     }
     server.send("POST", "/v1/acl/login", r#"{"AuthMethod": "missing", "BearerToken": "x"}"#);
@@ -182,9 +182,9 @@ fn access_control_is_counted_where_it_happens() {
         });
     }
     let documented = documented_names().into_iter().filter(|name| name.starts_with("consul_acl_"));
-    let wanted: Vec<String> = documented.filter(|name| !name.starts_with("consul_acl_blocked_")).collect();
-    assert!(wanted.len() > 6, "{wanted:?}");
-    for name in &wanted {
+    let expected: Vec<String> = documented.filter(|name| !name.starts_with("consul_acl_blocked_")).collect();
+    assert!(expected.len() > 6, "{expected:?}");
+    for name in &expected {
         let agent = if name.contains("_cache_") { &client } else { server };
         wait_until(&format!("{name} of {}", agent.name), || {
             let have = exported(agent);
@@ -194,16 +194,16 @@ fn access_control_is_counted_where_it_happens() {
 }
 
 #[test]
-fn the_end_of_the_certificate_is_told_in_seconds() {
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
+fn certificate_expiry_metric_is_in_seconds() {
+    let ca = TestCa::new("one");
+    let files = ca.issue("agent", &["agent.test"], Validity::Valid);
     let tls = format!(
         "ports {{ https = 8501 }} tls {{ https {{ cert_file = {:?} key_file = {:?} }} }}",
         files.cert, files.key
     );
     let agent = server().file("tls.hcl", &tls).start();
     let der = files.der();
-    let end = tribune::tls::x509::Parsed::of(&der).expect("a certificate").not_after as f64;
+    let end = tribune::tls::x509::ParsedCert::from_der(&der).expect("a certificate").not_after as f64;
     wait_until("the expiry metric", || {
         let text = agent.get("/v1/agent/metrics?format=prometheus").text();
         let line = text.lines().find_map(|line| line.strip_prefix("consul_agent_tls_cert_expiry "));
@@ -220,9 +220,9 @@ fn prometheus_needs_no_setting_and_can_be_turned_off() {
         let agent = server().file("telemetry.hcl", config).start();
         agent.get("/v1/agent/metrics?format=prometheus")
     };
-    let answer = scrape("");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    assert!(answer.text().contains("\nconsul_version{"), "without the name of the host: {}", answer.text());
+    let response = scrape("");
+    assert_eq!(response.status, 200, "{}", response.text());
+    assert!(response.text().contains("\nconsul_version{"), "without the name of the host: {}", response.text());
     let off = scrape("telemetry { prometheus_retention_time = \"0s\" }");
     let reason = "Prometheus is not enabled since its retention time is not positive";
     assert_eq!((off.status, off.text().as_str()), (415, reason));

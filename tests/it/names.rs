@@ -7,17 +7,17 @@ use std::net::TcpListener;
 use std::sync::mpsc;
 
 /// A mock agent that records the request line of every request.
-struct Listener {
+struct MockAgent {
     address: String,
-    asked: mpsc::Receiver<String>,
+    requests: mpsc::Receiver<String>,
 }
 
-impl Listener {
+impl MockAgent {
     /// Starts the server. `respond` maps a request line to the raw HTTP response.
-    fn start(answer: fn(&str) -> String) -> Listener {
+    fn start(respond: fn(&str) -> String) -> MockAgent {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("an address").to_string();
-        let (tell, asked) = mpsc::channel();
+        let (sender, requests) = mpsc::channel();
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let mut reader = BufReader::new(stream.expect("a connection"));
@@ -34,19 +34,19 @@ impl Listener {
                     lines.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
                 let _ = reader.read_exact(&mut vec![0; length.unwrap_or(0)]);
                 // The receiver is dropped when the test ends.
-                if tell.send(request.to_owned()).is_err() {
+                if sender.send(request.to_owned()).is_err() {
                     return;
                 }
-                let _ = reader.get_mut().write_all(answer(request).as_bytes());
+                let _ = reader.get_mut().write_all(respond(request).as_bytes());
             }
         });
-        Listener { address, asked }
+        MockAgent { address, requests }
     }
 
     /// Runs a command and returns its exit code, its stderr and the requests that it sent.
-    fn asked_by(&self, args: &[&str]) -> (Option<i32>, String, Vec<String>) {
+    fn run(&self, args: &[&str]) -> (Option<i32>, String, Vec<String>) {
         let output = run_cli(BINARY, args, &[("CONSUL_HTTP_ADDR", &self.address)], b"");
-        (output.status.code(), stderr(&output), self.asked.try_iter().collect())
+        (output.status.code(), stderr(&output), self.requests.try_iter().collect())
     }
 }
 
@@ -58,7 +58,7 @@ fn ok(body: &str) -> String {
 const LISTS: [&str; 4] = ["binding-rules", "policies", "roles", "tokens"];
 
 #[test]
-fn a_name_is_one_part_of_a_path_in_every_command() {
+fn names_are_escaped_as_one_path_segment_in_every_command() {
     // `{}` stands for the name. Other requests of these commands have fixed paths.
     let commands = [
         "acl auth-method delete -name={}",
@@ -107,7 +107,7 @@ fn a_name_is_one_part_of_a_path_in_every_command() {
         "watch -type=service -service={}",
     ];
     // Created sessions get the name as their ID.
-    let listener = Listener::start(|request| match request {
+    let listener = MockAgent::start(|request| match request {
         request if request.starts_with("GET /v1/kv/") || request.starts_with("GET /v1/health/") => ok("[]"),
         request if request.starts_with("PUT /v1/kv/") => ok("false"),
         // An ID may be a prefix, which the command resolves through the list.
@@ -120,20 +120,20 @@ fn a_name_is_one_part_of_a_path_in_every_command() {
         let args: Vec<String> = command.split(' ').map(|word| word.replace("{}", "../agent/leave")).collect();
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         // Without a timeout, `lock` would retry forever.
-        let patience: &[&str] = if args[0] == "lock" { &["lock", "-timeout=1ms"] } else { &args[..1] };
-        let (_, errors, asked) = listener.asked_by(&[patience, &args[1..]].concat());
-        let named = asked.iter().any(|request| request.contains("/..%2Fagent%2Fleave"));
-        assert!(named, "{command}: {asked:?} {errors}");
-        let paths = asked.iter().filter_map(|request| request.split(' ').nth(1)?.split('?').next());
+        let prefix: &[&str] = if args[0] == "lock" { &["lock", "-timeout=1ms"] } else { &args[..1] };
+        let (_, errors, requests) = listener.run(&[prefix, &args[1..]].concat());
+        let named = requests.iter().any(|request| request.contains("/..%2Fagent%2Fleave"));
+        assert!(named, "{command}: {requests:?} {errors}");
+        let paths = requests.iter().filter_map(|request| request.split(' ').nth(1)?.split('?').next());
         for path in paths {
-            assert!(path != "/v1/agent/leave" && !path.split('/').any(|part| part == ".."), "{command}: {asked:?}");
+            assert!(path != "/v1/agent/leave" && !path.split('/').any(|part| part == ".."), "{command}: {requests:?}");
         }
     }
 }
 
 #[test]
-fn no_name_is_not_all_names() {
-    let listener = Listener::start(|_| ok("{}"));
+fn empty_name_is_rejected_instead_of_matching_everything() {
+    let listener = MockAgent::start(|_| ok("{}"));
     let commands = [
         "acl binding-rule list -method=",
         "acl token delete -accessor-id=",
@@ -161,24 +161,24 @@ fn no_name_is_not_all_names() {
     ];
     for command in commands {
         let args: Vec<&str> = command.split(' ').collect();
-        let (code, errors, asked) = listener.asked_by(&args);
-        assert_eq!((code, asked), (Some(1), Vec::new()), "{command}: {errors}");
+        let (code, errors, requests) = listener.run(&args);
+        assert_eq!((code, requests), (Some(1), Vec::new()), "{command}: {errors}");
         assert!(!errors.trim().is_empty(), "{command}");
     }
 }
 
 #[test]
-fn reads_follow_a_redirect_within_the_host_and_writes_none() {
-    let listener = Listener::start(|request| match request {
+fn only_reads_follow_redirects_and_only_within_the_host() {
+    let listener = MockAgent::start(|request| match request {
         request if request.contains("/v1/kv/moved") => ok(r#"[{"Key":"moved","Value":"eA=="}]"#),
         request if request.contains("/v1/kv/away") => redirect("http://localhost:1/v1/kv/moved"),
         _ => redirect("/v1/kv/moved"),
     });
-    let (code, errors, asked) = listener.asked_by(&["kv", "get", "a"]);
-    assert_eq!((code, asked), (Some(0), vec!["GET /v1/kv/a".into(), "GET /v1/kv/moved".into()]), "{errors}");
+    let (code, errors, requests) = listener.run(&["kv", "get", "a"]);
+    assert_eq!((code, requests), (Some(0), vec!["GET /v1/kv/a".into(), "GET /v1/kv/moved".into()]), "{errors}");
     for args in [&["kv", "put", "a", "x"][..], &["kv", "delete", "a"], &["kv", "get", "away"]] {
-        let (code, errors, asked) = listener.asked_by(args);
-        assert_eq!((code, asked.len()), (Some(1), 1), "{args:?}: {errors}");
+        let (code, errors, requests) = listener.run(args);
+        assert_eq!((code, requests.len()), (Some(1), 1), "{args:?}: {errors}");
         assert!(errors.contains("307 (a redirect to http://"), "{args:?}: {errors}");
     }
 }
@@ -188,7 +188,7 @@ fn redirect(target: &str) -> String {
 }
 
 #[test]
-fn a_key_that_looks_like_a_way_elsewhere_is_a_key() {
+fn keys_with_path_traversal_are_treated_literally() {
     let agent = dev().start();
     let run = |args: &[&str]| {
         let output = agent.cli(args);

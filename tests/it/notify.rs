@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 struct Listener {
     socket: UnixDatagram,
     path: PathBuf,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 impl Listener {
     fn new() -> Listener {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let path = folder.path().join("notify");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("notify");
         let socket = UnixDatagram::bind(&path).expect("a socket");
         socket.set_read_timeout(Some(Duration::from_millis(100))).expect("a timeout can be set");
-        Listener { socket, path, _folder: folder }
+        Listener { socket, path, _dir: dir }
     }
 
     fn path(&self) -> &str {
@@ -35,17 +35,17 @@ impl Listener {
 
     /// Returns all messages up to and including the first that matches `predicate`.
     #[track_caller]
-    fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> Vec<String> {
+    fn until(&self, what: &str, predicate: impl Fn(&str) -> bool) -> Vec<String> {
         let start = Instant::now();
         let mut seen = Vec::new();
         loop {
             let message = self.next();
-            let found = message.as_deref().is_some_and(&wanted);
+            let found = message.as_deref().is_some_and(&predicate);
             seen.extend(message);
             if found {
                 return seen;
             }
-            assert!(start.elapsed() < PATIENCE, "no {what} in {seen:?}");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "no {what} in {seen:?}");
         }
     }
 
@@ -64,7 +64,7 @@ fn is_reloading(message: &str) -> bool {
 }
 
 #[test]
-fn a_server_says_when_it_serves_reads_its_configuration_again_and_stops() {
+fn server_notifies_ready_reloading_and_stopping() {
     let listener = Listener::new();
     let mut agent = server().env("NOTIFY_SOCKET", listener.path()).no_wait().start();
     let is_leader = |message: &str| message.starts_with("STATUS=Leader of dc1; 1 of 1 members alive");
@@ -95,7 +95,7 @@ fn a_server_says_when_it_serves_reads_its_configuration_again_and_stops() {
 }
 
 #[test]
-fn an_agent_that_is_told_to_join_is_ready_when_it_has_joined() {
+fn agent_with_retry_join_is_ready_only_after_joining() {
     let listener = Listener::new();
     let other = server();
     let address = other.planned_address().to_owned();
@@ -104,8 +104,8 @@ fn an_agent_that_is_told_to_join_is_ready_when_it_has_joined() {
         .arg("-retry-interval=1s")
         .env("NOTIFY_SOCKET", listener.path())
         .start();
-    let asking = |message: &str| message.contains("STATUS=Joining the LAN pool, try 2 failed: ");
-    let before = listener.until("a second failed join", asking);
+    let is_second_failure = |message: &str| message.contains("STATUS=Joining the LAN pool, try 2 failed: ");
+    let before = listener.until("a second failed join", is_second_failure);
     let tries: Vec<&String> = before.iter().filter(|message| message.contains("STATUS=Joining")).collect();
     assert!(tries.iter().all(|message| message.starts_with("EXTEND_TIMEOUT_USEC=91000000\n")), "{tries:?}");
     assert!(tries.iter().all(|message| message.lines().count() == 2), "{tries:?}");
@@ -122,7 +122,7 @@ fn an_agent_that_is_told_to_join_is_ready_when_it_has_joined() {
 }
 
 #[test]
-fn the_watchdog_hears_of_an_agent_that_lives_and_not_of_one_that_hangs() {
+fn watchdog_pings_stop_while_the_agent_hangs() {
     let listener = Listener::new();
     let agent = dev().env("NOTIFY_SOCKET", listener.path()).env("WATCHDOG_USEC", "600000").start();
     let alive = |message: &str| message == "WATCHDOG=1";
@@ -141,7 +141,7 @@ fn the_watchdog_hears_of_an_agent_that_lives_and_not_of_one_that_hangs() {
 }
 
 #[test]
-fn a_watchdog_that_waits_for_another_process_hears_nothing() {
+fn no_watchdog_pings_when_watchdog_pid_is_another_process() {
     let listener = Listener::new();
     let agent =
         dev().env("NOTIFY_SOCKET", listener.path()).env("WATCHDOG_USEC", "30000").env("WATCHDOG_PID", "1").start();
@@ -152,10 +152,10 @@ fn a_watchdog_that_waits_for_another_process_hears_nothing() {
 }
 
 #[test]
-fn scripts_of_an_agent_do_not_inherit_what_systemd_told_it() {
+fn scripts_do_not_inherit_systemd_variables() {
     let listener = Listener::new();
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let script = folder.path().join("check");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let script = dir.path().join("check");
     write_script(&script, "#!/bin/sh\nenv\n");
     let hcl = format!(
         "enable_local_script_checks = true check {{ id = \"env\" name = \"env\" args = [\"{}\"] interval = \"1s\" }}",

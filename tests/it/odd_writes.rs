@@ -17,7 +17,7 @@ const REQUESTS: usize = 400;
 const DEPTH: usize = 64;
 
 /// Edge-case strings for names, keys and notes.
-const TEXTS: [&str; 16] = [
+const STRINGS: [&str; 16] = [
     "",
     " ",
     "a",
@@ -182,13 +182,13 @@ fn writes() -> Vec<(&'static str, &'static str, Value)> {
     ]
 }
 
-struct Odd {
+struct Mutator {
     random: StdRng,
     /// Counter for generated names. Names repeat, so that objects replace each other.
     number: usize,
 }
 
-impl Odd {
+impl Mutator {
     fn one_in(&mut self, sides: u32) -> bool {
         self.random.random_range(0..sides) == 0
     }
@@ -196,18 +196,22 @@ impl Odd {
     fn text(&mut self) -> String {
         match self.random.random_range(0..10) {
             // Lengths at which the msgpack encoding changes, and the metadata limits.
-            0 => "x".repeat(*[31, 32, 63, 64, 128, 129, 255, 256, 512, 513].choose(&mut self.random).expect("a non-empty list")),
+            0 => "x".repeat(
+                *[31, 32, 63, 64, 128, 129, 255, 256, 512, 513].choose(&mut self.random).expect("a non-empty list"),
+            ),
             1 => "é".repeat(*[127, 128, 32_767, 32_768, 65_536].choose(&mut self.random).expect("a non-empty list")),
             2 | 3 => {
                 self.number += 1;
                 format!("odd-{}", self.number % 20)
             }
-            _ => (*TEXTS.choose(&mut self.random).expect("a non-empty list")).to_owned(),
+            _ => (*STRINGS.choose(&mut self.random).expect("a non-empty list")).to_owned(),
         }
     }
 
     fn nested(&mut self) -> Value {
-        let depth = *[1, 16, DEPTH - 8, DEPTH - 4, DEPTH - 3, DEPTH - 2, DEPTH].choose(&mut self.random).expect("a non-empty list");
+        let depth = *[1, 16, DEPTH - 8, DEPTH - 4, DEPTH - 3, DEPTH - 2, DEPTH]
+            .choose(&mut self.random)
+            .expect("a non-empty list");
         (0..depth)
             .fold(json!(0.1), |inner, level| if level % 2 == 0 { json!({ "k": inner }) } else { json!([inner, null]) })
     }
@@ -227,11 +231,11 @@ impl Odd {
     }
 
     /// Mutates random parts of a body. Values under `Config` (`free`) may become any type.
-    fn spoil(&mut self, value: &mut Value, free: bool) {
+    fn mutate(&mut self, value: &mut Value, free: bool) {
         match value {
             Value::Object(map) => {
                 for (name, inner) in map.iter_mut() {
-                    self.spoil(inner, free || name == "Config");
+                    self.mutate(inner, free || name == "Config");
                 }
                 let maps = ["k", "H", "lan"].iter().any(|name| map.contains_key(*name));
                 if maps && self.one_in(6) {
@@ -240,7 +244,7 @@ impl Odd {
                 }
             }
             Value::Array(items) => {
-                items.iter_mut().for_each(|inner| self.spoil(inner, free));
+                items.iter_mut().for_each(|inner| self.mutate(inner, free));
                 if self.one_in(12) {
                     items.clear();
                 }
@@ -271,24 +275,24 @@ const REMOVED: [(&str, &str, &str, &str); 9] = [
 ];
 
 /// Deletes a random object from one of the lists, and asserts that its name does not prevent that.
-fn remove_one(agent: &TestAgent, odd: &mut Odd, seed: u64) {
+fn remove_one(agent: &TestAgent, odd: &mut Mutator, seed: u64) {
     let (page, field, method, path) = REMOVED.choose(&mut odd.random).expect("a non-empty list");
     let rows = agent.get(&format!("/v1/{page}")).json();
     // Keep built-in objects and those that later requests refer to.
     let own = agent.get("/v1/acl/token/self").json()["AccessorID"].clone();
-    let ours = |row: &&Value| {
+    let is_deletable = |row: &&Value| {
         let builtin = row[field].as_str().is_some_and(|id| id.starts_with("00000000-0000-0000-0000-"));
         row["Name"] != "plain" && !builtin && row["AccessorID"] != own && row[field].is_string()
     };
-    let rows: Vec<&Value> = rows.as_array().expect("a list").iter().filter(ours).collect();
+    let rows: Vec<&Value> = rows.as_array().expect("a list").iter().filter(is_deletable).collect();
     let Some(row) = rows.choose(&mut odd.random) else { return };
     let name = row[field].as_str().expect("a name");
-    let answer = agent.send(method, &format!("/v1/{path}/{}", escaped(name)), "");
-    assert_eq!(answer.status, 200, "seed {seed}: {page} has {name:?}, which cannot be removed: {}", answer.text());
+    let response = agent.send(method, &format!("/v1/{path}/{}", escaped(name)), "");
+    assert_eq!(response.status, 200, "seed {seed}: {page} has {name:?}, which cannot be removed: {}", response.text());
 }
 
 /// Returns the whole state as visible through the API, as pairs of path and body.
-fn shown(agent: &TestAgent) -> Vec<(String, String)> {
+fn dump_state(agent: &TestAgent) -> Vec<(String, String)> {
     let mut pages: Vec<String> = [
         "kv/?recurse",
         "catalog/nodes",
@@ -321,19 +325,19 @@ fn shown(agent: &TestAgent) -> Vec<(String, String)> {
     pages
         .into_iter()
         .map(|page| {
-            let answer = agent.get(&format!("/v1/{page}"));
-            assert!(matches!(answer.status, 200 | 404), "{page}: {} {}", answer.status, answer.text());
-            (page, answer.text())
+            let response = agent.get(&format!("/v1/{page}"));
+            assert!(matches!(response.status, 200 | 404), "{page}: {} {}", response.status, response.text());
+            (page, response.text())
         })
         .collect()
 }
 
 /// Waits until the API shows the expected state. A new leader briefly updates its own node.
 #[track_caller]
-fn assert_shows(agent: &TestAgent, expected: &[(String, String)], when: &str, seed: u64) {
+fn assert_state(agent: &TestAgent, expected: &[(String, String)], when: &str, seed: u64) {
     let start = std::time::Instant::now();
     loop {
-        let found = shown(agent);
+        let found = dump_state(agent);
         if found == expected {
             return;
         }
@@ -352,10 +356,10 @@ fn assert_shows(agent: &TestAgent, expected: &[(String, String)], when: &str, se
 }
 
 #[test]
-fn what_the_api_accepts_is_the_same_after_a_crash_a_snapshot_and_a_restore() {
+fn accepted_writes_survive_crash_snapshot_and_restore() {
     let seed: u64 = std::env::var("TRIBUNE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     println!("seed {seed} (set TRIBUNE_SEED for another one)");
-    let mut odd = Odd { random: StdRng::seed_from_u64(seed), number: 0 };
+    let mut odd = Mutator { random: StdRng::seed_from_u64(seed), number: 0 };
     let mut agent = server().acl().file("paths.hcl", "disable_http_unprintable_char_filter = true").start();
     let plain = writes();
     for (method, target, mut body) in writes() {
@@ -363,8 +367,8 @@ fn what_the_api_accepts_is_the_same_after_a_crash_a_snapshot_and_a_restore() {
         if target.starts_with("/v1/acl/policy") || target.starts_with("/v1/acl/auth-method") {
             body["Name"] = json!("plain");
         }
-        let answer = agent.send(method, &target.replace("{}", "plain"), body.to_string());
-        assert!(answer.status == 200 || target.contains("deregister"), "{method} {target}: {}", answer.text());
+        let response = agent.send(method, &target.replace("{}", "plain"), body.to_string());
+        assert!(response.status == 200 || target.contains("deregister"), "{method} {target}: {}", response.text());
     }
     let mut accepted = 0;
     for number in 0..REQUESTS {
@@ -373,26 +377,26 @@ fn what_the_api_accepts_is_the_same_after_a_crash_a_snapshot_and_a_restore() {
         }
         let (method, target, body) = plain.choose(&mut odd.random).expect("a non-empty list");
         let mut body = body.clone();
-        odd.spoil(&mut body, false);
+        odd.mutate(&mut body, false);
         // Many names must be unique.
         if body.get("Name").is_some() && odd.one_in(2) {
             odd.number += 1;
             body["Name"] = json!(format!("odd-{}", odd.number));
         }
         let target = target.replace("{}", &escaped(&odd.text()));
-        let answer = agent.send(method, &target, if body.is_null() { String::new() } else { body.to_string() });
-        accepted += usize::from(answer.status == 200);
-        assert!(!answer.text().contains("panic"), "seed {seed}: {method} {target}: {}", answer.text());
+        let response = agent.send(method, &target, if body.is_null() { String::new() } else { body.to_string() });
+        accepted += usize::from(response.status == 200);
+        assert!(!response.text().contains("panic"), "seed {seed}: {method} {target}: {}", response.text());
     }
     assert!(accepted > REQUESTS / 4, "{accepted} of {REQUESTS} requests were accepted");
     let log = agent.log();
     let unsynced = log.lines().find(|line| line.contains("failed to sync changes"));
     assert_eq!(unsynced, None, "seed {seed}: the agent accepted a registration that the servers reject");
 
-    let before = shown(&agent);
+    let before = dump_state(&agent);
     agent.kill();
     agent.restart();
-    assert_shows(&agent, &before, "after a crash", seed);
+    assert_state(&agent, &before, "after a crash", seed);
 
     let archive = agent.get("/v1/snapshot").body;
     agent.kill();
@@ -402,8 +406,8 @@ fn what_the_api_accepts_is_the_same_after_a_crash_a_snapshot_and_a_restore() {
     fs::remove_file(agent.dir.join("data/server_metadata.json")).expect("remove the server metadata");
     agent.restart();
     agent.put_ok("/v1/snapshot", &archive);
-    assert_shows(&agent, &before, "in a new cluster", seed);
+    assert_state(&agent, &before, "in a new cluster", seed);
     agent.kill();
     agent.restart();
-    assert_shows(&agent, &before, "after another crash", seed);
+    assert_state(&agent, &before, "after another crash", seed);
 }

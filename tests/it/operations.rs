@@ -2,8 +2,8 @@
 //! traffic.
 
 use crate::support::cluster::*;
-use crate::support::page::{Desk, command, commands};
-use crate::support::traffic::{Downtimes, Traffic, Way};
+use crate::support::page::{Sandbox, command, commands};
+use crate::support::traffic::{Downtimes, Endpoint, Traffic};
 use crate::support::*;
 use serde_json::{Value, json};
 use std::fs;
@@ -22,14 +22,15 @@ fn ids(agent: &TestAgent) -> Vec<String> {
 /// Registers a service with a TCP check and a TTL check, and sets the TTL check to `warning`.
 fn register(client: &TestAgent) {
     let check = format!(r#"{{"CheckID":"port","TCP":"{}","Interval":"200ms"}}"#, client.http_address());
-    let told = r#"{"CheckID":"ttl","TTL":"1h"}"#;
-    client.put_ok("/v1/agent/service/register", format!(r#"{{"Name":"web","Port":80,"Checks":[{check},{told}]}}"#));
+    let ttl_check = r#"{"CheckID":"ttl","TTL":"1h"}"#;
+    client
+        .put_ok("/v1/agent/service/register", format!(r#"{{"Name":"web","Port":80,"Checks":[{check},{ttl_check}]}}"#));
     client.put_ok("/v1/agent/check/update/ttl", r#"{"Status":"warning","Output":"so so"}"#);
 }
 
 /// Returns the ID and status of each check of a node in the catalog, sorted.
 fn checks(agent: &TestAgent, node: &str) -> Vec<(String, String)> {
-    let rows = agent.ask_json(&format!("/v1/health/node/{node}"));
+    let rows = agent.try_get_json(&format!("/v1/health/node/{node}"));
     let text = |row: &Value, field: &str| row[field].as_str().unwrap_or("").to_owned();
     let rows = rows.as_array().cloned().unwrap_or_default();
     let mut found: Vec<_> = rows.iter().map(|row| (text(row, "CheckID"), text(row, "Status"))).collect();
@@ -50,18 +51,18 @@ fn wait_registered(agent: &TestAgent, node: &str) {
 
 /// Waits until `autopilot state` reports that it is safe to restart the next server.
 #[track_caller]
-fn wait_healthy(desk: &Desk, server: &mut TestAgent) {
+fn wait_healthy(sandbox: &Sandbox, server: &mut TestAgent) {
     wait_until("a healthy cluster", || {
-        let state = desk.run_on(server, command(PAGE, "Upgrade", "tribune operator autopilot state"));
-        let says = |key: &str, value: &str| {
+        let state = sandbox.run_on(server, command(PAGE, "Upgrade", "tribune operator autopilot state"));
+        let has_field = |key: &str, value: &str| {
             state.lines().any(|line| line.strip_prefix(key).is_some_and(|rest| rest.trim() == value))
         };
-        says("Healthy:", "true") && says("Failure Tolerance:", "1")
+        has_field("Healthy:", "true") && has_field("Failure Tolerance:", "1")
     });
 }
 
 #[test]
-fn servers_and_a_client_agent_are_upgraded_while_clients_go_on() {
+fn rolling_upgrade_of_servers_and_clients_under_traffic() {
     let mut cluster = cluster(3);
     let leaving = cluster.start_client("c1");
     let staying = cluster.client("c2").hcl("leave_on_terminate = false").start();
@@ -73,70 +74,71 @@ fn servers_and_a_client_agent_are_upgraded_while_clients_go_on() {
         let session = client.put_ok("/v1/session/create", r#"{"LockDelay":"0s"}"#).json()["ID"].clone();
         sessions.push(session.as_str().expect("an id").to_owned());
     }
-    let lives = |server: &TestAgent, session: &str| {
+    let session_exists = |server: &TestAgent, session: &str| {
         let found = server.get(&format!("/v1/session/info/{session}?consistent")).json();
         found.as_array().is_some_and(|rows| !rows.is_empty())
     };
-    let desk = Desk::new();
-    let traffic = Traffic::start(cluster.servers.iter().chain(&clients).map(Way::plain).collect());
+    let sandbox = Sandbox::new();
+    let traffic = Traffic::start(cluster.servers.iter().chain(&clients).map(Endpoint::plain).collect());
     let mut down = Downtimes::default();
     let line = |start: &str| command(PAGE, "Upgrade", start);
 
-    desk.run_on(&mut cluster.servers[0], line("tribune snapshot save"));
-    assert!(desk.path().join("before-upgrade.snap").exists());
-    desk.run_on(&mut cluster.servers[0], line("tribune operator raft list-peers"));
+    sandbox.run_on(&mut cluster.servers[0], line("tribune snapshot save"));
+    assert!(sandbox.path().join("before-upgrade.snap").exists());
+    sandbox.run_on(&mut cluster.servers[0], line("tribune operator raft list-peers"));
     let leader = cluster.leader();
     let followers: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
     for number in followers {
         let server = &mut cluster.servers[number];
-        down.during(&server.name.clone(), || desk.run_on(server, line("apt install")));
-        wait_healthy(&desk, server);
+        down.during(&server.name.clone(), || sandbox.run_on(server, line("apt install")));
+        wait_healthy(&sandbox, server);
         traffic.wait_more(10);
     }
     let old = cluster.leader();
     assert_eq!(old, leader, "restarting followers causes no election");
     down.during("the leader", || {
-        desk.run_on(&mut cluster.servers[old], line("tribune operator raft transfer-leader"));
+        sandbox.run_on(&mut cluster.servers[old], line("tribune operator raft transfer-leader"));
         wait_until("another leader", || cluster.leader_now().is_some_and(|now| now != old));
     });
     let server = &mut cluster.servers[old];
-    down.during(&server.name.clone(), || desk.run_on(server, line("apt install")));
-    wait_healthy(&desk, server);
+    down.during(&server.name.clone(), || sandbox.run_on(server, line("apt install")));
+    wait_healthy(&sandbox, server);
     traffic.wait_more(10);
 
     for client in &mut clients {
         let before = node_id(client);
-        down.during(&client.name.clone(), || desk.run_on(client, line("apt install")));
+        down.during(&client.name.clone(), || sandbox.run_on(client, line("apt install")));
         assert_eq!(client.get("/v1/agent/checks").json()["ttl"]["Status"], "warning");
         wait_registered(&cluster.servers[0], &client.name);
         assert_eq!(node_id(client), before);
-        let rows = cluster.servers[0].ask_json(&format!("/v1/health/node/{}", client.name));
-        let told = rows.as_array().into_iter().flatten().find(|row| row["CheckID"] == "ttl").expect("the check");
-        assert_eq!(told["Output"], "so so");
+        let rows = cluster.servers[0].try_get_json(&format!("/v1/health/node/{}", client.name));
+        let ttl_check = rows.as_array().into_iter().flatten().find(|row| row["CheckID"] == "ttl").expect("the check");
+        assert_eq!(ttl_check["Output"], "so so");
     }
     // An agent that leaves gracefully loses its sessions, and one that does not keeps them.
-    assert_eq!([false, true], [0, 1].map(|number| lives(&cluster.servers[0], &sessions[number])));
+    assert_eq!([false, true], [0, 1].map(|number| session_exists(&cluster.servers[0], &sessions[number])));
     traffic.wait_more(10);
     cluster.wait_voters(3);
 
     // Clients of running agents see no errors, only a delay during the leadership transfer.
-    down.explain(&traffic.finish(&Way::plain(&cluster.servers[0])));
+    down.assert_explains(&traffic.finish(&Endpoint::plain(&cluster.servers[0])));
 }
 
 #[test]
-fn a_new_server_takes_the_place_of_one_that_leaves() {
+fn new_server_replaces_one_that_leaves() {
     const SECTION: &str = "Replacing one server";
     let mut cluster = cluster_with(3, |builder| builder.hcl("autopilot { server_stabilization_time = \"3s\" }"));
     let client = cluster.start_client("c1");
     // Wait out the period right after an election, in which autopilot ignores the stabilization
     // time.
     std::thread::sleep(std::time::Duration::from_millis(4000));
-    let desk = Desk::new();
+    let sandbox = Sandbox::new();
     let old = cluster.leader();
     let (old_name, old_id) = (cluster.servers[old].name.clone(), node_id(&cluster.servers[old]));
-    let mut ways: Vec<Way> = cluster.servers.iter().filter(|server| server.name != old_name).map(Way::plain).collect();
-    ways.push(Way::plain(&client));
-    let traffic = Traffic::start(ways);
+    let mut endpoints: Vec<Endpoint> =
+        cluster.servers.iter().filter(|server| server.name != old_name).map(Endpoint::plain).collect();
+    endpoints.push(Endpoint::plain(&client));
+    let traffic = Traffic::start(endpoints);
 
     let mut new = cluster.joining_server("s4").start();
     let new_id = node_id(&new);
@@ -147,14 +149,14 @@ fn a_new_server_takes_the_place_of_one_that_leaves() {
     };
     let mut seen_without_vote = false;
     wait_until("a vote for the new server", || {
-        let voter = votes(&desk.run_on(&mut new, line("tribune operator raft list-peers")));
+        let voter = votes(&sandbox.run_on(&mut new, line("tribune operator raft list-peers")));
         seen_without_vote |= voter == Some(false);
         voter == Some(true)
     });
     assert!(seen_without_vote, "it begins as a non-voter");
     let mut down = Downtimes::default();
     down.during(&old_name, || {
-        desk.run_on(&mut cluster.servers[old], line("tribune leave"));
+        sandbox.run_on(&mut cluster.servers[old], line("tribune leave"));
         assert_eq!(cluster.servers[old].wait_exit(), Some(0));
     });
     cluster.servers.remove(old);
@@ -166,11 +168,11 @@ fn a_new_server_takes_the_place_of_one_that_leaves() {
     wait_until("no node of the old one", || !cluster.servers[leader].lists_node(&old_name));
     traffic.wait_more(10);
     // The old leader transfers leadership before it leaves.
-    down.explain(&traffic.finish(&Way::plain(&cluster.servers[leader])));
+    down.assert_explains(&traffic.finish(&Endpoint::plain(&cluster.servers[leader])));
 }
 
 #[test]
-fn a_dead_server_is_removed_when_another_takes_its_place() {
+fn dead_server_is_removed_after_a_replacement_joins() {
     const SECTION: &str = "Replacing one server";
     for by_hand in [false, true] {
         let cleanup = format!("autopilot {{ cleanup_dead_servers = {} }}", !by_hand);
@@ -190,15 +192,15 @@ fn a_dead_server_is_removed_when_another_takes_its_place() {
                 let peers = server.raft_servers();
                 peers.len() == 4 && peers.iter().all(|peer| peer["Voter"] == true)
             });
-            let desk = Desk::new();
-            desk.place("OLD-NAME", &old_name);
-            desk.place("OLD-ID", &old_id);
+            let sandbox = Sandbox::new();
+            sandbox.substitute("OLD-NAME", &old_name);
+            sandbox.substitute("OLD-ID", &old_id);
             let line = command(PAGE, SECTION, "tribune operator raft remove-peer");
-            desk.run_on(server, command(PAGE, SECTION, "tribune force-leave"));
+            sandbox.run_on(server, command(PAGE, SECTION, "tribune force-leave"));
             wait_until("the dead server gone from the peers", || !ids(server).contains(&old_id));
-            let again = desk.run_with(&[("CONSUL_HTTP_ADDR", &server.http_address())], line);
-            let refusal = again.expect_err("force-leave has removed it already");
-            assert!(refusal.contains("was not found in the Raft configuration"), "{refusal}");
+            let again = sandbox.run_with(&[("CONSUL_HTTP_ADDR", &server.http_address())], line);
+            let error = again.expect_err("force-leave has removed it already");
+            assert!(error.contains("was not found in the Raft configuration"), "{error}");
         }
         wait_until("the dead server gone from the peers", || !ids(&cluster.servers[leader]).contains(&old_id));
         cluster.wait_voters(3);
@@ -229,7 +231,7 @@ fn client_agents_find_servers_that_moved() {
         });
     }
     stopped.kill();
-    let new: Vec<String> = (0..3).map(|_| own_address()).collect();
+    let new: Vec<String> = (0..3).map(|_| unique_address()).collect();
     for server in &mut cluster.servers {
         server.stop();
     }
@@ -259,7 +261,7 @@ fn client_agents_find_servers_that_moved() {
 }
 
 #[test]
-fn several_survivors_of_a_lost_cluster_go_on_with_peers_json() {
+fn several_survivors_recover_with_peers_json() {
     let mut cluster = cluster(5);
     cluster.servers[0].write("kept", "1");
     cluster.wait_replicated("kept", "1");
@@ -270,14 +272,14 @@ fn several_survivors_of_a_lost_cluster_go_on_with_peers_json() {
     let survivors = &mut cluster.servers;
     for server in survivors.iter() {
         wait_until("writes to fail", || {
-            let refused = server.put("/v1/kv/refused", "1");
-            assert_eq!(refused.status, 500);
-            refused.text().contains("No cluster leader")
+            let rejected = server.put("/v1/kv/refused", "1");
+            assert_eq!(rejected.status, 500);
+            rejected.text().contains("No cluster leader")
         });
         let info = server.cli_ok(&["info"]);
         assert!(info.contains("last_log_index = "), "{info}");
     }
-    let desk = Desk::new();
+    let sandbox = Sandbox::new();
     let blocks = commands(PAGE, "Write peers.json by hand");
     let [block] = &blocks[..] else { panic!("one block: {blocks:?}") };
     let (before, start) = block.split_once("systemctl start").expect("the last line starts it");
@@ -286,14 +288,14 @@ fn several_survivors_of_a_lost_cluster_go_on_with_peers_json() {
     let example = rest.lines().find(|line| line.contains("\"id\"")).expect("an entry");
     let pattern: Value = serde_json::from_str(example).expect("JSON");
     for server in survivors.iter_mut() {
-        let id = desk.run_on(server, stop).trim().to_owned();
+        let id = sandbox.run_on(server, stop).trim().to_owned();
         let address = format!("{}:8300", server.address);
         let known = (pattern["id"].as_str().expect("an id"), pattern["address"].as_str().expect("an address"));
         entries.push(example.replace(known.0, &id).replace(known.1, &address));
     }
-    desk.place(example, &entries.join(",\n"));
+    sandbox.substitute(example, &entries.join(",\n"));
     for server in survivors.iter_mut() {
-        desk.run_on(server, &format!("cat > {rest}"));
+        sandbox.run_on(server, &format!("cat > {rest}"));
         assert!(server.dir.join("data/raft/peers.json").exists());
     }
     // The new quorum needs both servers, so start them without waiting for either.
@@ -319,7 +321,7 @@ fn several_survivors_of_a_lost_cluster_go_on_with_peers_json() {
 }
 
 /// Flips one byte in the middle of the Raft log file and returns its path.
-fn damage_log(data: &Path) -> PathBuf {
+fn corrupt_log(data: &Path) -> PathBuf {
     let file = data.join("raft/log/db");
     let mut bytes = fs::read(&file).expect("the log");
     let last = bytes.iter().rposition(|byte| *byte != 0).expect("a log with content");
@@ -331,18 +333,21 @@ fn damage_log(data: &Path) -> PathBuf {
 
 /// Asserts that the agent fails to start and names the corrupt directory.
 #[track_caller]
-fn assert_refuses(agent: &mut TestAgent) {
+fn assert_fails_to_start(agent: &mut TestAgent) {
     let before = agent.log().len();
     agent.restart_no_wait();
     assert_eq!(agent.wait_exit(), Some(1));
     let log = agent.log().split_off(before);
-    let folder = agent.dir.join("data/raft/log").display().to_string();
-    let told = log.lines().find(|line| line.contains(&folder)).unwrap_or_else(|| panic!("the file is named:\n{log}"));
-    assert!(told.contains("corrupt") && told.contains("move"), "the error names the cause and the remedy: {told}");
+    let dir = agent.dir.join("data/raft/log").display().to_string();
+    let reported = log.lines().find(|line| line.contains(&dir)).unwrap_or_else(|| panic!("the file is named:\n{log}"));
+    assert!(
+        reported.contains("corrupt") && reported.contains("move"),
+        "the error names the cause and the remedy: {reported}"
+    );
 }
 
 #[test]
-fn a_server_with_a_damaged_directory_joins_anew() {
+fn server_with_a_corrupt_directory_rejoins_as_a_new_server() {
     let mut cluster = cluster(3);
     for number in 0..50 {
         cluster.servers[0].write(&format!("kept/{number}"), &"x".repeat(500));
@@ -351,17 +356,17 @@ fn a_server_with_a_damaged_directory_joins_anew() {
     let old_id = node_id(&cluster.servers[victim]);
     cluster.servers[victim].stop();
     let data = cluster.servers[victim].dir.join("data");
-    damage_log(&data);
-    assert_refuses(&mut cluster.servers[victim]);
-    let desk = Desk::new();
-    desk.place("OLD-ID", &old_id);
+    corrupt_log(&data);
+    assert_fails_to_start(&mut cluster.servers[victim]);
+    let sandbox = Sandbox::new();
+    sandbox.substitute("OLD-ID", &old_id);
     let blocks = commands(PAGE, "Corrupt data directory");
-    desk.run_on(&mut cluster.servers[victim], blocks[0]);
+    sandbox.run_on(&mut cluster.servers[victim], blocks[0]);
     let new_id = node_id(&cluster.servers[victim]);
     assert_ne!(old_id, new_id);
     let leader = cluster.leader();
     let address = cluster.servers[leader].http_address();
-    let removed = desk.run_with(&[("CONSUL_HTTP_ADDR", &address)], blocks[1]);
+    let removed = sandbox.run_with(&[("CONSUL_HTTP_ADDR", &address)], blocks[1]);
     // Autopilot may have removed the old ID already, because no member has it any more.
     assert!(removed.as_ref().map_or_else(|error| error.contains("was not found"), |_| true), "{removed:?}");
     cluster.wait_voters(3);
@@ -369,15 +374,15 @@ fn a_server_with_a_damaged_directory_joins_anew() {
     assert!(ids(leader).contains(&new_id) && !ids(leader).contains(&old_id));
     let joined = &cluster.servers[victim];
     wait_until("all keys on it", || {
-        joined.ask_json("/v1/kv/kept/?keys&stale").as_array().is_some_and(|keys| keys.len() == 50)
+        joined.try_get_json("/v1/kv/kept/?keys&stale").as_array().is_some_and(|keys| keys.len() == 50)
     });
     wait_until("its new id in the catalog", || {
-        leader.ask_json(&format!("/v1/catalog/node/{}", joined.name))["Node"]["ID"] == new_id.as_str()
+        leader.try_get_json(&format!("/v1/catalog/node/{}", joined.name))["Node"]["ID"] == new_id.as_str()
     });
 }
 
 #[test]
-fn the_only_server_is_restored_from_the_snapshots_of_its_damaged_directory() {
+fn single_server_is_restored_from_snapshots_in_its_corrupt_directory() {
     let snapshots = "raft_snapshot_threshold = 20\nraft_snapshot_interval = \"100ms\"\nraft_trailing_logs = 10";
     let server = member("s1").server_of(1).hcl(snapshots);
     let mut server = server.start();
@@ -396,29 +401,29 @@ fn the_only_server_is_restored_from_the_snapshots_of_its_damaged_directory() {
     }
     server.cli_ok(&["services", "register", "-name=kept"]);
     server.stop();
-    damage_log(&data);
-    assert_refuses(&mut server);
-    let desk = Desk::new();
+    corrupt_log(&data);
+    assert_fails_to_start(&mut server);
+    let sandbox = Sandbox::new();
     let blocks = commands(PAGE, "Corrupt data directory");
     let (start, restore) = blocks[2].split_once("newest=").expect("the newest is looked for");
-    desk.run_on(&mut server, start);
+    sandbox.run_on(&mut server, start);
     wait_until("a leader", || server.known_leader().is_some());
-    let printed = desk.run_on(&mut server, &format!("newest={restore}"));
+    let printed = sandbox.run_on(&mut server, &format!("newest={restore}"));
     assert!(printed.contains("KVS") && printed.contains("Restored snapshot"), "{printed}");
     let keys = server.get("/v1/kv/kept/?keys&consistent").json();
     // Writes after the last snapshot are lost.
     let found = keys.as_array().map_or(0, Vec::len);
     assert!((20..=100).contains(&found), "{found}");
     wait_until("its new id in the catalog", || {
-        server.ask_json("/v1/catalog/node/s1")["Node"]["ID"] == node_id(&server).as_str()
+        server.try_get_json("/v1/catalog/node/s1")["Node"]["ID"] == node_id(&server).as_str()
     });
-    wait_until("the service of its agent", || server.ask_json("/v1/catalog/service/kept")[0]["Node"] == "s1");
+    wait_until("the service of its agent", || server.try_get_json("/v1/catalog/service/kept")[0]["Node"] == "s1");
 }
 
 #[test]
-fn after_the_loss_of_everything_client_agents_come_back_by_themselves() {
-    let desk = Desk::new();
-    let key = desk.run("tribune keygen").expect("a key").trim().to_owned();
+fn clients_reconnect_after_all_servers_are_restored_from_backup() {
+    let sandbox = Sandbox::new();
+    let key = sandbox.run("tribune keygen").expect("a key").trim().to_owned();
     let encrypt = format!("encrypt = {key:?}");
     let mut lost = cluster_with(3, |builder| builder.hcl(&encrypt));
     let running = lost.client("c1").hcl(&encrypt).start();
@@ -429,7 +434,7 @@ fn after_the_loss_of_everything_client_agents_come_back_by_themselves() {
     }
     lost.servers[0].write("kept", "1");
     lost.servers[0].put_ok("/v1/catalog/register", r#"{"Node":"outside","Address":"10.0.0.9"}"#);
-    let archive = desk.path().join("last.snap").display().to_string();
+    let archive = sandbox.path().join("last.snap").display().to_string();
     let before = [node_id(&running), node_id(&stopped)];
     lost.servers[0].cli_ok(&["snapshot", "save", &archive]);
     lost.servers[0].write("later", "1");
@@ -448,9 +453,9 @@ fn after_the_loss_of_everything_client_agents_come_back_by_themselves() {
         server.wait_ready();
     }
     cluster.wait_voters(3);
-    desk.place("/var/backups/tribune/2026-11-30-0400.snap", &archive);
+    sandbox.substitute("/var/backups/tribune/2026-11-30-0400.snap", &archive);
     let server = &mut cluster.servers[0];
-    desk.run_on(server, command(PAGE, "Back up and restore", "tribune snapshot restore"));
+    sandbox.run_on(server, command(PAGE, "Back up and restore", "tribune snapshot restore"));
     assert_eq!(server.read("kept").as_deref(), Some("1"));
     assert_eq!(server.read("later"), None);
     stopped.restart_member();
@@ -463,7 +468,7 @@ fn after_the_loss_of_everything_client_agents_come_back_by_themselves() {
     for server in &cluster.servers {
         let own = json!(node_id(server));
         wait_until("the new id in the catalog", || {
-            cluster.servers[0].ask_json(&format!("/v1/catalog/node/{}", server.name))["Node"]["ID"] == own
+            cluster.servers[0].try_get_json(&format!("/v1/catalog/node/{}", server.name))["Node"]["ID"] == own
         });
     }
     assert!(cluster.servers[0].lists_node("outside"));

@@ -2,7 +2,7 @@
 //! as docs/operations.md describes.
 
 use crate::support::cluster::*;
-use crate::support::page::{Desk, command};
+use crate::support::page::{Sandbox, command};
 use crate::support::*;
 use serde_json::json;
 use std::fs;
@@ -81,7 +81,7 @@ fn restarted_server_serves_stale_reads_without_a_quorum() {
         client.stop();
         client.restart_no_wait();
         wait_until("a stale read through the client agent", || {
-            client.ask("/v1/kv/app/key?stale").is_some_and(|response| response.status == 200)
+            client.try_get("/v1/kv/app/key?stale").is_some_and(|response| response.status == 200)
         });
         for agent in [&*server, &client] {
             let read = agent.send_as(&secret, "GET", "/v1/kv/app/key?raw&stale", "");
@@ -111,7 +111,7 @@ fn restarted_server_does_not_serve_uncommitted_writes() {
     let mut leader = cluster.servers.remove(cluster.leader());
     // A background write that is in flight would keep the test's write out of the log.
     wait_until("all servers in the catalog", || {
-        let nodes = leader.ask_json("/v1/catalog/nodes");
+        let nodes = leader.try_get_json("/v1/catalog/nodes");
         let synced = nodes.as_array().into_iter().flatten().filter(|node| node["TaggedAddresses"]["lan"].is_string());
         synced.count() == 3
     });
@@ -152,10 +152,10 @@ fn recover_command_rebuilds_a_cluster_from_its_survivors() {
     let error = cli_error(first, &["operator", "raft", "recover", "-servers=s2", "-yes"]);
     assert!(error.contains("must include this server"), "{error}");
 
-    let desk = Desk::new();
-    desk.run(&format!("export CONSUL_HTTP_TOKEN={MANAGEMENT}")).expect("a token");
-    desk.place("server-1,server-2", "s1,s2");
-    let shown = desk.run_on(&mut cluster.servers[0], command(PAGE, SECTION, "tribune operator raft recover  "));
+    let sandbox = Sandbox::new();
+    sandbox.run(&format!("export CONSUL_HTTP_TOKEN={MANAGEMENT}")).expect("a token");
+    sandbox.substitute("server-1,server-2", "s1,s2");
+    let shown = sandbox.run_on(&mut cluster.servers[0], command(PAGE, SECTION, "tribune operator raft recover  "));
     for server in &cluster.servers {
         let row = shown.lines().find(|line| line.starts_with(&server.name)).expect("a row");
         assert_eq!(row.split_whitespace().nth(6), Some(last_log_index(server).as_str()), "{shown}");
@@ -164,19 +164,19 @@ fn recover_command_rebuilds_a_cluster_from_its_survivors() {
     assert!(shown.contains("can lose data") && shown.contains("-servers=s1,s2 -yes"), "{shown}");
 
     for server in &mut cluster.servers {
-        let printed = desk.run_on(server, command(PAGE, SECTION, "tribune operator raft recover -servers"));
+        let printed = sandbox.run_on(server, command(PAGE, SECTION, "tribune operator raft recover -servers"));
         assert!(printed.contains(&fs::read_to_string(peers_file(server)).expect("peers.json")), "{printed}");
     }
     for step in ["systemctl stop", "systemctl start"] {
         for server in &mut cluster.servers {
-            desk.run_on(server, command(PAGE, SECTION, step));
+            sandbox.run_on(server, command(PAGE, SECTION, step));
         }
     }
     cluster.wait_voters(2);
     for server in &mut cluster.servers {
         assert_eq!(server.read("key").as_deref(), Some("1"));
         assert!(!peers_file(server).exists());
-        let listed = desk.run_on(server, command(PAGE, SECTION, "tribune operator raft list-peers"));
+        let listed = sandbox.run_on(server, command(PAGE, SECTION, "tribune operator raft list-peers"));
         assert_eq!(listed.lines().count(), 3, "{listed}");
     }
     let third = cluster.joining_server("s6").acl().start();

@@ -1,7 +1,7 @@
 //! Traffic between peered clusters, with both the built-in proxy and Envoy. The clusters have the
 //! same datacenter and service names, so only the trust domain distinguishes callers.
 
-use crate::mesh_traffic::{Start, gateway, scenarios, talks};
+use crate::mesh_traffic::{StartProxy, echoes, gateway, scenarios};
 use crate::peering::{consul_with_peers, establish, exports, token};
 use crate::support::cluster::cluster_of;
 use crate::support::mesh::*;
@@ -43,17 +43,17 @@ fn write(agent: &TestAgent, entry: Value) {
     agent.put_ok("/v1/config", entry.to_string());
 }
 
-fn intentions_distinguish_peer_callers_from_local_ones(proxy: Start) {
+fn intentions_distinguish_peer_callers_from_local_ones(proxy: StartProxy) {
     let [west, east] = peers(&["db"]);
-    service(&west, "db", parrot("db")).register(&west);
-    service(&west, "web", 1).uses(&west, "db", 5432).register(&west);
+    service(&west, "db", echo_server("db")).register(&west);
+    service(&west, "web", 1).upstream(&west, "db", 5432).register(&west);
     web(&east).register(&east);
     let _proxies = [proxy(&west, &["-sidecar-for", "db"]), proxy(&west, &["-sidecar-for", "web"])];
     let _gateway = gateway(&west, proxy, "mesh", "mesh-gateway");
     let _web = proxy(&east, &["-sidecar-for", "web"]);
-    let [here, there] = [&west, &east].map(|agent| format!("{}:5432", agent.address));
-    reaches(&here, "db");
-    reaches(&there, "db");
+    let [local, remote] = [&west, &east].map(|agent| format!("{}:5432", agent.address));
+    wait_reachable(&local, "db");
+    wait_reachable(&remote, "db");
     let source = |name: &str, peer: &str, action: &str| json!({ "Name": name, "Peer": peer, "Action": action });
     let cases = [
         (vec![source("web", "", "deny")], [false, true]),
@@ -67,16 +67,16 @@ fn intentions_distinguish_peer_callers_from_local_ones(proxy: Start) {
     for (sources, expected) in cases {
         let what = format!("{expected:?} by {sources:?}");
         write(&west, json!({ "Kind": "service-intentions", "Name": "db", "Sources": sources }));
-        wait_until(&what, || [talks(&here), talks(&there)] == expected);
+        wait_until(&what, || [echoes(&local), echoes(&remote)] == expected);
     }
     assert_eq!(west.delete("/v1/config/service-intentions/db").status, 200);
-    wait_until("both callers to be allowed again", || talks(&here) && talks(&there));
+    wait_until("both callers to be allowed again", || echoes(&local) && echoes(&remote));
     exports(&west, &["other"], "east");
-    wait_until("the unexported service to be unreachable", || !talks(&there));
-    assert!(talks(&here));
+    wait_until("the unexported service to be unreachable", || !echoes(&remote));
+    assert!(echoes(&local));
 }
 
-fn l7_intentions_apply_to_peer_callers(proxy: Start) {
+fn l7_intentions_apply_to_peer_callers(proxy: StartProxy) {
     let [west, east] = peers(&["db"]);
     write(&west, json!({ "Kind": "service-defaults", "Name": "db", "Protocol": "http" }));
     let permissions = [("deny", "/public/not"), ("allow", "/public"), ("deny", "/secret")]
@@ -90,20 +90,20 @@ fn l7_intentions_apply_to_peer_callers(proxy: Start) {
     let _proxies = [proxy(&west, &["-sidecar-for", "db"]), proxy(&east, &["-sidecar-for", "web"])];
     let _gateway = gateway(&west, proxy, "mesh", "mesh-gateway");
     let address = format!("{}:5432", east.address);
-    let ask = |path: &str| request(&address, "GET", path, &[], b"").map_or(0, |answer| answer.status);
+    let send_request = |path: &str| request(&address, "GET", path, &[], b"").map_or(0, |response| response.status);
     // Requests that match no permission are allowed by default. The local wildcard deny does not
     // cover callers from `east`.
     let cases = [("/public/a", 200), ("/public/not", 403), ("/secret", 403), ("/", 200)];
     for (path, status) in cases {
-        wait_until(&format!("{status} for {path}"), || ask(path) == status);
+        wait_until(&format!("{status} for {path}"), || send_request(path) == status);
     }
 }
 
-fn failover_to_a_peer_applies_while_no_instance_is_healthy(proxy: Start) {
+fn failover_to_a_peer_applies_while_no_instance_is_healthy(proxy: StartProxy) {
     let [west, east] = peers(&["db"]);
-    service(&west, "db", parrot("far")).register(&west);
-    service(&east, "db", parrot("near")).register(&east);
-    service(&east, "web", 1).uses(&east, "db", 5432).asks(&east, "any-db", 5433).register(&east);
+    service(&west, "db", echo_server("far")).register(&west);
+    service(&east, "db", echo_server("near")).register(&east);
+    service(&east, "web", 1).upstream(&east, "db", 5432).query_upstream(&east, "any-db", 5433).register(&east);
     let spare = json!({ "Targets": [{ "Peer": "west" }] });
     let query = json!({ "Name": "any-db", "Service": { "Service": "db", "Failover": spare } });
     assert_eq!(east.send("POST", "/v1/query", query.to_string()).status, 200);
@@ -113,16 +113,16 @@ fn failover_to_a_peer_applies_while_no_instance_is_healthy(proxy: Start) {
     let _near = ["db", "web"].map(|id| proxy(&east, &["-sidecar-for", id]));
     let _gateways = [&west, &east].map(|agent| gateway(agent, proxy, "mesh", "mesh-gateway"));
     let [db, any] = [5432, 5433].map(|port| format!("{}:{port}", east.address));
-    reaches(&db, "near");
-    reaches(&any, "near");
+    wait_reachable(&db, "near");
+    wait_reachable(&any, "near");
     east.put_ok("/v1/agent/check/fail/db-up", "");
-    reaches(&db, "far");
-    reaches(&any, "far");
+    wait_reachable(&db, "far");
+    wait_reachable(&any, "far");
     east.put_ok("/v1/agent/check/pass/db-up", "");
-    reaches(&db, "near");
+    wait_reachable(&db, "near");
     let redirect = json!({ "Kind": "service-resolver", "Name": "db", "Redirect": { "Service": "db", "Peer": "west" } });
     write(&east, redirect);
-    reaches(&db, "far");
+    wait_reachable(&db, "far");
 }
 
 /// Connects to a cluster's mesh gateway with this certificate and SNI, and returns the greeting of
@@ -135,10 +135,10 @@ fn greets(gateway: &TestAgent, identity: &Identity, name: &str) -> Option<String
     Some(String::from_utf8_lossy(&greeting[..length]).trim().to_owned()).filter(|greeting| !greeting.is_empty())
 }
 
-fn peer_reaches_only_exported_services(proxy: Start) {
+fn peer_reaches_only_exported_services(proxy: StartProxy) {
     let [west, east] = peers(&["db"]);
     for name in ["db", "secret"] {
-        service(&west, name, parrot(name)).register(&west);
+        service(&west, name, echo_server(name)).register(&west);
     }
     let _proxies = ["db", "secret"].map(|id| proxy(&west, &["-sidecar-for", id]));
     let _gateway = gateway(&west, proxy, "mesh", "mesh-gateway");
@@ -160,7 +160,7 @@ fn peer_reaches_only_exported_services(proxy: Start) {
 }
 
 #[test]
-fn services_of_a_cluster_of_consul_are_called_and_call() {
+fn peered_traffic_flows_to_and_from_a_consul_cluster() {
     let Some(consul) = consul_with_peers() else {
         println!("skipped: CONSUL_BIN names no Consul from 1.14 on");
         return;
@@ -172,25 +172,25 @@ fn services_of_a_cluster_of_consul_are_called_and_call() {
     for ours_is_called in [true, false] {
         let [west, east] = [start(ours_is_called), start(!ours_is_called)];
         // The built-in proxy does not support peering when it runs against a Consul agent.
-        let [called, calls]: [Start; 2] =
+        let [called, calls]: [StartProxy; 2] =
             if ours_is_called { [connect_proxy, connect_envoy] } else { [connect_envoy, connect_proxy] };
         join(&west, &east, &["db"]);
-        service(&west, "db", parrot("db")).register(&west);
+        service(&west, "db", echo_server("db")).register(&west);
         web(&east).register(&east);
         let _gateway = gateway(&west, called, "mesh", "mesh-gateway");
         let _proxies = [called(&west, &["-sidecar-for", "db"]), calls(&east, &["-sidecar-for", "web"])];
         let db = format!("{}:5432", east.address);
-        reaches(&db, "db");
+        wait_reachable(&db, "db");
         let source = |name: &str, peer: &str| json!({ "Name": name, "Peer": peer, "Action": "deny" });
         write(&west, json!({ "Kind": "service-intentions", "Name": "db", "Sources": [source("web", "east")] }));
-        wait_until("the peer to be denied", || !talks(&db));
+        wait_until("the peer to be denied", || !echoes(&db));
         write(&west, json!({ "Kind": "service-intentions", "Name": "db", "Sources": [source("web", "")] }));
-        wait_until("a local deny to leave the peer allowed", || talks(&db));
+        wait_until("a local deny to leave the peer allowed", || echoes(&db));
     }
 }
 
 #[test]
-fn an_envoy_beside_a_client_agent_of_consul_reaches_a_peer() {
+fn envoy_with_a_consul_client_agent_reaches_a_peer() {
     let Some(consul) = consul_with_peers() else {
         println!("skipped: CONSUL_BIN names no Consul from 1.14 on");
         return;
@@ -200,13 +200,13 @@ fn an_envoy_beside_a_client_agent_of_consul_reaches_a_peer() {
     }
     let (west, east) = (dev().start(), cluster_of(BINARY, 1, |server| server));
     join(&west, &east.servers[0], &["db"]);
-    service(&west, "db", parrot("db")).register(&west);
+    service(&west, "db", echo_server("db")).register(&west);
     let _db = connect_proxy(&west, &["-sidecar-for", "db"]);
     let _gateway = gateway(&west, connect_proxy, "mesh", "mesh-gateway");
     let client = east.client_of(&consul, "c1").hcl("ports { grpc = 8502 }").start();
     web(&client).register(&client);
     let _web = connect_envoy(&client, &["-sidecar-for", "web"]);
-    reaches(&format!("{}:5432", client.address), "db");
+    wait_reachable(&format!("{}:5432", client.address), "db");
     assert_eq!(stdout(&client.cli(&["peering", "list"])).lines().count(), 2);
     assert!(!client.log().contains("Unimplemented"), "{}", client.log());
 }

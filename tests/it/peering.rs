@@ -1,6 +1,6 @@
 //! Cluster peering (`docs/mesh-peering.md`): the lifecycle of a peering, and untrusted or malicious peers.
 
-use crate::limits::counting;
+use crate::limits::dev_with_metrics;
 use crate::support::*;
 use futures::StreamExt;
 use hickory_proto::rr::RecordType;
@@ -39,8 +39,8 @@ fn register(agent: &TestAgent, service: &str, address: &str, status: &str) {
 pub fn token(agent: &TestAgent, peer: &str) -> String {
     // Retry, because the CA is initialized after the first election.
     wait_for("a token", || {
-        let made = agent.cli(&["peering", "generate-token", &format!("-name={peer}")]);
-        made.status.success().then(|| stdout(&made).trim().to_owned())
+        let created = agent.cli(&["peering", "generate-token", &format!("-name={peer}")]);
+        created.status.success().then(|| stdout(&created).trim().to_owned())
     })
 }
 
@@ -51,8 +51,8 @@ pub fn establish(agent: &TestAgent, peer: &str, token: &str) -> crate::support::
 }
 
 fn state(agent: &TestAgent, peer: &str) -> Option<String> {
-    let answer = agent.get(&format!("/v1/peering/{peer}"));
-    (answer.status == 200).then(|| answer.json()["State"].as_str().unwrap_or_default().to_owned())
+    let response = agent.get(&format!("/v1/peering/{peer}"));
+    (response.status == 200).then(|| response.json()["State"].as_str().unwrap_or_default().to_owned())
 }
 
 /// Returns the address and status of each instance of an imported service.
@@ -68,7 +68,7 @@ fn one(address: &str, status: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn clusters_use_services_of_each_other_as_long_as_both_want_it() {
+fn peering_lifecycle_imports_updates_and_removes_services() {
     let (west, mut east) = (cluster("dc1"), cluster("dc2"));
     register(&west, "web", "10.1.0.1", "passing");
     register(&west, "secret", "10.1.0.2", "passing");
@@ -109,7 +109,7 @@ fn clusters_use_services_of_each_other_as_long_as_both_want_it() {
 
     // Imported services resolve in DNS.
     let address = |name: &str| -> Vec<String> {
-        crate::dns::ask(&east, name, RecordType::A).answers.iter().map(|record| record.data.to_string()).collect()
+        crate::dns::lookup(&east, name, RecordType::A).answers.iter().map(|record| record.data.to_string()).collect()
     };
     wait_until("the name of the service", || address("web.service.west.peer.consul.") == ["10.1.0.1"]);
     assert_eq!(address("web.service.consul."), ["10.2.0.1"]);
@@ -145,22 +145,22 @@ fn clusters_use_services_of_each_other_as_long_as_both_want_it() {
 }
 
 #[test]
-fn a_token_is_good_for_one_cluster_and_one_use() {
+fn peering_token_is_valid_for_one_cluster_and_one_use() {
     let (west, east) = (cluster("dc1"), cluster("dc2"));
     let first = token(&west, "east");
     let second = token(&west, "east");
-    let refused = "a new peering token must be generated: invalid peering establishment secret";
-    let answer = establish(&east, "west", &first);
-    assert_eq!((answer.status, answer.text().as_str()), (403, refused), "a later token has replaced it");
+    let invalid_secret = "a new peering token must be generated: invalid peering establishment secret";
+    let response = establish(&east, "west", &first);
+    assert_eq!((response.status, response.text().as_str()), (403, invalid_secret), "a later token has replaced it");
     assert_eq!(state(&east, "west"), None, "a rejection leaves no peering behind");
     assert_eq!(establish(&east, "west", &second).status, 200);
-    let answer = establish(&east, "again", &second);
-    assert_eq!((answer.status, answer.text().as_str()), (403, refused));
-    let answer = establish(&west, "myself", &second);
-    assert!(answer.status == 500 && answer.text().contains("within the same cluster"), "{}", answer.text());
+    let response = establish(&east, "again", &second);
+    assert_eq!((response.status, response.text().as_str()), (403, invalid_secret));
+    let response = establish(&west, "myself", &second);
+    assert!(response.status == 500 && response.text().contains("within the same cluster"), "{}", response.text());
     let body = json!({"PeerName": "west"}).to_string();
-    let answer = east.send("POST", "/v1/peering/token", body);
-    assert!(answer.text().contains("there is already an established peering"), "{}", answer.text());
+    let response = east.send("POST", "/v1/peering/token", body);
+    assert!(response.text().contains("there is already an established peering"), "{}", response.text());
 }
 
 /// Returns a stream that sends these messages and then stays open.
@@ -170,7 +170,7 @@ pub fn outgoing(messages: Vec<ReplicationMessage>) -> Outgoing {
 
 /// Generates a peering token and returns its decoded contents with a raw client connected to the
 /// issuing server.
-pub fn stranger(runtime: &tokio::runtime::Runtime, agent: &TestAgent, peer: &str) -> (Value, PeerClient) {
+pub fn raw_peer(runtime: &tokio::runtime::Runtime, agent: &TestAgent, peer: &str) -> (Value, PeerClient) {
     use base64::Engine;
     let text = base64::engine::general_purpose::STANDARD.decode(token(agent, peer)).expect("base64");
     let token: Value = serde_json::from_slice(&text).expect("JSON");
@@ -182,26 +182,26 @@ pub fn stranger(runtime: &tokio::runtime::Runtime, agent: &TestAgent, peer: &str
 }
 
 #[test]
-fn a_peer_with_bad_intentions_reaches_nothing_but_its_own_catalog() {
+fn malicious_peer_can_only_write_its_own_catalog() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let agent = cluster("dc1");
     register(&agent, "web", "10.1.0.1", "passing");
     register(&agent, "secret", "10.1.0.2", "passing");
     exports(&agent, &["web"], "other");
-    let (token, mut client) = stranger(&runtime, &agent, "evil");
+    let (token, mut client) = raw_peer(&runtime, &agent, "evil");
     let text = |name: &str| token[name].as_str().expect("a string").to_owned();
     let id = text("PeerID");
     let open = |secret: &str| Payload::Open(Open { peer_id: id.clone(), stream_secret: secret.into(), remote: None });
-    let refusal = |client: &mut PeerClient, first: Payload| {
+    let rejection_reason = |client: &mut PeerClient, first: Payload| {
         let sent = outgoing(vec![first.into()]);
         runtime.block_on(client.stream(sent)).err().expect("rejected").reason
     };
     // Neither the establishment secret nor an empty secret opens a stream.
-    assert_eq!(refusal(&mut client, open(&text("EstablishmentSecret"))), PeerReason::Denied);
-    assert_eq!(refusal(&mut client, open("")), PeerReason::Denied);
-    assert_eq!(refusal(&mut client, Payload::Heartbeat(Default::default())), PeerReason::Invalid);
+    assert_eq!(rejection_reason(&mut client, open(&text("EstablishmentSecret"))), PeerReason::Denied);
+    assert_eq!(rejection_reason(&mut client, open("")), PeerReason::Denied);
+    assert_eq!(rejection_reason(&mut client, Payload::Heartbeat(Default::default())), PeerReason::Invalid);
     let unknown = Payload::Open(Open { peer_id: "unknown".into(), ..Open::default() });
-    assert_eq!(refusal(&mut client, unknown), PeerReason::Invalid);
+    assert_eq!(rejection_reason(&mut client, unknown), PeerReason::Invalid);
     let wrong = runtime.block_on(client.exchange(&id, "11111111-1111-1111-1111-111111111111"));
     assert_eq!(wrong.expect_err("rejected").reason, PeerReason::Denied);
     let long = runtime.block_on(client.exchange(&id, &"x".repeat(300)));
@@ -233,24 +233,24 @@ fn a_peer_with_bad_intentions_reaches_nothing_but_its_own_catalog() {
         resource(4, "roots", &roots),
         resource(5, "list", &Resource::Services(vec!["s".to_owned(); 9000])),
     ];
-    let answers = runtime.block_on(async {
+    let outcome = runtime.block_on(async {
         let mut incoming = client.stream(outgoing(messages)).await.expect("a stream");
-        let (mut answers, mut seen) = (std::collections::BTreeMap::new(), Vec::new());
-        while answers.len() < 5 {
+        let (mut acks, mut seen) = (std::collections::BTreeMap::new(), Vec::new());
+        while acks.len() < 5 {
             let message = tokio::time::timeout(Duration::from_secs(30), incoming.next()).await.expect("in time");
             match message.expect("another message").expect("a message").payload {
                 Some(Payload::Request(request)) if !request.nonce.is_empty() => {
-                    answers.insert(request.nonce.clone(), request.error.map(|error| error.message));
+                    acks.insert(request.nonce.clone(), request.error.map(|error| error.message));
                 }
                 Some(Payload::Response(response)) => seen.push(Resource::read(&response).expect("a resource")),
                 _ => {}
             }
         }
-        (answers, seen)
+        (acks, seen)
     });
-    let refused: Vec<bool> = answers.0.values().map(Option::is_some).collect();
-    assert_eq!(refused, [false, true, true, true, true], "{:?}", answers.0);
-    assert!(answers.1.iter().all(|resource| *resource == Resource::Services(Vec::new())), "{:?}", answers.1);
+    let rejected: Vec<bool> = outcome.0.values().map(Option::is_some).collect();
+    assert_eq!(rejected, [false, true, true, true, true], "{:?}", outcome.0);
+    assert!(outcome.1.iter().all(|resource| *resource == Resource::Services(Vec::new())), "{:?}", outcome.1);
     assert_eq!(imported(&agent, "evil", "web").len(), 1);
     let own = agent.get("/v1/catalog/node/web-box").json();
     assert_eq!(own["Node"]["Address"], "10.1.0.1", "the local node of the same name is unchanged");
@@ -265,7 +265,7 @@ fn a_peer_with_bad_intentions_reaches_nothing_but_its_own_catalog() {
 }
 
 #[test]
-fn there_is_a_largest_number_of_peerings() {
+fn number_of_peerings_is_limited() {
     let agent = dev().start();
     let make = |number: usize| {
         let body = json!({"PeerName": format!("peer-{number}")}).to_string();
@@ -273,58 +273,58 @@ fn there_is_a_largest_number_of_peerings() {
     };
     wait_until("the CA", || make(0).status == 200);
     assert!((1..256).all(|number| make(number).status == 200));
-    let refused = make(256);
-    assert_eq!((refused.status, refused.text().as_str()), (500, "cannot create more than 256 peerings"));
+    let rejected = make(256);
+    assert_eq!((rejected.status, rejected.text().as_str()), (500, "cannot create more than 256 peerings"));
     assert_eq!(make(255).status, 200, "an existing peering can get a new token");
 }
 
 #[test]
-fn who_says_nothing_to_the_port_for_peers_is_sent_away() {
-    let agent = counting().start();
+fn idle_connection_to_the_peering_port_is_closed() {
+    let agent = dev_with_metrics().start();
     let mut stream = TcpStream::connect((agent.address.as_str(), 8503)).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     assert!(matches!(stream.read(&mut [0]), Ok(0)));
 }
 
 /// Returns the path of Consul if `CONSUL_BIN` is set and supports peering.
 pub fn consul_with_peers() -> Option<String> {
-    let binary = reference_binary()?;
+    let binary = consul_binary()?;
     let help = std::process::Command::new(&binary).args(["peering", "-h"]).output().expect("a program");
     let text = String::from_utf8_lossy(&help.stdout) + String::from_utf8_lossy(&help.stderr);
     text.contains("generate-token").then_some(binary)
 }
 
 #[test]
-fn a_cluster_of_consul_can_be_the_peer_whoever_dials() {
+fn peering_with_consul_works_in_both_dial_directions() {
     let Some(binary) = consul_with_peers() else {
         println!("skipped: CONSUL_BIN names no Consul from 1.14 on");
         return;
     };
     for ours_dials in [true, false] {
         let ours = cluster("dc1");
-        let theirs = AgentBuilder::new(&binary, true).arg("-datacenter=dc2").start();
+        let from_consul = AgentBuilder::new(&binary, true).arg("-datacenter=dc2").start();
         register(&ours, "web", "10.1.0.1", "passing");
-        register(&theirs, "db", "10.2.0.1", "warning");
+        register(&from_consul, "db", "10.2.0.1", "warning");
         exports(&ours, &["web"], "theirs");
-        exports(&theirs, &["db"], "ours");
+        exports(&from_consul, &["db"], "ours");
         let make = |agent: &TestAgent, peer: &str| {
-            let answer = agent.send("POST", "/v1/peering/token", json!({ "PeerName": peer }).to_string());
-            (answer.status == 200).then(|| answer.json()["PeeringToken"].as_str().expect("a token").to_owned())
+            let response = agent.send("POST", "/v1/peering/token", json!({ "PeerName": peer }).to_string());
+            (response.status == 200).then(|| response.json()["PeeringToken"].as_str().expect("a token").to_owned())
         };
         let (dialer, peer, token) = match ours_dials {
-            true => (&ours, "theirs", wait_for("a token", || make(&theirs, "ours"))),
-            false => (&theirs, "ours", wait_for("a token", || make(&ours, "theirs"))),
+            true => (&ours, "theirs", wait_for("a token", || make(&from_consul, "ours"))),
+            false => (&from_consul, "ours", wait_for("a token", || make(&ours, "theirs"))),
         };
         // Consul issues tokens shortly before its port serves the server name in them.
         wait_until("the peering", || establish(dialer, peer, &token).status == 200);
         wait_until("their service", || imported(&ours, "theirs", "db") == one("10.2.0.1", "warning"));
-        wait_until("our service", || imported(&theirs, "ours", "web") == one("10.1.0.1", "passing"));
+        wait_until("our service", || imported(&from_consul, "ours", "web") == one("10.1.0.1", "passing"));
         register(&ours, "web", "10.1.0.1", "critical");
-        wait_until("a change of ours", || imported(&theirs, "ours", "web") == one("10.1.0.1", "critical"));
-        for (agent, peer) in [(&ours, "theirs"), (&theirs, "ours")] {
+        wait_until("a change of ours", || imported(&from_consul, "ours", "web") == one("10.1.0.1", "critical"));
+        for (agent, peer) in [(&ours, "theirs"), (&from_consul, "ours")] {
             wait_until("both to be active", || state(agent, peer).as_deref() == Some("ACTIVE"));
         }
-        assert_eq!(theirs.delete("/v1/peering/ours").status, 200);
+        assert_eq!(from_consul.delete("/v1/peering/ours").status, 200);
         wait_until("termination", || state(&ours, "theirs").as_deref() == Some("TERMINATED"));
         assert!(imported(&ours, "theirs", "db").is_empty());
     }

@@ -12,7 +12,7 @@ fn write_entry(agent: &TestAgent, name: &str) {
 }
 
 fn has_entry(agent: &TestAgent, name: &str) -> bool {
-    !agent.ask_json(&format!("/v1/config/service-defaults/{name}?stale")).is_null()
+    !agent.try_get_json(&format!("/v1/config/service-defaults/{name}?stale")).is_null()
 }
 
 fn health(agent: &TestAgent) -> String {
@@ -35,9 +35,9 @@ fn snapshot(server: &TestAgent, action: &str) {
 /// Returns the IDs of everything that a datacenter replicates, apart from federation states.
 fn replicated(agent: &TestAgent) -> Vec<Value> {
     let lists = [("acl/tokens", "AccessorID"), ("acl/policies", "ID"), ("acl/roles", "ID"), ("config/", "Name")];
-    let mut ids = vec![agent.ask_json("/v1/connect/ca/roots")["ActiveRootID"].clone()];
+    let mut ids = vec![agent.try_get_json("/v1/connect/ca/roots")["ActiveRootID"].clone()];
     for (path, field) in lists {
-        let rows = agent.ask_json(&format!("/v1/{path}"));
+        let rows = agent.try_get_json(&format!("/v1/{path}"));
         ids.extend(rows.as_array().into_iter().flatten().map(|row| row[field].clone()));
     }
     ids
@@ -88,7 +88,7 @@ fn replication_pauses_while_the_primary_is_empty_and_resumes_after_its_restore()
     assert_eq!(replicated(&far), before);
 
     snapshot(&near, "restore");
-    wait_until("replication to resume", || far.ask_json("/v1/acl/replication")["Running"] == true);
+    wait_until("replication to resume", || far.try_get_json("/v1/acl/replication")["Running"] == true);
     wait_until("no fault", || !health(&far).contains("paused"));
     assert_eq!(replicated(&far), before);
     write_entry(&near, "later");

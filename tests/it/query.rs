@@ -9,13 +9,13 @@ use std::net::{IpAddr, Ipv4Addr};
 
 #[track_caller]
 fn create(agent: &TestAgent, definition: &str) -> String {
-    let answer = agent.send("POST", "/v1/query", definition);
-    assert_eq!(answer.status, 200, "{definition}: {}", answer.text());
-    answer.json()["ID"].as_str().expect("an id").to_owned()
+    let response = agent.send("POST", "/v1/query", definition);
+    assert_eq!(response.status, 200, "{definition}: {}", response.text());
+    response.json()["ID"].as_str().expect("an id").to_owned()
 }
 
 /// Registers three instances of `web`: n1 passing and tagged v1, n2 warning, n3 critical.
-fn with_web(agent: &TestAgent) {
+fn register_web(agent: &TestAgent) {
     for (node, address, status, tag) in
         [("n1", "10.0.0.1", "passing", "v1"), ("n2", "10.0.0.2", "warning", "v2"), ("n3", "10.0.0.3", "critical", "v1")]
     {
@@ -30,30 +30,30 @@ fn with_web(agent: &TestAgent) {
 
 /// Executes a query and returns the sorted node names of its results.
 #[track_caller]
-fn found(agent: &TestAgent, target: &str) -> Vec<String> {
-    let answer = agent.get(target);
-    assert_eq!(answer.status, 200, "{target}: {}", answer.text());
-    let nodes = answer.json()["Nodes"].as_array().expect("a list").clone();
+fn result_nodes(agent: &TestAgent, target: &str) -> Vec<String> {
+    let response = agent.get(target);
+    assert_eq!(response.status, 200, "{target}: {}", response.text());
+    let nodes = response.json()["Nodes"].as_array().expect("a list").clone();
     let mut nodes: Vec<String> =
         nodes.iter().map(|row| row["Node"]["Node"].as_str().expect("a name").to_owned()).collect();
     nodes.sort();
     nodes
 }
 
-fn question(name: &str, kind: RecordType) -> Message {
+fn dns_query(name: &str, kind: RecordType) -> Message {
     let mut message = Message::new(7, MessageType::Query, OpCode::Query);
     message.add_query(Query::query(Name::from_ascii(name).expect("a name"), kind));
     message
 }
 
 #[track_caller]
-fn ask(agent: &TestAgent, question: &Message) -> Message {
-    let bytes = agent.dns_udp(&question.to_vec().expect("a packet")).expect("a response");
+fn lookup(agent: &TestAgent, query: &Message) -> Message {
+    let bytes = agent.dns_udp(&query.to_vec().expect("a packet")).expect("a response");
     Message::from_vec(&bytes).expect("a DNS message")
 }
 
-fn data(answer: &Message) -> Vec<String> {
-    let mut data: Vec<String> = answer.answers.iter().map(|record| record.data.to_string()).collect();
+fn data(response: &Message) -> Vec<String> {
+    let mut data: Vec<String> = response.answers.iter().map(|record| record.data.to_string()).collect();
     data.sort();
     data
 }
@@ -94,15 +94,15 @@ fn a_blocking_read_of_a_query_wakes_when_it_changes() {
     agent.wait_for_blocked_query();
     create(&agent, r#"{"Name":"other","Service":{"Service":"web"}}"#);
     agent.put_ok(&format!("/v1/query/{id}"), r#"{"Name":"b","Service":{"Service":"web"}}"#);
-    let answer = waiting.join().expect("no panic");
-    assert_eq!(answer.json()[0]["Name"], "b");
-    assert!(answer.index() > index);
+    let response = waiting.join().expect("no panic");
+    assert_eq!(response.json()[0]["Name"], "b");
+    assert!(response.index() > index);
 }
 
 #[test]
-fn instances_are_chosen_by_health_tags_metadata_and_number() {
+fn results_are_filtered_by_health_tags_metadata_and_limit() {
     let agent = dev().start();
-    with_web(&agent);
+    register_web(&agent);
     // (extra fields of the query's `Service`, expected nodes)
     let cases: [(&str, &[&str]); 10] = [
         ("", &["n1", "n2"]),
@@ -118,10 +118,10 @@ fn instances_are_chosen_by_health_tags_metadata_and_number() {
     ];
     for (number, (service, expected)) in cases.iter().enumerate() {
         create(&agent, &format!(r#"{{"Name":"q{number}","Service":{{"Service":"web"{service}}}}}"#));
-        assert_eq!(found(&agent, &format!("/v1/query/q{number}/execute")), *expected, "{service}");
+        assert_eq!(result_nodes(&agent, &format!("/v1/query/q{number}/execute")), *expected, "{service}");
     }
-    assert_eq!(found(&agent, "/v1/query/q0/execute?limit=1").len(), 1);
-    assert_eq!(found(&agent, "/v1/query/q0/execute?connect=true").len(), 0);
+    assert_eq!(result_nodes(&agent, "/v1/query/q0/execute?limit=1").len(), 1);
+    assert_eq!(result_nodes(&agent, "/v1/query/q0/execute?connect=true").len(), 0);
     let near = agent.get("/v1/query/q0/execute?near=n2").json();
     assert_eq!(near["Nodes"][0]["Node"]["Node"], "n2", "the `near` node comes first");
     let by_address = agent.send_with("GET", "/v1/query/q0/execute?near=_ip", &[("X-Forwarded-For", "10.0.0.2, x")], "");
@@ -129,28 +129,28 @@ fn instances_are_chosen_by_health_tags_metadata_and_number() {
 }
 
 #[test]
-fn a_template_answers_for_every_name_with_its_prefix() {
+fn template_matches_every_name_with_its_prefix() {
     let agent = dev().start();
-    with_web(&agent);
+    register_web(&agent);
     create(
         &agent,
         r#"{"Name":"geo-","Template":{"Type":"name_prefix_match","Regexp":"^geo-(.*)-([^-]+)$"},
             "Service":{"Service":"${match(1)}","Tags":["${match(2)}"]}}"#,
     );
-    assert_eq!(found(&agent, "/v1/query/geo-web-v2/execute"), ["n2"]);
+    assert_eq!(result_nodes(&agent, "/v1/query/geo-web-v2/execute"), ["n2"]);
     let explained = agent.get("/v1/query/geo-web-v2/explain").json();
     assert_eq!(
         (&explained["Query"]["Service"]["Service"], &explained["Query"]["Name"]),
         (&"web".into(), &"geo-".into())
     );
     assert_eq!(agent.get("/v1/query/geo/explain").status, 404);
-    let refused = agent.send(
+    let rejected = agent.send(
         "POST",
         "/v1/query",
         r#"{"Name":"t","Template":{"Type":"name_prefix_match"},"Service":{"Service":"${nope}"}}"#,
     );
     assert_eq!(
-        refused.text(),
+        rejected.text(),
         "raft apply failed: failed compiling template: Bad evaluation for '${nope}' in Service.Service: 1:3: unknown variable accessed: nope"
     );
 }
@@ -175,15 +175,15 @@ fn queries_survive_a_restart() {
 }
 
 #[test]
-fn dns_answers_with_the_instances_and_the_time_to_live_of_the_query() {
+fn dns_returns_query_results_with_the_query_ttl() {
     let agent = dev().start();
-    with_web(&agent);
+    register_web(&agent);
     create(&agent, r#"{"Name":"my.pq","Service":{"Service":"web"},"DNS":{"TTL":"10s"}}"#);
     create(&agent, r#"{"Name":"t-","Template":{"Type":"name_prefix_match"},"Service":{"Service":"${name.suffix}"}}"#);
-    let answer = ask(&agent, &question("My.PQ.query.consul.", RecordType::A));
-    assert_eq!(data(&answer), ["10.0.0.1", "10.0.0.2"]);
-    assert!(answer.answers.iter().all(|record| record.ttl == 10));
-    let srv = ask(&agent, &question("_t-web._tcp.query.dc1.consul.", RecordType::SRV));
+    let response = lookup(&agent, &dns_query("My.PQ.query.consul.", RecordType::A));
+    assert_eq!(data(&response), ["10.0.0.1", "10.0.0.2"]);
+    assert!(response.answers.iter().all(|record| record.ttl == 10));
+    let srv = lookup(&agent, &dns_query("_t-web._tcp.query.dc1.consul.", RecordType::SRV));
     assert_eq!(data(&srv), ["1 1 80 n1.node.dc1.consul.", "1 1 80 n2.node.dc1.consul."]);
     for (name, code) in [
         ("t-none.query.consul.", ResponseCode::NXDomain),
@@ -191,59 +191,59 @@ fn dns_answers_with_the_instances_and_the_time_to_live_of_the_query() {
         ("my.pq.query.nosuch.consul.", ResponseCode::NXDomain),
         ("my.pq.query.dc1.consul.", ResponseCode::NoError),
     ] {
-        let answer = ask(&agent, &question(name, RecordType::A));
-        assert_eq!(answer.metadata.response_code, code, "{name}");
-        assert_eq!(answer.authorities.len(), usize::from(code == ResponseCode::NXDomain), "{name}");
+        let response = lookup(&agent, &dns_query(name, RecordType::A));
+        assert_eq!(response.metadata.response_code, code, "{name}");
+        assert_eq!(response.authorities.len(), usize::from(code == ResponseCode::NXDomain), "{name}");
     }
 }
 
 #[test]
-fn other_datacenters_answer_when_there_is_nothing_here() {
+fn query_fails_over_to_other_datacenters() {
     let near = server().arg("-datacenter=near").start();
     let join = format!("-hcl=retry_join_wan = [\"{}\"]", near.address);
     let mut far = server().arg("-datacenter=far").arg(join).start();
     wait_until("both datacenters", || near.get("/v1/catalog/datacenters").text() == r#"["near","far"]"#);
-    with_web(&far);
+    register_web(&far);
     create(
         &near,
         r#"{"Name":"geo","Service":{"Service":"web","OnlyPassing":true,
             "Failover":{"NearestN":1,"Datacenters":["nosuch","far"]}},"DNS":{"TTL":"3s"}}"#,
     );
-    let answer = near.get("/v1/query/geo/execute").json();
-    assert_eq!((&answer["Datacenter"], &answer["Failovers"]), (&"far".into(), &1.into()));
-    assert_eq!(found(&near, "/v1/query/geo/execute"), ["n1"]);
-    assert_eq!(data(&ask(&near, &question("geo.query.consul.", RecordType::A))), ["10.0.0.1"]);
-    let srv = ask(&near, &question("geo.query.near.consul.", RecordType::SRV));
+    let response = near.get("/v1/query/geo/execute").json();
+    assert_eq!((&response["Datacenter"], &response["Failovers"]), (&"far".into(), &1.into()));
+    assert_eq!(result_nodes(&near, "/v1/query/geo/execute"), ["n1"]);
+    assert_eq!(data(&lookup(&near, &dns_query("geo.query.consul.", RecordType::A))), ["10.0.0.1"]);
+    let srv = lookup(&near, &dns_query("geo.query.near.consul.", RecordType::SRV));
     assert_eq!(data(&srv), ["1 1 80 n1.node.far.consul."]);
-    assert_eq!(data(&ask(&near, &question("n2.node.far.consul.", RecordType::A))), ["10.0.0.2"]);
+    assert_eq!(data(&lookup(&near, &dns_query("n2.node.far.consul.", RecordType::A))), ["10.0.0.2"]);
     assert_eq!(near.get("/v1/query?dc=far").text(), "[]");
-    with_web(&near);
-    let answer = near.get("/v1/query/geo/execute").json();
-    assert_eq!((&answer["Datacenter"], &answer["Failovers"]), (&"near".into(), &0.into()));
+    register_web(&near);
+    let response = near.get("/v1/query/geo/execute").json();
+    assert_eq!((&response["Datacenter"], &response["Failovers"]), (&"near".into(), &0.into()));
     far.kill();
     near.put_ok("/v1/catalog/deregister", r#"{"Node":"n1"}"#);
-    let nobody = near.get("/v1/query/geo/execute");
-    assert_eq!((nobody.status, nobody.json()["Nodes"].to_string()), (200, "[]".to_owned()));
+    let empty = near.get("/v1/query/geo/execute");
+    assert_eq!((empty.status, empty.json()["Nodes"].to_string()), (200, "[]".to_owned()));
 }
 
 #[test]
-fn a_client_subnet_stands_for_the_client() {
+fn edns_client_subnet_is_used_for_near_ip() {
     let agent = dev().start();
-    with_web(&agent);
+    register_web(&agent);
     create(&agent, r#"{"Name":"near","Service":{"Service":"web","Near":"_ip"}}"#);
     let subnet = ClientSubnet::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)), 32, 0);
-    let mut asked = question("near.query.consul.", RecordType::A);
+    let mut message = dns_query("near.query.consul.", RecordType::A);
     let mut edns = Edns::new();
     edns.options_mut().insert(EdnsOption::Subnet(subnet));
-    asked.edns = Some(edns);
-    let answer = ask(&agent, &asked);
-    assert_eq!(answer.answers[0].data.to_string(), "10.0.0.2");
-    let scope = |answer: &Message| match answer.edns.as_ref().and_then(|edns| edns.option(EdnsCode::Subnet)) {
+    message.edns = Some(edns);
+    let response = lookup(&agent, &message);
+    assert_eq!(response.answers[0].data.to_string(), "10.0.0.2");
+    let scope = |response: &Message| match response.edns.as_ref().and_then(|edns| edns.option(EdnsCode::Subnet)) {
         Some(EdnsOption::Subnet(subnet)) => Some(subnet.scope_prefix()),
         _ => None,
     };
-    assert_eq!(scope(&answer), Some(32), "the response is scoped to this subnet");
+    assert_eq!(scope(&response), Some(32), "the response is scoped to this subnet");
     let name = Name::from_ascii("web.service.consul.").expect("a name");
-    asked.queries = vec![Query::query(name, RecordType::A)];
-    assert_eq!(scope(&ask(&agent, &asked)), Some(0));
+    message.queries = vec![Query::query(name, RecordType::A)];
+    assert_eq!(scope(&lookup(&agent, &message)), Some(0));
 }

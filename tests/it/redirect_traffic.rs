@@ -14,7 +14,7 @@ use std::process::Command;
 const PROXY_UID: u32 = 1234;
 
 #[test]
-fn programs_reach_services_by_their_virtual_addresses() {
+fn transparent_proxy_routes_virtual_ips() {
     if !has("iptables") {
         println!("skipped: iptables is not installed");
         return;
@@ -24,10 +24,10 @@ fn programs_reach_services_by_their_virtual_addresses() {
 
 fn transparent() {
     let agent = dev().start();
-    service(&agent, "db", parrot("db")).register(&agent);
+    service(&agent, "db", echo_server("db")).register(&agent);
     let check = json!({ "CheckID": "web-up", "Name": "up", "TTL": "1h", "Status": "passing" });
     let sidecar = json!({ "SidecarService": { "Check": check, "Proxy": { "Mode": "transparent" } } });
-    service(&agent, "web", parrot("web")).with("Connect", sidecar).register(&agent);
+    service(&agent, "web", echo_server("web")).with("Connect", sidecar).register(&agent);
     let _db = connect_proxy(&agent, &["-sidecar-for", "db"]);
     let as_user = |command: &mut Command| {
         command.uid(PROXY_UID);
@@ -47,29 +47,29 @@ fn transparent() {
     assert_eq!(stdout(&rules).matches("CONSUL_PROXY_OUTPUT").count(), 1, "applying the rules is idempotent");
     let chain = agent.get("/v1/discovery-chain/db").json();
     let address = chain["Chain"]["AutoVirtualIPs"][0].as_str().expect("a virtual IP").to_owned();
-    let stream = reaches(&format!("{address}:5432"), "db");
-    decide(&agent, "web", "db", "deny");
-    ends(stream);
+    let stream = wait_reachable(&format!("{address}:5432"), "db");
+    set_intention(&agent, "web", "db", "deny");
+    wait_closed(stream);
     wait_until("the proxy no longer knows db", || greeting(&format!("{address}:5432")).is_none());
     assert!(web.log().contains("Proxy ID: web-sidecar-proxy"));
 }
 
 #[test]
-fn programs_reach_services_of_a_peer_by_their_virtual_addresses() {
+fn transparent_proxy_routes_virtual_ips_of_a_peer() {
     if !has("iptables") {
         println!("skipped: iptables is not installed");
         return;
     }
     let name = "redirect_traffic::transparent_proxy_routes_virtual_ips_of_a_peer";
-    in_own_network(name, 0, |_| transparent_abroad());
+    in_own_network(name, 0, |_| transparent_to_peer());
 }
 
-fn transparent_abroad() {
+fn transparent_to_peer() {
     let [west, east] = crate::peered_traffic::peers(&["db"]);
-    service(&west, "db", parrot("db")).register(&west);
+    service(&west, "db", echo_server("db")).register(&west);
     let check = json!({ "CheckID": "web-up", "Name": "up", "TTL": "1h", "Status": "passing" });
     let sidecar = json!({ "SidecarService": { "Check": check, "Proxy": { "Mode": "transparent" } } });
-    service(&east, "web", parrot("web")).with("Connect", sidecar).register(&east);
+    service(&east, "web", echo_server("web")).with("Connect", sidecar).register(&east);
     let _db = connect_proxy(&west, &["-sidecar-for", "db"]);
     let _gateway = crate::mesh_traffic::gateway(&west, connect_proxy, "mesh", "mesh-gateway");
     let as_user = |command: &mut Command| {
@@ -82,10 +82,10 @@ fn transparent_abroad() {
     let args = ["connect", "redirect-traffic", "-proxy-uid", &uid, "-proxy-id", "web-sidecar-proxy"];
     east.cli_ok(&[&args[..], &["-exclude-outbound-cidr", "127.0.0.0/8"]].concat());
     let address = wait_for("the virtual IP", || {
-        let found = crate::dns::ask(&east, "db.virtual.west.peer.consul.", RecordType::A).answers;
+        let found = crate::dns::lookup(&east, "db.virtual.west.peer.consul.", RecordType::A).answers;
         found.first().map(|record| record.data.to_string())
     });
-    reaches(&format!("{address}:5432"), "db");
+    wait_reachable(&format!("{address}:5432"), "db");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn callers_without_certificates_reach_a_permissive_service() {
 
 fn permissive(network: &Network) {
     let agent = dev().start();
-    let port = parrot("db");
+    let port = echo_server("db");
     let check = json!({ "CheckID": "db-up", "Name": "up", "TTL": "1h", "Status": "passing" });
     let proxy = json!({ "Mode": "transparent", "Config": { "bind_address": "0.0.0.0" } });
     let sidecar = json!({ "SidecarService": { "Check": check, "Proxy": proxy } });
@@ -110,9 +110,9 @@ fn permissive(network: &Network) {
     agent.cli_ok(&[&args[..], &["-exclude-outbound-cidr", "0.0.0.0/0"]].concat());
     // Another host dials the service's port, although the service itself listens only on loopback.
     let is_greeted = || {
-        let place = format!("--net=/proc/{}/ns/net", network.holder(0));
+        let namespace = format!("--net=/proc/{}/ns/net", network.holder(0));
         let script = format!("exec 3<>/dev/tcp/10.88.0.254/{port} && head -n1 <&3");
-        let output = Command::new("nsenter").args([&place, "timeout", "1", "bash", "-c", &script]).output();
+        let output = Command::new("nsenter").args([&namespace, "timeout", "1", "bash", "-c", &script]).output();
         stdout(&output.expect("run nsenter")) == "db\n"
     };
     let write = |entry: Value| agent.put_ok("/v1/config", entry.to_string());
@@ -124,7 +124,7 @@ fn permissive(network: &Network) {
 }
 
 #[test]
-fn what_is_missing_is_said() {
+fn redirect_traffic_reports_missing_flags() {
     let agent = dev().start();
     let cases: [(&[&str], &str); 4] = [
         (&[], "-proxy-uid is required"),

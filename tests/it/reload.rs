@@ -1,8 +1,8 @@
 //! Changes every setting that is declared reloadable on a running agent, and checks that the agent
 //! uses the new value.
 
-use crate::dns::{ask, ask_with, question, recursor};
-use crate::support::tls::{Authority, Files, Life, Tls};
+use crate::dns::{encode_query, lookup, lookup_with, recursor};
+use crate::support::tls::{CertFiles, TestCa, Tls, Validity};
 use crate::support::*;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::rdata::{A, SOA};
@@ -15,16 +15,16 @@ use tribune::config::{Change, rows};
 enum Proof {
     /// The predicate is false with the first configuration and true after reloading with the
     /// second.
-    Seen(&'static str, &'static str, fn(&World) -> bool),
+    Observed(&'static str, &'static str, fn(&Fixtures) -> bool),
     /// Like `Observed`, on an agent with ACLs enabled.
-    Guarded(&'static str, &'static str, fn(&World) -> bool),
+    ObservedWithAcls(&'static str, &'static str, fn(&Fixtures) -> bool),
     /// The named test covers reloading this setting.
     Test(&'static str),
     /// The setting is swapped atomically together with the named one, whose proof covers both.
     With(&'static str),
 }
 
-use Proof::{Guarded, Seen, Test, With};
+use Proof::{Observed, ObservedWithAcls, Test, With};
 
 /// An agent recovery token, unknown to the servers.
 const RECOVERY: &str = "0d6f31aa-77f5-4c4b-8f3a-1d1c2a3b4c5d";
@@ -35,36 +35,39 @@ const METRICS: &str =
 
 /// Each reloadable setting with its proof. `$NAME` in a configuration is replaced by a fixture.
 const PROOFS: &[(&str, Proof)] = &[
-    ("service", Seen("", "service { name = \"one\" }", |w| w.agent.get("/v1/agent/service/one").status == 200)),
-    ("services", Seen("", "services = [{ name = \"two\" }]", |w| w.agent.get("/v1/agent/service/two").status == 200)),
-    ("check", Seen("", "check { name = \"one\" ttl = \"1h\" }", |w| w.checks().contains("\"one\""))),
-    ("checks", Seen("", "checks = [{ name = \"two\" ttl = \"1h\" }]", |w| w.checks().contains("\"two\""))),
+    ("service", Observed("", "service { name = \"one\" }", |w| w.agent.get("/v1/agent/service/one").status == 200)),
+    (
+        "services",
+        Observed("", "services = [{ name = \"two\" }]", |w| w.agent.get("/v1/agent/service/two").status == 200),
+    ),
+    ("check", Observed("", "check { name = \"one\" ttl = \"1h\" }", |w| w.checks().contains("\"one\""))),
+    ("checks", Observed("", "checks = [{ name = \"two\" ttl = \"1h\" }]", |w| w.checks().contains("\"two\""))),
     (
         "watches",
-        Seen("", "watches = [{ type = \"key\" key = \"seen\" args = [\"touch\", \"$DIR/seen\"] }]", |w| {
+        Observed("", "watches = [{ type = \"key\" key = \"seen\" args = [\"touch\", \"$DIR/seen\"] }]", |w| {
             w.agent.put_ok("/v1/kv/seen", Instant::now().elapsed().as_nanos().to_string());
             w.agent.dir.join("seen").exists()
         }),
     ),
     (
         "ui_config.dashboard_url_templates",
-        Seen("", "ui_config { dashboard_url_templates { web = \"https://graphs.example/web\" } }", |w| {
+        Observed("", "ui_config { dashboard_url_templates { web = \"https://graphs.example/web\" } }", |w| {
             w.agent.get("/ui/").text().contains("https://graphs.example/web")
         }),
     ),
     (
         "ui_config.metrics_provider",
-        Seen("", METRICS, |w| w.agent.get("/ui/").text().contains("&quot;Provider&quot;:&quot;prometheus&quot;")),
+        Observed("", METRICS, |w| w.agent.get("/ui/").text().contains("&quot;Provider&quot;:&quot;prometheus&quot;")),
     ),
     (
         "ui_config.metrics_provider_files",
-        Seen("", "ui_config { metrics_provider = \"own\" metrics_provider_files = [\"$DIR/own.js\"] }", |w| {
+        Observed("", "ui_config { metrics_provider = \"own\" metrics_provider_files = [\"$DIR/own.js\"] }", |w| {
             w.agent.get("/ui/assets/compiled-metrics-providers.js").text().contains("let own")
         }),
     ),
     (
         "ui_config.metrics_provider_options_json",
-        Seen(
+        Observed(
             METRICS,
             "ui_config { metrics_provider = \"prometheus\" metrics_proxy { base_url = \"http://127.0.0.1:1\" } \
              metrics_provider_options_json = \"{\\\"seen\\\": 1}\" }",
@@ -74,17 +77,17 @@ const PROOFS: &[(&str, Proof)] = &[
     ("ui_config.metrics_proxy.base_url", With("ui_config.metrics_provider")),
     (
         "ui_config.metrics_proxy.path_allowlist",
-        Seen(
+        Observed(
             METRICS,
             "ui_config { metrics_proxy { base_url = \"http://127.0.0.1:1\" path_allowlist = [\"/seen\"] } }",
             |w| w.agent.get("/v1/internal/ui/metrics-proxy/seen").status == 502,
         ),
     ),
     ("ui_config.metrics_proxy.add_headers", With("ui_config.metrics_proxy.path_allowlist")),
-    ("node_meta", Seen("", "node_meta { shelf = \"4\" }", |w| World::has_meta(&w.agent, "shelf", "4"))),
+    ("node_meta", Observed("", "node_meta { shelf = \"4\" }", |w| Fixtures::has_meta(&w.agent, "shelf", "4"))),
     (
         "discard_check_output",
-        Seen(
+        Observed(
             "check { id = \"out\" name = \"out\" ttl = \"1h\" }",
             "check { id = \"out\" name = \"out\" ttl = \"1h\" } discard_check_output = true",
             |w| {
@@ -95,7 +98,7 @@ const PROOFS: &[(&str, Proof)] = &[
     ),
     (
         "log_level",
-        Seen("", "log_level = \"err\"", |w| {
+        Observed("", "log_level = \"err\"", |w| {
             let before = w.agent.log().matches("Request finished").count();
             w.agent.get("/v1/status/leader");
             w.agent.get("/v1/status/leader");
@@ -104,7 +107,7 @@ const PROOFS: &[(&str, Proof)] = &[
     ),
     (
         "telemetry.prefix_filter",
-        Seen("", "telemetry { prefix_filter = [\"-consul.raft.apply\"] }", |w| {
+        Observed("", "telemetry { prefix_filter = [\"-consul.raft.apply\"] }", |w| {
             let before = w.counted("consul_raft_apply ");
             w.agent.put_ok("/v1/kv/counted", "");
             w.counted("consul_raft_apply ") == before
@@ -112,81 +115,81 @@ const PROOFS: &[(&str, Proof)] = &[
     ),
     (
         "raft_snapshot_interval",
-        Seen(
+        Observed(
             "raft_snapshot_threshold = 1",
             "raft_snapshot_threshold = 1 raft_snapshot_interval = \"50ms\"",
-            World::takes_snapshots,
+            Fixtures::takes_snapshots,
         ),
     ),
     (
         "raft_snapshot_threshold",
-        Seen(
+        Observed(
             "raft_snapshot_interval = \"50ms\"",
             "raft_snapshot_threshold = 1 raft_snapshot_interval = \"50ms\"",
-            World::takes_snapshots,
+            Fixtures::takes_snapshots,
         ),
     ),
     ("raft_trailing_logs", With("raft_snapshot_threshold")),
-    ("recursors", Seen("", "recursors = [\"$ONE\"]", |w| w.foreign() == Some(1))),
+    ("recursors", Observed("", "recursors = [\"$ONE\"]", |w| w.recursor_used() == Some(1))),
     (
         "dns_config.recursor_strategy",
-        Seen(
+        Observed(
             "recursors = [\"$ONE\", \"$TWO\"]",
             "recursors = [\"$ONE\", \"$TWO\"] dns_config { recursor_strategy = \"random\" }",
-            |w| (0..20).any(|_| w.foreign() == Some(2)),
+            |w| (0..20).any(|_| w.recursor_used() == Some(2)),
         ),
     ),
     (
         "dns_config.recursor_timeout",
-        Seen(
+        Observed(
             "recursors = [\"$SILENT\", \"$ONE\"]",
             "recursors = [\"$SILENT\", \"$ONE\"] dns_config { recursor_timeout = \"50ms\" }",
             |w| {
                 let start = Instant::now();
-                w.foreign() == Some(1) && start.elapsed() < Duration::from_millis(1500)
+                w.recursor_used() == Some(1) && start.elapsed() < Duration::from_millis(1500)
             },
         ),
     ),
-    ("dns_config.node_ttl", Seen("", "dns_config { node_ttl = \"7s\" }", |w| w.ttl("n1.node.consul.") == 7)),
+    ("dns_config.node_ttl", Observed("", "dns_config { node_ttl = \"7s\" }", |w| w.ttl("n1.node.consul.") == 7)),
     (
         "dns_config.service_ttl",
-        Seen("", "dns_config { service_ttl { web = \"9s\" } }", |w| w.ttl("web.service.consul.") == 9),
+        Observed("", "dns_config { service_ttl { web = \"9s\" } }", |w| w.ttl("web.service.consul.") == 9),
     ),
-    ("dns_config.only_passing", Seen("", "dns_config { only_passing = true }", |w| w.instances(Some(4096)) == 4)),
-    ("dns_config.a_record_limit", Seen("", "dns_config { a_record_limit = 2 }", |w| w.instances(Some(4096)) == 2)),
-    ("dns_config.udp_answer_limit", Seen("", "dns_config { udp_answer_limit = 1 }", |w| w.instances(None) == 1)),
+    ("dns_config.only_passing", Observed("", "dns_config { only_passing = true }", |w| w.instances(Some(4096)) == 4)),
+    ("dns_config.a_record_limit", Observed("", "dns_config { a_record_limit = 2 }", |w| w.instances(Some(4096)) == 2)),
+    ("dns_config.udp_answer_limit", Observed("", "dns_config { udp_answer_limit = 1 }", |w| w.instances(None) == 1)),
     (
         "dns_config.enable_truncate",
-        Seen("", "dns_config { enable_truncate = true }", |w| {
-            ask_with(&w.agent, "web.service.consul.", RecordType::A, None).metadata.truncation
+        Observed("", "dns_config { enable_truncate = true }", |w| {
+            lookup_with(&w.agent, "web.service.consul.", RecordType::A, None).metadata.truncation
         }),
     ),
     (
         "dns_config.disable_compression",
-        Seen("", "dns_config { disable_compression = true }", |w| {
-            let answer =
-                w.agent.dns_udp(&question("web.service.consul.", RecordType::A, Some(4096))).expect("a response");
+        Observed("", "dns_config { disable_compression = true }", |w| {
+            let response =
+                w.agent.dns_udp(&encode_query("web.service.consul.", RecordType::A, Some(4096))).expect("a response");
             // A byte of 0xc0 starts a compression pointer.
-            !answer[12..].contains(&0xc0)
+            !response[12..].contains(&0xc0)
         }),
     ),
     (
         "dns_config.enable_additional_node_meta_txt",
-        Seen("", "dns_config { enable_additional_node_meta_txt = false }", |w| {
-            ask(&w.agent, "node1.node.consul.", RecordType::A)
+        Observed("", "dns_config { enable_additional_node_meta_txt = false }", |w| {
+            lookup(&w.agent, "node1.node.consul.", RecordType::A)
                 .additionals
                 .iter()
                 .all(|record| record.record_type() != RecordType::TXT)
         }),
     ),
-    ("dns_config.soa.refresh", Seen("", "dns_config { soa { refresh = 11 } }", |w| w.soa().refresh == 11)),
-    ("dns_config.soa.retry", Seen("", "dns_config { soa { retry = 12 } }", |w| w.soa().retry == 12)),
-    ("dns_config.soa.expire", Seen("", "dns_config { soa { expire = 13 } }", |w| w.soa().expire == 13)),
-    ("dns_config.soa.min_ttl", Seen("", "dns_config { soa { min_ttl = 14 } }", |w| w.soa().minimum == 14)),
-    ("dns_config.use_cache", Seen("", "dns_config { use_cache = true }", |w| w.fetches(1) == 1)),
+    ("dns_config.soa.refresh", Observed("", "dns_config { soa { refresh = 11 } }", |w| w.soa().refresh == 11)),
+    ("dns_config.soa.retry", Observed("", "dns_config { soa { retry = 12 } }", |w| w.soa().retry == 12)),
+    ("dns_config.soa.expire", Observed("", "dns_config { soa { expire = 13 } }", |w| w.soa().expire == 13)),
+    ("dns_config.soa.min_ttl", Observed("", "dns_config { soa { min_ttl = 14 } }", |w| w.soa().minimum == 14)),
+    ("dns_config.use_cache", Observed("", "dns_config { use_cache = true }", |w| w.fetches(1) == 1)),
     (
         "dns_config.cache_max_age",
-        Seen("dns_config { use_cache = true }", "dns_config { use_cache = true cache_max_age = \"1ms\" }", |w| {
+        Observed("dns_config { use_cache = true }", "dns_config { use_cache = true cache_max_age = \"1ms\" }", |w| {
             w.fetches(2) == 2
         }),
     ),
@@ -194,7 +197,7 @@ const PROOFS: &[(&str, Proof)] = &[
     ("connect.allowed_proxy_dirs", Test("api_registrations_use_sockets_below_the_allowed_directories_only")),
     ("dns_config.allow_stale", Test("dns_without_a_leader_follows_allow_stale_and_max_stale")),
     ("dns_config.max_stale", Test("dns_without_a_leader_follows_allow_stale_and_max_stale")),
-    ("cache.entry_fetch_rate", Seen("", "cache { entry_fetch_rate = 0.001 }", |w| !w.cache_follows())),
+    ("cache.entry_fetch_rate", Observed("", "cache { entry_fetch_rate = 0.001 }", |w| !w.cache_follows())),
     ("cache.entry_fetch_max_burst", With("cache.entry_fetch_rate")),
     ("limits.http_max_conns_per_client", Test("connections_over_the_limit_get_429_and_are_counted")),
     ("limits.request_limits.mode", Test("server_rejects_requests_over_its_rate_limits")),
@@ -204,92 +207,104 @@ const PROOFS: &[(&str, Proof)] = &[
     ("limits.rpc_rate", Test("client_agent_relays_server_rate_limits_and_has_its_own")),
     ("limits.rpc_max_burst", Test("client_agent_relays_server_rate_limits_and_has_its_own")),
     ("limits.rpc_max_conns_per_client", Test("rpc_connections_are_limited_per_client_address")),
-    ("audit.enabled", Seen("audit { $SINK_A }", "audit { enabled = true $SINK_A }", |w| w.writes("a", "PUT"))),
+    ("audit.enabled", Observed("audit { $SINK_A }", "audit { enabled = true $SINK_A }", |w| w.writes("a", "PUT"))),
     (
         "audit.sink",
-        Seen("audit { enabled = true $SINK_A }", "audit { enabled = true $SINK_A $SINK_B }", |w| w.writes("b", "PUT")),
+        Observed("audit { enabled = true $SINK_A }", "audit { enabled = true $SINK_A $SINK_B }", |w| {
+            w.writes("b", "PUT")
+        }),
     ),
     (
         "audit.include_reads",
-        Seen("audit { enabled = true $SINK_A }", "audit { enabled = true include_reads = true $SINK_A }", |w| {
+        Observed("audit { enabled = true $SINK_A }", "audit { enabled = true include_reads = true $SINK_A }", |w| {
             w.writes("a", "GET")
         }),
     ),
     ("audit.rpc_enabled", Test("rpc_calls_are_audited_unless_disabled")),
     (
         "acl.tokens.default",
-        Guarded("", "acl { tokens { default = \"$MANAGEMENT\" } }", |w| {
-            w.guarded.send_as("", "GET", "/v1/acl/tokens", "").status == 200
+        ObservedWithAcls("", "acl { tokens { default = \"$MANAGEMENT\" } }", |w| {
+            w.acl_agent.send_as("", "GET", "/v1/acl/tokens", "").status == 200
         }),
     ),
     (
         "acl.tokens.agent_recovery",
-        Guarded("", "acl { tokens { agent_recovery = \"$RECOVERY\" } }", |w| {
-            w.guarded.send_as(RECOVERY, "GET", "/v1/agent/self", "").status == 200
+        ObservedWithAcls("", "acl { tokens { agent_recovery = \"$RECOVERY\" } }", |w| {
+            w.acl_agent.send_as(RECOVERY, "GET", "/v1/agent/self", "").status == 200
         }),
     ),
     (
         "acl.tokens.agent",
-        Guarded(
+        ObservedWithAcls(
             "acl { tokens { agent = \"$RECOVERY\" } } node_meta { shelf = \"5\" }",
             "node_meta { shelf = \"5\" }",
-            |w| World::has_meta(&w.guarded, "shelf", "5"),
+            |w| Fixtures::has_meta(&w.acl_agent, "shelf", "5"),
         ),
     ),
     (
         "acl.tokens.config_file_service_registration",
-        Guarded(
+        ObservedWithAcls(
             "service { name = \"own\" }",
             "service { name = \"own\" } acl { tokens { config_file_service_registration = \"$MANAGEMENT\" } }",
-            |w| w.guarded.get("/v1/catalog/service/own").text().contains("\"own\""),
+            |w| w.acl_agent.get("/v1/catalog/service/own").text().contains("\"own\""),
         ),
     ),
     (
         "acl.tokens.dns",
-        Guarded("", "acl { tokens { dns = \"$MANAGEMENT\" } }", |w| {
-            ask(&w.guarded, "consul.service.consul.", RecordType::A).metadata.response_code == ResponseCode::NoError
+        ObservedWithAcls("", "acl { tokens { dns = \"$MANAGEMENT\" } }", |w| {
+            lookup(&w.acl_agent, "consul.service.consul.", RecordType::A).metadata.response_code
+                == ResponseCode::NoError
         }),
     ),
     ("acl.tokens.replication", With("acl.tokens.agent")),
     (
         "enable_agent_tls_for_checks",
-        Seen(
+        Observed(
             "$OWN_CHECK server_name = \"agent.test\"",
             "$OWN_CHECK server_name = \"agent.test\" enable_agent_tls_for_checks = true",
-            World::trusts_itself,
+            Fixtures::trusts_itself,
         ),
     ),
     (
         "server_name",
-        Seen(
+        Observed(
             "$OWN_CHECK enable_agent_tls_for_checks = true",
             "$OWN_CHECK server_name = \"agent.test\" enable_agent_tls_for_checks = true",
-            World::trusts_itself,
+            Fixtures::trusts_itself,
         ),
     ),
-    ("tls.https.cert_file", Seen("", "tls { https { $OTHER_CERTIFICATE } }", World::shows_other_certificate)),
+    ("tls.https.cert_file", Observed("", "tls { https { $OTHER_CERTIFICATE } }", Fixtures::shows_other_certificate)),
     ("tls.https.key_file", With("tls.https.cert_file")),
-    ("tls.https.verify_incoming", Seen("", "tls { https { verify_incoming = true } }", |w| !w.lets_in(None))),
+    (
+        "tls.https.verify_incoming",
+        Observed("", "tls { https { verify_incoming = true } }", |w| !w.accepts_client(None)),
+    ),
     (
         "tls.https.ca_file",
-        Seen(
+        Observed(
             "tls { https { verify_incoming = true ca_file = \"$OTHER_CA\" } }",
             "tls { https { verify_incoming = true } }",
-            |w| w.lets_in(Some(&w.files)),
+            |w| w.accepts_client(Some(&w.files)),
         ),
     ),
     ("tls.https.ca_path", With("tls.https.ca_file")),
     ("tls.https.tls_min_version", Test("tls_versions_below_the_minimum_are_rejected")),
     ("tls.https.tls_cipher_suites", Test("tls_versions_below_the_minimum_are_rejected")),
-    ("tls.defaults.cert_file", Seen("", "tls { defaults { $OTHER_CERTIFICATE } }", World::shows_other_certificate)),
+    (
+        "tls.defaults.cert_file",
+        Observed("", "tls { defaults { $OTHER_CERTIFICATE } }", Fixtures::shows_other_certificate),
+    ),
     ("tls.defaults.key_file", With("tls.defaults.cert_file")),
-    ("tls.defaults.verify_incoming", Seen("", "tls { defaults { verify_incoming = true } }", |w| !w.lets_in(None))),
+    (
+        "tls.defaults.verify_incoming",
+        Observed("", "tls { defaults { verify_incoming = true } }", |w| !w.accepts_client(None)),
+    ),
     (
         "tls.defaults.ca_file",
-        Seen(
+        Observed(
             "tls { defaults { verify_incoming = true ca_file = \"$OTHER_CA\" } }",
             "tls { defaults { verify_incoming = true } }",
-            |w| w.lets_in(Some(&w.files)),
+            |w| w.accepts_client(Some(&w.files)),
         ),
     ),
     ("tls.defaults.ca_path", With("tls.defaults.ca_file")),
@@ -317,36 +332,35 @@ const PROOFS: &[(&str, Proof)] = &[
 ];
 
 /// The agents under test, and the values that configurations refer to.
-struct World {
+struct Fixtures {
     agent: TestAgent,
-    guarded: TestAgent,
-    authority: Authority,
-    files: Files,
-    other: Files,
+    acl_agent: TestAgent,
+    ca: TestCa,
+    files: CertFiles,
+    other: CertFiles,
     /// Substitutions for `$NAME`.
     names: Vec<(&'static str, String)>,
 }
 
 /// Starts a recursor that resolves every name to `192.0.2.<last>`.
-fn knowing(last: u8) -> String {
+fn fixed_recursor(last: u8) -> String {
     recursor(move |name, _, message| {
         message.add_answer(Record::from_rdata(name.clone(), 60, RData::A(A::new(192, 0, 2, last))));
     })
 }
 
-impl World {
-    fn new() -> World {
-        let (authority, stranger) = (Authority::new("one"), Authority::new("other"));
+impl Fixtures {
+    fn new() -> Fixtures {
+        let (ca, other_ca) = (TestCa::new("one"), TestCa::new("other"));
         let names = ["agent.test", "server.dc1.consul"];
-        let (files, other) =
-            (authority.make("agent", &names, Life::Valid), authority.make("other", &names, Life::Valid));
-        let certificate = |files: &Files| format!("cert_file = {:?} key_file = {:?}", files.cert, files.key);
-        let tls = format!("tls {{ defaults {{ ca_file = {:?} {} }} }}", authority.file(), certificate(&files));
+        let (files, other) = (ca.issue("agent", &names, Validity::Valid), ca.issue("other", &names, Validity::Valid));
+        let certificate = |files: &CertFiles| format!("cert_file = {:?} key_file = {:?}", files.cert, files.key);
+        let tls = format!("tls {{ defaults {{ ca_file = {:?} {} }} }}", ca.file(), certificate(&files));
         let mut agent = dev().file("base.hcl", &format!("ports {{ https = 8501 }} {tls}")).no_wait().start();
         // A `-log-level` flag would override the file.
         agent.edit_args(|args| args.retain(|arg| !arg.starts_with("-log-level")));
         agent.restart();
-        let guarded = dev().acl().start();
+        let acl_agent = dev().acl().start();
         let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
         std::fs::write(agent.dir.join("own.js"), "let own;").expect("written");
         let dir = agent.dir.display().to_string();
@@ -356,46 +370,46 @@ impl World {
             agent.address
         );
         let names = vec![
-            ("$ONE", knowing(1)),
-            ("$TWO", knowing(2)),
+            ("$ONE", fixed_recursor(1)),
+            ("$TWO", fixed_recursor(2)),
             ("$SILENT", silent.local_addr().expect("an address").to_string()),
             ("$SINK_A", sink("a")),
             ("$SINK_B", sink("b")),
             ("$OWN_CHECK", check),
             ("$OTHER_CERTIFICATE", certificate(&other)),
-            ("$OTHER_CA", stranger.file()),
+            ("$OTHER_CA", other_ca.file()),
             ("$MANAGEMENT", MANAGEMENT.to_owned()),
             ("$RECOVERY", RECOVERY.to_owned()),
             ("$DIR", dir),
         ];
         // Keep the socket and the CA's files until the test process ends.
-        std::mem::forget((silent, stranger));
-        let world = World { agent, guarded, authority, files, other, names };
+        std::mem::forget((silent, other_ca));
+        let fixtures = Fixtures { agent, acl_agent, ca, files, other, names };
         for number in 1..=5 {
             let status = if number == 5 { "warning" } else { "passing" };
             let body = format!(
                 r#"{{"Node":"n{number}","Address":"10.0.0.{number}","Service":{{"Service":"web"}},"Check":{{"Name":"c","Status":"{status}"}}}}"#
             );
-            world.agent.put_ok("/v1/catalog/register", body);
+            fixtures.agent.put_ok("/v1/catalog/register", body);
         }
-        world
+        fixtures
     }
 
     /// Reloads an agent with this configuration in addition to its base one.
     fn reload(&self, agent: &TestAgent, config: &str) {
         let config = self.names.iter().fold(config.to_owned(), |text, (name, value)| text.replace(name, value));
         agent.write_config("change.hcl", &config);
-        let answer = agent.put("/v1/agent/reload", "");
-        assert_eq!(answer.status, 200, "{config}: {}", answer.text());
+        let response = agent.put("/v1/agent/reload", "");
+        assert_eq!(response.status, 200, "{config}: {}", response.text());
     }
 
     /// Checks that reloading from `before` to `after` flips the predicate, and describes the
     /// failure if not.
-    fn prove(&self, agent: &TestAgent, before: &str, after: &str, seen: fn(&World) -> bool) -> Option<&'static str> {
-        let becomes = |wanted: bool| {
+    fn prove(&self, agent: &TestAgent, before: &str, after: &str, seen: fn(&Fixtures) -> bool) -> Option<&'static str> {
+        let becomes = |expected: bool| {
             let start = Instant::now();
-            while seen(self) != wanted {
-                if start.elapsed() > PATIENCE {
+            while seen(self) != expected {
+                if start.elapsed() > WAIT_TIMEOUT {
                     return false;
                 }
                 std::thread::sleep(Duration::from_millis(10));
@@ -439,24 +453,24 @@ impl World {
     }
 
     /// Resolves an external name and returns the number of the recursor that responded.
-    fn foreign(&self) -> Option<u8> {
-        match ask(&self.agent, "www.example.org.", RecordType::A).answers.first()?.data {
+    fn recursor_used(&self) -> Option<u8> {
+        match lookup(&self.agent, "www.example.org.", RecordType::A).answers.first()?.data {
             RData::A(address) => Some(address.octets()[3]),
             _ => None,
         }
     }
 
     fn ttl(&self, name: &str) -> u32 {
-        ask(&self.agent, name, RecordType::A).answers[0].ttl
+        lookup(&self.agent, name, RecordType::A).answers[0].ttl
     }
 
     fn instances(&self, edns: Option<u16>) -> usize {
-        ask_with(&self.agent, "web.service.consul.", RecordType::A, edns).answers.len()
+        lookup_with(&self.agent, "web.service.consul.", RecordType::A, edns).answers.len()
     }
 
     fn soa(&self) -> SOA {
-        let answer: Message = ask(&self.agent, "missing.service.consul.", RecordType::A);
-        match &answer.authorities[0].data {
+        let response: Message = lookup(&self.agent, "missing.service.consul.", RecordType::A);
+        match &response.authorities[0].data {
             RData::SOA(soa) => soa.clone(),
             other => panic!("no SOA: {other:?}"),
         }
@@ -469,7 +483,7 @@ impl World {
         let name = format!("{name}.query.consul.");
         let before = self.counted("consul_cache_fetch_success ");
         for _ in 0..times {
-            ask(&self.agent, &name, RecordType::A);
+            lookup(&self.agent, &name, RecordType::A);
             std::thread::sleep(Duration::from_millis(20));
         }
         self.counted("consul_cache_fetch_success ") - before
@@ -484,8 +498,8 @@ impl World {
                 format!(r#"{{"Node":"n1","Address":"10.0.0.1","Service":{{"Service":"{name}","Port":{port}}}}}"#);
             self.agent.put_ok("/v1/catalog/register", service);
             loop {
-                let answer = self.agent.get(&format!("/v1/health/service/{name}?cached")).json();
-                if answer[0]["Service"]["Port"] == port {
+                let response = self.agent.get(&format!("/v1/health/service/{name}?cached")).json();
+                if response[0]["Service"]["Port"] == port {
                     return true;
                 }
                 if start.elapsed() > Duration::from_secs(5) {
@@ -510,12 +524,14 @@ impl World {
         self.agent.get("/v1/agent/checks").json()["own"]["Status"] == "passing"
     }
 
-    fn https(&self, identity: Option<&Files>) -> std::io::Result<Tls> {
-        Tls::connect(&self.authority.client(identity), &format!("{}:8501", self.agent.address), "agent.test", &[])
+    fn https(&self, identity: Option<&CertFiles>) -> std::io::Result<Tls> {
+        Tls::connect(&self.ca.client(identity), &format!("{}:8501", self.agent.address), "agent.test", &[])
     }
 
-    fn lets_in(&self, identity: Option<&Files>) -> bool {
-        self.https(identity).and_then(|mut tls| tls.get("/v1/status/leader")).is_ok_and(|answer| answer.status == 200)
+    fn accepts_client(&self, identity: Option<&CertFiles>) -> bool {
+        self.https(identity)
+            .and_then(|mut tls| tls.get("/v1/status/leader"))
+            .is_ok_and(|response| response.status == 200)
     }
 
     fn shows_other_certificate(&self) -> bool {
@@ -524,21 +540,23 @@ impl World {
 }
 
 #[test]
-fn what_runs_uses_every_setting_that_a_reload_promises_to_apply() {
+fn reload_applies_every_setting_declared_reloadable() {
     let promised: BTreeSet<String> =
         rows().into_iter().filter(|row| row.key.change == Change::Reload).map(|row| row.path).collect();
     let proven: BTreeSet<String> = PROOFS.iter().map(|(key, _)| (*key).to_owned()).collect();
     assert_eq!(promised, proven, "every reloadable setting needs a proof");
     let tests = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it")).expect("a directory").flatten();
     let tests: String = tests.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect();
-    let proof_of = |wanted: &str| PROOFS.iter().find(|(key, _)| *key == wanted).map(|(_, proof)| proof);
-    let world = World::new();
+    let proof_of = |setting: &str| PROOFS.iter().find(|(key, _)| *key == setting).map(|(_, proof)| proof);
+    let fixtures = Fixtures::new();
     let wrong = PROOFS.iter().filter_map(|(key, proof)| {
         let wrong = match proof {
-            Seen(before, after, seen) => world.prove(&world.agent, before, after, *seen),
-            Guarded(before, after, seen) => world.prove(&world.guarded, before, after, *seen),
+            Observed(before, after, seen) => fixtures.prove(&fixtures.agent, before, after, *seen),
+            ObservedWithAcls(before, after, seen) => fixtures.prove(&fixtures.acl_agent, before, after, *seen),
             Test(name) => (!tests.contains(&format!("fn {name}()"))).then_some("has no such test"),
-            With(other) => proof_of(other).is_none_or(|proof| matches!(proof, With(_))).then_some("refers to a setting without its own proof"),
+            With(other) => proof_of(other)
+                .is_none_or(|proof| matches!(proof, With(_)))
+                .then_some("refers to a setting without its own proof"),
         };
         wrong.map(|wrong| format!("{key} {wrong}"))
     });
@@ -546,7 +564,7 @@ fn what_runs_uses_every_setting_that_a_reload_promises_to_apply() {
 }
 
 #[test]
-fn what_waits_for_a_restart_is_named_in_the_log() {
+fn settings_that_need_a_restart_are_logged_on_reload() {
     let agent = dev().start();
     let waits =
         || agent.log().lines().filter(|line| line.contains("needs a restart: ")).map(str::to_owned).collect::<Vec<_>>();

@@ -1,6 +1,6 @@
 //! Answers that a server gives again: they are those that it would make anew, and none outlives a change of rows, permissions or leadership.
 
-use crate::limits::{counted, counting};
+use crate::limits::{dev_with_metrics, metric_value};
 use crate::support::cluster::cluster_with;
 use crate::support::*;
 use serde_json::json;
@@ -18,8 +18,8 @@ fn repeated(agent: &TestAgent, ask: impl Fn() -> Response) -> Response {
     wait_for("the same answer, given again", || {
         let anew = seen(ask());
         ask();
-        let before = counted(agent, REPEATED);
-        (seen(ask()) == anew && counted(agent, REPEATED) > before).then(&ask)
+        let before = metric_value(agent, REPEATED);
+        (seen(ask()) == anew && metric_value(agent, REPEATED) > before).then(&ask)
     })
 }
 
@@ -33,7 +33,7 @@ fn register(agent: &TestAgent, status: &str) {
 
 #[test]
 fn the_request_after_a_write_sees_it() {
-    let agent = counting().start();
+    let agent = dev_with_metrics().start();
     let targets = [
         "/v1/kv/a/b",
         "/v1/kv/a/b?raw",
@@ -55,7 +55,7 @@ fn the_request_after_a_write_sees_it() {
 
 #[test]
 fn keys_that_come_go_and_are_restored_are_seen_at_once() {
-    let agent = counting().start();
+    let agent = dev_with_metrics().start();
     let ask = || agent.get("/v1/kv/a?raw");
     assert_eq!(repeated(&agent, ask).status, 404);
     agent.put_ok("/v1/kv/a", "saved");
@@ -71,7 +71,7 @@ fn keys_that_come_go_and_are_restored_are_seen_at_once() {
 
 #[test]
 fn nobody_gets_the_answer_of_another_or_of_permissions_that_are_gone() {
-    let agent = counting().acl().start();
+    let agent = dev_with_metrics().acl().start();
     agent.put_ok("/v1/kv/a", "secret");
     let ask = |token: &str| agent.send_as(token, "GET", "/v1/kv/a?raw", "");
     let reader = || agent.token(r#"key "a" { policy = "read" }"#);
@@ -91,7 +91,7 @@ fn nobody_gets_the_answer_of_another_or_of_permissions_that_are_gone() {
 
 #[test]
 fn a_rate_that_is_set_later_holds_for_them_too() {
-    let agent = counting().start();
+    let agent = dev_with_metrics().start();
     repeated(&agent, || agent.get("/v1/kv/a"));
     agent.write_config("limits.hcl", r#"limits { request_limits { mode = "enforcing" read_rate = 0 } }"#);
     agent.put_ok("/v1/agent/reload", "");
@@ -119,13 +119,13 @@ fn a_leader_without_its_quorum_gives_only_stale_answers_again_and_says_so() {
 
 #[test]
 fn what_is_kept_to_be_repeated_has_its_bounds() {
-    let agent = counting().start();
+    let agent = dev_with_metrics().start();
     agent.put_ok("/v1/kv/large", vec![b'x'; (64 << 10) + 1]);
     agent.put_ok("/v1/kv/small", vec![b'x'; 64 << 10]);
     let thrice = |target: &str| (0..3).for_each(|_| assert_eq!(agent.get(target).status, 200));
     // an agent that was slow to start has been asked the same several times already
-    let before = counted(&agent, REPEATED);
-    let given_again = || counted(&agent, REPEATED) - before;
+    let before = metric_value(&agent, REPEATED);
+    let given_again = || metric_value(&agent, REPEATED) - before;
     thrice("/v1/kv/large?raw");
     thrice(&format!("/v1/kv/small?raw&{}", "x".repeat(1024)));
     assert_eq!(given_again(), 0);

@@ -1,7 +1,7 @@
 //! Replacing one server: cluster IDs, `bootstrap` with join addresses, and voters with empty disks.
 
 use crate::support::cluster::*;
-use crate::support::page::{Desk, commands};
+use crate::support::page::{Sandbox, commands};
 use crate::support::*;
 use std::fs;
 
@@ -17,7 +17,7 @@ fn node_id(agent: &TestAgent) -> String {
 #[track_caller]
 fn cluster_id(server: &TestAgent) -> String {
     wait_for(&format!("a cluster ID on {}", server.name), || {
-        server.ask_json("/v1/agent/self")["Stats"]["raft"]["cluster_id"].as_str().map(str::to_owned)
+        server.try_get_json("/v1/agent/self")["Stats"]["raft"]["cluster_id"].as_str().map(str::to_owned)
     })
 }
 
@@ -199,7 +199,7 @@ fn the_runbook_rebuilds_a_server_in_place() {
     let mut cluster = cluster(3);
     write_key(&cluster);
     let (id, victim) = (cluster_id(&cluster.servers[0]), cluster.leader());
-    let desk = Desk::new();
+    let sandbox = Sandbox::new();
     let [check, rebuild, verify] = commands(PAGE, "Rebuild a server in place")[..] else { panic!("three blocks") };
     let reports = |output: &str, key: &str, value: &str| {
         output.lines().any(|line| line.trim().strip_prefix(key).is_some_and(|rest| rest.trim() == value))
@@ -207,12 +207,12 @@ fn the_runbook_rebuilds_a_server_in_place() {
     let server = &mut cluster.servers[victim];
     let old_node_id = node_id(server);
     wait_until("a cluster that tolerates a failure", || {
-        let output = desk.run_on(server, check);
+        let output = sandbox.run_on(server, check);
         reports(&output, "Failure Tolerance:", "1") && reports(&output, "cluster_id =", &id)
     });
-    desk.run_on(server, rebuild);
+    sandbox.run_on(server, rebuild);
     wait_until("a healthy cluster with the same ID", || {
-        let output = desk.run_with(&[("CONSUL_HTTP_ADDR", &server.http_address())], verify).unwrap_or_default();
+        let output = sandbox.run_with(&[("CONSUL_HTTP_ADDR", &server.http_address())], verify).unwrap_or_default();
         reports(&output, "Failure Tolerance:", "1") && reports(&output, "cluster_id =", &id)
     });
     assert_eq!(node_id(server), old_node_id);

@@ -31,7 +31,7 @@ pub fn statuses(report: &Value) -> Vec<&str> {
 
 /// Returns the cluster version as far as a server has applied the log.
 pub fn cluster_version(server: &TestAgent) -> u32 {
-    let stats = &server.ask_json("/v1/agent/self")["Stats"];
+    let stats = &server.try_get_json("/v1/agent/self")["Stats"];
     stats["cluster_version"]["current"].as_str().and_then(|version| version.parse().ok()).unwrap_or(0)
 }
 
@@ -44,7 +44,7 @@ pub fn wait_newest_version(cluster: &Cluster) {
 /// Makes this server, rather than the leader, write a Raft snapshot.
 #[track_caller]
 pub fn take_snapshot(server: &TestAgent) {
-    wait_until("a local snapshot", || server.ask("/v1/snapshot?stale").is_some_and(|it| it.status == 200));
+    wait_until("a local snapshot", || server.try_get("/v1/snapshot?stale").is_some_and(|it| it.status == 200));
 }
 
 /// Returns the snapshot files of a server.

@@ -33,7 +33,7 @@ fn long_requests(agent: &TestAgent, secret: &str) -> Vec<String> {
 /// Sends a request and reads on a thread until the connection closes.
 fn begin(agent: &TestAgent, secret: &str, target: &str) -> std::thread::JoinHandle<String> {
     let mut stream = TcpStream::connect(agent.http_address()).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let head = format!("GET {target} HTTP/1.1\r\nHost: x\r\nX-Consul-Token: {secret}\r\nConnection: close\r\n\r\n");
     stream.write_all(head.as_bytes()).expect("sent");
     let target = target.to_owned();
@@ -47,7 +47,7 @@ fn begin(agent: &TestAgent, secret: &str, target: &str) -> std::thread::JoinHand
 }
 
 #[test]
-fn what_waits_or_streams_ends_with_its_token() {
+fn blocking_queries_and_streams_end_when_their_token_is_deleted() {
     let cluster = cluster_with(1, AgentBuilder::acl);
     let server = &cluster.servers[0];
     let short = r#"acl { token_ttl = "1s" policy_ttl = "1s" role_ttl = "1s" }"#;
@@ -76,23 +76,27 @@ fn what_waits_or_streams_ends_with_its_token() {
 }
 
 #[test]
-fn a_kept_answer_shows_no_more_than_the_policy_allows_now() {
+fn cached_responses_follow_policy_changes() {
     let cluster = cluster_with(1, AgentBuilder::acl);
     let server = &cluster.servers[0];
     let short = r#"acl { token_ttl = "1s" policy_ttl = "1s" role_ttl = "1s" }"#;
     let client = cluster.client("c1").acl().hcl(short).start();
     server.put_ok("/v1/catalog/register", r#"{"Node":"n","Address":"10.0.0.1","Service":{"Service":"web"}}"#);
     let policy = |rules: &str| serde_json::json!({ "Name": "reader", "Rules": rules }).to_string();
-    let made = server.put_ok("/v1/acl/policy", policy(RULES)).json();
+    let created = server.put_ok("/v1/acl/policy", policy(RULES)).json();
     let token = server.put_ok("/v1/acl/token", r#"{"Policies":[{"Name":"reader"}]}"#).json();
     let secret = token["SecretID"].as_str().expect("a secret");
     let target = "/v1/health/service/web?cached";
     for agent in [server, &client] {
         wait_until("the row", || agent.send_as(secret, "GET", target, "").text().contains("10.0.0.1"));
     }
-    let id = made["ID"].as_str().expect("an id");
+    let id = created["ID"].as_str().expect("an id");
     server.put_ok(&format!("/v1/acl/policy/{id}"), policy(""));
-    assert_eq!(server.send_as(secret, "GET", target, "").json(), serde_json::json!([]), "the server filters immediately");
+    assert_eq!(
+        server.send_as(secret, "GET", target, "").json(),
+        serde_json::json!([]),
+        "the server filters immediately"
+    );
     wait_until("nothing on the client agent", || {
         client.send_as(secret, "GET", target, "").json() == serde_json::json!([])
     });

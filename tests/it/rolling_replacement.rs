@@ -3,7 +3,7 @@
 //! `dead_server_timeout` keeps its default of five minutes, so every removal here is caused by a replacement.
 
 use crate::support::cluster::*;
-use crate::support::page::{Desk, command};
+use crate::support::page::{Sandbox, command};
 use crate::support::*;
 
 const PAGE: &str = include_str!("../../docs/operations.md");
@@ -37,7 +37,7 @@ fn leader_name(cluster: &Cluster) -> String {
 #[track_caller]
 fn wait_healthy(cluster: &Cluster) {
     wait_until("autopilot to report all servers healthy", || {
-        cluster.servers[0].ask_json("/v1/internal/ui/overview")["Servers"]["Healthy"] == cluster.servers.len()
+        cluster.servers[0].try_get_json("/v1/internal/ui/overview")["Servers"]["Healthy"] == cluster.servers.len()
     });
 }
 
@@ -46,20 +46,20 @@ fn all_servers_are_replaced_by_the_runbook() {
     let line = |start| command(PAGE, "Replacing all servers", start);
     let mut cluster = cluster(3);
     cluster.servers[0].write("kept", "1");
-    let desk = Desk::new();
-    desk.run_on(&mut cluster.servers[0], line("tribune snapshot save"));
+    let sandbox = Sandbox::new();
+    sandbox.run_on(&mut cluster.servers[0], line("tribune snapshot save"));
     // The runbook allows any order. The leader goes first, because its successor saw the least.
     let mut old: Vec<String> = cluster.servers.iter().map(|server| server.name.clone()).collect();
     old.swap(0, cluster.leader());
     for (old, new) in old.iter().zip(["s4", "s5", "s6"]) {
         add(&mut cluster, new, 3);
-        let listed = desk.run_on(&mut cluster.servers[3], line("tribune operator raft list-peers"));
+        let listed = sandbox.run_on(&mut cluster.servers[3], line("tribune operator raft list-peers"));
         assert!(listed.contains(new), "{listed}");
         terminate(&mut cluster, old);
         cluster.wait_voters(3);
         let address = cluster.servers[2].http_address();
         wait_until("a healthy cluster without the old server", || {
-            let state = desk.run_with(&[("CONSUL_HTTP_ADDR", &address)], line("tribune operator autopilot state"));
+            let state = sandbox.run_with(&[("CONSUL_HTTP_ADDR", &address)], line("tribune operator autopilot state"));
             let state = state.unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
             state.starts_with("Healthy: true Failure Tolerance: 1") && !state.contains(&format!("Name: {old}"))
         });
@@ -82,7 +82,7 @@ fn terminated_leader_of_a_bootstrapped_cluster_is_kept_until_it_is_replaced() {
     let leader = &cluster.servers[cluster.leader()];
     leader.wait_member(&old, "failed");
     wait_until("autopilot to notice the failure", || {
-        let servers = &leader.ask_json("/v1/internal/ui/overview")["Servers"];
+        let servers = &leader.try_get_json("/v1/internal/ui/overview")["Servers"];
         servers["Healthy"] == 2 && servers["Leader"] == leader.name.as_str()
     });
     assert_eq!(leader.raft_servers().len(), 3);

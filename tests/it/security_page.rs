@@ -3,9 +3,9 @@
 //! traffic.
 
 use crate::support::cluster::*;
-use crate::support::page::{Block, Desk, blocks, has};
-use crate::support::tls::{Files, Tls, trusting_client};
-use crate::support::traffic::{Downtimes, Traffic, Way};
+use crate::support::page::{Block, Sandbox, blocks, has};
+use crate::support::tls::{CertFiles, Tls, trusting_client};
+use crate::support::traffic::{Downtimes, Endpoint, Traffic};
 use crate::support::*;
 use nix::sys::signal::Signal;
 use parking_lot::RwLock;
@@ -23,7 +23,7 @@ const STEPS: [&str; 3] = ["Enable gossip encryption", "Enable TLS", "Enable ACLs
 
 const NAMES: [&str; 4] = ["server-1", "server-2", "server-3", "web-1"];
 
-fn under(headings: &[&str]) -> Vec<Block> {
+fn blocks_under(headings: &[&str]) -> Vec<Block> {
     blocks(PAGE).into_iter().filter(|block| headings.contains(&block.heading)).collect()
 }
 
@@ -34,25 +34,25 @@ fn server_name(machine: &str) -> String {
 
 /// The machines from the page, mapped to loopback addresses.
 struct Machines {
-    desk: Desk,
+    sandbox: Sandbox,
     addresses: BTreeMap<&'static str, String>,
     agents: Vec<TestAgent>,
 }
 
 impl Machines {
     fn new() -> Machines {
-        let desk = Desk::new();
-        let addresses: BTreeMap<_, _> = NAMES.map(|name| (name, own_address())).into();
+        let sandbox = Sandbox::new();
+        let addresses: BTreeMap<_, _> = NAMES.map(|name| (name, unique_address())).into();
         for (name, address) in NAMES.iter().zip(["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.1.1"]) {
-            desk.place(address, &addresses[name]);
+            sandbox.substitute(address, &addresses[name]);
         }
-        desk.place("@127.0.0.1", &format!("@{}", addresses["web-1"]));
-        Machines { desk, addresses, agents: Vec::new() }
+        sandbox.substitute("@127.0.0.1", &format!("@{}", addresses["web-1"]));
+        Machines { sandbox, addresses, agents: Vec::new() }
     }
 
     /// Adapts a configuration from the page to a machine's name, address and directories.
     fn configuration(&self, machine: &'static str, text: &str) -> String {
-        let work = self.desk.path();
+        let work = self.sandbox.path();
         let key = fs::read_to_string(work.join("gossip.key")).expect("the page made a key");
         let own = &self.addresses[machine];
         let text = text
@@ -64,7 +64,7 @@ impl Machines {
             .replace("/etc/tribune.d/tls", &work.join(machine).display().to_string())
             .replace("/var/log/tribune", &work.join(machine).display().to_string())
             .replace("/var/lib/tribune", &work.join(machine).join("data").display().to_string());
-        self.desk.placed(&text)
+        self.sandbox.expand(&text)
     }
 
     fn start(&mut self, server: &str, client: &str) {
@@ -77,7 +77,7 @@ impl Machines {
 
     #[track_caller]
     fn run(&self, text: &str) -> String {
-        self.desk.run(text).unwrap_or_else(|error| panic!("{error}"))
+        self.sandbox.run(text).unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// Runs a block of two commands: a positive control that must succeed, then a `! command` that
@@ -90,7 +90,7 @@ impl Machines {
         assert!(!control.starts_with("! "), "the check has no positive control: {text}");
         let command = negated.strip_prefix("! ").expect("a command that must fail");
         self.run(control);
-        match self.desk.run(command) {
+        match self.sandbox.run(command) {
             Ok(_) => panic!("this succeeded: {command}"),
             Err(error) => assert!(!error.contains("not found"), "{error}"),
         }
@@ -104,23 +104,23 @@ impl Machines {
     /// Returns the client TLS configuration from the variables that the page exported.
     fn exported(&self) -> Arc<rustls::ClientConfig> {
         let printed = self.run("echo $CONSUL_CACERT $CONSUL_CLIENT_CERT $CONSUL_CLIENT_KEY");
-        let paths: Vec<PathBuf> = printed.split_whitespace().map(|path| self.desk.path().join(path)).collect();
+        let paths: Vec<PathBuf> = printed.split_whitespace().map(|path| self.sandbox.path().join(path)).collect();
         let file = |number: usize| paths[number].display().to_string();
-        trusting_client(&paths[0], &Files { cert: file(1), key: file(2) })
+        trusting_client(&paths[0], &CertFiles { cert: file(1), key: file(2) })
     }
 
     /// Starts a client agent that has only the gossip key, and waits until it has joined.
-    fn gossiping(&self, name: &str) -> TestAgent {
+    fn start_gossip_only_agent(&self, name: &str) -> TestAgent {
         let key = self.run("cat gossip.key");
         let join = [self.addresses["server-1"].clone()];
         let agent = member(name).file("key.hcl", &format!("encrypt = {:?}", key.trim())).retry_join(&join).start();
-        self.desk.run_in_time(&format!("tribune members | grep '^{name} .* alive '"));
+        self.sandbox.run_with_retries(&format!("tribune members | grep '^{name} .* alive '"));
         agent
     }
 
     /// Asserts that an agent that was down during a gossip key rotation cannot rejoin until its
     /// keyring is removed.
-    fn returns(&self, away: &mut TestAgent) {
+    fn assert_rejoins_without_keyring(&self, away: &mut TestAgent) {
         let keyring = away.dir.join("data/serf/local.keyring");
         assert!(keyring.exists());
         let key = self.run("cat new-gossip.key");
@@ -128,27 +128,27 @@ impl Machines {
         let before = away.log().len();
         away.restart_member();
         wait_until("a join that fails", || away.log()[before..].contains("will retry"));
-        let listed = self.desk.run("tribune members | grep '^away .* alive '");
+        let listed = self.sandbox.run("tribune members | grep '^away .* alive '");
         assert!(listed.is_err(), "{listed:?}");
         away.stop();
         fs::remove_file(keyring).expect("a keyring");
         away.restart_member();
-        self.desk.run_in_time("tribune members | grep '^away .* alive '");
+        self.sandbox.run_with_retries("tribune members | grep '^away .* alive '");
     }
 
     /// Returns the HTTPS endpoints of the secured cluster.
-    fn ways(&self, config: &Arc<RwLock<Arc<rustls::ClientConfig>>>) -> Vec<Way> {
-        let way = |machine: &&'static str| Way {
+    fn endpoints(&self, config: &Arc<RwLock<Arc<rustls::ClientConfig>>>) -> Vec<Endpoint> {
+        let endpoint = |machine: &&'static str| Endpoint {
             name: (*machine).to_owned(),
             address: format!("{}:8501", self.addresses[machine]),
             tls: Some((config.clone(), server_name(machine))),
         };
-        NAMES.iter().map(way).collect()
+        NAMES.iter().map(endpoint).collect()
     }
 }
 
 /// Returns whether a block needs retries because it depends on an election or on anti-entropy.
-fn waits(text: &str) -> bool {
+fn needs_retries(text: &str) -> bool {
     ["export ", "tribune members", "tribune catalog"].iter().any(|start| text.starts_with(start))
 }
 
@@ -179,8 +179,8 @@ fn secured() -> Machines {
                 let found = || client.resolve("web.service.consul.").is_some_and(|found| !found.is_empty());
                 wait_until("the service in DNS", found);
             }
-            "sh" if text.contains("dig ") => drop(machines.desk.run_in_time(&format!("test -n \"$({text})\""))),
-            "sh" if waits(text) => drop(machines.desk.run_in_time(text)),
+            "sh" if text.contains("dig ") => drop(machines.sandbox.run_with_retries(&format!("test -n \"$({text})\""))),
+            "sh" if needs_retries(text) => drop(machines.sandbox.run_with_retries(text)),
             "sh" => drop(machines.run(text)),
             _ => continue,
         }
@@ -196,82 +196,85 @@ fn secured() -> Machines {
 fn the_steps_of_the_security_page_lead_to_a_secured_cluster() {
     let machines = secured();
     // An agent without the gossip key cannot join.
-    let stranger =
+    let outsider =
         member("outsider").retry_join(std::slice::from_ref(&machines.addresses["server-1"])).no_wait().start();
     wait_until("the join to fail", || {
-        stranger.log().contains("Failed to join") || stranger.log().contains("failed to join")
+        outsider.log().contains("Failed to join") || outsider.log().contains("failed to join")
     });
     assert!(!machines.agents[0].log().contains("EventMemberJoin: outsider"));
 }
 
 /// Sends SIGHUP to every agent and waits until it serves the certificate that is now on disk.
-fn reload(machines: &Machines, ways: &[Way], token: &str) {
-    for (agent, way) in machines.agents.iter().zip(ways) {
+fn reload(machines: &Machines, endpoints: &[Endpoint], token: &str) {
+    for (agent, endpoint) in machines.agents.iter().zip(endpoints) {
         agent.signal(Signal::SIGHUP);
-        let file = machines.desk.path().join(&way.name).join("agent.pem").display().to_string();
-        let (config, name) = way.tls.as_ref().expect("over TLS");
-        let wanted = Files { cert: file, key: String::new() }.der();
+        let file = machines.sandbox.path().join(&endpoint.name).join("agent.pem").display().to_string();
+        let (config, name) = endpoint.tls.as_ref().expect("over TLS");
+        let expected = CertFiles { cert: file, key: String::new() }.der();
         wait_until("the new certificate", || {
-            let shown = Tls::connect(&config.read().clone(), &way.address, name, &[]);
-            shown.is_ok_and(|tls| tls.server_certificate() == wanted)
+            let shown = Tls::connect(&config.read().clone(), &endpoint.address, name, &[]);
+            shown.is_ok_and(|tls| tls.server_certificate() == expected)
         });
         // A change of only the CA is not observable, so wait for a second, synchronous reload.
-        let again = way.ask(token, "PUT", "/v1/agent/reload", b"").expect("a response");
+        let again = endpoint.send(token, "PUT", "/v1/agent/reload", b"").expect("a response");
         assert_eq!(again.status, 200, "{}", again.text());
     }
 }
 
 #[test]
-fn keys_certificates_and_the_authority_are_replaced_while_clients_go_on() {
+fn gossip_key_certificates_and_ca_rotate_under_traffic() {
     let mut machines = secured();
     let config = Arc::new(RwLock::new(machines.exported()));
     let token = machines.secret("bootstrap.txt");
-    let ways = machines.ways(&config);
-    let mut away = machines.gossiping("away");
+    let endpoints = machines.endpoints(&config);
+    let mut away = machines.start_gossip_only_agent("away");
     away.stop();
-    let traffic = Traffic::start_with(ways.clone(), &token);
-    let mut kept: Vec<Tls> = ways
+    let traffic = Traffic::start_with(endpoints.clone(), &token);
+    let mut connections: Vec<Tls> = endpoints
         .iter()
-        .map(|way| Tls::connect(&config.read().clone(), &way.address, &server_name(&way.name), &[]).expect("connected"))
+        .map(|endpoint| {
+            Tls::connect(&config.read().clone(), &endpoint.address, &server_name(&endpoint.name), &[])
+                .expect("connected")
+        })
         .collect();
-    for block in under(&CHANGES) {
+    for block in blocks_under(&CHANGES) {
         match block.text {
-            text if text.starts_with("systemctl reload") => reload(&machines, &ways, &token),
+            text if text.starts_with("systemctl reload") => reload(&machines, &endpoints, &token),
             text if is_check(text) => machines.run_check(text),
             text => drop(machines.run(text)),
         }
         *config.write() = machines.exported();
         traffic.wait_more(5);
-        for (tls, way) in kept.iter_mut().zip(&ways) {
-            let answer = tls.get("/v1/status/leader").unwrap_or_else(|error| {
-                panic!("the connection to {} that was open before {:?}: {error}", way.name, block.text)
+        for (tls, endpoint) in connections.iter_mut().zip(&endpoints) {
+            let response = tls.get("/v1/status/leader").unwrap_or_else(|error| {
+                panic!("the connection to {} that was open before {:?}: {error}", endpoint.name, block.text)
             });
-            assert_eq!(answer.status, 200);
+            assert_eq!(response.status, 200);
         }
     }
-    Downtimes::default().explain(&traffic.finish(&ways[0]));
+    Downtimes::default().assert_explains(&traffic.finish(&endpoints[0]));
     let listed = machines.run("tribune keyring -list");
     let old = machines.run("cat gossip.key");
     assert!(!listed.contains(old.trim()) && listed.contains(machines.run("cat new-gossip.key").trim()));
-    machines.returns(&mut away);
+    machines.assert_rejoins_without_keyring(&mut away);
     // An agent that restarts now needs only the new key and certificates.
     for number in [1, 3] {
         machines.agents[number].stop();
         machines.agents[number].restart_no_wait();
         let name = NAMES[number];
-        machines.desk.run_in_time(&format!("tribune members | grep '^{name} .* alive '"));
-        machines.desk.run_in_time("tribune operator autopilot state | grep -E '^Healthy: +true'");
-        let way = &ways[number];
+        machines.sandbox.run_with_retries(&format!("tribune members | grep '^{name} .* alive '"));
+        machines.sandbox.run_with_retries("tribune operator autopilot state | grep -E '^Healthy: +true'");
+        let endpoint = &endpoints[number];
         wait_until("a write through the restarted agent", || {
-            way.ask(&token, "PUT", "/v1/kv/again", b"1").is_ok_and(|answer| answer.status == 200)
+            endpoint.send(&token, "PUT", "/v1/kv/again", b"1").is_ok_and(|response| response.status == 200)
         });
     }
-    machines.desk.run_in_time("tribune catalog services | grep web");
+    machines.sandbox.run_with_retries("tribune catalog services | grep web");
 }
 
 /// Performs a rolling restart: followers first, then the leader after a leadership transfer, then
 /// the client agent.
-fn restart_in_turn(cluster: &mut Cluster, client: &mut TestAgent, down: &mut Downtimes) {
+fn rolling_restart(cluster: &mut Cluster, client: &mut TestAgent, down: &mut Downtimes) {
     let leader = cluster.leader();
     for number in (0..3).filter(|number| *number != leader).chain([leader]) {
         if number == leader {
@@ -287,7 +290,7 @@ fn restart_in_turn(cluster: &mut Cluster, client: &mut TestAgent, down: &mut Dow
             server.start_again();
         });
         wait_until("a healthy cluster", || {
-            let health = cluster.servers[number].ask_json("/v1/operator/autopilot/health");
+            let health = cluster.servers[number].try_get_json("/v1/operator/autopilot/health");
             health["Healthy"] == true && health["FailureTolerance"] == 1
         });
         cluster.wait_alive(4);
@@ -300,23 +303,24 @@ fn restart_in_turn(cluster: &mut Cluster, client: &mut TestAgent, down: &mut Dow
 }
 
 #[test]
-fn security_is_switched_on_in_a_running_cluster_while_clients_go_on() {
+fn security_can_be_enabled_on_a_running_cluster_under_traffic() {
     let machines = Machines::new();
-    let made: Vec<Block> = under(&["1. Generate the gossip key and certificates", "2. Distribute the certificates"]);
-    made.iter().for_each(|block| drop(machines.run(block.text)));
+    let created: Vec<Block> =
+        blocks_under(&["1. Generate the gossip key and certificates", "2. Distribute the certificates"]);
+    created.iter().for_each(|block| drop(machines.run(block.text)));
     let builders = NAMES[..3].iter().map(|name| member(name).address(&machines.addresses[name])).collect();
     let mut cluster = start_together(builders, |builder| builder.server_of(3));
     let mut client = cluster.client("web-1").address(&machines.addresses["web-1"]).start();
     cluster.wait_alive(4);
     client.put_ok("/v1/agent/service/register", r#"{"Name":"web","Port":80}"#);
-    let ways: Vec<Way> = cluster.servers.iter().chain([&client]).map(Way::plain).collect();
-    let traffic = Traffic::start(ways.clone());
+    let endpoints: Vec<Endpoint> = cluster.servers.iter().chain([&client]).map(Endpoint::plain).collect();
+    let traffic = Traffic::start(endpoints.clone());
     let mut down = Downtimes::default();
     let mut deny = String::new();
-    for block in under(&STEPS) {
+    for block in blocks_under(&STEPS) {
         if block.language == "sh" {
             if block.text.starts_with("grep") {
-                find_who_has_no_token(&machines, block.text, &traffic);
+                assert_anonymous_requests_are_audited(&machines, block.text, &traffic);
             } else {
                 machines.run(block.text);
                 let secret = machines.secret("bootstrap.txt");
@@ -335,7 +339,7 @@ fn security_is_switched_on_in_a_running_cluster_while_clients_go_on() {
             traffic.wait_more(3);
         }
         match how {
-            "restart" => restart_in_turn(&mut cluster, &mut client, &mut down),
+            "restart" => rolling_restart(&mut cluster, &mut client, &mut down),
             "reload" => {
                 for agent in cluster.servers.iter().chain([&client]) {
                     agent.signal(Signal::SIGHUP);
@@ -349,16 +353,16 @@ fn security_is_switched_on_in_a_running_cluster_while_clients_go_on() {
         let server = &cluster.servers[0];
         wait_until("the service", || server.passing("web").contains("web-1"));
     }
-    let seen = traffic.finish(&ways[0]);
-    down.explain(&seen);
+    let seen = traffic.finish(&endpoints[0]);
+    down.assert_explains(&seen);
     assert_is_secured(&machines, &cluster, &client);
 }
 
 /// Asserts that the page's command finds requests without a token in the audit log.
-fn find_who_has_no_token(machines: &Machines, command: &str, traffic: &Traffic) {
+fn assert_anonymous_requests_are_audited(machines: &Machines, command: &str, traffic: &Traffic) {
     traffic.wait_more(5);
     for name in NAMES {
-        let log = machines.desk.path().join(name).display().to_string();
+        let log = machines.sandbox.path().join(name).display().to_string();
         let found = machines.run(&command.replace("/var/log/tribune", &log));
         assert!(found.contains("/v1/kv/traffic/") && found.contains("remote_addr"), "{name}: {found}");
     }
@@ -371,7 +375,7 @@ fn assert_is_secured(machines: &Machines, cluster: &Cluster, client: &TestAgent)
     }
     // First an agent with the gossip key but no certificate, then one without the key.
     let join = [cluster.servers[0].address.clone()];
-    let key = fs::read_to_string(machines.desk.path().join("gossip.key")).expect("the key");
+    let key = fs::read_to_string(machines.sandbox.path().join("gossip.key")).expect("the key");
     let plain = member("plain").hcl(&format!("encrypt = {:?}", key.trim())).retry_join(&join).start();
     cluster.servers[0].wait_member("plain", "alive");
     assert_eq!(plain.get("/v1/kv/a").status, 500, "RPCs fail without a certificate");

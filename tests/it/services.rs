@@ -24,7 +24,7 @@ fn names(agent: &TestAgent) -> Vec<String> {
 }
 
 /// Encodes an A query without EDNS.
-fn question(name: &str) -> Vec<u8> {
+fn dns_query(name: &str) -> Vec<u8> {
     let mut packet = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
         packet.push(label.len() as u8);
@@ -35,7 +35,7 @@ fn question(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_service_goes_from_its_file_to_dns_and_back() {
+fn service_is_registered_discovered_persisted_and_deregistered() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut agent = server().arg("-datacenter=beijing-c").start();
     // Use the agent's own loopback address so that no other test can take the port.
@@ -48,24 +48,24 @@ fn a_service_goes_from_its_file_to_dns_and_back() {
     );
     assert_eq!(register(&agent, dir.path(), "redis01_service.hcl", &text), "Registered service: redis01\n");
     let check = |agent: &TestAgent| agent.get("/v1/agent/checks").json()["redis"].clone();
-    let refused = format!("dial tcp {target}: connect: connection refused");
-    wait_until("the connection error", || check(&agent)["Output"] == refused.as_str());
+    let dial_error = format!("dial tcp {target}: connect: connection refused");
+    wait_until("the connection error", || check(&agent)["Output"] == dial_error.as_str());
     assert_eq!(check(&agent)["Status"], "critical");
     let passing = |agent: &TestAgent| agent.get("/v1/health/service/redis01?passing").json();
     assert_eq!(passing(&agent), serde_json::json!([]));
     let name = "redis01.service.beijing-c.consul";
-    let answer = agent.dns_udp(&question(name)).expect("a response");
-    assert_eq!((answer[3] & 15, answer[7]), (3, 0), "NXDOMAIN without healthy instances");
+    let response = agent.dns_udp(&dns_query(name)).expect("a response");
+    assert_eq!((response[3] & 15, response[7]), (3, 0), "NXDOMAIN without healthy instances");
 
     let listener = TcpListener::bind(&target).expect("the port opens");
     wait_until("the service to pass", || passing(&agent) != serde_json::json!([]));
     let row = &passing(&agent)[0];
     assert_eq!((&row["Service"]["Tags"][0], &row["Service"]["Port"]), (&Value::from("primary"), &Value::from(6379)));
-    let answer = agent.dns_udp(&question(name)).expect("a response");
-    assert_eq!((answer[3] & 15, answer[7]), (0, 1));
-    assert!(answer.ends_with(&[127, 0, 0, 1]), "{answer:?}");
-    assert_eq!(agent.dns_udp(&question(&format!("primary.{name}"))).expect("a response")[7], 1);
-    assert_eq!(agent.dns_udp(&question(&format!("replica.{name}"))).expect("a response")[7], 0);
+    let response = agent.dns_udp(&dns_query(name)).expect("a response");
+    assert_eq!((response[3] & 15, response[7]), (0, 1));
+    assert!(response.ends_with(&[127, 0, 0, 1]), "{response:?}");
+    assert_eq!(agent.dns_udp(&dns_query(&format!("primary.{name}"))).expect("a response")[7], 1);
+    assert_eq!(agent.dns_udp(&dns_query(&format!("replica.{name}"))).expect("a response")[7], 0);
 
     agent.kill();
     agent.restart();
@@ -133,15 +133,15 @@ fn maintenance_takes_a_node_or_a_service_out_of_discovery() {
     ] {
         agent.put_ok(on, "");
         wait_until("the service to leave discovery", || healthy(&agent) == 0);
-        let answer = agent.dns_udp(&question("web.service.consul")).expect("a response");
-        assert_eq!(answer[7], 0, "{on}");
+        let response = agent.dns_udp(&dns_query("web.service.consul")).expect("a response");
+        assert_eq!(response[7], 0, "{on}");
         agent.put_ok(off, "");
         wait_until("the service to return", || healthy(&agent) == 1);
     }
 }
 
 #[test]
-fn ids_that_the_catalog_takes_for_the_same_are_not_registered_twice() {
+fn ids_that_differ_only_in_case_are_rejected() {
     let agent = dev().start();
     let register = |kind: &str, id: &str| {
         let body = serde_json::json!({"ID": id, "Name": "web", "TTL": "1h"});
@@ -150,9 +150,9 @@ fn ids_that_the_catalog_takes_for_the_same_are_not_registered_twice() {
     };
     for (kind, what) in [("service", "Service"), ("check", "Check")] {
         assert_eq!(register(kind, "Web-1").status, 200);
-        let refused = register(kind, "web-1");
+        let rejected = register(kind, "web-1");
         let text = format!("{what} ID \"web-1\" differs from \"Web-1\" only in case");
-        assert!(refused.status == 400 && refused.text().starts_with(&text), "{}", refused.text());
+        assert!(rejected.status == 400 && rejected.text().starts_with(&text), "{}", rejected.text());
         assert_eq!(register(kind, "Web-1").status, 200, "the same ID can be re-registered");
         agent.put_ok(&format!("/v1/agent/{kind}/deregister/Web-1"), "");
         assert_eq!(register(kind, "web-1").status, 200, "the conflicting ID was deregistered");
@@ -162,7 +162,7 @@ fn ids_that_the_catalog_takes_for_the_same_are_not_registered_twice() {
 /// Config files may contain IDs that differ only in case, and there is no client to return an error
 /// to.
 #[test]
-fn of_two_spellings_of_an_id_in_files_the_later_one_stays() {
+fn later_config_file_wins_for_ids_that_differ_only_in_case() {
     let service = |id: &str| {
         format!("service {{ id = \"{id}\" name = \"web\" port = 1 check {{ id = \"{id}-alive\" ttl = \"1h\" }} }}")
     };
@@ -176,7 +176,7 @@ fn of_two_spellings_of_an_id_in_files_the_later_one_stays() {
 }
 
 #[test]
-fn the_checks_of_a_service_have_its_tags_also_when_they_change() {
+fn check_service_tags_follow_the_service() {
     let agent = server().start();
     agent.put_ok("/v1/agent/service/register", r#"{"Name":"web","Tags":["old"],"Port":1}"#);
     agent.put_ok("/v1/agent/check/register", r#"{"Name":"alive","ServiceID":"web","TTL":"1h"}"#);

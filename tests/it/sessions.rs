@@ -48,7 +48,7 @@ fn one_session_holds_a_lock_at_a_time() {
 }
 
 #[test]
-fn the_end_of_a_session_releases_or_deletes_what_it_held() {
+fn destroying_a_session_releases_or_deletes_its_keys() {
     let agent = dev().start();
     let keeping = create(&agent, json!({"LockDelay": "0s"}));
     let deleting = create(&agent, json!({"LockDelay": "0s", "Behavior": "delete"}));
@@ -63,7 +63,7 @@ fn the_end_of_a_session_releases_or_deletes_what_it_held() {
 }
 
 #[test]
-fn a_lost_lock_is_not_given_away_before_its_delay_is_over() {
+fn lock_cannot_be_acquired_during_the_lock_delay() {
     let agent = dev().start();
     let (first, second) = (create(&agent, json!({"LockDelay": "1s"})), create(&agent, json!({})));
     assert!(acquire(&agent, "lock", &first));
@@ -75,7 +75,7 @@ fn a_lost_lock_is_not_given_away_before_its_delay_is_over() {
 }
 
 #[test]
-fn sessions_end_with_their_checks_and_service_checks_too() {
+fn critical_check_invalidates_its_sessions() {
     let agent = dev().start();
     agent.put_ok("/v1/agent/check/register", r#"{"Name": "ttl", "TTL": "10m", "Status": "passing"}"#);
     wait_until("the check in the catalog", || agent.get("/v1/health/node/node1").text().contains("\"ttl\""));
@@ -90,9 +90,9 @@ fn sessions_end_with_their_checks_and_service_checks_too() {
     agent.put_ok("/v1/agent/check/fail/ttl", "");
     wait_until("the lock to go", || agent.get("/v1/kv/lock").status == 404);
     assert_eq!(agent.get(&format!("/v1/session/info/{session}")).json(), json!([]));
-    let refused = agent.put("/v1/session/create", json!({"Checks": ["ttl"]}).to_string());
-    assert_eq!(refused.status, 500);
-    assert!(refused.text().contains("critical"), "{}", refused.text());
+    let rejected = agent.put("/v1/session/create", json!({"Checks": ["ttl"]}).to_string());
+    assert_eq!(rejected.status, 500);
+    assert!(rejected.text().contains("critical"), "{}", rejected.text());
 }
 
 #[test]
@@ -111,13 +111,18 @@ fn sessions_are_listed_renewed_and_limited() {
         (json!({"TTL": "1s"}), "Invalid Session TTL '1000000000', must be between [10s=24h0m0s]"),
         (json!({"Behavior": "x"}), "Invalid Behavior setting 'x'"),
     ] {
-        let answer = agent.put("/v1/session/create", body.to_string());
-        assert!(answer.status >= 400 && answer.text().contains(text), "{body}: {} {}", answer.status, answer.text());
+        let response = agent.put("/v1/session/create", body.to_string());
+        assert!(
+            response.status >= 400 && response.text().contains(text),
+            "{body}: {} {}",
+            response.status,
+            response.text()
+        );
     }
 }
 
 #[test]
-fn a_session_nobody_renews_expires() {
+fn session_expires_without_renewal() {
     let agent = dev().arg("-hcl=session_ttl_min = \"1s\"").start();
     let session = create(&agent, json!({"TTL": "1s", "LockDelay": "0s", "Behavior": "delete"}));
     let index = agent.get("/v1/session/list").index();

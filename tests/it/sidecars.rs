@@ -35,31 +35,31 @@ fn register(agent: &TestAgent, name: &str, port: u16, upstreams: &str) {
 }
 
 #[test]
-fn one_block_and_one_file_for_each_service_are_enough() {
+fn agent_runs_sidecars_for_registered_services() {
     let agent = dev().hcl(RUN).start();
-    register(&agent, "db", parrot("db"), "");
-    register(&agent, "web", parrot("web"), &db_at(&agent, 5432));
+    register(&agent, "db", echo_server("db"), "");
+    register(&agent, "web", echo_server("web"), &db_at(&agent, 5432));
     let db = format!("{}:5432", agent.address);
     let started = Instant::now();
-    let stream = reaches(&db, "db");
+    let stream = wait_reachable(&db, "db");
     println!("reached after {:?}", started.elapsed());
-    decide(&agent, "web", "db", "deny");
-    println!("denied after {:?}", ends(stream));
-    decide(&agent, "web", "db", "allow");
-    let stream = reaches(&db, "db");
+    set_intention(&agent, "web", "db", "deny");
+    println!("denied after {:?}", wait_closed(stream));
+    set_intention(&agent, "web", "db", "allow");
+    let stream = wait_reachable(&db, "db");
     // Deregistering the service stops its proxy. Open connections may drain.
     agent.put_ok("/v1/agent/service/deregister/db", "");
     wait_until("the proxy of db to stop", || TcpStream::connect((agent.address.as_str(), 21000)).is_err());
     drop(stream);
     assert!(greeting(&db).is_none(), "there is no db");
-    register(&agent, "db", parrot("another"), "");
-    reaches(&db, "another");
+    register(&agent, "db", echo_server("another"), "");
+    wait_reachable(&db, "another");
 }
 
 #[test]
-fn a_reload_starts_and_ends_the_proxies() {
+fn reload_starts_and_stops_sidecars() {
     let agent = dev().start();
-    register(&agent, "db", parrot("db"), "");
+    register(&agent, "db", echo_server("db"), "");
     let listens = || TcpStream::connect((agent.address.as_str(), 21000)).is_ok();
     agent.write_config("sidecars.hcl", RUN);
     assert!(agent.cli(&["reload"]).status.success());
@@ -70,26 +70,26 @@ fn a_reload_starts_and_ends_the_proxies() {
 }
 
 #[test]
-fn a_refusal_names_its_rule_in_log_metrics_and_audit_log() {
+fn denial_names_its_intention_in_log_metrics_and_audit_log() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.json");
     let audit = format!(
         "audit {{ enabled = true sink \"main\" {{ type = \"file\" format = \"json\" path = {path:?} delivery_guarantee = \"best-effort\" }} }}"
     );
     let agent = dev().dir(dir.path()).hcl(&audit).hcl(RUN).start();
-    register(&agent, "db", parrot("db"), "");
-    register(&agent, "web", parrot("web"), &db_at(&agent, 5432));
+    register(&agent, "db", echo_server("db"), "");
+    register(&agent, "web", echo_server("web"), &db_at(&agent, 5432));
     let db = format!("{}:5432", agent.address);
-    reaches(&db, "db");
-    decide(&agent, "*", "db", "deny");
+    wait_reachable(&db, "db");
+    set_intention(&agent, "*", "db", "deny");
     wait_until("a denial", || greeting(&db).is_none() && agent.log().contains("rule=\"* => db\""));
     let metrics = agent.get("/v1/agent/metrics?format=prometheus").text();
     let line = "consul_proxy_denied{listener=\"public_listener\",proxy=\"db-sidecar-proxy\",rule=\"* => db\"}";
     assert!(metrics.contains(line), "{metrics}");
     let written = std::fs::read_to_string(&path).expect("an audit log");
     let events: Vec<Value> = written.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-    let refused = events.iter().find(|event| event["payload"]["type"] == "MeshEvent").expect("a denial event");
-    let payload = &refused["payload"];
+    let rejected = events.iter().find(|event| event["payload"]["type"] == "MeshEvent").expect("a denial event");
+    let payload = &rejected["payload"];
     assert!(payload["auth"]["spiffe_id"].as_str().is_some_and(|id| id.ends_with("/svc/web")), "{payload}");
     assert!(payload["request"]["endpoint"].as_str().is_some_and(|id| id.ends_with("/svc/db")), "{payload}");
     assert_eq!(payload["response"]["error"], "Denied by intention: * => db");
@@ -111,7 +111,7 @@ fn checks_go_through_the_proxy_that_exposes_them() {
     wait_until("a check that passes", || row()["Status"] == "passing");
     assert_eq!(row()["ExposedPort"], 21500);
     let exposed = |port: u16, path: &str| {
-        request(&format!("{}:{port}", agent.address), "GET", path, &[], b"").map(|answer| answer.status).ok()
+        request(&format!("{}:{port}", agent.address), "GET", path, &[], b"").map(|response| response.status).ok()
     };
     assert_eq!((exposed(21500, "/health"), exposed(21500, "/other")), (Some(200), Some(404)));
     assert_eq!((exposed(21600, "/metrics"), exposed(21600, "/health")), (Some(200), Some(404)));
@@ -129,19 +129,19 @@ fn checks_go_through_the_proxy_that_exposes_them() {
 }
 
 #[test]
-fn proxies_ask_with_the_token_of_their_service() {
+fn sidecars_use_the_token_of_their_service() {
     let agent = dev().acl().hcl(RUN).start();
     let (_, own) = agent.token(r#"service "db" { policy = "write" } service "db-sidecar-proxy" { policy = "write" }"#);
     let upstreams = db_at(&agent, 5432);
-    let mut body = json!({ "Name": "db", "Port": parrot("db"), "Address": agent.address, "Token": own });
+    let mut body = json!({ "Name": "db", "Port": echo_server("db"), "Address": agent.address, "Token": own });
     body["Connect"] = json!({ "SidecarService": {} });
     agent.put_ok("/v1/agent/service/register", body.to_string());
-    register(&agent, "web", parrot("web"), &upstreams);
+    register(&agent, "web", echo_server("web"), &upstreams);
     let db = format!("{}:5432", agent.address);
     wait_until("both proxies listen", || {
         [21000, 21001].iter().all(|port| TcpStream::connect((agent.address.as_str(), *port)).is_ok())
     });
     assert!(greeting(&db).is_none(), "connections are denied by default");
-    decide(&agent, "web", "db", "allow");
-    reaches(&db, "db");
+    set_intention(&agent, "web", "db", "allow");
+    wait_reachable(&db, "db");
 }

@@ -7,10 +7,10 @@ pub mod browser;
 pub mod cluster;
 pub mod jwt;
 pub mod mesh;
+pub mod mock_server;
 pub mod network;
 pub mod page;
 pub mod secrets;
-pub mod small_server;
 pub mod tls;
 pub mod traffic;
 
@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// Timeout for any awaited condition. It is generous because only failing tests wait this long.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Path of the binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_tribune");
@@ -36,12 +36,12 @@ pub fn under_test() -> String {
 }
 
 /// Returns whether the binary under test is Consul. Tests then skip features newer than Consul 1.8.
-pub fn testing_reference() -> bool {
+pub fn testing_consul() -> bool {
     under_test() != BINARY
 }
 
 /// Returns the path of a real Consul from `CONSUL_BIN`.
-pub fn reference_binary() -> Option<String> {
+pub fn consul_binary() -> Option<String> {
     std::env::var("CONSUL_BIN").ok().filter(|path| !path.is_empty())
 }
 
@@ -51,7 +51,7 @@ pub fn serf_binary() -> Option<String> {
 }
 
 /// Returns a loopback address that no other agent on this machine uses.
-pub fn own_address() -> String {
+pub fn unique_address() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     let pid = std::process::id();
     loop {
@@ -67,18 +67,18 @@ pub fn own_address() -> String {
 /// Polls `condition` until it returns a value. Panics with `what` after [`WAIT_TIMEOUT`].
 #[track_caller]
 pub fn wait_for<T>(what: &str, condition: impl FnMut() -> Option<T>) -> T {
-    wait_longer(PATIENCE, what, condition)
+    wait_with_timeout(WAIT_TIMEOUT, what, condition)
 }
 
 /// Like [`wait_for`], with a custom timeout.
 #[track_caller]
-pub fn wait_longer<T>(patience: Duration, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
+pub fn wait_with_timeout<T>(timeout: Duration, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(value) = condition() {
             return value;
         }
-        assert!(start.elapsed() < patience, "timed out waiting for {what}");
+        assert!(start.elapsed() < timeout, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -137,18 +137,18 @@ pub fn request(
 
 /// Sends a request on a new connection, with `timeout` for connecting and for each read and write.
 pub fn request_within(
-    patience: Duration,
+    timeout: Duration,
     address: &str,
     method: &str,
     target: &str,
     headers: &[(&str, &str)],
     body: &[u8],
 ) -> std::io::Result<Response> {
-    secrets::note_request(target, headers, body);
+    secrets::record_request(target, headers, body);
     let target_address = address.parse().map_err(|_| std::io::Error::from(std::io::ErrorKind::InvalidInput))?;
-    let mut stream = TcpStream::connect_timeout(&target_address, patience)?;
-    stream.set_read_timeout(Some(patience))?;
-    stream.set_write_timeout(Some(patience))?;
+    let mut stream = TcpStream::connect_timeout(&target_address, timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.set_write_timeout(Some(timeout))?;
     let mut head = format!("{method} {target} HTTP/1.1\r\nConnection: close\r\n");
     let is_host = |(name, _): &&(&str, &str)| name.eq_ignore_ascii_case("host");
     let own = [("Host", address)];
@@ -162,11 +162,11 @@ pub fn request_within(
     head.push_str("\r\n");
     stream.write_all(head.as_bytes())?;
     stream.write_all(body)?;
-    let answer = read_response(&mut BufReader::new(stream), method == "HEAD")?;
+    let response = read_response(&mut BufReader::new(stream), method == "HEAD")?;
     if target.starts_with("/v1/acl/") {
-        secrets::note_body(target, &answer.body);
+        secrets::record_body(target, &response.body);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Reads one HTTP response from a connection.
@@ -218,7 +218,7 @@ pub struct AgentBuilder {
     kind: AgentKind,
     dir: Option<PathBuf>,
     address: String,
-    beneath: Vec<String>,
+    wrapper: Vec<String>,
     wait: bool,
     token: String,
 }
@@ -248,7 +248,7 @@ pub struct TestAgent {
     args: Vec<String>,
     env: Vec<(String, String)>,
     kind: AgentKind,
-    beneath: Vec<String>,
+    wrapper: Vec<String>,
     token: String,
     _temp: Option<tempfile::TempDir>,
 }
@@ -299,8 +299,8 @@ impl AgentBuilder {
             files: Vec::new(),
             kind,
             dir: None,
-            address: own_address(),
-            beneath: Vec::new(),
+            address: unique_address(),
+            wrapper: Vec::new(),
             wait: true,
             token: String::new(),
         }
@@ -344,12 +344,12 @@ impl AgentBuilder {
 
     /// Runs the agent in the network namespace of process `holder` (see [`network`]).
     pub fn namespace(self, holder: u32) -> Self {
-        self.beneath(&["nsenter", &format!("--net=/proc/{holder}/ns/net")])
+        self.wrapper(&["nsenter", &format!("--net=/proc/{holder}/ns/net")])
     }
 
     /// Runs the agent under a wrapper command, which must exec it or run it in the same process.
-    pub fn beneath(mut self, command: &[&str]) -> Self {
-        self.beneath = command.iter().map(|word| (*word).to_owned()).collect();
+    pub fn wrapper(mut self, command: &[&str]) -> Self {
+        self.wrapper = command.iter().map(|word| (*word).to_owned()).collect();
         self
     }
 
@@ -376,10 +376,10 @@ impl AgentBuilder {
         let dir = self.dir.unwrap_or_else(|| temp.as_ref().expect("made above").path().to_owned());
         fs::create_dir_all(dir.join("config")).expect("config directory");
         for (name, content) in &self.files {
-            secrets::note_config(content);
+            secrets::record_config(content);
             fs::write(dir.join("config").join(name), content).expect("config file");
         }
-        self.args.iter().for_each(|arg| secrets::note_config(arg.strip_prefix("-hcl=").unwrap_or(arg)));
+        self.args.iter().for_each(|arg| secrets::record_config(arg.strip_prefix("-hcl=").unwrap_or(arg)));
         let mut args = vec![
             "agent".to_owned(),
             format!("-bind={}", self.address),
@@ -399,7 +399,7 @@ impl AgentBuilder {
             ]),
         }
         args.extend(self.args);
-        let child = spawn(&self.beneath, &self.binary, &args, &self.env, &dir);
+        let child = spawn(&self.wrapper, &self.binary, &args, &self.env, &dir);
         let mut agent = TestAgent {
             child,
             name: self.name,
@@ -409,7 +409,7 @@ impl AgentBuilder {
             args,
             env: self.env,
             kind: self.kind,
-            beneath: self.beneath,
+            wrapper: self.wrapper,
             token: self.token,
             _temp: temp,
         };
@@ -420,9 +420,9 @@ impl AgentBuilder {
     }
 }
 
-fn spawn(beneath: &[String], binary: &str, args: &[String], env: &[(String, String)], dir: &Path) -> Child {
+fn spawn(wrapper: &[String], binary: &str, args: &[String], env: &[(String, String)], dir: &Path) -> Child {
     let log = File::options().create(true).append(true).open(dir.join("log")).expect("log file");
-    let mut command = match beneath {
+    let mut command = match wrapper {
         [] => Command::new(binary),
         [program, rest @ ..] => {
             let mut command = Command::new(program);
@@ -484,15 +484,16 @@ impl TestAgent {
             let address = self.http_address();
             let ready = if self.kind == AgentKind::Member {
                 request(&address, "GET", "/v1/agent/self", &self.token_header(), &[])
-                    .is_ok_and(|answer| answer.status == 200)
+                    .is_ok_and(|response| response.status == 200)
             } else {
                 let known = request(&address, "GET", "/v1/catalog/node/node1", &self.token_header(), &[]);
-                known.is_ok_and(|answer| answer.text().contains("\"consul\"") && answer.text().contains("\"lan\""))
+                known
+                    .is_ok_and(|response| response.text().contains("\"consul\"") && response.text().contains("\"lan\""))
             };
             if ready {
                 return;
             }
-            assert!(start.elapsed() < PATIENCE, "the agent did not become ready:\n{}", self.log());
+            assert!(start.elapsed() < WAIT_TIMEOUT, "the agent did not become ready:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -504,7 +505,7 @@ impl TestAgent {
 
     /// Sets the default token for later requests and commands.
     pub fn use_token(&mut self, secret: &str) {
-        secrets::note(secret);
+        secrets::record(secret);
         secret.clone_into(&mut self.token);
     }
 
@@ -555,9 +556,9 @@ impl TestAgent {
     /// Sends a PUT and asserts status 200.
     #[track_caller]
     pub fn put_ok(&self, target: &str, body: impl AsRef<[u8]>) -> Response {
-        let answer = self.put(target, body);
-        assert_eq!(answer.status, 200, "PUT {target}: {}", answer.text());
-        answer
+        let response = self.put(target, body);
+        assert_eq!(response.status, 200, "PUT {target}: {}", response.text());
+        response
     }
 
     /// Sends a DELETE.
@@ -612,7 +613,7 @@ impl TestAgent {
     pub fn restart_no_wait(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-        self.child = spawn(&self.beneath, &self.binary, &self.args, &self.env, &self.dir);
+        self.child = spawn(&self.wrapper, &self.binary, &self.args, &self.env, &self.dir);
     }
 
     /// Changes the command line of the next restart.
@@ -639,7 +640,7 @@ impl TestAgent {
 
     /// Writes a file of the configuration directory.
     pub fn write_config(&self, name: &str, content: &str) {
-        secrets::note_config(content);
+        secrets::record_config(content);
         fs::write(self.dir.join("config").join(name), content).expect("config file");
     }
 
@@ -670,9 +671,9 @@ impl Drop for TestAgent {
             // Polling floods the log, so drop request lines and collapse lines that differ only in
             // numbers.
             let but_numbers = |line: &str| line.replace(|letter: char| letter.is_ascii_digit(), "");
-            let mut telling: Vec<&str> = log.lines().filter(|line| !line.contains("Request finished")).collect();
-            telling.dedup_by_key(|line| but_numbers(line));
-            let tail: Vec<&str> = telling.into_iter().rev().take(80).collect();
+            let mut relevant: Vec<&str> = log.lines().filter(|line| !line.contains("Request finished")).collect();
+            relevant.dedup_by_key(|line| but_numbers(line));
+            let tail: Vec<&str> = relevant.into_iter().rev().take(80).collect();
             eprintln!("--- log of {} at {} ---", self.name, self.address);
             for line in tail.iter().rev() {
                 eprintln!("{line}");
@@ -694,7 +695,7 @@ pub fn run_cli(binary: &str, args: &[&str], env: &[(&str, &str)], stdin: &[u8]) 
     let mut child = command.spawn().expect("the command starts");
     child.stdin.take().expect("piped").write_all(stdin).ok();
     let output = child.wait_with_output().expect("the command ends");
-    secrets::note_command(args, env, &output.stdout);
+    secrets::record_command(args, env, &output.stdout);
     output
 }
 

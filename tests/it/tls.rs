@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use tribune::tls::{Alpn, Clients};
 
 /// Returns a configuration that enables the HTTPS port with this certificate.
-fn https(files: &Files, more: &str) -> String {
+fn https(files: &CertFiles, more: &str) -> String {
     format!(
         "ports {{ https = 8501 }}\ntls {{ https {{ cert_file = {:?} key_file = {:?} {more} }} }}",
         files.cert, files.key
@@ -24,7 +24,7 @@ fn address(agent: &TestAgent) -> String {
 
 /// Reads until the connection ends, and returns whether the peer closed or reset it.
 fn ended(mut stream: TcpStream) -> bool {
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let mut sink = [0; 1024];
     loop {
         match stream.read(&mut sink) {
@@ -36,15 +36,15 @@ fn ended(mut stream: TcpStream) -> bool {
 }
 
 #[test]
-fn https_keeps_connections_resumes_sessions_and_speaks_both_versions_of_http() {
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
+fn https_supports_keep_alive_resumption_and_http2() {
+    let test_ca = TestCa::new("one");
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
     let agent = dev().file("tls.hcl", &https(&files, "")).start();
-    let config = authority.client(None);
+    let config = test_ca.client(None);
     let mut first = Tls::connect(&config, &address(&agent), "agent.test", &[]).expect("a handshake");
     for _ in 0..3 {
-        let answer = first.get("/v1/agent/self").expect("a response");
-        assert_eq!((answer.status, &answer.json()["Config"]["NodeName"]), (200, &"node1".into()));
+        let response = first.get("/v1/agent/self").expect("a response");
+        assert_eq!((response.status, &response.json()["Config"]["NodeName"]), (200, &"node1".into()));
     }
     assert_eq!(first.state().handshake_kind(), Some(rustls::HandshakeKind::Full));
     let mut second = Tls::connect(&config, &address(&agent), "agent.test", &[]).expect("a handshake");
@@ -67,26 +67,26 @@ fn https_keeps_connections_resumes_sessions_and_speaks_both_versions_of_http() {
 }
 
 #[test]
-fn a_whole_request_is_answered_although_tls_ends_without_its_last_word() {
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
+fn complete_request_is_served_without_tls_close_notify() {
+    let test_ca = TestCa::new("one");
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
     let agent = dev().file("tls.hcl", &https(&files, "")).start();
     for _ in 0..20 {
-        let mut tls = Tls::connect(&authority.client(None), &address(&agent), "agent.test", &[]).expect("a handshake");
+        let mut tls = Tls::connect(&test_ca.client(None), &address(&agent), "agent.test", &[]).expect("a handshake");
         tls.send(b"PUT /v1/kv/half HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\na").expect("sent");
-        assert_eq!(tls.last_answer().expect("a response").status, 200);
+        assert_eq!(tls.half_close_and_read().expect("a response").status, 200);
     }
 }
 
 #[test]
-fn the_command_line_reaches_an_agent_over_mutual_tls_by_flags_and_by_environment() {
-    let (authority, other) = (Authority::new("one"), Authority::new("other"));
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
-    let user = authority.make("user", &["cli.dc1.consul"], Life::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", authority.file());
+fn cli_uses_mtls_from_flags_and_environment() {
+    let (test_ca, other) = (TestCa::new("one"), TestCa::new("other"));
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
+    let user = test_ca.issue("user", &["cli.dc1.consul"], Validity::Valid);
+    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
     let agent = dev().file("tls.hcl", &https(&files, &more)).start();
     let url = format!("https://{}", address(&agent));
-    let (ca, wrong) = (authority.file(), other.file());
+    let (ca, wrong) = (test_ca.file(), other.file());
     let flags = |list: &[(&str, &str)]| -> Vec<String> {
         list.iter().map(|(name, value)| format!("-{name}={value}")).collect()
     };
@@ -112,10 +112,10 @@ fn the_command_line_reaches_an_agent_over_mutual_tls_by_flags_and_by_environment
     let insecure = [("CONSUL_HTTP_SSL_VERIFY", "false"), environment[2], environment[3]];
     let output = run(&[], &insecure);
     assert!(output.status.success(), "{}", stderr(&output));
-    let folder = authority.folder().join("authorities");
-    std::fs::create_dir(&folder).expect("a directory");
-    std::fs::copy(&ca, folder.join("ca.pem")).expect("copied");
-    let path = folder.to_string_lossy();
+    let ca_dir = test_ca.dir().join("authorities");
+    std::fs::create_dir(&ca_dir).expect("a directory");
+    std::fs::copy(&ca, ca_dir.join("ca.pem")).expect("copied");
+    let path = ca_dir.to_string_lossy();
     let by_path = [("ca-path", path.as_ref()), good[1], certificate[0], certificate[1]];
     let output = run(&flags(&by_path), &[]);
     assert!(output.status.success(), "{}", stderr(&output));
@@ -132,7 +132,7 @@ fn the_command_line_reaches_an_agent_over_mutual_tls_by_flags_and_by_environment
         assert_eq!(output.status.code(), Some(1), "{list:?}");
         assert!(stderr(&output).contains(text), "{list:?}: {}", stderr(&output));
     }
-    if !testing_reference() {
+    if !testing_consul() {
         let plain = format!("-http-addr={}", address(&agent));
         let hints = [
             (
@@ -151,46 +151,46 @@ fn the_command_line_reaches_an_agent_over_mutual_tls_by_flags_and_by_environment
 }
 
 #[test]
-fn clients_without_a_certificate_of_the_authority_that_is_valid_now_are_refused() {
-    let (authority, other) = (Authority::new("one"), Authority::new("other"));
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", authority.file());
+fn mtls_rejects_missing_expired_and_untrusted_client_certificates() {
+    let (test_ca, other) = (TestCa::new("one"), TestCa::new("other"));
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
+    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
     let agent = dev().file("tls.hcl", &https(&files, &more)).start();
-    let ask = |identity: Option<&Files>| -> std::io::Result<u16> {
-        let config = authority.client(identity);
+    let send_request = |identity: Option<&CertFiles>| -> std::io::Result<u16> {
+        let config = test_ca.client(identity);
         let mut tls = Tls::connect(&config, &address(&agent), "agent.test", &[])?;
-        tls.get("/v1/status/leader").map(|answer| answer.status)
+        tls.get("/v1/status/leader").map(|response| response.status)
     };
-    let good = authority.make("good", &["client"], Life::Valid);
-    assert_eq!(ask(Some(&good)).expect("a response"), 200);
-    let only_servers = authority.make_for("servers", &["x"], Life::Valid, &[ExtendedKeyUsagePurpose::ServerAuth]);
-    let refused = [
+    let good = test_ca.issue("good", &["client"], Validity::Valid);
+    assert_eq!(send_request(Some(&good)).expect("a response"), 200);
+    let only_servers = test_ca.issue_for("servers", &["x"], Validity::Valid, &[ExtendedKeyUsagePurpose::ServerAuth]);
+    let invalid = [
         None,
-        Some(authority.make("expired", &["client"], Life::Expired)),
-        Some(authority.make("future", &["client"], Life::Future)),
-        Some(other.make("untrusted", &["client"], Life::Valid)),
+        Some(test_ca.issue("expired", &["client"], Validity::Expired)),
+        Some(test_ca.issue("future", &["client"], Validity::Future)),
+        Some(other.issue("untrusted", &["client"], Validity::Valid)),
         Some(only_servers),
     ];
-    for identity in refused {
-        let answer = ask(identity.as_ref());
-        assert!(answer.is_err(), "{identity:?} got {answer:?}");
+    for identity in invalid {
+        let response = send_request(identity.as_ref());
+        assert!(response.is_err(), "{identity:?} got {response:?}");
     }
-    assert_eq!(ask(Some(&good)).expect("a response"), 200, "the listener still works");
+    assert_eq!(send_request(Some(&good)).expect("a response"), 200, "the listener still works");
 }
 
 #[test]
-fn clients_see_whether_the_server_is_the_one_that_they_trust() {
-    let (authority, other) = (Authority::new("one"), Authority::new("other"));
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
+fn clients_verify_the_server_name_ca_and_validity() {
+    let (test_ca, other) = (TestCa::new("one"), TestCa::new("other"));
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
     let agent = dev().file("tls.hcl", &https(&files, "")).start();
-    let shake = |config, name: &str| Tls::connect(&config, &address(&agent), name, &[]).map(drop);
-    assert!(shake(authority.client(None), "agent.test").is_ok());
-    assert!(shake(authority.client(None), "other.test").is_err());
-    assert!(shake(other.client(None), "agent.test").is_err());
-    for life in [Life::Expired, Life::Future] {
-        files.replace_by(&authority.make("again", &["agent.test"], life));
+    let handshake = |config, name: &str| Tls::connect(&config, &address(&agent), name, &[]).map(drop);
+    assert!(handshake(test_ca.client(None), "agent.test").is_ok());
+    assert!(handshake(test_ca.client(None), "other.test").is_err());
+    assert!(handshake(other.client(None), "agent.test").is_err());
+    for validity in [Validity::Expired, Validity::Future] {
+        files.replace_by(&test_ca.issue("again", &["agent.test"], validity));
         agent.cli_ok(&["reload"]);
-        let failed = shake(authority.client(None), "agent.test").expect_err("not valid now").to_string();
+        let failed = handshake(test_ca.client(None), "agent.test").expect_err("not valid now").to_string();
         assert!(failed.contains("certificate"), "{failed}");
     }
 }
@@ -204,33 +204,37 @@ fn old_hello(version: [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
-fn versions_before_the_least_one_are_refused() {
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
+fn tls_versions_below_the_minimum_are_rejected() {
+    let test_ca = TestCa::new("one");
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
     let agent = dev().file("tls.hcl", &https(&files, "")).start();
     for version in [[3, 0], [3, 1], [3, 2]] {
         let mut stream = TcpStream::connect(address(&agent)).expect("connected");
         stream.write_all(&old_hello(version)).expect("sent");
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
+        let mut response = Vec::new();
+        let _ = stream.read_to_end(&mut response);
         // Exactly one fatal alert record.
-        assert_eq!((answer.first(), answer.get(5), answer.len()), (Some(&21), Some(&2), 7), "{version:?}: {answer:?}");
+        assert_eq!(
+            (response.first(), response.get(5), response.len()),
+            (Some(&21), Some(&2), 7),
+            "{version:?}: {response:?}"
+        );
     }
     let only = |version: &'static rustls::SupportedProtocolVersion| {
         let mut roots = rustls::RootCertStore::empty();
-        let ca = std::fs::read(authority.file()).expect("a file");
+        let ca = std::fs::read(test_ca.file()).expect("a file");
         roots.add(rustls::pki_types::pem::PemObject::from_pem_slice(&ca).expect("a certificate")).expect("added");
         let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
         let builder = rustls::ClientConfig::builder_with_provider(provider);
         let builder = builder.with_protocol_versions(&[version]).expect("a version");
         std::sync::Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
     };
-    let shake = |config| Tls::connect(&config, &address(&agent), "agent.test", &[]).map(drop);
-    assert!(shake(only(&rustls::version::TLS12)).is_ok() && shake(only(&rustls::version::TLS13)).is_ok());
+    let handshake = |config| Tls::connect(&config, &address(&agent), "agent.test", &[]).map(drop);
+    assert!(handshake(only(&rustls::version::TLS12)).is_ok() && handshake(only(&rustls::version::TLS13)).is_ok());
     agent.write_config("tls.hcl", &https(&files, "tls_min_version = \"TLSv1_3\""));
     agent.cli_ok(&["reload"]);
-    assert!(shake(only(&rustls::version::TLS12)).is_err());
-    assert!(shake(only(&rustls::version::TLS13)).is_ok());
+    assert!(handshake(only(&rustls::version::TLS12)).is_err());
+    assert!(handshake(only(&rustls::version::TLS13)).is_ok());
     agent.write_config("tls.hcl", &https(&files, "tls_cipher_suites = \"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384\""));
     agent.cli_ok(&["reload"]);
     let tls = Tls::connect(&only(&rustls::version::TLS12), &address(&agent), "agent.test", &[]).expect("a handshake");
@@ -239,16 +243,16 @@ fn versions_before_the_least_one_are_refused() {
 }
 
 #[test]
-fn a_reload_brings_a_new_certificate_and_open_connections_go_on() {
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
+fn reload_installs_a_new_certificate_and_keeps_open_connections() {
+    let test_ca = TestCa::new("one");
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
     let agent = dev().file("tls.hcl", &https(&files, "")).start();
-    let config = authority.client(None);
+    let config = test_ca.client(None);
     let connect = || Tls::connect(&config, &address(&agent), "agent.test", &[]).expect("a handshake");
     let mut open = connect();
     assert_eq!(open.get("/v1/status/leader").expect("a response").status, 200);
     let old = open.server_certificate();
-    files.replace_by(&authority.make("next", &["agent.test"], Life::Valid));
+    files.replace_by(&test_ca.issue("next", &["agent.test"], Validity::Valid));
     let new = files.der();
     assert_ne!(old, new);
     agent.signal(Signal::SIGHUP);
@@ -260,61 +264,61 @@ fn a_reload_brings_a_new_certificate_and_open_connections_go_on() {
     assert_eq!(open.server_certificate(), old);
     // A reload with an invalid key changes nothing.
     std::fs::write(&files.key, "no key").expect("written");
-    let refused = agent.cli(&["reload"]);
-    assert_eq!(refused.status.code(), Some(1));
-    let text = stderr(&refused);
+    let rejected = agent.cli(&["reload"]);
+    assert_eq!(rejected.status.code(), Some(1));
+    let text = stderr(&rejected);
     assert!(text.contains("Failed to load cert/key pair: tls: failed to find any PEM data in key input"), "{text}");
     assert_eq!(connect().server_certificate(), new);
 }
 
 #[test]
-fn a_reload_that_demands_certificates_also_binds_those_who_could_resume() {
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
+fn enabling_verify_incoming_by_reload_also_blocks_resumption() {
+    let test_ca = TestCa::new("one");
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
     let agent = dev().file("tls.hcl", &https(&files, "")).start();
-    let config = authority.client(None);
-    let ask = || {
+    let config = test_ca.client(None);
+    let send_request = || {
         let mut tls = Tls::connect(&config, &address(&agent), "agent.test", &[])?;
-        tls.get("/v1/status/leader").map(|answer| answer.status)
+        tls.get("/v1/status/leader").map(|response| response.status)
     };
-    assert_eq!(ask().expect("a response"), 200);
-    let more = format!("ca_file = {:?} verify_incoming = true", authority.file());
+    assert_eq!(send_request().expect("a response"), 200);
+    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
     agent.write_config("tls.hcl", &https(&files, &more));
     agent.cli_ok(&["reload"]);
-    assert!(ask().is_err());
+    assert!(send_request().is_err());
 }
 
 #[test]
-fn garbage_and_half_handshakes_are_dropped_in_time() {
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["server.dc1.consul"], Life::Valid);
+fn garbage_and_partial_handshakes_time_out() {
+    let test_ca = TestCa::new("one");
+    let files = test_ca.issue("agent", &["server.dc1.consul"], Validity::Valid);
     let limits = "limits { https_handshake_timeout = \"300ms\" rpc_handshake_timeout = \"300ms\" }";
     let rpc = format!(
         "tls {{ internal_rpc {{ ca_file = {:?} cert_file = {:?} key_file = {:?} verify_incoming = true }} }}",
-        authority.file(),
+        test_ca.file(),
         files.cert,
         files.key
     );
     let agent = dev().file("tls.hcl", &https(&files, "")).file("more.hcl", &format!("{limits}\n{rpc}")).start();
     let hello = {
         let name = rustls::pki_types::ServerName::try_from("a.test").expect("a name");
-        let mut client = rustls::ClientConnection::new(authority.client(None), name).expect("a client");
+        let mut client = rustls::ClientConnection::new(test_ca.client(None), name).expect("a client");
         let mut hello = Vec::new();
         client.write_tls(&mut hello).expect("written");
         hello
     };
-    let server_port = format!("{}:8300", agent.address);
+    let rpc_port = format!("{}:8300", agent.address);
     let cases: [(&str, Vec<u8>); 10] = [
         (&address(&agent), Vec::new()),
         (&address(&agent), b"GET / HTTP/1.1\r\n\r\n".to_vec()),
         (&address(&agent), vec![0xff; 4096]),
         (&address(&agent), hello[..hello.len() / 2].to_vec()),
         (&address(&agent), hello.clone()),
-        (&server_port, Vec::new()),
-        (&server_port, vec![3]),
-        (&server_port, [&[3], &hello[..40]].concat()),
-        (&server_port, hello[..40].to_vec()),
-        (&server_port, [&[3][..], &[0xee; 512]].concat()),
+        (&rpc_port, Vec::new()),
+        (&rpc_port, vec![3]),
+        (&rpc_port, [&[3], &hello[..40]].concat()),
+        (&rpc_port, hello[..40].to_vec()),
+        (&rpc_port, [&[3][..], &[0xee; 512]].concat()),
     ];
     for (to, bytes) in cases {
         let mut stream = TcpStream::connect(to).expect("connected");
@@ -323,7 +327,7 @@ fn garbage_and_half_handshakes_are_dropped_in_time() {
     }
     // Plaintext protocols on a port that requires TLS.
     for kind in [0u8, 1, 4, 5, 8, 16] {
-        let mut stream = TcpStream::connect(&server_port).expect("connected");
+        let mut stream = TcpStream::connect(&rpc_port).expect("connected");
         stream.write_all(&[kind]).expect("sent");
         assert!(ended(stream), "type {kind}");
     }
@@ -331,10 +335,10 @@ fn garbage_and_half_handshakes_are_dropped_in_time() {
 }
 
 #[test]
-fn settings_that_cannot_be_meant_are_refused_at_the_start() {
-    let authority = Authority::new("one");
-    let (ca, files) = (authority.file(), authority.make("agent", &["agent.test"], Life::Valid));
-    let other = authority.make("other", &["agent.test"], Life::Valid);
+fn invalid_tls_settings_fail_startup() {
+    let test_ca = TestCa::new("one");
+    let (ca, files) = (test_ca.file(), test_ca.issue("agent", &["agent.test"], Validity::Valid));
+    let other = test_ca.issue("other", &["agent.test"], Validity::Valid);
     let cases = [
         (
             "tls { internal_rpc { verify_incoming = true } }".to_owned(),
@@ -381,13 +385,13 @@ fn settings_that_cannot_be_meant_are_refused_at_the_start() {
 }
 
 #[test]
-fn checks_show_the_agents_certificate_when_told_to() {
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["node1", "localhost"], Life::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", authority.file());
+fn checks_present_the_agent_certificate_when_enabled() {
+    let test_ca = TestCa::new("one");
+    let files = test_ca.issue("agent", &["node1", "localhost"], Validity::Valid);
+    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
     let rpc = format!(
         "tls {{ internal_rpc {{ ca_file = {:?} cert_file = {:?} key_file = {:?} }} }}",
-        authority.file(),
+        test_ca.file(),
         files.cert,
         files.key
     );
@@ -409,26 +413,26 @@ fn checks_show_the_agents_certificate_when_told_to() {
 }
 
 #[test]
-fn an_agent_with_https_alone_watches_itself() {
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", authority.file());
-    let folder = tempfile::tempdir().expect("a directory");
-    let seen = folder.path().join("seen");
+fn watches_work_on_an_https_only_agent() {
+    let test_ca = TestCa::new("one");
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
+    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
+    let dir = tempfile::tempdir().expect("a directory");
+    let seen = dir.path().join("seen");
     let watch = format!(
         "ports {{ http = -1 }}\nwatches = [{{ type = \"key\" key = \"a\" args = [\"sh\", \"-c\", \"cat > {}\"] }}]",
         seen.display()
     );
     let agent = dev().file("tls.hcl", &https(&files, &more)).file("watch.hcl", &watch).no_wait().start();
-    let user = authority.client(Some(&files));
+    let user = test_ca.client(Some(&files));
     let put = || -> std::io::Result<String> {
         let mut tls = Tls::connect(&user, &address(&agent), "agent.test", &[])?;
         tls.send(b"PUT /v1/kv/a HTTP/1.1\r\nHost: test\r\nContent-Length: 3\r\n\r\nnew")?;
-        let mut answer = [0; 512];
-        let length = tls.receive(&mut answer)?;
-        Ok(String::from_utf8_lossy(&answer[..length]).into_owned())
+        let mut response = [0; 512];
+        let length = tls.receive(&mut response)?;
+        Ok(String::from_utf8_lossy(&response[..length]).into_owned())
     };
-    wait_until("a written key", || put().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200")));
+    wait_until("a written key", || put().is_ok_and(|response| response.starts_with("HTTP/1.1 200")));
     wait_until("the watch's handler", || std::fs::read_to_string(&seen).is_ok_and(|text| text.contains("bmV3")));
 }
 
@@ -443,16 +447,16 @@ fn openssl() -> bool {
 }
 
 #[test]
-fn openssl_agrees_and_cannot_renegotiate() {
+fn openssl_interoperates_and_cannot_renegotiate() {
     if !openssl() {
         return;
     }
-    let authority = Authority::new("one");
-    let files = authority.make("agent", &["agent.test"], Life::Valid);
-    let user = authority.make("user", &["user.test"], Life::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", authority.file());
+    let test_ca = TestCa::new("one");
+    let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
+    let user = test_ca.issue("user", &["user.test"], Validity::Valid);
+    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
     let agent = dev().file("tls.hcl", &https(&files, &more)).start();
-    let ca = authority.file();
+    let ca = test_ca.file();
     let command = |args: &[&str]| {
         let connect = address(&agent);
         let common = ["s_client", "-connect", &connect, "-servername", "agent.test", "-verify_hostname", "agent.test"];
@@ -481,17 +485,17 @@ fn openssl_agrees_and_cannot_renegotiate() {
     let mut child = command(&[&own[..4], &["-tls1_2", "-state"]].concat());
     let mut input = child.stdin.take().expect("piped");
     let mut steps = std::io::BufReader::new(child.stderr.take().expect("piped"));
-    let (told, heard) = std::sync::mpsc::channel();
+    let (sender, receiver) = std::sync::mpsc::channel();
     let reader = std::thread::spawn(move || {
         let mut line = String::new();
         while std::io::BufRead::read_line(&mut steps, &mut line).is_ok_and(|length| length > 0) {
-            let _ = told.send(std::mem::take(&mut line));
+            let _ = sender.send(std::mem::take(&mut line));
         }
     });
     let mut seen = String::new();
     let mut until = |what: &str, times: usize| {
         wait_until(what, || {
-            seen.extend(heard.try_iter());
+            seen.extend(receiver.try_iter());
             seen.matches(what).count() >= times
         });
         seen.clone()
@@ -512,11 +516,11 @@ fn openssl_agrees_and_cannot_renegotiate() {
 }
 
 #[test]
-fn the_grpc_port_gets_its_certificate_by_a_reload() {
-    let authority = Authority::new("grpc");
-    let files = authority.make("agent", &["agent.example"], Life::Valid);
+fn grpc_certificate_can_be_added_by_reload() {
+    let test_ca = TestCa::new("grpc");
+    let files = test_ca.issue("agent", &["agent.example"], Validity::Valid);
     let agent = dev().start();
-    let trusted = std::fs::read(authority.file()).expect("a file");
+    let trusted = std::fs::read(test_ca.file()).expect("a file");
     let trusted = tribune::tls::pem::certificates(&trusted).expect("certificates");
     let config = Clients::trusting(&trusted).get(false, Alpn::Nothing).expect("a client");
     let speaks = || Tls::connect(&config, &format!("{}:8503", agent.address), "agent.example", b"").is_ok();

@@ -1,7 +1,7 @@
 //! Clusters with mTLS on the RPC port: everything works with the right certificates, and peers with
 //! wrong ones are rejected.
 
-use crate::auto_encrypt::handing_out;
+use crate::auto_encrypt::auto_encrypt_server_config;
 use crate::support::cluster::*;
 use crate::support::mesh::*;
 use crate::support::tls::*;
@@ -10,7 +10,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 /// Returns a configuration with all TLS verification enabled.
-fn strict(ca: &str, files: &Files) -> String {
+fn strict(ca: &str, files: &CertFiles) -> String {
     format!(
         "tls {{ defaults {{ ca_file = {ca:?} cert_file = {:?} key_file = {:?} verify_incoming = true verify_outgoing = true }}\n\
          internal_rpc {{ verify_server_hostname = true }} }}",
@@ -18,25 +18,25 @@ fn strict(ca: &str, files: &Files) -> String {
     )
 }
 
-fn server_files(authority: &Authority, dc: &str) -> Files {
-    authority.make(&format!("{dc}-server"), &[&format!("server.{dc}.consul"), "localhost"], Life::Valid)
+fn server_files(ca: &TestCa, dc: &str) -> CertFiles {
+    ca.issue(&format!("{dc}-server"), &[&format!("server.{dc}.consul"), "localhost"], Validity::Valid)
 }
 
-fn client_files(authority: &Authority) -> Files {
-    authority.make("client", &["client.dc1.consul", "localhost"], Life::Valid)
+fn client_files(ca: &TestCa) -> CertFiles {
+    ca.issue("client", &["client.dc1.consul", "localhost"], Validity::Valid)
 }
 
 /// Starts servers that require mTLS.
-fn strict_cluster(authority: &Authority, count: usize) -> Cluster {
-    let text = strict(&authority.file(), &server_files(authority, "dc1"));
+fn strict_cluster(ca: &TestCa, count: usize) -> Cluster {
+    let text = strict(&ca.file(), &server_files(ca, "dc1"));
     cluster_with(count, |builder| builder.file("tls.hcl", &text))
 }
 
 #[test]
 fn three_servers_and_a_client_agent_do_everything_over_tls() {
-    let authority = Authority::new("one");
-    let mut cluster = strict_cluster(&authority, 3);
-    let text = strict(&authority.file(), &client_files(&authority));
+    let ca = TestCa::new("one");
+    let mut cluster = strict_cluster(&ca, 3);
+    let text = strict(&ca.file(), &client_files(&ca));
     let client = cluster.client("c1").file("tls.hcl", &text).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     client.write("a", "1");
@@ -61,9 +61,9 @@ fn three_servers_and_a_client_agent_do_everything_over_tls() {
 }
 
 #[test]
-fn peers_without_tls_or_with_a_stranger_s_certificate_are_not_served() {
-    let (authority, other) = (Authority::new("one"), Authority::new("other"));
-    let cluster = strict_cluster(&authority, 1);
+fn peers_without_tls_or_with_an_untrusted_certificate_are_rejected() {
+    let (ca, other) = (TestCa::new("one"), TestCa::new("other"));
+    let cluster = strict_cluster(&ca, 1);
     let port = format!("{}:8300", cluster.servers[0].address);
     // The yamux type byte and a ping, which gets an immediate reply.
     let ping = [4u8, 0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9];
@@ -71,40 +71,40 @@ fn peers_without_tls_or_with_a_stranger_s_certificate_are_not_served() {
         let Ok(mut tls) = Tls::connect(config, &port, "server.dc1.consul", before) else { return false };
         tls.send(inner).is_ok() && tls.receive(&mut [0; 64]).is_ok_and(|length| length > 0)
     };
-    let good = authority.client(Some(&client_files(&authority)));
+    let good = ca.client(Some(&client_files(&ca)));
     assert!(greeted(&good, &[3], &ping), "the right certificate is served");
-    let strangers = other.make("untrusted", &["server.dc1.consul"], Life::Valid);
-    let expired = authority.make("expired", &["server.dc1.consul"], Life::Expired);
-    let refused = [careless_client(None), careless_client(Some(&strangers)), careless_client(Some(&expired))];
-    for config in &refused {
+    let untrusted = other.issue("untrusted", &["server.dc1.consul"], Validity::Valid);
+    let expired = ca.issue("expired", &["server.dc1.consul"], Validity::Expired);
+    let rejected = [insecure_client(None), insecure_client(Some(&untrusted)), insecure_client(Some(&expired))];
+    for config in &rejected {
         assert!(!greeted(config, &[3], &ping));
     }
     for before in [&[4u8][..], &[0], &[5], &[8], &[16]] {
         let mut stream = TcpStream::connect(&port).expect("connected");
         let _ = stream.write_all(before);
         let _ = stream.write_all(&ping[1..]);
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
-        assert!(answer.is_empty(), "type {before:?} without TLS got {answer:?}");
+        let mut response = Vec::new();
+        let _ = stream.read_to_end(&mut response);
+        assert!(response.is_empty(), "type {before:?} without TLS got {response:?}");
     }
     // Nested TLS, and the insecure RPC type (7) on a server without `auto_encrypt`.
     assert!(!greeted(&good, &[3], &[3]));
-    assert!(!greeted(&careless_client(None), &[7], &ping));
+    assert!(!greeted(&insecure_client(None), &[7], &ping));
 }
 
 #[test]
-fn native_tls_serves_the_protocol_that_was_agreed_on() {
-    let authority = Authority::new("one");
-    let cluster = strict_cluster(&authority, 1);
+fn native_tls_serves_the_protocol_negotiated_by_alpn() {
+    let ca = TestCa::new("one");
+    let cluster = strict_cluster(&ca, 1);
     let port = format!("{}:8300", cluster.servers[0].address);
-    let client = |protocol: &str, identity: Option<&Files>| {
-        let mut config = rustls::ClientConfig::clone(&authority.client(identity));
+    let client = |protocol: &str, identity: Option<&CertFiles>| {
+        let mut config = rustls::ClientConfig::clone(&ca.client(identity));
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         let mut tls = Tls::connect(&config.into(), &port, "server.dc1.consul", &[])?;
         tls.send(&[0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9])?;
         tls.receive(&mut [0; 64])
     };
-    let files = client_files(&authority);
+    let files = client_files(&ca);
     assert!(client("consul/rpc-multi", Some(&files)).is_ok_and(|length| length > 0));
     assert!(!client("consul/rpc-multi", None).is_ok_and(|length| length > 0), "a certificate is always demanded");
     assert!(!client("consul/raft", Some(&files)).is_ok_and(|length| length > 0));
@@ -113,9 +113,9 @@ fn native_tls_serves_the_protocol_that_was_agreed_on() {
 
 #[test]
 fn a_client_certificate_cannot_act_as_a_server() {
-    let authority = Authority::new("one");
-    let cluster = strict_cluster(&authority, 1);
-    let text = strict(&authority.file(), &client_files(&authority));
+    let ca = TestCa::new("one");
+    let cluster = strict_cluster(&ca, 1);
+    let text = strict(&ca.file(), &client_files(&ca));
     let impostor = cluster.joining_server("impostor").file("tls.hcl", &text).start();
     cluster.servers[0].wait_member("impostor", "alive");
     // The real server rejects the impostor's certificate.
@@ -125,27 +125,27 @@ fn a_client_certificate_cannot_act_as_a_server() {
             .contains("certificate is valid for client.dc1.consul, localhost, not server.dc1.consul")
     });
     cluster.servers[0].write("a", "1");
-    let stale = impostor.ask("/v1/kv/a?raw&stale");
-    assert!(stale.is_none_or(|answer| answer.text() != "1"), "nothing was replicated to it");
+    let stale = impostor.try_get("/v1/kv/a?raw&stale");
+    assert!(stale.is_none_or(|response| response.text() != "1"), "nothing was replicated to it");
     let peers = cluster.servers[0].raft_servers();
     assert!(peers.iter().all(|peer| peer["Node"] != "impostor" || peer["Voter"] == false), "{peers:?}");
     // A Raft connection from it is rejected too. These are the type byte and the start of a hello.
-    let config = authority.client(Some(&client_files(&authority)));
+    let config = ca.client(Some(&client_files(&ca)));
     let port = format!("{}:8300", cluster.servers[0].address);
     let mut tls = Tls::connect(&config, &port, "server.dc1.consul", &[3]).expect("a handshake");
     tls.send(&[16, 1, 0, 1, b'x', 0, 0]).expect("sent");
     assert!(!tls.receive(&mut [0; 8]).is_ok_and(|length| length > 0), "the hello gets no response");
-    let refusal = "AuthorizeServerConn failed certificate validation for certificate with a SAN.DNSName of \
+    let rejection = "AuthorizeServerConn failed certificate validation for certificate with a SAN.DNSName of \
                    server.dc1.consul: x509: certificate is valid for client.dc1.consul, localhost, not server.dc1.consul";
-    wait_until("the rejection", || cluster.servers[0].log().contains(refusal));
+    wait_until("the rejection", || cluster.servers[0].log().contains(rejection));
 }
 
 #[test]
-fn clients_do_not_believe_a_server_of_another_name_or_authority() {
-    let (authority, other) = (Authority::new("one"), Authority::new("other"));
-    let cluster = strict_cluster(&authority, 1);
-    let files = client_files(&authority);
-    let wrong_name = format!("{}\ndomain = \"elsewhere.\"", strict(&authority.file(), &files));
+fn clients_reject_a_server_with_another_name_or_ca() {
+    let (ca, other) = (TestCa::new("one"), TestCa::new("other"));
+    let cluster = strict_cluster(&ca, 1);
+    let files = client_files(&ca);
+    let wrong_name = format!("{}\ndomain = \"elsewhere.\"", strict(&ca.file(), &files));
     let cases = [
         ("c1", wrong_name.as_str(), "certificate is valid for server.dc1.consul, localhost, not server.dc1.elsewhere"),
         ("c2", &strict(&other.file(), &files), "certificate signed by unknown authority"),
@@ -154,66 +154,66 @@ fn clients_do_not_believe_a_server_of_another_name_or_authority() {
         let client = cluster.client(name).file("tls.hcl", text).start();
         cluster.servers[0].wait_member(name, "alive");
         wait_until("the verification error", || {
-            let answer = client.get("/v1/kv/a");
-            assert_eq!(answer.status, 500, "{}", answer.text());
-            answer.text().contains(reason)
+            let response = client.get("/v1/kv/a");
+            assert_eq!(response.status, 500, "{}", response.text());
+            response.text().contains(reason)
         });
     }
 }
 
 #[test]
-fn a_client_without_tls_gets_no_answer_from_servers_that_demand_it_and_some_from_those_that_do_not() {
-    let authority = Authority::new("one");
-    let cluster = strict_cluster(&authority, 1);
+fn plaintext_client_works_only_while_servers_do_not_require_tls() {
+    let ca = TestCa::new("one");
+    let cluster = strict_cluster(&ca, 1);
     let client = cluster.client("plain").start();
     cluster.servers[0].wait_member("plain", "alive");
     assert_eq!(client.get("/v1/kv/a").status, 500);
     // During a migration to TLS, servers accept both.
-    let files = server_files(&authority, "dc1");
+    let files = server_files(&ca, "dc1");
     let both = format!(
         "tls {{ internal_rpc {{ ca_file = {:?} cert_file = {:?} key_file = {:?} }} }}",
-        authority.file(),
+        ca.file(),
         files.cert,
         files.key
     );
     cluster.servers[0].write_config("tls.hcl", &both);
     cluster.servers[0].cli_ok(&["reload"]);
     client.write("a", "1");
-    let dialing = format!("tls {{ internal_rpc {{ ca_file = {:?} verify_outgoing = true }} }}", authority.file());
+    let dialing = format!("tls {{ internal_rpc {{ ca_file = {:?} verify_outgoing = true }} }}", ca.file());
     let secure = cluster.client("secure").file("tls.hcl", &dialing).start();
     assert_eq!(secure.read("a").as_deref(), Some("1"));
 }
 
 #[test]
-fn servers_of_two_datacenters_prove_their_own_names() {
-    let authority = Authority::new("one");
-    let first = strict_cluster(&authority, 1);
+fn servers_are_verified_by_their_datacenter_name() {
+    let ca = TestCa::new("one");
+    let first = strict_cluster(&ca, 1);
     let wan = format!("retry_join_wan = {}", hcl_list(&first.addresses()));
-    let start = |name: &str, dc: &str, files: &Files| {
+    let start = |name: &str, dc: &str, files: &CertFiles| {
         let builder = member(name).server_of(1).arg(format!("-datacenter={dc}"));
-        builder.file("tls.hcl", &strict(&authority.file(), files)).file("wan.hcl", &wan).start()
+        builder.file("tls.hcl", &strict(&ca.file(), files)).file("wan.hcl", &wan).start()
     };
-    let second = start("far", "dc2", &server_files(&authority, "dc2"));
+    let second = start("far", "dc2", &server_files(&ca, "dc2"));
     wait_until("a value in the other datacenter", || {
         let put = first.servers[0].try_put("/v1/kv/a?dc=dc2", "1");
-        put.is_ok_and(|answer| answer.status == 200)
+        put.is_ok_and(|response| response.status == 200)
     });
     assert_eq!(second.read("a").as_deref(), Some("1"));
     assert_eq!(second.get("/v1/kv/a?raw&dc=dc1").status, 404);
     // A certificate for dc1 is not valid for a server of dc3.
-    let third = start("false", "dc3", &server_files(&authority, "dc1"));
+    let third = start("false", "dc3", &server_files(&ca, "dc1"));
     wait_until("the third datacenter", || {
         first.servers[0].wan_members().get("false.dc3").is_some_and(|status| *status == "alive")
     });
-    let refused = first.servers[0].get("/v1/kv/a?dc=dc3");
-    assert_eq!(refused.status, 500);
-    assert!(refused.text().contains("not server.dc3.consul"), "{}", refused.text());
+    let rejected = first.servers[0].get("/v1/kv/a?dc=dc3");
+    assert_eq!(rejected.status, 500);
+    assert!(rejected.text().contains("not server.dc3.consul"), "{}", rejected.text());
     drop(third);
 }
 
 /// Returns the path of Consul, or prints a skip message.
 fn consul() -> Option<String> {
-    let binary = reference_binary();
+    let binary = consul_binary();
     if binary.is_none() {
         println!("skipped: CONSUL_BIN names no Consul");
     }
@@ -221,24 +221,24 @@ fn consul() -> Option<String> {
 }
 
 /// Certificates created with `tribune tls`, as an operator would.
-struct Made {
-    folder: tempfile::TempDir,
+struct CliCerts {
+    dir: tempfile::TempDir,
 }
 
-impl Made {
-    fn new() -> Made {
-        let folder = tempfile::tempdir().expect("a directory");
+impl CliCerts {
+    fn new() -> CliCerts {
+        let dir = tempfile::tempdir().expect("a directory");
         for args in [&["ca", "create"][..], &["cert", "create", "-server"], &["cert", "create", "-client"]] {
-            let made = std::process::Command::new(BINARY).arg("tls").args(args).current_dir(folder.path()).output();
-            let made = made.expect("the command runs");
-            assert!(made.status.success(), "{}", stderr(&made));
+            let created = std::process::Command::new(BINARY).arg("tls").args(args).current_dir(dir.path()).output();
+            let created = created.expect("the command runs");
+            assert!(created.status.success(), "{}", stderr(&created));
         }
-        Made { folder }
+        CliCerts { dir }
     }
 
     /// Returns TLS settings in the legacy top-level syntax, which both binaries accept.
     fn config(&self, kind: &str) -> String {
-        let path = |name: &str| self.folder.path().join(name).to_string_lossy().into_owned();
+        let path = |name: &str| self.dir.path().join(name).to_string_lossy().into_owned();
         format!(
             "ca_file = {:?}\ncert_file = {:?}\nkey_file = {:?}\nverify_incoming = true\nverify_outgoing = true\n\
              verify_server_hostname = true",
@@ -250,10 +250,10 @@ impl Made {
 }
 
 /// Runs a server of one binary with a client agent of another, over mTLS.
-fn together(servers: &str, client: &str) {
-    let made = Made::new();
-    let cluster = cluster_of(servers, 1, |builder| builder.file("tls.hcl", &made.config("server")));
-    let client = cluster.client_of(client, "c1").file("tls.hcl", &made.config("client")).start();
+fn run_mixed_cluster(servers: &str, client: &str) {
+    let certs = CliCerts::new();
+    let cluster = cluster_of(servers, 1, |builder| builder.file("tls.hcl", &certs.config("server")));
+    let client = cluster.client_of(client, "c1").file("tls.hcl", &certs.config("client")).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     client.put_ok("/v1/agent/service/register", r#"{"Name":"web","Port":80}"#);
     wait_until("its service", || cluster.servers[0].passing("web").contains("c1"));
@@ -267,28 +267,28 @@ fn together(servers: &str, client: &str) {
 }
 
 #[test]
-fn a_real_client_agent_lives_beside_our_tls_servers() {
+fn consul_client_works_with_tribune_servers_over_mtls() {
     if let Some(consul) = consul() {
-        together(BINARY, &consul);
+        run_mixed_cluster(BINARY, &consul);
     }
 }
 
 #[test]
-fn our_client_agent_lives_beside_real_tls_servers() {
+fn tribune_client_works_with_consul_servers_over_mtls() {
     if let Some(consul) = consul() {
-        together(&consul, BINARY);
+        run_mixed_cluster(&consul, BINARY);
     }
 }
 
 #[test]
-fn envoys_ask_client_agents_by_tls() {
+fn envoy_connects_to_client_agents_over_tls() {
     if !has_envoy() {
         return;
     }
-    let authority = Authority::new("one");
-    let cluster = cluster_with(1, |builder| builder.acl().hcl(&handing_out(&authority, "dc1")));
-    let key = handing_out(&authority, "dc1").lines().next().expect("the gossip key").to_owned();
-    let (ca, files) = (authority.file(), client_files(&authority));
+    let test_ca = TestCa::new("one");
+    let cluster = cluster_with(1, |builder| builder.acl().hcl(&auto_encrypt_server_config(&test_ca, "dc1")));
+    let key = auto_encrypt_server_config(&test_ca, "dc1").lines().next().expect("the gossip key").to_owned();
+    let (ca, files) = (test_ca.file(), client_files(&test_ca));
     let given = strict(&ca, &files);
     let fetched = format!(
         "auto_encrypt {{ tls = true }}
@@ -311,8 +311,8 @@ fn envoys_ask_client_agents_by_tls() {
 
     // This agent requires client certificates, also from Envoy.
     let client = start("given", &given);
-    let refused = client.cli(&["connect", "envoy", "-sidecar-for", "web", "-bootstrap", "-grpc-ca-file", &ca]);
-    assert!(stderr(&refused).contains("-client-cert"), "{}", stderr(&refused));
+    let rejected = client.cli(&["connect", "envoy", "-sidecar-for", "web", "-bootstrap", "-grpc-ca-file", &ca]);
+    assert!(stderr(&rejected).contains("-client-cert"), "{}", stderr(&rejected));
     let (with_scheme, without) = (format!("https://{}:8503", client.address), format!("{}:8503", client.address));
     let own = ["-client-cert", &files.cert, "-client-key", &files.key];
     listens(&client, &[&["-grpc-addr", &with_scheme, "-grpc-ca-file", &ca], &own[..]].concat(), &[]);

@@ -6,19 +6,19 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
-fn run(binary: &str, folder: &Path, args: &[&str]) -> Output {
-    Command::new(binary).arg("tls").args(args).current_dir(folder).output().expect("the command runs")
+fn run(binary: &str, dir: &Path, args: &[&str]) -> Output {
+    Command::new(binary).arg("tls").args(args).current_dir(dir).output().expect("the command runs")
 }
 
-fn ok(folder: &Path, args: &[&str]) -> String {
-    let output = run(BINARY, folder, args);
+fn ok(dir: &Path, args: &[&str]) -> String {
+    let output = run(BINARY, dir, args);
     assert!(output.status.success(), "{args:?}: {}", stderr(&output));
     stdout(&output)
 }
 
 #[track_caller]
-fn refused(folder: &Path, args: &[&str], text: &str) {
-    let output = run(BINARY, folder, args);
+fn assert_fails(dir: &Path, args: &[&str], text: &str) {
+    let output = run(BINARY, dir, args);
     assert_eq!((output.status.code(), stderr(&output).trim_end()), (Some(1), text), "{args:?}");
 }
 
@@ -28,15 +28,15 @@ fn mode(path: &Path) -> u32 {
 
 #[test]
 fn files_have_their_names_modes_and_numbers() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let at = folder.path();
-    refused(
+    let dir = tempfile::tempdir().expect("a directory");
+    let at = dir.path();
+    assert_fails(
         at,
         &["cert", "create", "-server"],
         "Error reading CA: open consul-agent-ca.pem: no such file or directory",
     );
     assert_eq!(ok(at, &["ca", "create"]), "==> Saved consul-agent-ca.pem\n==> Saved consul-agent-ca-key.pem\n");
-    refused(at, &["ca", "create"], "consul-agent-ca.pem already exists.");
+    assert_fails(at, &["ca", "create"], "consul-agent-ca.pem already exists.");
     let text = ok(at, &["cert", "create", "-server", "-node", "n1"]);
     let expected = "==> WARNING: Server Certificates grants authority to become a\n    server and access all state in the \
                     cluster including root keys\n    and all ACL tokens. Do not distribute them to production hosts\n    \
@@ -60,9 +60,9 @@ fn files_have_their_names_modes_and_numbers() {
 }
 
 #[test]
-fn wrong_wishes_are_refused_and_leave_nothing_behind() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let at = folder.path();
+fn invalid_arguments_are_rejected_and_create_no_files() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let at = dir.path();
     ok(at, &["ca", "create"]);
     std::fs::write(at.join("empty.pem"), "").expect("a file");
     let before = std::fs::read_dir(at).expect("a directory").count();
@@ -93,24 +93,24 @@ fn wrong_wishes_are_refused_and_leave_nothing_behind() {
         (&["ca", "create", "-domain", "other", "-days", "99999999"], "-days cannot be more than 36525"),
     ];
     for (args, text) in cases {
-        refused(at, args, text);
+        assert_fails(at, args, text);
     }
     assert_eq!(std::fs::read_dir(at).expect("a directory").count(), before);
     ok(at, &["cert", "create", "-cli"]);
     let wrong = ["cert", "create", "-client", "-key", "dc1-cli-consul-0-key.pem"];
-    refused(at, &wrong, "x509: provided PrivateKey doesn't match parent's PublicKey");
+    assert_fails(at, &wrong, "x509: provided PrivateKey doesn't match parent's PublicKey");
 }
 
 #[test]
-fn an_authority_with_constraints_signs_for_its_own_names_only() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let at = folder.path();
+fn name_constrained_ca_signs_only_permitted_names() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let at = dir.path();
     ok(at, &["ca", "create", "-domain=own", "-name-constraint", "-additional-name-constraint=ui.example"]);
     ok(at, &["cert", "create", "-server", "-domain=own"]);
     ok(at, &["cert", "create", "-server", "-domain=own", "-additional-dnsname=ui.example"]);
     let text = "x509: a root or intermediate certificate is not authorized to sign for this name: a name of the certificate \
                 is not permitted by any constraint";
-    refused(at, &["cert", "create", "-server", "-domain=own", "-additional-dnsname=bad.example"], text);
+    assert_fails(at, &["cert", "create", "-server", "-domain=own", "-additional-dnsname=bad.example"], text);
 }
 
 /// Returns `openssl`'s description of a certificate, without the fields that differ between runs.
@@ -133,13 +133,13 @@ fn described(path: &Path) -> Option<String> {
 }
 
 #[test]
-fn certificates_are_laid_out_as_those_of_a_real_consul() {
-    let Some(consul) = reference_binary() else {
+fn certificate_layout_matches_consul() {
+    let Some(consul) = consul_binary() else {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
-    let (ours, theirs) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
-    let wishes: [&[&str]; 7] = [
+    let (ours, from_consul) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let commands: [&[&str]; 7] = [
         &["ca", "create"],
         &["cert", "create", "-server", "-node=n1", "-additional-dnsname=a.b", "-additional-ipaddress=10.0.0.1"],
         &["cert", "create", "-client", "-additional-ipaddress=::1"],
@@ -148,8 +148,8 @@ fn certificates_are_laid_out_as_those_of_a_real_consul() {
         &["cert", "create", "-server", "-domain=own", "-dc=far"],
         &["cert", "create", "-client", "-domain=own", "-days=3"],
     ];
-    for args in wishes {
-        let (our, their) = (run(BINARY, ours.path(), args), run(&consul, theirs.path(), args));
+    for args in commands {
+        let (our, their) = (run(BINARY, ours.path(), args), run(&consul, from_consul.path(), args));
         assert_eq!((stdout(&our), our.status.code()), (stdout(&their), their.status.code()), "{args:?}");
     }
     let names = [
@@ -162,7 +162,7 @@ fn certificates_are_laid_out_as_those_of_a_real_consul() {
         "dc1-client-own-0.pem",
     ];
     for name in names {
-        let (Some(our), Some(their)) = (described(&ours.path().join(name)), described(&theirs.path().join(name)))
+        let (Some(our), Some(their)) = (described(&ours.path().join(name)), described(&from_consul.path().join(name)))
         else {
             println!("skipped: there is no openssl");
             return;
@@ -171,7 +171,7 @@ fn certificates_are_laid_out_as_those_of_a_real_consul() {
     }
     // Each binary can sign with the CA that the other one created.
     let signed = ["cert", "create", "-server", "-domain=own", "-dc=mixed"];
-    let output = run(BINARY, theirs.path(), &signed);
+    let output = run(BINARY, from_consul.path(), &signed);
     assert!(output.status.success(), "{}", stderr(&output));
     let output = run(&consul, ours.path(), &signed);
     assert!(output.status.success(), "{}", stderr(&output));

@@ -53,7 +53,7 @@ impl Side {
         let own = [self.server.name.as_str(), &self.client.name];
         let expected: BTreeSet<String> = own.iter().chain(others).map(|name| (*name).to_owned()).collect();
         wait_until("exactly the side's nodes in the catalog", || {
-            let nodes = self.server.ask_json("/v1/catalog/nodes");
+            let nodes = self.server.try_get_json("/v1/catalog/nodes");
             let names = nodes.as_array().into_iter().flatten().filter_map(|node| node["Node"].as_str());
             names.map(str::to_owned).collect::<BTreeSet<_>>() == expected
         });
@@ -69,7 +69,7 @@ impl Side {
 
 /// Returns the cluster ID that `name` announces, as `agent` sees it.
 fn cluster_id(agent: &TestAgent, name: &str) -> Option<String> {
-    let members = agent.ask_json("/v1/agent/members");
+    let members = agent.try_get_json("/v1/agent/members");
     let member = members.as_array()?.iter().find(|member| member["Name"] == name)?;
     member["Tags"]["cluster_id"].as_str().map(str::to_owned)
 }
@@ -107,7 +107,7 @@ fn client_moved_with_its_data_directory_does_not_bridge_the_clusters() {
         snapshot.contains("alive: a-server") && a.server.lists_node("moved")
     });
     moved.kill();
-    moved.move_to(&own_address());
+    moved.move_to(&unique_address());
     moved.write_config("join.hcl", &format!("retry_join = [{:?}]", b.server.address));
     moved.restart_member();
     assert_eq!(moved.read("side").as_deref(), Some("b"), "retry_join wins over the snapshot");
@@ -180,7 +180,7 @@ fn running_client_follows_a_server_that_was_rebuilt_in_place() {
 
 #[test]
 fn consul_client_learns_nothing_from_a_rejected_join() {
-    let Some(consul) = reference_binary() else { return };
+    let Some(consul) = consul_binary() else { return };
     let (a, b) = (Side::start("a"), Side::start("b"));
     let agent = a.start_consul_client(&consul);
     assert_join_rejected(&b.server, &[], &agent);
@@ -198,7 +198,7 @@ fn consul_client_learns_nothing_from_a_rejected_join() {
 
 #[test]
 fn bridge_of_consul_clients_does_not_merge_the_clusters() {
-    let Some(consul) = reference_binary() else { return };
+    let Some(consul) = consul_binary() else { return };
     let (a, b) = (Side::start("a"), Side::start("b"));
     let (one, other) = (a.start_consul_client(&consul), b.start_consul_client(&consul));
     // Nothing can prevent this join, and both agents relay what they learn.

@@ -26,16 +26,16 @@ fn check_node(agent: &TestAgent, node: &str, status: &str, output: &str) {
 }
 
 #[test]
-fn the_first_page_says_what_is_broken_and_why_and_follows_the_world() {
+fn services_page_shows_failures_and_updates_live() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web-1", "payments", "passing", "200 OK");
     browser.open("/");
-    browser.see(&["No problems found", "payments 1 healthy"]);
+    browser.wait_for_text(&["No problems found", "payments 1 healthy"]);
     assert_eq!(browser.path(), "/ui/dc1/services");
 
     register(&agent, "web-2", "payments", "critical", "503: the pool is exhausted\nand more");
-    browser.see(&[
+    browser.wait_for_text(&[
         "Current problems",
         "payments 1 of 2 instances responds",
         "web-2 503: the pool is exhausted",
@@ -43,18 +43,22 @@ fn the_first_page_says_what_is_broken_and_why_and_follows_the_world() {
     ]);
     assert!(!browser.text().contains("and more"), "the rest of the output is one click away");
     assert!(browser.run("return document.title", json!([])).as_str().unwrap().starts_with("✕ 1 · Services"));
-    browser.see(&["Cluster: 1 of 1 server healthy, node1 is leader since ", "responds since "]);
+    browser.wait_for_text(&["Cluster: 1 of 1 server healthy, node1 is leader since ", "responds since "]);
     browser.run("const { now } = Date; Date.now = () => now.call(Date) + 14 * 60_000", json!([]));
     browser.press(&["/"]);
     browser.press(&["p"]);
-    browser.see(&[", 14 min web-2 503", "1 of 2 healthy, 14 min"]);
+    browser.wait_for_text(&[", 14 min web-2 503", "1 of 2 healthy, 14 min"]);
 
     check_node(&agent, "web-1", "critical", "/var/lib is full");
-    browser.see(&["web-1 Disk usage", "/var/lib is full Takes down payments 1 of 2", "payments 0 of 2 healthy"]);
+    browser.wait_for_text(&[
+        "web-1 Disk usage",
+        "/var/lib is full Takes down payments 1 of 2",
+        "payments 0 of 2 healthy",
+    ]);
     browser.click("payments");
-    browser.see(&["0 of 2 healthy", "10.0.0.7:8443", "and more", "responds since "]);
+    browser.wait_for_text(&["0 of 2 healthy", "10.0.0.7:8443", "and more", "responds since "]);
     browser.click("web-1");
-    browser.see(&["critical 10.0.0.7", "Disk usage node check since "]);
+    browser.wait_for_text(&["critical 10.0.0.7", "Disk usage node check since "]);
 }
 
 /// Records in `maxRowsPerUpdate` the largest number of rows added by one DOM update.
@@ -64,7 +68,7 @@ const COUNT_ROWS: &str = "window.maxRowsPerUpdate = 0; \
         .observe(document.body, { childList: true, subtree: true })";
 
 #[test]
-fn of_thousands_of_services_those_near_the_window_are_drawn() {
+fn long_service_list_renders_only_visible_rows() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     let service = "{ Name: 'service-' + String(at).padStart(4, 0), Tags: ['v' + at % 7], Nodes: ['node-' + at % 50], Addresses: [], \
@@ -76,35 +80,35 @@ fn of_thousands_of_services_those_near_the_window_are_drawn() {
         ),
     );
     browser.open("/ui/dc1/services");
-    browser.see(&["all 5000", "service-0000"]);
+    browser.wait_for_text(&["all 5000", "service-0000"]);
     browser.run(COUNT_ROWS, json!([]));
     // (scroll position as a fraction of the page, a service visible there)
-    for (place, name) in [(0.5, "service-25"), (1.0, "service-4999"), (0.0, "service-0000"), (1.0, "service-4999")] {
-        browser.run("scrollTo(0, document.documentElement.scrollHeight * arguments[0])", json!([place]));
-        browser.see(&[name]);
+    for (position, name) in [(0.5, "service-25"), (1.0, "service-4999"), (0.0, "service-0000"), (1.0, "service-4999")] {
+        browser.run("scrollTo(0, document.documentElement.scrollHeight * arguments[0])", json!([position]));
+        browser.wait_for_text(&[name]);
     }
     browser.press(&["/"]);
     for key in ["4", "2", "0"] {
         browser.press(&[key]);
     }
-    browser.see(&["all 15", "service-0420", "service-4209"]);
-    let [at_once, all] = ["return maxRowsPerUpdate", "return document.querySelectorAll('main li').length"]
+    browser.wait_for_text(&["all 15", "service-0420", "service-4209"]);
+    let [per_update, all] = ["return maxRowsPerUpdate", "return document.querySelectorAll('main li').length"]
         .map(|script| browser.run(script, json!([])).as_u64().expect("a number"));
-    assert!(at_once <= 100, "{at_once} rows were made in one step");
+    assert!(per_update <= 100, "{per_update} rows were made in one step");
     assert_eq!(all, 15);
 }
 
 #[test]
-fn who_is_not_logged_in_is_not_told_that_all_is_well() {
+fn anonymous_user_is_not_shown_a_false_all_clear() {
     let agent = dev().acl().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web-1", "payments", "critical", "503");
     browser.open("/ui/dc1/services");
-    browser.see(&["You are not logged in", "Token secret ID"]);
+    browser.wait_for_text(&["You are not logged in", "Token secret ID"]);
     let (_, secret) = agent.token(r#"service "search" { policy = "read" }"#);
     browser.fill("Token secret ID", &secret);
     browser.press(&[keys::ENTER]);
-    browser.see(&["No problems are visible to your token."]);
+    browser.wait_for_text(&["No problems are visible to your token."]);
 }
 
 /// Two peerings as Consul's API lists them.
@@ -116,22 +120,22 @@ const PEERS: &str = r#"[
 ]"#;
 
 #[test]
-fn other_clusters_are_shown_with_what_they_lend_each_other() {
+fn peers_page_shows_imported_and_exported_services() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     browser.stub_response("v1/peerings", PEERS);
     browser.open("/ui/dc1/peers");
-    browser.see(&[
+    browser.wait_for_text(&[
         "failing cluster-03 0 services imported, 2 exported",
         "connected cluster-02 1 service imported, 0 exported last contact ",
     ]);
     browser.click("cluster-02");
-    browser.see(&["Imported billing", "lyon", "10.0.0.1:8300", "Remove…"]);
+    browser.wait_for_text(&["Imported billing", "lyon", "10.0.0.1:8300", "Remove…"]);
     assert_eq!(browser.path(), "/ui/dc1/peers/cluster-02");
 }
 
 #[test]
-fn nodes_of_other_clusters_say_whose_they_are() {
+fn imported_nodes_show_their_peer() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     let node = "{ Node: 'billing-1', Address: '10.1.0.1', PeerName: 'west', Checks: [], \
@@ -139,40 +143,40 @@ fn nodes_of_other_clusters_say_whose_they_are() {
     browser.stub_response("internal/ui/nodes", &format!("[{node}]"));
     browser.stub_response("internal/ui/node/billing-1?peer=west", node);
     browser.open("/ui/dc1/nodes");
-    browser.see(&["billing-1", "cluster west", "1 service"]);
+    browser.wait_for_text(&["billing-1", "cluster west", "1 service"]);
     browser.click("billing-1");
-    browser.see(&["cluster west", "10.1.0.1:80", "billing-1.node.west.peer.consul"]);
-    browser.miss(&["Maintenance…"]);
+    browser.wait_for_text(&["cluster west", "10.1.0.1:80", "billing-1.node.west.peer.consul"]);
+    browser.wait_for_no_text(&["Maintenance…"]);
     assert_eq!(browser.path(), "/ui/dc1/peers/west/nodes/billing-1");
 }
 
 #[test]
-fn the_filter_is_in_the_address_and_survives_the_way_back() {
+fn filter_is_stored_in_the_url_and_survives_navigation() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     for service in ["payments", "billing", "search"] {
         register(&agent, "web-1", service, "passing", "");
     }
     browser.open("/ui/dc1/services");
-    browser.see(&["payments", "search"]);
+    browser.wait_for_text(&["payments", "search"]);
     browser.press(&["/"]);
     for key in ["b", "i", "l"] {
         browser.press(&[key]);
     }
-    browser.miss(&["payments", "search"]);
+    browser.wait_for_no_text(&["payments", "search"]);
     assert_eq!(browser.path(), "/ui/dc1/services?filter=bil");
     browser.press(&[keys::ENTER]);
-    browser.see(&["billing.service.consul"]);
+    browser.wait_for_text(&["billing.service.consul"]);
     browser.press(&[keys::ESCAPE]);
-    browser.see(&["billing 1 healthy"]);
+    browser.wait_for_text(&["billing 1 healthy"]);
     assert_eq!(browser.path(), "/ui/dc1/services?filter=bil");
     assert!(!browser.text().contains("payments"));
 
     browser.press(&[keys::CONTROL, "k"]);
     browser.fill("Search pages, services, nodes, keys", "sear");
-    browser.see(&["search service"]);
+    browser.wait_for_text(&["search service"]);
     browser.press(&[keys::ENTER]);
-    browser.see(&["search.service.consul"]);
+    browser.wait_for_text(&["search.service.consul"]);
 }
 
 /// A URL of Consul's UI below `/ui`, text on the equivalent page, and the URL that it redirects to,
@@ -192,43 +196,43 @@ const BOOKMARKS: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
-fn bookmarks_of_the_reference_open_what_shows_the_same() {
+fn consul_ui_bookmarks_open_the_equivalent_page() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web-1", "payments", "passing", "200 OK");
     agent.put_ok("/v1/kv/app", "blue");
-    for (address, words, own) in BOOKMARKS {
+    for (address, visible, own) in BOOKMARKS {
         browser.open(&format!("/ui{address}"));
-        browser.see(&[words]);
+        browser.wait_for_text(&[visible]);
         assert_eq!(browser.path(), format!("/ui{}", if own.is_empty() { address } else { own }), "{address}");
     }
 }
 
 #[test]
-fn maintenance_and_removal_happen_where_one_sees_the_instance() {
+fn instance_page_supports_maintenance_and_deregistration() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     agent.put_ok("/v1/agent/service/register", r#"{"Name": "web", "Port": 80}"#);
     register(&agent, "elsewhere", "web", "passing", "");
     browser.open("/ui/dc1/services/web");
-    browser.see(&["2 healthy", "node1", "elsewhere"]);
+    browser.wait_for_text(&["2 healthy", "node1", "elsewhere"]);
     browser.click("Details of web on node1");
     browser.click("Maintenance…");
     browser.fill("Reason", "a new disk, anna");
     browser.click("Begin maintenance");
-    browser.see(&["1 of 2 healthy", "a new disk, anna"]);
+    browser.wait_for_text(&["1 of 2 healthy", "a new disk, anna"]);
     assert_eq!(browser.path(), "/ui/dc1/services/web/instances/node1/web");
     browser.click("End maintenance");
-    browser.see(&["requests again"]);
+    browser.wait_for_text(&["requests again"]);
     browser.press(&[keys::ENTER]);
-    browser.see(&["2 healthy"]);
+    browser.wait_for_text(&["2 healthy"]);
 
     browser.click("Details of web-1 on elsewhere");
     browser.click("Deregister…");
-    browser.see(&["Deregister web-1?", "disappears from DNS"]);
+    browser.wait_for_text(&["Deregister web-1?", "disappears from DNS"]);
     browser.click("Deregister");
-    browser.see(&["1 healthy"]);
-    browser.miss(&["elsewhere"]);
+    browser.wait_for_text(&["1 healthy"]);
+    browser.wait_for_no_text(&["elsewhere"]);
 }
 
 #[test]
@@ -239,35 +243,48 @@ fn a_node_shows_its_checks_services_and_sessions() {
     check_node(&agent, "db-1", "critical", "/var/lib is full\n0 of 480 GB free");
     agent.put_ok("/v1/session/create", r#"{"Name": "backup", "TTL": "600s"}"#);
     browser.open("/ui/dc1/nodes");
-    browser.see(&["Nodes", "all 2", "critical 1", "db-1 10.0.0.7", "Disk usage /var/lib is full", "node1leader"]);
+    browser.wait_for_text(&[
+        "Nodes",
+        "all 2",
+        "critical 1",
+        "db-1 10.0.0.7",
+        "Disk usage /var/lib is full",
+        "node1leader",
+    ]);
     browser.click("db-1");
-    browser.see(&["critical 10.0.0.7", "0 of 480 GB free", "1 service", "postgres-1", "replication is 40 s behind"]);
+    browser.wait_for_text(&[
+        "critical 10.0.0.7",
+        "0 of 480 GB free",
+        "1 service",
+        "postgres-1",
+        "replication is 40 s behind",
+    ]);
     browser.open("/ui/dc1/nodes/node1/lock-sessions");
-    browser.see(&["1 session", "backup", "600s"]);
+    browser.wait_for_text(&["1 session", "backup", "600s"]);
     browser.click("Destroy…");
     browser.click("Destroy session");
-    browser.miss(&["backup"]);
+    browser.wait_for_no_text(&["backup"]);
     browser.open("/ui/dc1/nodes/nothing");
-    browser.see(&["There is no such node"]);
+    browser.wait_for_text(&["There is no such node"]);
 }
 
 #[test]
-fn an_agent_that_is_away_is_mentioned_and_its_return_noticed() {
+fn agent_outage_is_shown_and_the_page_recovers() {
     let mut agent = server().arg("-ui").start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web-1", "payments", "passing", "");
     browser.open("/ui/dc1/services");
-    browser.see(&["payments"]);
+    browser.wait_for_text(&["payments"]);
     agent.kill();
-    browser.see(&["The agent is not responding.", "the data shown is stale", "payments"]);
+    browser.wait_for_text(&["The agent is not responding.", "the data shown is stale", "payments"]);
     agent.restart();
-    browser.miss(&["not responding"]);
+    browser.wait_for_no_text(&["not responding"]);
     register(&agent, "web-1", "billing", "passing", "");
-    browser.see(&["billing"]);
+    browser.wait_for_text(&["billing"]);
 }
 
 #[test]
-fn without_a_leader_the_page_shows_what_the_servers_still_know() {
+fn page_shows_stale_data_without_a_leader() {
     let mut cluster = cluster_with(2, |server| server.arg("-ui"));
     let Some(browser) = Browser::start(&cluster.servers[0].address) else { return };
     register(&cluster.servers[0], "web-1", "payments", "passing", "");
@@ -276,8 +293,8 @@ fn without_a_leader_the_page_shows_what_the_servers_still_know() {
     cluster.servers[1].kill();
     wait_until("no leader", || cluster.servers[0].get("/v1/status/leader").text().trim() == "\"\"");
     browser.open("/ui/dc1/services");
-    browser.see(&["No cluster leader", "payments 1 healthy"]);
-    browser.miss(&["No problems found"]);
+    browser.wait_for_text(&["No cluster leader", "payments 1 healthy"]);
+    browser.wait_for_no_text(&["No problems found"]);
 }
 
 #[test]
@@ -289,7 +306,7 @@ fn many_tabs_stay_alive() {
     for _ in 0..8 {
         browser.new_tab();
         browser.open("/ui/dc1/services");
-        browser.see(&["payments 1 healthy"]);
+        browser.wait_for_text(&["payments 1 healthy"]);
     }
 }
 
@@ -302,132 +319,132 @@ const ODD_KEYS: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn keys_are_edited_without_hurting_bytes_or_other_people() {
+fn key_editor_preserves_bytes_and_detects_concurrent_edits() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     let put = |value: &str| agent.put_ok("/v1/kv/app/greeting?flags=7", value);
     let stored = || agent.get("/v1/kv/app/greeting?raw").text();
     put("one\r\ntwo\r\n");
     browser.open("/ui/dc1/kv/app/greeting/edit");
-    browser.see(&["text, 10 bytes", "flags 7", "one two"]);
+    browser.wait_for_text(&["text, 10 bytes", "flags 7", "one two"]);
     assert_eq!(browser.path(), "/ui/dc1/kv/app/greeting");
     browser.click("Edit");
     browser.fill("Value of app/greeting", "one\nthree\n");
-    browser.see(&["Changes", "- two", "+ three"]);
+    browser.wait_for_text(&["Changes", "- two", "+ three"]);
     browser.click("Save");
-    browser.see(&["Saved"]);
+    browser.wait_for_text(&["Saved"]);
     assert_eq!(stored(), "one\r\nthree\r\n", "line endings are preserved");
     assert_eq!(agent.get("/v1/kv/app/greeting").json()[0]["Flags"], 7);
 
     browser.click("Edit");
     browser.fill("Value of app/greeting", "mine\n");
     put("theirs\r\n");
-    browser.see(&["This key was modified", "+ theirs"]);
+    browser.wait_for_text(&["This key was modified", "+ theirs"]);
     browser.click("Keep my draft");
-    browser.see(&["- theirs", "+ mine"]);
+    browser.wait_for_text(&["- theirs", "+ mine"]);
     browser.click("Save");
-    browser.see(&["text, 6 bytes"]);
+    browser.wait_for_text(&["text, 6 bytes"]);
     assert_eq!(stored(), "mine\r\n");
 
     browser.click("Edit");
     let quick = "const [text] = arguments; const field = document.querySelector('textarea'); \
          for (const end of [1, text.length]) { field.value = text.slice(0, end); field.dispatchEvent(new InputEvent('input')) } \
          document.querySelector('form .main').click()";
-    browser.see(&["Close"]);
+    browser.wait_for_text(&["Close"]);
     browser.run(quick, json!(["the last word too"]));
-    browser.see(&["text, 17 bytes"]);
+    browser.wait_for_text(&["text, 17 bytes"]);
     assert_eq!(stored(), "the last word too", "input is saved even before it is rendered");
 
     for (key, path) in ODD_KEYS {
         let escaped: String = key.bytes().map(|byte| format!("%{byte:02X}")).collect();
         agent.put_ok(&format!("/v1/kv/{escaped}"), format!("value of {key}"));
         browser.open(&format!("/ui/dc1/kv/{path}"));
-        browser.see(&[&format!("value of {key}")]);
+        browser.wait_for_text(&[&format!("value of {key}")]);
     }
     agent.put_ok("/v1/kv/logo", [0, 255, 13, 10]);
     browser.open("/ui/dc1/kv/logo");
-    browser.see(&["binary, 4 bytes", "00 ff 0d 0a", "Replace with a file"]);
+    browser.wait_for_text(&["binary, 4 bytes", "00 ff 0d 0a", "Replace with a file"]);
     assert!(!browser.text().contains("Edit"));
 }
 
 #[test]
-fn names_made_of_dots_are_names_and_no_directions() {
+fn dot_names_are_not_treated_as_path_traversal() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     for name in [".", ".."] {
         register(&agent, name, name, "warning", &format!("output of {name}"));
         agent.put_ok(&format!("/v1/kv/{}", name.replace('.', "%2E")), format!("value of {name}"));
-        for (page, words) in [("services", "How to connect"), ("nodes", "10.0.0.7"), ("kv", "value of")] {
+        for (page, visible) in [("services", "How to connect"), ("nodes", "10.0.0.7"), ("kv", "value of")] {
             browser.open(&format!("/ui/dc1/{page}"));
             browser.click(name);
-            let words = if page == "kv" { format!("{words} {name}") } else { words.to_owned() };
-            browser.see(&[&words]);
+            let visible = if page == "kv" { format!("{visible} {name}") } else { visible.to_owned() };
+            browser.wait_for_text(&[&visible]);
             assert_eq!(browser.path(), format!("/ui/dc1/{page}/%2F{name}"));
         }
         browser.click("Edit");
         browser.fill(&format!("Value of {name}"), "other");
         browser.click("Save");
-        browser.see(&["text, 5 bytes"]);
+        browser.wait_for_text(&["text, 5 bytes"]);
         browser.open(&format!("/ui/dc1/kv/%2F{name}"));
-        browser.see(&["other"]);
+        browser.wait_for_text(&["other"]);
     }
     agent.put_ok("/v1/kv/%2F%2E%2E", "behind a slash");
     browser.open("/ui/dc1/kv/%2F%2F..");
-    browser.see(&["behind a slash"]);
+    browser.wait_for_text(&["behind a slash"]);
 }
 
 #[test]
-fn folders_of_keys_are_searched_made_renamed_and_removed() {
+fn key_prefixes_can_be_browsed_renamed_and_deleted() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     for key in ["app/a", "app/b/c", "other"] {
         agent.put_ok(&format!("/v1/kv/{key}"), key);
     }
     browser.open("/ui/dc1/kv");
-    browser.see(&["app/", "other"]);
+    browser.wait_for_text(&["app/", "other"]);
     browser.click("app/");
-    browser.see(&["b/", "Delete prefix…"]);
+    browser.wait_for_text(&["b/", "Delete prefix…"]);
     browser.click("New key");
     browser.fill("Key path", "app/new");
     browser.fill("Value", "fresh");
     browser.click("Create");
-    browser.see(&["text, 5 bytes", "fresh"]);
+    browser.wait_for_text(&["text, 5 bytes", "fresh"]);
     assert_eq!(browser.path(), "/ui/dc1/kv/app/new");
 
     browser.click("app");
     browser.click("New key");
     browser.fill("Key path", "app/a");
     browser.click("Create");
-    browser.see(&["app/a already exists. Nothing was changed."]);
+    browser.wait_for_text(&["app/a already exists. Nothing was changed."]);
     browser.click("Cancel");
 
     browser.click("Rename prefix…");
-    browser.see(&["3 keys will be renamed"]);
+    browser.wait_for_text(&["3 keys will be renamed"]);
     browser.fill("New prefix", "moved");
     browser.click("Rename");
-    browser.see(&["moved/", "b/", "new"]);
+    browser.wait_for_text(&["moved/", "b/", "new"]);
     assert_eq!(agent.get("/v1/kv/?keys").json(), json!(["moved/a", "moved/b/c", "moved/new", "other"]));
     browser.click("Delete prefix…");
     browser.click("Delete 3 keys");
-    browser.see(&["Deleted moved/"]);
+    browser.wait_for_text(&["Deleted moved/"]);
     assert_eq!(agent.get("/v1/kv/?keys").json(), json!(["other"]));
 }
 
 #[test]
-fn a_wrong_token_is_no_dead_end() {
+fn login_recovers_from_invalid_and_deleted_tokens() {
     let agent = dev().acl().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     let (_, reader) = agent.token(r#"key_prefix "" { policy = "read" }"#);
     agent.put_ok("/v1/kv/colour", "blue");
     browser.open("/ui/dc1/kv/colour");
-    browser.see(&["lacks permission 'key:read' on \"colour\"", "Token secret ID"]);
+    browser.wait_for_text(&["lacks permission 'key:read' on \"colour\"", "Token secret ID"]);
     browser.fill("Token secret ID", "wrong");
     browser.press(&[keys::ENTER]);
-    browser.see(&["No token has this secret."]);
+    browser.wait_for_text(&["No token has this secret."]);
     browser.fill("Token secret ID", &reader);
     browser.press(&[keys::ENTER]);
-    browser.see(&["text, 4 bytes", "blue"]);
-    browser.miss(&["Edit", "Delete"]);
+    browser.wait_for_text(&["text, 4 bytes", "blue"]);
+    browser.wait_for_no_text(&["Edit", "Delete"]);
     let stored = browser.run("return [localStorage.length, sessionStorage.length]", json!([]));
     assert_eq!(stored, json!([0, 1]), "the token is in session storage by default");
 
@@ -438,62 +455,62 @@ fn a_wrong_token_is_no_dead_end() {
     browser.click("Use another token");
     browser.fill("Token secret ID", &writer);
     browser.press(&[keys::ENTER]);
-    browser.see(&["Edit", "Delete"]);
+    browser.wait_for_text(&["Edit", "Delete"]);
 
     agent.delete(&format!("/v1/acl/token/{accessor}"));
     browser.open("/ui/dc1/kv/colour");
-    browser.see(&["Your token is no longer valid", "Token secret ID"]);
+    browser.wait_for_text(&["Your token is no longer valid", "Token secret ID"]);
 }
 
 #[test]
-fn access_is_granted_with_words_that_the_editor_knows() {
+fn policy_editor_validates_rules_and_tokens_can_be_tested() {
     let agent = dev().acl().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     browser.open("/ui/dc1/acls/policies/create");
     browser.fill("Token secret ID", MANAGEMENT);
     browser.press(&[keys::ENTER]);
-    browser.see(&["New policy"]);
+    browser.wait_for_text(&["New policy"]);
     browser.fill("Name", "shop");
     browser.fill("Rules", "sevice \"shop\" { policy = \"write\" }");
-    browser.see(&["Line 1: unknown keyword sevice"]);
+    browser.wait_for_text(&["Line 1: unknown keyword sevice"]);
     browser.fill("Rules", "");
     browser.click("service");
     for key in ["s", "h", "o", "p"] {
         browser.press(&[key]);
     }
     browser.click("Create");
-    browser.see(&["Policies shop", "Delete…"]);
+    browser.wait_for_text(&["Policies shop", "Delete…"]);
     assert_eq!(agent.get("/v1/acl/policy/name/shop").json()["Rules"], "service \"shop\" {\n  policy = \"write\"\n}\n");
 
     browser.open("/ui/dc1/acls/tokens/create");
     browser.fill("Description", "the shop");
     browser.choose("Policies", "shop");
     browser.click("Create");
-    browser.see(&["Accessor ID", "Check permissions"]);
+    browser.wait_for_text(&["Accessor ID", "Check permissions"]);
     browser.fill("Resource name", "shop");
     browser.click("Check");
-    browser.see(&["may read may write service shop"]);
+    browser.wait_for_text(&["may read may write service shop"]);
     browser.fill("Resource name", "bank");
     browser.click("Check");
-    browser.see(&["may not read may not write service bank"]);
+    browser.wait_for_text(&["may not read may not write service bank"]);
     browser.click("Tokens");
-    browser.see(&["the shop", "Initial Management Token"]);
+    browser.wait_for_text(&["the shop", "Initial Management Token"]);
 }
 
 #[test]
-fn the_servers_page_tells_the_leader_and_what_may_still_fail() {
+fn servers_page_shows_the_leader_and_failure_tolerance() {
     let agent = server().arg("-ui").start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     browser.open("/ui/dc1/overview/server-status");
-    browser.see(&["1 of 1 server healthy", "node1 leader", "the cluster is unavailable"]);
+    browser.wait_for_text(&["1 of 1 server healthy", "node1 leader", "the cluster is unavailable"]);
     browser.click("Download a snapshot");
-    browser.see(&["Snapshot downloaded"]);
+    browser.wait_for_text(&["Snapshot downloaded"]);
 }
 
 /// Starts a reverse proxy that forwards only requests under `/below/` to the agent, and returns its
 /// address.
 fn proxy(agent: &str) -> String {
-    let address = own_address();
+    let address = unique_address();
     let listener = std::net::TcpListener::bind((address.as_str(), 8500)).expect("the address is free");
     let target = format!("{agent}:8500");
     std::thread::spawn(move || {
@@ -522,29 +539,29 @@ fn forward(mut client: TcpStream, target: &str) -> Option<()> {
 }
 
 #[test]
-fn everything_works_below_the_path_of_a_proxy() {
+fn ui_works_behind_a_reverse_proxy_path_prefix() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&proxy(&agent.address)) else { return };
     register(&agent, "web-1", "payments", "passing", "");
     browser.open("/below/ui/");
-    browser.see(&["payments"]);
+    browser.wait_for_text(&["payments"]);
     assert_eq!(browser.path(), "/below/ui/dc1/services");
     browser.click("payments");
-    browser.see(&["10.0.0.7:8443"]);
+    browser.wait_for_text(&["10.0.0.7:8443"]);
     assert_eq!(browser.path(), "/below/ui/dc1/services/payments");
     browser.open("/below/ui/dc1/nodes/web-1/health-checks");
-    browser.see(&["payments-1"]);
+    browser.wait_for_text(&["payments-1"]);
 }
 
 #[test]
-fn what_is_registered_is_never_markup() {
+fn registered_data_is_escaped_against_xss() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     let evil = "<img src=x onerror=document.title='owned'>";
     let turned = json!({ "Node": "web-1", "Address": "10.0.0.7", "Service": { "Service": "constructor", "Tags": ["a\u{202e}gpj.exe"] } });
     agent.put_ok("/v1/catalog/register", turned.to_string());
     browser.open("/ui/dc1/services/constructor");
-    browser.see(&["1 healthy", "a‹U+202E›gpj.exe", "constructor.service.consul"]);
+    browser.wait_for_text(&["1 healthy", "a‹U+202E›gpj.exe", "constructor.service.consul"]);
     let body = json!({
         "Node": "web-1", "Address": "10.0.0.7",
         "Service": { "ID": evil, "Service": "payments", "Tags": [evil], "Meta": { "link": "javascript:document.title='owned'", "good": "https://wiki.example/" } },
@@ -552,10 +569,10 @@ fn what_is_registered_is_never_markup() {
     });
     agent.put_ok("/v1/catalog/register", body.to_string());
     browser.open("/ui/dc1/services");
-    browser.see(&[evil]);
+    browser.wait_for_text(&[evil]);
     browser.click("payments");
     browser.click(&format!("Details of {evil} on web-1"));
-    browser.see(&["javascript:document.title='owned'", "https://wiki.example/"]);
+    browser.wait_for_text(&["javascript:document.title='owned'", "https://wiki.example/"]);
     let links = browser.run("return [...document.querySelectorAll('main a')].map(link => link.protocol)", json!([]));
     assert!(links.as_array().unwrap().iter().all(|protocol| protocol != "javascript:"), "{links}");
     assert_eq!(browser.run("return document.images.length", json!([])), 0);
@@ -585,7 +602,7 @@ const PAGES: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn everybody_can_read_and_reach_everything_in_both_themes_and_on_a_phone() {
+fn pages_are_accessible_in_both_themes_and_on_a_phone() {
     let agent = dev().acl().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web-1", "payments", "critical", "503 Service Unavailable");
@@ -598,9 +615,9 @@ fn everybody_can_read_and_reach_everything_in_both_themes_and_on_a_phone() {
         browser.command("Emulation.setDeviceMetricsOverride", size);
         let theme = json!({ "features": [{ "name": "prefers-color-scheme", "value": theme }] });
         browser.command("Emulation.setEmulatedMedia", theme.clone());
-        for (path, words) in PAGES {
+        for (path, visible) in PAGES {
             browser.open(&format!("/ui/dc1/{path}"));
-            browser.see(&[words]);
+            browser.wait_for_text(&[visible]);
             let mut faults =
                 browser.run(include_str!("support/audit.js"), json!([])).as_array().expect("a list").clone();
             faults.extend(without_name(&browser));

@@ -20,7 +20,7 @@ fn sheet(agent: &TestAgent) -> String {
 }
 
 #[test]
-fn every_address_below_the_ui_gives_a_file_or_the_page() {
+fn every_ui_path_serves_a_file_or_the_index_page() {
     let agent = dev().arg("-datacenter=lab").start();
     // (target, status, content type, expected `<base href>`)
     let cases = [
@@ -32,10 +32,10 @@ fn every_address_below_the_ui_gives_a_file_or_the_page() {
         ("/ui/nothing.js", 404, "text/plain; charset=utf-8", ""),
     ];
     for (target, status, content_type, base) in cases {
-        let answer = agent.get(target);
-        assert_eq!((answer.status, answer.header("content-type")), (status, Some(content_type)), "{target}");
+        let response = agent.get(target);
+        assert_eq!((response.status, response.header("content-type")), (status, Some(content_type)), "{target}");
         let head = format!("<head>\n<base href=\"{base}\">\n");
-        assert_eq!(answer.text().contains(&head), !base.is_empty(), "{target}: {}", answer.text());
+        assert_eq!(response.text().contains(&head), !base.is_empty(), "{target}: {}", response.text());
     }
     let about = settings(&agent.get("/ui/").text());
     assert_eq!(
@@ -47,7 +47,7 @@ fn every_address_below_the_ui_gives_a_file_or_the_page() {
 }
 
 #[test]
-fn browsers_get_files_compressed_once_and_under_a_strict_policy() {
+fn ui_files_have_gzip_etags_and_a_strict_csp() {
     let agent =
         dev().file("headers.hcl", "http_config { response_headers { referrer-policy = \"no-referrer\" } }").start();
     let sheet = sheet(&agent);
@@ -62,21 +62,21 @@ fn browsers_get_files_compressed_once_and_under_a_strict_policy() {
     let known = agent.send_with("GET", &sheet, &[("If-None-Match", &format!("\"other\", {etag}"))], "");
     assert_eq!((known.status, known.body.len(), known.header("etag")), (304, 0, Some(etag)));
     for target in ["/ui/", "/ui/dc1/nodes", &sheet] {
-        let answer = agent.get(target);
-        let policy = answer.header("content-security-policy").expect("a policy");
+        let response = agent.get(target);
+        let policy = response.header("content-security-policy").expect("a policy");
         assert!(policy.starts_with("default-src 'none'; script-src 'self'") && !policy.contains("unsafe"), "{policy}");
-        let others = ["x-content-type-options", "cache-control", "referrer-policy"].map(|name| answer.header(name));
+        let others = ["x-content-type-options", "cache-control", "referrer-policy"].map(|name| response.header(name));
         assert_eq!(others, [Some("nosniff"), Some("no-cache"), Some("no-referrer")], "{target}");
     }
     assert_eq!(agent.get("/v1/status/leader").header("content-security-policy"), None, "the API gets no CSP header");
 }
 
 #[test]
-fn a_folder_takes_the_place_of_the_built_in_pages() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let files = folder.path().join("pages");
+fn ui_dir_replaces_the_built_in_ui() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let files = dir.path().join("pages");
     std::fs::create_dir(&files).expect("created");
-    std::fs::write(folder.path().join("secret.txt"), "secret").expect("written");
+    std::fs::write(dir.path().join("secret.txt"), "secret").expect("written");
     let agent = dev().arg(format!("-ui-dir={}", files.display())).start();
     let missing = agent.get("/ui/");
     assert_eq!(missing.status, 404);
@@ -96,7 +96,7 @@ fn a_folder_takes_the_place_of_the_built_in_pages() {
 }
 
 #[test]
-fn a_longer_path_holds_the_api_too_and_redirects_keep_the_way_of_a_proxy() {
+fn content_path_also_prefixes_the_api_and_its_redirects() {
     let agent = dev().arg("-ui-content-path=/tools/consul").start();
     // Target, Location.
     let cases = [
@@ -106,8 +106,8 @@ fn a_longer_path_holds_the_api_too_and_redirects_keep_the_way_of_a_proxy() {
         ("/tools/v1//status/leader", "/tools/v1/status/leader"),
     ];
     for (target, location) in cases {
-        let answer = agent.get(target);
-        assert_eq!((answer.status, answer.header("location")), (301, Some(location)), "{target}");
+        let response = agent.get(target);
+        assert_eq!((response.status, response.header("location")), (301, Some(location)), "{target}");
     }
     let page = agent.get("/tools/consul/dc1/services");
     assert!(page.text().contains("<base href=\"../\">"), "{}", page.text());
@@ -119,7 +119,7 @@ fn a_longer_path_holds_the_api_too_and_redirects_keep_the_way_of_a_proxy() {
 }
 
 #[test]
-fn at_the_root_the_pages_leave_the_api_alone() {
+fn ui_at_the_root_does_not_shadow_the_api() {
     let agent = dev().arg("-ui-content-path=/").start();
     assert_eq!(settings(&agent.get("/").text())["API"], "v1/");
     assert_eq!(agent.get("/dc1/services").status, 200);
@@ -129,7 +129,7 @@ fn at_the_root_the_pages_leave_the_api_alone() {
 }
 
 #[test]
-fn without_the_ui_there_is_nothing_of_it() {
+fn disabled_ui_serves_nothing() {
     let agent = server().start();
     assert!(agent.get("/").text().starts_with("Consul Agent: UI disabled"));
     for target in ["/ui/", "/ui", "/ui/index.html", "/robots.txt"] {

@@ -28,7 +28,7 @@ fn path_of(key: &str) -> String {
 }
 
 #[test]
-fn a_folder_is_exported_and_imported_byte_for_byte() {
+fn key_prefix_is_exported_and_imported_byte_for_byte() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     for (key, value) in odd_entries() {
@@ -37,7 +37,7 @@ fn a_folder_is_exported_and_imported_byte_for_byte() {
     let downloads = tempfile::tempdir().expect("a directory");
     browser.download_to(downloads.path());
     browser.open("/ui/dc1/kv/app/");
-    browser.see(&["windows 10 bytes", "binary 6 bytes"]);
+    browser.wait_for_text(&["windows 10 bytes", "binary 6 bytes"]);
     browser.click("Export");
     let file = downloads.path().join("app.json");
     let exported =
@@ -49,12 +49,12 @@ fn a_folder_is_exported_and_imported_byte_for_byte() {
 
     agent.delete("/v1/kv/app/?recurse");
     agent.put_ok("/v1/kv/app/windows", "one\ntwo\n");
-    browser.see(&["windows 8 bytes"]);
-    browser.miss(&["binary"]);
+    browser.wait_for_text(&["windows 8 bytes"]);
+    browser.wait_for_no_text(&["binary"]);
     browser.choose_file("Import…", &file);
-    browser.see(&["New: 6. Changed: 1. Unchanged: 0.", "Will overwrite: app/windows."]);
+    browser.wait_for_text(&["New: 6. Changed: 1. Unchanged: 0.", "Will overwrite: app/windows."]);
     browser.click("Import");
-    browser.see(&["Imported", "binary 6 bytes"]);
+    browser.wait_for_text(&["Imported", "binary 6 bytes"]);
     for (key, value) in odd_entries() {
         assert_eq!(agent.get(&format!("{}?raw", path_of(&key))).body, value, "{key}");
         assert_eq!(agent.get(&path_of(&key)).json()[0]["Flags"], 42, "{key}");
@@ -68,7 +68,7 @@ fn a_folder_is_exported_and_imported_byte_for_byte() {
 }
 
 #[test]
-fn locks_lead_to_their_sessions_and_sessions_to_their_locks() {
+fn locks_and_sessions_link_to_each_other() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     let session = agent.put_ok("/v1/session/create", r#"{"Name": "backup"}"#).json();
@@ -76,20 +76,20 @@ fn locks_lead_to_their_sessions_and_sessions_to_their_locks() {
     agent.put_ok("/v1/kv/jobs/nightly/state", "waits for the tape");
     agent.put_ok(&format!("/v1/kv/jobs/leader?acquire={id}"), "node1");
     browser.open("/ui/dc1/kv/jobs/");
-    browser.see(&["nightly/ 1 key, 18 bytes", "leader 5 bytes locked by backup on node1"]);
+    browser.wait_for_text(&["nightly/ 1 key, 18 bytes", "leader 5 bytes locked by backup on node1"]);
     browser.click("backup on node1");
-    browser.see(&["1 session backup", "jobs/leader"]);
+    browser.wait_for_text(&["1 session backup", "jobs/leader"]);
     browser.click("jobs/leader");
-    browser.see(&["text, 5 bytes", "locked by backup on node1"]);
+    browser.wait_for_text(&["text, 5 bytes", "locked by backup on node1"]);
 
     browser.open("/ui/dc1/kv?filter=TAPE");
-    browser.see(&["No key at this level matches"]);
+    browser.wait_for_text(&["No key at this level matches"]);
     browser.click("Search names and values of 2 keys under this prefix");
-    browser.see(&["1 key with “TAPE”", "jobs/nightly/state waits for the tape"]);
+    browser.wait_for_text(&["1 key with “TAPE”", "jobs/nightly/state waits for the tape"]);
 }
 
 #[test]
-fn who_has_no_token_logs_in_by_an_auth_method_and_out_again() {
+fn auth_method_login_and_logout() {
     let agent = dev().acl().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     let signer = Signer::new();
@@ -109,18 +109,18 @@ fn who_has_no_token_logs_in_by_an_auth_method_and_out_again() {
     browser.fill("Auth method", "people");
     browser.fill("Bearer token, for example a JWT", &Signer::new().token(&claims));
     browser.press(&[keys::ENTER]);
-    browser.see(&["Log in"]);
+    browser.wait_for_text(&["Log in"]);
     wait_until("an error message", || {
         browser.run("return document.querySelector('[role=alert]')?.innerText ?? ''", json!([])) != ""
     });
     browser.fill("Bearer token, for example a JWT", &signer.token(&claims));
     browser.press(&[keys::ENTER]);
-    browser.see(&["text, 4 bytes", "blue"]);
+    browser.wait_for_text(&["text, 4 bytes", "blue"]);
     let tokens = || agent.get("/v1/acl/tokens?authmethod=people").json().as_array().map(Vec::len);
     assert_eq!(tokens(), Some(1));
     browser.run("document.querySelector('.account').click()", json!([]));
-    browser.see(&["Issued by people"]);
+    browser.wait_for_text(&["Issued by people"]);
     browser.click("Log out");
-    browser.see(&["lacks permission 'key:read'"]);
+    browser.wait_for_text(&["lacks permission 'key:read'"]);
     assert_eq!(tokens(), Some(0), "logout deletes the login token");
 }

@@ -25,25 +25,25 @@ fn write(agent: &TestAgent, entry: serde_json::Value) {
 }
 
 #[test]
-fn intentions_are_read_made_asked_about_and_deleted() {
+fn intentions_can_be_created_checked_edited_and_deleted() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web", &["db"]);
     register(&agent, "db", &[]);
     write(&agent, json!({ "Kind": "service-defaults", "Name": "db", "Protocol": "http" }));
     browser.open("/ui/dc1/intentions");
-    browser.see(&["There are no intentions.", "Calls that match no intention are allowed."]);
+    browser.wait_for_text(&["There are no intentions.", "Calls that match no intention are allowed."]);
     browser.click("New intention");
-    browser.see(&["The name of a service, or *"]);
+    browser.wait_for_text(&["The name of a service, or *"]);
     browser.fill("Source service", "*");
     browser.fill("Destination service", "db");
     browser.click("Deny");
     browser.fill("Description", "only by name");
     browser.click("Create");
-    browser.see(&["No other service may call db", "only by name", "precedence 8"]);
+    browser.wait_for_text(&["No other service may call db", "only by name", "precedence 8"]);
 
     browser.click("New intention");
-    browser.see(&["The name of a service, or *"]);
+    browser.wait_for_text(&["The name of a service, or *"]);
     browser.fill("Source service", "web");
     browser.fill("Destination service", "db");
     browser.click("Use L7 permissions");
@@ -53,7 +53,7 @@ fn intentions_are_read_made_asked_about_and_deleted() {
     browser.fill("Header", "x-team");
     browser.fill("Value", "shop");
     browser.click("Create");
-    browser.see(&[
+    browser.wait_for_text(&[
         "web may send some requests to db",
         "allowed: GET or HEAD, path begins with /v1/, if header x-team is shop",
         "precedence 9",
@@ -65,38 +65,39 @@ fn intentions_are_read_made_asked_about_and_deleted() {
     browser.fill("Source service", "api");
     browser.fill("Destination service", "db");
     browser.click("Check");
-    browser.see(&["No, api may not call db. Matching intention: No other service may call db"]);
+    browser.wait_for_text(&["No, api may not call db. Matching intention: No other service may call db"]);
     browser.fill("Source service", "web");
     browser.click("Check");
-    browser.see(&["It depends on the request."]);
+    browser.wait_for_text(&["It depends on the request."]);
 
     // The URL of this intention in Consul's UI.
     browser.open("/ui/dc1/services/db/intentions/default:default:web:default:default:db");
-    browser.see(&["web may send some requests to db"]);
+    browser.wait_for_text(&["web may send some requests to db"]);
     browser.click("Allow");
     agent.put_ok("/v1/connect/intentions/exact?source=web&destination=db", r#"{"Action": "deny"}"#);
     browser.click("Save");
-    browser.see(&["the intention was modified"]);
+    browser.wait_for_text(&["the intention was modified"]);
     browser.open("/ui/dc1/intentions/web/db");
-    browser.see(&["web may not call db"]);
+    browser.wait_for_text(&["web may not call db"]);
     browser.click("Allow");
     browser.click("Save");
-    browser.see(&["web may call db"]);
+    browser.wait_for_text(&["web may call db"]);
     assert_eq!(agent.get("/v1/connect/intentions/exact?source=web&destination=db").json()["Action"], "allow");
     browser.click("No other service may call db");
     browser.click("Delete…");
     browser.click("Delete");
-    browser.miss(&["No other service"]);
-    browser.see(&["web may call db"]);
+    browser.wait_for_no_text(&["No other service"]);
+    browser.wait_for_text(&["web may call db"]);
 
     let sources = json!([{ "Name": "web", "Action": "deny" }]);
     write(&agent, json!({ "Kind": "service-intentions", "Name": "a/b", "Sources": sources }));
     browser.click("web may not call a/b");
-    browser.see(&["A service name contains a slash.", "tribune config read -kind service-intentions -name a/b"]);
+    browser
+        .wait_for_text(&["A service name contains a slash.", "tribune config read -kind service-intentions -name a/b"]);
 }
 
 #[test]
-fn a_service_shows_who_calls_it_whom_it_calls_and_whether_they_may() {
+fn topology_page_shows_upstreams_downstreams_and_intentions() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "shop", &["payments", "search"]);
@@ -104,30 +105,30 @@ fn a_service_shows_who_calls_it_whom_it_calls_and_whether_they_may() {
     register(&agent, "search", &[]);
     agent.put_ok("/v1/connect/intentions/exact?source=*&destination=payments", r#"{"Action": "deny"}"#);
     browser.open("/ui/dc1/services/shop/topology");
-    browser.see(&[
+    browser.wait_for_text(&[
         "Downstreams No known downstream services",
         "payments 1 instance denied",
         "search 1 instance allowed by default",
     ]);
     assert!(browser.run("return document.title", json!([])).as_str().expect("a title").starts_with("✕ 1"));
     browser.click("payments");
-    browser.see(&["shop 1 instance denied"]);
+    browser.wait_for_text(&["shop 1 instance denied"]);
     browser.open("/ui/dc1/services/payments/intentions");
-    browser.see(&["As destination", "No other service may call payments"]);
+    browser.wait_for_text(&["As destination", "No other service may call payments"]);
     agent.put_ok("/v1/connect/intentions/exact?source=shop&destination=payments", r#"{"Action": "allow"}"#);
-    browser.see(&["shop may call payments"]);
+    browser.wait_for_text(&["shop may call payments"]);
     browser.click("Topology");
-    browser.see(&["shop 1 instance allowed configured upstream"]);
+    browser.wait_for_text(&["shop 1 instance allowed configured upstream"]);
 }
 
 #[test]
-fn the_way_of_requests_is_told_with_what_is_healthy_at_its_end() {
+fn routing_page_shows_the_discovery_chain_with_target_health() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web", &[]);
     register(&agent, "api", &[]);
     browser.open("/ui/dc1/services/web/routing");
-    browser.see(&["protocol tcp", "web 1 healthy", "Default routing: no config entries apply."]);
+    browser.wait_for_text(&["protocol tcp", "web 1 healthy", "Default routing: no config entries apply."]);
 
     write(&agent, json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } }));
     write(
@@ -141,7 +142,7 @@ fn the_way_of_requests_is_told_with_what_is_healthy_at_its_end() {
     );
     let route = json!({ "Match": { "HTTP": { "PathPrefix": "/api", "Methods": ["GET"] } }, "Destination": { "Service": "api", "PrefixRewrite": "/" } });
     write(&agent, json!({ "Kind": "service-router", "Name": "web", "Routes": [route] }));
-    browser.see(&[
+    browser.wait_for_text(&[
         "protocol http",
         "GET, path begins with /api",
         "prefix rewritten to /",
@@ -156,24 +157,24 @@ fn the_way_of_requests_is_told_with_what_is_healthy_at_its_end() {
 }
 
 #[test]
-fn the_pages_of_the_mesh_are_used_without_a_pointer() {
+fn mesh_pages_are_usable_by_keyboard() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     for name in ["api", "db"] {
         agent.put_ok(&format!("/v1/connect/intentions/exact?source=web&destination={name}"), r#"{"Action": "allow"}"#);
     }
     browser.open("/ui/dc1/intentions");
-    browser.see(&["web may call api", "web may call db"]);
+    browser.wait_for_text(&["web may call api", "web may call db"]);
     for key in ["/", "d", "b", keys::DOWN, keys::ENTER] {
         browser.press(&[key]);
     }
-    browser.see(&["web may call db", "Delete…"]);
+    browser.wait_for_text(&["web may call db", "Delete…"]);
     assert_eq!(browser.path(), "/ui/dc1/intentions/web/db");
     // Focus the selected radio button, select the next one, and save.
     browser.run("document.querySelector('input:checked').focus()", json!([]));
     browser.press(&[keys::DOWN]);
     browser.press(&[keys::ENTER]);
-    browser.see(&["Saved", "web may not call db"]);
+    browser.wait_for_text(&["Saved", "web may not call db"]);
     browser.press(&[keys::ESCAPE]);
-    browser.see(&["Delete…"]);
+    browser.wait_for_text(&["Delete…"]);
 }

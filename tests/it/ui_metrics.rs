@@ -1,41 +1,41 @@
 //! UI metrics: the Prometheus proxy, its allowlist, and custom metrics providers (`docs/ui.md`).
 
 use crate::support::browser::Browser;
-use crate::support::small_server::serve;
+use crate::support::mock_server::serve;
 use crate::support::*;
 use serde_json::json;
 use std::sync::mpsc::{Receiver, channel};
 
 /// Starts a mock Prometheus. Returns its URL and a channel of request lines with their credential
 /// headers.
-fn store() -> (String, Receiver<(String, String)>) {
-    let (tell, asked) = channel();
-    let url = serve(move |question| {
-        let key = question.header("x-key");
-        let _ = tell.send((question.line.clone(), format!("{key}{}", question.header("x-consul-token"))));
-        let rate = if question.line.contains("_xx") { "0.5" } else { "25" };
-        match question.line.split(['?', ' ']).nth(1).unwrap_or_default() {
+fn mock_prometheus() -> (String, Receiver<(String, String)>) {
+    let (sender, requests) = channel();
+    let url = serve(move |req| {
+        let key = req.header("x-key");
+        let _ = sender.send((req.line.clone(), format!("{key}{}", req.header("x-consul-token"))));
+        let rate = if req.line.contains("_xx") { "0.5" } else { "25" };
+        match req.line.split(['?', ' ']).nth(1).unwrap_or_default() {
             "/prom/api/v1/moved" => (302, "elsewhere".to_owned()),
             "/prom/api/v1/large" => (200, "x".repeat((1 << 20) + 1)),
             "/prom/api/v1/wrong" => (400, r#"{"status":"error","error":"parse error"}"#.to_owned()),
             _ => (200, json!({ "data": { "result": [{ "values": [[1, "0"], [2, rate]] }] } }).to_string()),
         }
     });
-    (format!("{url}/prom"), asked)
+    (format!("{url}/prom"), requests)
 }
 
 /// Starts a mock Prometheus and an agent that proxies to it.
-fn world(settings: &str) -> (TestAgent, Receiver<(String, String)>) {
-    let (url, asked) = store();
+fn agent_with_prometheus(settings: &str) -> (TestAgent, Receiver<(String, String)>) {
+    let (url, requests) = mock_prometheus();
     let proxy = format!("base_url = \"{url}\" add_headers = [{{ name = \"X-Key\" value = \"secret\" }}] {settings}");
     let config = format!("ui_config {{ metrics_provider = \"prometheus\" metrics_proxy {{ {proxy} }} }}");
-    (dev().acl().file("metrics.hcl", &config).start(), asked)
+    (dev().acl().file("metrics.hcl", &config).start(), requests)
 }
 
 #[test]
-fn the_agent_asks_for_opened_paths_alone_and_trusts_no_answer() {
+fn metrics_proxy_enforces_its_allowlist_and_validates_responses() {
     let open = ["query", "moved", "large", "wrong"].map(|name| format!("\"/api/v1/{name}\"")).join(", ");
-    let (agent, asked) = world(&format!("path_allowlist = [{open}]"));
+    let (agent, requests) = agent_with_prometheus(&format!("path_allowlist = [{open}]"));
     // (path after the endpoint, status, substring of the body)
     let cases = [
         ("api/v1/query?query=up%7B%7D&dc=dc1", 200, "25"),
@@ -48,14 +48,16 @@ fn the_agent_asks_for_opened_paths_alone_and_trusts_no_answer() {
         ("api/v1/large", 502, "failed to fetch metrics"),
     ];
     for (path, status, text) in cases {
-        let answer = agent.get(&format!("/v1/internal/ui/metrics-proxy/{path}"));
-        assert_eq!(answer.status, status, "{path}: {}", answer.text());
-        assert!(answer.text().contains(text), "{path}: {}", answer.text());
+        let response = agent.get(&format!("/v1/internal/ui/metrics-proxy/{path}"));
+        assert_eq!(response.status, status, "{path}: {}", response.text());
+        assert!(response.text().contains(text), "{path}: {}", response.text());
     }
-    let seen: Vec<_> = asked.try_iter().collect();
+    let seen: Vec<_> = requests.try_iter().collect();
     assert_eq!(seen[0], ("GET /prom/api/v1/query?query=up%7B%7D HTTP/1.1".to_owned(), "secret".to_owned()));
     assert_eq!(seen.len(), 5, "{seen:?}");
-    assert!(agent.log().contains("provider responded with status 302") && agent.log().contains("larger than 1048576 bytes"));
+    assert!(
+        agent.log().contains("provider responded with status 302") && agent.log().contains("larger than 1048576 bytes")
+    );
 }
 
 /// A custom metrics provider that also probes for data outside its sandbox.
@@ -76,10 +78,10 @@ const provider = {
 window.consul.registerMetricsProvider('own', provider) // no end of line"#;
 
 #[test]
-fn a_provider_of_ones_own_is_asked_and_sees_no_token() {
-    let (url, _asked) = store();
-    let folder = tempfile::tempdir().expect("a directory");
-    let script = folder.path().join("own.js");
+fn custom_metrics_provider_runs_without_access_to_the_token() {
+    let (url, _requests) = mock_prometheus();
+    let dir = tempfile::tempdir().expect("a directory");
+    let script = dir.path().join("own.js");
     std::fs::write(&script, PROVIDER).expect("written");
     let config = format!(
         "ui_config {{ metrics_provider = \"own\" metrics_provider_files = [{script:?}, {script:?}] \
@@ -91,17 +93,17 @@ fn a_provider_of_ones_own_is_asked_and_sees_no_token() {
     agent.put_ok("/v1/catalog/register", r#"{"Node": "a", "Address": "10.0.0.7", "Service": {"Service": "web"}}"#);
     browser.log_in();
     browser.open("/ui/dc1/services/web");
-    browser.see(&["Traffic", "Good 25 rps", "Sees undefined undefined undefined 403 true! of the page"]);
+    browser.wait_for_text(&["Traffic", "Good 25 rps", "Sees undefined undefined undefined 403 true! of the page"]);
     std::fs::remove_file(&script).expect("removed");
     assert_eq!(agent.get("/ui/assets/compiled-metrics-providers.js").status, 404);
 }
 
 #[test]
 fn the_page_of_a_service_shows_its_requests_and_errors() {
-    let (agent, _asked) = world("");
+    let (agent, _requests) = agent_with_prometheus("");
     let Some(browser) = Browser::start(&agent.address) else { return };
     agent.put_ok("/v1/catalog/register", r#"{"Node": "a", "Address": "10.0.0.7", "Service": {"Service": "web"}}"#);
     browser.log_in();
     browser.open("/ui/dc1/services/web");
-    browser.see(&["Traffic", "25 per second", "2.0 % of responses are 5xx"]);
+    browser.wait_for_text(&["Traffic", "25 per second", "2.0 % of responses are 5xx"]);
 }

@@ -2,7 +2,7 @@
 
 use crate::replica_check::*;
 use crate::support::cluster::{Cluster, cluster_of, member, member_of, start_together};
-use crate::support::traffic::{Downtimes, Traffic, Way};
+use crate::support::traffic::{Downtimes, Endpoint, Traffic};
 use crate::support::*;
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -65,7 +65,7 @@ fn populate(server: &TestAgent, batch: &str) {
 /// Asserts that a server's own state has what [`populate`] wrote.
 #[track_caller]
 fn assert_populated(server: &TestAgent, batch: &str) {
-    let get = |target: String| server.ask_json(&format!("{target}?stale"));
+    let get = |target: String| server.try_get_json(&format!("{target}?stale"));
     wait_until("the last key of the batch", || !get(format!("/v1/kv/{batch}/done")).is_null());
     let lock = &get(format!("/v1/kv/{batch}/lock"))[0];
     assert_eq!(get(format!("/v1/session/node/{batch}"))[0]["ID"].as_str().expect("a session"), lock["Session"]);
@@ -81,7 +81,7 @@ fn assert_populated(server: &TestAgent, batch: &str) {
 
 /// Populates a cluster. The first two servers take a snapshot halfway, and the third has everything in its log.
 fn populate_cluster(cluster: &Cluster) {
-    wait_until("the CA", || !cluster.servers[0].ask_json("/v1/connect/ca/roots")["Roots"][0].is_null());
+    wait_until("the CA", || !cluster.servers[0].try_get_json("/v1/connect/ca/roots")["Roots"][0].is_null());
     populate(&cluster.servers[0], BATCHES[0]);
     for server in &cluster.servers[..2] {
         assert_populated(server, BATCHES[0]);
@@ -164,7 +164,7 @@ fn a_cluster_is_upgraded_one_server_at_a_time_under_writes() {
     let Some(previous) = previous_binary("the rolling upgrade") else { return };
     let mut cluster = cluster_of(&previous, 3, with_settings);
     populate_cluster(&cluster);
-    let traffic = Traffic::start_with(cluster.servers.iter().map(Way::plain).collect(), MANAGEMENT);
+    let traffic = Traffic::start_with(cluster.servers.iter().map(Endpoint::plain).collect(), MANAGEMENT);
     let mut down = Downtimes::default();
     let mut step = |name: &str, action: &mut dyn FnMut()| {
         down.during(name, action);
@@ -188,7 +188,7 @@ fn a_cluster_is_upgraded_one_server_at_a_time_under_writes() {
     wait_newest_version(&cluster);
     assert_replicas_equal(&cluster.servers[0]);
     assert_all_populated(&cluster);
-    down.explain(&traffic.finish(&Way::plain(&cluster.servers[0])));
+    down.assert_explains(&traffic.finish(&Endpoint::plain(&cluster.servers[0])));
 
     // Afterwards, an old server is not added, and one that is downgraded stops.
     let _old = member_of(&previous, "s4").server_of(0).retry_join(&cluster.addresses()).no_wait().start();

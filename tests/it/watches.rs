@@ -7,22 +7,22 @@ use std::path::PathBuf;
 /// An agent whose watch handlers write to files in a temporary directory.
 struct Watching {
     agent: TestAgent,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Watching {
     /// Starts the agent. In `config`, `@` stands for the directory and `ADDRESS` for the agent's
     /// address.
     fn start(config: &str) -> Watching {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let address = own_address();
-        let config = filled(config, &folder, &address);
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let address = unique_address();
+        let config = filled(config, &dir, &address);
         let agent = dev().address(&address).file("watches.hcl", &config).start();
-        Watching { agent, folder }
+        Watching { agent, dir }
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     fn lines(&self, name: &str) -> Vec<String> {
@@ -30,7 +30,7 @@ impl Watching {
     }
 
     fn reload(&self, config: &str) {
-        self.agent.write_config("watches.hcl", &filled(config, &self.folder, &self.agent.address));
+        self.agent.write_config("watches.hcl", &filled(config, &self.dir, &self.agent.address));
         self.agent.put_ok("/v1/agent/reload", "");
     }
 
@@ -39,8 +39,8 @@ impl Watching {
     }
 }
 
-fn filled(config: &str, folder: &tempfile::TempDir, address: &str) -> String {
-    config.replace('@', &folder.path().display().to_string()).replace("ADDRESS", address)
+fn filled(config: &str, dir: &tempfile::TempDir, address: &str) -> String {
+    config.replace('@', &dir.path().display().to_string()).replace("ADDRESS", address)
 }
 
 /// Returns a configuration with these watches.
@@ -55,7 +55,7 @@ fn watch(key: &str, file: &str, more: &str) -> String {
 }
 
 #[test]
-fn what_a_reload_does_not_change_goes_on() {
+fn unchanged_watches_keep_running_across_a_reload() {
     let key = watch("k", "key", "");
     let event =
         r#"{ type = "event" name = "deploy" args = ["sh", "-c", "grep -o 'Payload...[A-Za-z0-9=]*' >>@/events"] }"#;
@@ -83,7 +83,7 @@ fn what_a_reload_does_not_change_goes_on() {
 }
 
 #[test]
-fn a_handler_ends_by_itself_also_when_it_reloads_the_agent() {
+fn running_handler_survives_a_reload_even_its_own() {
     let reloading = format!("{BINARY} reload -http-addr=ADDRESS:8500 >>@/out 2>&1;");
     let watching = Watching::start(&all(&[&watch("k", "done", &reloading)]));
     wait_until("the end of the handler", || watching.lines("done").len() == 1);
@@ -98,7 +98,7 @@ fn a_handler_ends_by_itself_also_when_it_reloads_the_agent() {
 }
 
 #[test]
-fn a_handler_may_leave_something_in_the_background() {
+fn handler_may_leave_a_background_process() {
     let left = "sleep 600 & echo $! >>@/left;";
     let watching = Watching::start(&all(&[&watch("k", "runs", left)]));
     wait_until("the first run", || watching.lines("runs").len() == 1);

@@ -9,7 +9,7 @@ fn authorizer(accessor: &str, rules: &str) -> Authorizer {
 }
 
 #[test]
-fn refusals_say_who_lacks_what_on_what() {
+fn denial_names_token_permission_and_resource() {
     let token = authorizer("a1", "");
     let cases = [
         (
@@ -43,12 +43,12 @@ fn refusals_say_who_lacks_what_on_what() {
     ];
     for (result, expected) in cases {
         let error = result.expect_err(expected);
-        assert_eq!((error.text.as_str(), error.kind), (expected, Some(ErrorKind::PermissionDenied)));
+        assert_eq!((error.message.as_str(), error.kind), (expected, Some(ErrorKind::PermissionDenied)));
     }
 }
 
 #[test]
-fn who_may_do_the_same_is_equal_whoever_it_is() {
+fn equality_ignores_the_accessor() {
     let read = r#"key_prefix "" { policy = "read" }"#;
     let (one, other) = (authorizer("one", read), authorizer("other", &format!("{read} # the same")));
     let hasher = RandomState::new();
@@ -60,7 +60,7 @@ fn who_may_do_the_same_is_equal_whoever_it_is() {
 }
 
 #[test]
-fn without_rules_the_base_decides_and_never_gives_the_acl_system_away() {
+fn default_allow_does_not_grant_acl_access() {
     let allow = Authorizer::of_base("", Base::Allow);
     assert!(allow.allows(Resource::Operator, Access::Write, ""));
     assert!(allow.allows(Resource::Mesh, Access::Write, ""));
@@ -70,7 +70,7 @@ fn without_rules_the_base_decides_and_never_gives_the_acl_system_away() {
 }
 
 #[test]
-fn another_spelling_does_not_pass_a_rule_about_what_is_found_without_case() {
+fn changing_case_does_not_bypass_case_insensitive_rules() {
     let rules = r#"
         service_prefix "" { policy = "write" } service "payments" { policy = "deny" } service_prefix "Secret-" { policy = "deny" }
         node_prefix "" { policy = "write" } node "DB" { policy = "read" }

@@ -1,13 +1,13 @@
 use crate::{Access, Base, Permissions, Resource, Rules};
 use proptest::prelude::*;
 
-fn refusal(text: &str) -> String {
-    Rules::parse(text).expect_err(text).text
+fn parse_error(text: &str) -> String {
+    Rules::parse(text).expect_err(text).message
 }
 
 /// The expected messages are Consul's.
 #[test]
-fn texts_are_refused_in_the_words_of_the_reference() {
+fn invalid_rules_fail_with_consul_error_messages() {
     const CASES: &[(&str, &str)] = &[
         (r#"acl = "foo""#, r#"Invalid acl policy: "foo""#),
         (r#"acl = 1"#, r#"Invalid acl policy: "1""#),
@@ -106,13 +106,13 @@ fn texts_are_refused_in_the_words_of_the_reference() {
         ),
     ];
     for (text, expected) in CASES {
-        assert_eq!(refusal(text), *expected, "{text}");
+        assert_eq!(parse_error(text), *expected, "{text}");
     }
 }
 
 #[test]
-fn words_that_are_unknown_or_say_nothing_are_ignored() {
-    let nothing = Rules::default();
+fn unknown_and_empty_entries_are_ignored() {
+    let empty = Rules::default();
     for text in [
         "",
         "# only a comment",
@@ -126,12 +126,12 @@ fn words_that_are_unknown_or_say_nothing_are_ignored() {
         r#"{"key":[]}"#,
         r#"{"key":{}}"#,
     ] {
-        assert_eq!(Rules::parse(text).as_ref(), Ok(&nothing), "{text}");
+        assert_eq!(Rules::parse(text).as_ref(), Ok(&empty), "{text}");
     }
 }
 
 #[test]
-fn all_forms_of_a_rule_say_the_same() {
+fn hcl_and_json_forms_are_equivalent() {
     let expected = Rules::parse(r#"key "a" { policy = "read" } key "b" { policy = "write" }"#).expect("valid");
     for text in [
         r#"key = { "a" = { policy = "read" } "b" = { policy = "write" } }"#,
@@ -147,7 +147,7 @@ fn all_forms_of_a_rule_say_the_same() {
 
 /// Consul treats this as a rule for the name `policy`. Tribune must not grant more.
 #[test]
-fn a_block_without_a_label_is_about_the_name_of_its_argument() {
+fn unlabelled_block_uses_its_argument_name_as_label() {
     let rules = Rules::parse(r#"key_prefix { policy = "read" }"#).expect("valid");
     let permissions = Permissions::merged(Base::Deny, [&rules]);
     assert!(permissions.allows(Resource::Key, Access::Read, "policyx"));
@@ -161,7 +161,7 @@ fn blocks_of_the_same_name_in_one_policy_are_merged() {
 }
 
 #[test]
-fn hostile_nesting_is_refused_and_does_not_reach_the_end_of_the_stack() {
+fn deep_nesting_is_rejected_without_stack_overflow() {
     for text in [
         "key { a ".repeat(100_000),
         "a = [".repeat(100_000),
@@ -176,7 +176,7 @@ fn hostile_nesting_is_refused_and_does_not_reach_the_end_of_the_stack() {
 
 /// Generates strings of valid tokens, so that parsing gets past the first one.
 fn pieces() -> impl Strategy<Value = String> {
-    const WORDS: &[&str] = &[
+    const TOKENS: &[&str] = &[
         "key",
         "key_prefix",
         "service",
@@ -209,7 +209,7 @@ fn pieces() -> impl Strategy<Value = String> {
         "é",
         "\u{e123}",
     ];
-    proptest::collection::vec(proptest::sample::select(WORDS), 0..40).prop_map(|words| words.join(" "))
+    proptest::collection::vec(proptest::sample::select(TOKENS), 0..40).prop_map(|tokens| tokens.join(" "))
 }
 
 proptest! {

@@ -2,5 +2,5 @@
 
 mod authorizers;
 mod language;
-mod laws;
+mod properties;
 mod templates;

@@ -18,7 +18,7 @@ fn templates_are_found_by_name_and_id_and_give_valid_rules() {
 }
 
 #[test]
-fn an_identity_grants_its_own_name_and_reads_the_rest() {
+fn service_identity_grants_write_on_own_name_only() {
     let web = permissions(SERVICE, "web");
     for (name, write) in [("web", true), ("web-sidecar-proxy", true), ("web2", false), ("db", false)] {
         assert_eq!(web.allows(Resource::Service, Access::Write, name), write, "{name}");
@@ -41,8 +41,8 @@ fn a_synthetic_policy_is_named_after_its_rules() {
 }
 
 #[test]
-fn variables_are_checked_before_they_can_become_rules() {
-    let text = |template: &Template, name| template.check(name).expect_err("rejected").text;
+fn invalid_variables_are_rejected() {
+    let text = |template: &Template, name| template.check(name).expect_err("rejected").message;
     assert_eq!(text(SERVICE, None), "1 error occurred:\n\t* Invalid type. Expected: object, given: null\n\n");
     assert_eq!(text(SERVICE, Some("")), "1 error occurred:\n\t* name is required\n\n");
     let rule = "Only lowercase alphanumeric characters, '-' and '_' are allowed";
@@ -58,7 +58,7 @@ fn variables_are_checked_before_they_can_become_rules() {
 }
 
 #[test]
-fn names_of_identities_are_lower_case_with_letters_or_digits_at_both_ends() {
+fn identity_names_are_validated() {
     for name in ["a", "web", "web-2", "a_b", "0", &"x".repeat(256)] {
         assert!(is_identity_name(name), "{name}");
     }

@@ -53,13 +53,13 @@ const OLD_VERSIONS: [(&str, &str); 4] =
     [("tls10", "TLSv1_0"), ("tls11", "TLSv1_1"), ("tls12", "TLSv1_2"), ("tls13", "TLSv1_3")];
 
 /// Recursively removes empty strings, arrays and objects.
-fn said(value: Value) -> Option<Value> {
+fn prune_empty(value: Value) -> Option<Value> {
     match value {
         Value::String(text) if text.is_empty() => None,
         Value::Array(items) if items.is_empty() => None,
         Value::Object(fields) => {
             let fields: Map<String, Value> =
-                fields.into_iter().filter_map(|(key, value)| Some((key, said(value)?))).collect();
+                fields.into_iter().filter_map(|(key, value)| Some((key, prune_empty(value)?))).collect();
             (!fields.is_empty()).then_some(Value::Object(fields))
         }
         other => Some(other),
@@ -105,7 +105,7 @@ pub(super) fn fragment(config: Option<&Config>) -> String {
             "tls_min_version": modern.map_or(tls.min_version.as_str(), |(_, modern)| modern),
         }});
     }
-    said(document).unwrap_or_else(|| json!({})).to_string()
+    prune_empty(document).unwrap_or_else(|| json!({})).to_string()
 }
 
 #[cfg(test)]
@@ -115,12 +115,12 @@ mod tests {
     use tribune_rpc::auto_config::{AclTokens, AutoConfigResponse};
 
     fn loaded(fragment: String, own: &str) -> RuntimeConfig {
-        let load_with = Load { agreed: Some(fragment), hcl: vec![own.to_owned()], ..Load::default() };
+        let load_with = Load { auto_config: Some(fragment), hcl: vec![own.to_owned()], ..Load::default() };
         load(&load_with).expect("a good configuration").config
     }
 
     #[test]
-    fn a_server_s_configuration_arrives_at_an_agent_and_its_own_files_win() {
+    fn server_config_reaches_client_but_local_files_take_precedence() {
         let mut server = loaded("{}".into(), "data_dir = \"/tmp/x\" acl { enabled = true default_policy = \"deny\" }");
         server.tls.internal_rpc.verify_server_hostname = true;
         server.tls.internal_rpc.verify_outgoing = true;
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_older_server_says_is_understood() {
+    fn response_from_older_server_is_accepted() {
         let text = include_str!("../../../tests/vectors/auto-config.json");
         let response: AutoConfigResponse = serde_json::from_str(text).expect("decodes");
         let agent = loaded(fragment(response.config.as_ref()), "data_dir = \"/tmp/x\"");

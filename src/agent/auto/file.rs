@@ -17,16 +17,16 @@ const FILE: &str = "auto-config.json";
 const INDENT: &[u8] = b"   ";
 
 /// The file and the response last written to it.
-pub(super) struct Kept {
+pub(super) struct StoredConfig {
     path: Option<PathBuf>,
     response: Option<AutoConfigResponse>,
 }
 
-impl Kept {
+impl StoredConfig {
     /// Returns the file in the data directory. In dev mode or without one, nothing is stored.
-    pub fn of(config: &RuntimeConfig) -> Kept {
+    pub fn of(config: &RuntimeConfig) -> StoredConfig {
         let directory = config.data_dir.as_ref().filter(|_| !config.dev_mode);
-        Kept { path: directory.map(|directory| directory.join(FILE)), response: None }
+        StoredConfig { path: directory.map(|directory| directory.join(FILE)), response: None }
     }
 
     /// Returns the stored response if its certificate has not expired.
@@ -78,11 +78,11 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn what_was_kept_is_read_as_long_as_its_certificate_holds() {
+    fn stored_config_is_restored_until_its_certificate_expires() {
         let directory = tempfile::tempdir().expect("a directory");
         let config = RuntimeConfig { data_dir: Some(directory.path().to_owned()), ..RuntimeConfig::default() };
-        let mut kept = Kept::of(&config);
-        assert!(kept.read().is_none());
+        let mut stored = StoredConfig::of(&config);
+        assert!(stored.read().is_none());
         let now = Timestamp::now().unix();
         let ending = |valid_before| IssuedCert {
             cert_pem: "cert".into(),
@@ -91,14 +91,14 @@ mod tests {
             ..IssuedCert::default()
         };
         let certificate = Some((&ending(now + 60)).into());
-        kept.write(&AutoConfigResponse { certificate, ..AutoConfigResponse::default() });
+        stored.write(&AutoConfigResponse { certificate, ..AutoConfigResponse::default() });
         let path = directory.path().join(FILE);
         assert_eq!(std::fs::metadata(&path).expect("file exists").permissions().mode() & 0o777, 0o600);
-        let read = Kept::of(&config).read().expect("still good");
+        let read = StoredConfig::of(&config).read().expect("still good");
         assert_eq!(read.certificate.expect("a certificate").private_key_pem, "key");
-        kept.update(&ending(now - 60), &IndexedCaRoots::default());
-        assert!(Kept::of(&config).read().is_none(), "certificate has expired");
+        stored.update(&ending(now - 60), &IndexedCaRoots::default());
+        assert!(StoredConfig::of(&config).read().is_none(), "certificate has expired");
         std::fs::write(&path, "{").expect("written");
-        assert!(Kept::of(&config).read().is_none());
+        assert!(StoredConfig::of(&config).read().is_none());
     }
 }

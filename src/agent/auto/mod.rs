@@ -4,18 +4,18 @@
 //! Unless it has a valid certificate on disk, the agent starts nothing until a server responds.
 //! Afterwards it watches the CA roots and renews the certificate before it expires.
 
-mod ask;
+mod backoff;
+mod certificate;
+mod client;
 mod configuration;
 mod file;
-mod holder;
-mod keep;
-mod pauses;
+mod renewal;
 mod stored;
 
-use super::refusals;
-use ask::Asker;
-use file::Kept;
-use holder::{Holder, Wanted};
+use super::preflight;
+use certificate::{ActiveCertificate, AgentIdentity};
+use client::EnrollmentClient;
+use file::StoredConfig;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,25 +36,25 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client agent that gets its certificate from servers.
 pub(super) struct Enrolled {
-    wanted: Wanted,
-    way: Way,
+    identity: AgentIdentity,
+    method: EnrollmentMethod,
     tls: Arc<Configurator>,
     /// The certificate currently in use.
-    holder: Holder,
+    certificate: ActiveCertificate,
 }
 
 /// How the agent obtained its first certificate. Used again if the certificate expires.
-enum Way {
+enum EnrollmentMethod {
     /// `auto_encrypt`
-    Encrypt(Asker, StoredCertificate),
+    Encrypt(EnrollmentClient, StoredCertificate),
     /// `auto_config`
-    Config(Asker, Box<Kept>),
+    Config(EnrollmentClient, Box<StoredConfig>),
 }
 
 /// An issued certificate with its trust roots and TLS settings.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Welcome {
+struct CertificateBundle {
     cert: IssuedCert,
     roots: IndexedCaRoots,
     /// The servers' manually configured CA certificates, PEM-encoded.
@@ -68,7 +68,7 @@ struct Welcome {
 /// # Errors
 /// Returns an error if no CA is configured.
 pub(super) fn check(config: &RuntimeConfig, tls: &Configurator) -> Result<()> {
-    if config.auto_config.enabled && tls.asks_blindly() {
+    if config.auto_config.enabled && tls.is_bootstrap_unverified() {
         return Err(Error::new(
             "auto_config: servers cannot be verified without a CA; set tls.internal_rpc.ca_file or ca_path",
         ));
@@ -92,24 +92,29 @@ pub(super) async fn configure(
     // Flush buffered logs so that the operator can see why startup is waiting.
     logging::release();
     check(config, tls)?;
-    let asker = Asker::for_config(config, tls);
-    let wanted = Wanted::of(config, &config.auto_config.dns_sans, &config.auto_config.ip_sans);
-    let mut kept = Kept::of(config);
-    let response = match kept.read() {
+    let client = EnrollmentClient::for_config(config, tls);
+    let identity = AgentIdentity::of(config, &config.auto_config.dns_sans, &config.auto_config.ip_sans);
+    let mut stored = StoredConfig::of(config);
+    let response = match stored.read() {
         Some(response) => response,
-        None => ask_config(&asker, &wanted, config).await?,
+        None => request_config(&client, &identity, config).await?,
     };
     let fragment = configuration::fragment(response.config.as_ref());
-    load.agreed = Some(fragment);
+    load.auto_config = Some(fragment);
     let loaded = config::load(load).map_err(|error| Error::new(error.to_string()))?;
-    refusals::words(&loaded.config)?;
+    preflight::check_enum_values(&loaded.config)?;
     *config = loaded.config;
     let changed = tls.prepare(super::tls::settings(config)).map_err(Error::new)?;
     tls.apply(changed);
-    kept.write(&response);
-    let welcome = welcome_of(&response)?;
-    let holder = Holder::install(tls, welcome)?;
-    Ok(Some(Enrolled { wanted, way: Way::Config(asker, Box::new(kept)), tls: tls.clone(), holder }))
+    stored.write(&response);
+    let bundle = bundle_from_response(&response)?;
+    let certificate = ActiveCertificate::install(tls, bundle)?;
+    Ok(Some(Enrolled {
+        identity,
+        method: EnrollmentMethod::Config(client, Box::new(stored)),
+        tls: tls.clone(),
+        certificate,
+    }))
 }
 
 /// Runs `auto_encrypt`: obtains and installs the first certificate. Without a stored certificate,
@@ -125,57 +130,65 @@ pub(super) async fn encrypt(
     if !config.auto_encrypt.tls {
         return Ok(None);
     }
-    if tls.asks_blindly() {
+    if tls.is_bootstrap_unverified() {
         tracing::warn!(
             target: "agent.auto_config",
             "no CA is configured: any server that responds to the first certificate request is trusted. Set tls.internal_rpc.ca_file"
         );
     }
-    let asker = Asker::for_encrypt(config, tls)?;
-    let wanted = Wanted::of(config, &config.auto_encrypt.dns_san, &config.auto_encrypt.ip_san);
+    let client = EnrollmentClient::for_encrypt(config, tls)?;
+    let identity = AgentIdentity::of(config, &config.auto_encrypt.dns_san, &config.auto_encrypt.ip_san);
     let mut stored = StoredCertificate::of(config);
     // servers come first: the cluster may have a new CA that does not accept the stored certificate
-    let request = ask_certificate(&asker, &wanted, tokens);
-    let welcome = match stored.read(&wanted) {
+    let request = request_certificate(&client, &identity, tokens);
+    let bundle = match stored.read(&identity) {
         None => request.await?,
         Some(restored) => tokio::time::timeout(STARTUP_TIMEOUT, request).await.unwrap_or_else(|_| {
             tracing::warn!(target: "agent.auto_config", "no server issued a certificate, using the stored one");
             Ok(restored)
         })?,
     };
-    stored.write(&wanted, &welcome);
-    let holder = Holder::install(tls, welcome)?;
-    Ok(Some(Enrolled { wanted, way: Way::Encrypt(asker, stored), tls: tls.clone(), holder }))
+    stored.write(&identity, &bundle);
+    let certificate = ActiveCertificate::install(tls, bundle)?;
+    Ok(Some(Enrolled { identity, method: EnrollmentMethod::Encrypt(client, stored), tls: tls.clone(), certificate }))
 }
 
 /// Requests a certificate, retrying until a server responds.
-async fn ask_certificate(asker: &Asker, wanted: &Wanted, tokens: &Tokens) -> Result<Welcome> {
-    let (csr, key) = wanted.csr(tribune_types::spiffe::UNKNOWN_DOMAIN)?;
+async fn request_certificate(
+    client: &EnrollmentClient,
+    identity: &AgentIdentity,
+    tokens: &Tokens,
+) -> Result<CertificateBundle> {
+    let (csr, key) = identity.csr(tribune_types::spiffe::UNKNOWN_DOMAIN)?;
     let request = || {
-        let (datacenter, csr) = (wanted.datacenter.clone(), csr.clone());
+        let (datacenter, csr) = (identity.datacenter.clone(), csr.clone());
         Ok(CaSignRequest { datacenter, csr, token: tokens.agent() })
     };
-    let answer = asker.patiently::<AutoEncryptSign>(request).await;
-    let mut cert = answer.issued_cert;
+    let reply = client.call_with_retry::<AutoEncryptSign>(request).await;
+    let mut cert = reply.issued_cert;
     cert.private_key_pem = key;
-    Ok(Welcome {
+    Ok(CertificateBundle {
         cert,
-        roots: answer.connect_ca_roots,
-        manual_roots: answer.manual_ca_roots,
-        verify_server_hostname: Some(answer.verify_server_hostname),
+        roots: reply.connect_ca_roots,
+        manual_roots: reply.manual_ca_roots,
+        verify_server_hostname: Some(reply.verify_server_hostname),
     })
 }
 
 /// Requests the configuration, retrying until a server responds.
-async fn ask_config(asker: &Asker, wanted: &Wanted, config: &RuntimeConfig) -> Result<AutoConfigResponse> {
-    let (csr, key) = wanted.csr(tribune_types::spiffe::UNKNOWN_DOMAIN)?;
+async fn request_config(
+    client: &EnrollmentClient,
+    identity: &AgentIdentity,
+    config: &RuntimeConfig,
+) -> Result<AutoConfigResponse> {
+    let (csr, key) = identity.csr(tribune_types::spiffe::UNKNOWN_DOMAIN)?;
     let request = || {
         let jwt = intro_token(config)?;
-        let (datacenter, node, csr) = (wanted.datacenter.clone(), wanted.node.clone(), csr.clone());
+        let (datacenter, node, csr) = (identity.datacenter.clone(), identity.node.clone(), csr.clone());
         Ok(Protobuf::of(&AutoConfigRequest { datacenter, node, jwt, csr, ..AutoConfigRequest::default() }))
     };
-    let answer = asker.patiently::<AutoConfigInitialConfiguration>(request).await;
-    let mut response: AutoConfigResponse = answer.read().map_err(Error::new)?;
+    let reply = client.call_with_retry::<AutoConfigInitialConfiguration>(request).await;
+    let mut response: AutoConfigResponse = reply.read().map_err(Error::new)?;
     if let Some(certificate) = &mut response.certificate {
         certificate.private_key_pem = key;
     }
@@ -198,9 +211,9 @@ fn intro_token(config: &RuntimeConfig) -> Result<String> {
 }
 
 /// Extracts the certificate bundle from an `auto_config` response.
-fn welcome_of(response: &AutoConfigResponse) -> Result<Welcome> {
+fn bundle_from_response(response: &AutoConfigResponse) -> Result<CertificateBundle> {
     let missing = |what: &str| Error::new(format!("the auto_config response is missing {what}"));
-    Ok(Welcome {
+    Ok(CertificateBundle {
         cert: response.certificate.as_ref().ok_or_else(|| missing("a certificate"))?.into(),
         roots: response.ca_roots.as_ref().ok_or_else(|| missing("roots"))?.into(),
         manual_roots: response.extra_ca_certificates.clone(),

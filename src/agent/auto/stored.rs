@@ -1,7 +1,7 @@
 //! `auto-encrypt.json`: the certificate of an `auto_encrypt` client, so that the agent can start without servers.
 
-use super::Welcome;
-use super::holder::Wanted;
+use super::CertificateBundle;
+use super::certificate::AgentIdentity;
 use crate::persist::write_file;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -15,8 +15,8 @@ const FILE: &str = "auto-encrypt.json";
 #[serde(rename_all = "PascalCase")]
 struct Contents {
     /// The names that the certificate was requested for.
-    request: Wanted,
-    response: Welcome,
+    request: AgentIdentity,
+    response: CertificateBundle,
 }
 
 /// The file of an agent. Without a data directory nothing is stored.
@@ -34,21 +34,21 @@ impl StoredCertificate {
     }
 
     /// Returns the stored certificate if it has not expired and was requested for the same names.
-    pub fn read(&self, wanted: &Wanted) -> Option<Welcome> {
+    pub fn read(&self, identity: &AgentIdentity) -> Option<CertificateBundle> {
         let path = self.path.as_ref()?;
         let contents = serde_json::from_slice(&std::fs::read(path).ok()?).inspect_err(|error| {
             tracing::warn!(target: "agent.auto_config", path = %path.display(), %error, "ignoring a corrupt certificate file");
         });
         let Contents { request, response } = contents.ok()?;
-        (request == *wanted && response.cert.valid_before > Timestamp::now()).then_some(response)
+        (request == *identity && response.cert.valid_before > Timestamp::now()).then_some(response)
     }
 
     /// Stores a certificate with its private key, readable by the owner only.
-    pub fn write(&mut self, wanted: &Wanted, welcome: &Welcome) {
+    pub fn write(&mut self, identity: &AgentIdentity, bundle: &CertificateBundle) {
         let Some(path) = &self.path else { return };
-        self.verify_server_hostname = welcome.verify_server_hostname.or(self.verify_server_hostname);
-        let response = Welcome { verify_server_hostname: self.verify_server_hostname, ..welcome.clone() };
-        let encoded = serde_json::to_vec(&Contents { request: wanted.clone(), response });
+        self.verify_server_hostname = bundle.verify_server_hostname.or(self.verify_server_hostname);
+        let response = CertificateBundle { verify_server_hostname: self.verify_server_hostname, ..bundle.clone() };
+        let encoded = serde_json::to_vec(&Contents { request: identity.clone(), response });
         if let Err(error) = encoded.map_err(std::io::Error::other).and_then(|bytes| write_file(path, &bytes, true)) {
             tracing::error!(target: "agent.auto_config", path = %path.display(), %error, "failed to store the certificate");
         }
@@ -64,8 +64,8 @@ mod tests {
     fn certificate_is_restored_only_for_the_same_names_and_until_it_expires() {
         let directory = tempfile::tempdir().expect("a directory");
         let config = RuntimeConfig { data_dir: Some(directory.path().to_owned()), ..RuntimeConfig::default() };
-        let (wanted, mut stored) = (Wanted::of(&config, &[], &[]), StoredCertificate::of(&config));
-        let welcome = |seconds_left: i64, verify_server_hostname| Welcome {
+        let (identity, mut stored) = (AgentIdentity::of(&config, &[], &[]), StoredCertificate::of(&config));
+        let bundle = |seconds_left: i64, verify_server_hostname| CertificateBundle {
             cert: IssuedCert {
                 valid_before: Timestamp::from_unix(Timestamp::now().unix() + seconds_left),
                 ..IssuedCert::default()
@@ -74,11 +74,11 @@ mod tests {
             manual_roots: Vec::new(),
             verify_server_hostname,
         };
-        stored.write(&wanted, &welcome(600, Some(true)));
-        stored.write(&wanted, &welcome(600, None));
-        assert_eq!(stored.read(&wanted).expect("valid").verify_server_hostname, Some(true));
-        assert!(stored.read(&Wanted::of(&config, &["web.example".into()], &[])).is_none());
-        stored.write(&wanted, &welcome(-1, None));
-        assert!(stored.read(&wanted).is_none());
+        stored.write(&identity, &bundle(600, Some(true)));
+        stored.write(&identity, &bundle(600, None));
+        assert_eq!(stored.read(&identity).expect("valid").verify_server_hostname, Some(true));
+        assert!(stored.read(&AgentIdentity::of(&config, &["web.example".into()], &[])).is_none());
+        stored.write(&identity, &bundle(-1, None));
+        assert!(stored.read(&identity).is_none());
     }
 }

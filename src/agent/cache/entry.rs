@@ -1,6 +1,6 @@
 //! A cache entry: the last value of one request, any errors since, and its fetch task.
 
-use super::limit::{Rate, Turns};
+use super::limit::{FetchLimiter, Rate};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -15,32 +15,32 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 use tribune_acl::Authorizer;
-use tribune_server::{Answer, Body, Encoded, Encoding, Shared};
+use tribune_server::{Body, Encoded, Encoding, ReadResponse, Shared};
 use tribune_telemetry::metrics::Counter;
 use tribune_types::{Error, Index, Result};
 
 /// Number of consecutive failures that are retried without backoff.
-const EAGER_FAILURES: u32 = 3;
+const IMMEDIATE_RETRIES: u32 = 3;
 
 /// Maximum backoff after a failure, before jitter.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// A blocking query that returns unchanged faster than this did not block, so the next one is
 /// delayed.
-const SHORTEST_WAIT: Duration = Duration::from_secs(1);
+const MIN_BLOCKING_TIME: Duration = Duration::from_secs(1);
 
 /// Assumed size in bytes of a value that has not been encoded yet.
-const UNKNOWN_WEIGHT: usize = 16 << 10;
+const DEFAULT_WEIGHT_BYTES: usize = 16 << 10;
 
 /// Approximate ratio of a value's size in memory to its encoded size.
-const ROWS_PER_BODY: usize = 3;
+const DECODED_SIZE_FACTOR: usize = 3;
 
 static FETCHED: Counter = Counter::new("cache.fetch_success");
 static FAILED: Counter = Counter::new("cache.fetch_error");
 
 /// The caller's freshness requirements for a cache read.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Wanted {
+pub struct CacheOptions {
     /// Block until the value's index exceeds this; 0 accepts any value. Applies only to entries
     /// with background refresh.
     pub index: Index,
@@ -82,38 +82,39 @@ impl<T: Hash + Eq + Any + Send + Sync> Key for T {
 /// A cached response and its memoized encodings.
 pub struct Value {
     /// The response, with a typed body.
-    answer: Answer<Body>,
+    response: ReadResponse<Body>,
     fetched: Instant,
     bodies: Mutex<Vec<(&'static str, Bytes)>>,
 }
 
 impl Value {
-    fn new(answer: Answer<Body>) -> Value {
-        Value { answer, fetched: Instant::now(), bodies: Mutex::default() }
+    fn new(response: ReadResponse<Body>) -> Value {
+        Value { response, fetched: Instant::now(), bodies: Mutex::default() }
     }
 
     fn weight(&self) -> usize {
         let bodies = self.bodies.lock();
-        let rows = bodies.iter().map(|(_, body)| body.len() * ROWS_PER_BODY).max().unwrap_or(UNKNOWN_WEIGHT);
+        let rows =
+            bodies.iter().map(|(_, body)| body.len() * DECODED_SIZE_FACTOR).max().unwrap_or(DEFAULT_WEIGHT_BYTES);
         rows + bodies.iter().map(|(_, body)| body.len()).sum::<usize>()
     }
 }
 
 /// A typed handle to a cached value.
-pub struct Kept<R> {
+pub struct CachedReply<R> {
     value: Arc<Value>,
     reply: PhantomData<fn() -> R>,
 }
 
-impl<R: Send + Sync + 'static> Kept<R> {
+impl<R: Send + Sync + 'static> CachedReply<R> {
     /// Wraps a value whose reply type is `R`.
-    pub fn of(value: Arc<Value>) -> Kept<R> {
-        Kept { value, reply: PhantomData }
+    pub fn of(value: Arc<Value>) -> CachedReply<R> {
+        CachedReply { value, reply: PhantomData }
     }
 
     /// Returns the cached response.
     pub fn shared(&self) -> Shared<R> {
-        self.value.answer.clone().map(Body::into_reply)
+        self.value.response.clone().map(Body::into_reply)
     }
 
     /// Returns the response in the given encoding. Each encoding is computed only once.
@@ -143,28 +144,28 @@ struct State {
     error: Option<Error>,
     failures: u32,
     /// When the current run of failures began.
-    lost: Option<Instant>,
+    failing_since: Option<Instant>,
     /// Number of completed fetches.
     done: u64,
     fetching: bool,
 }
 
 /// Fetches a response. With a nonzero index, it is a blocking query.
-pub type Fetch = Box<dyn Fn(Index) -> BoxFuture<'static, Result<Answer<Body>>> + Send + Sync>;
+pub type Fetch = Box<dyn Fn(Index) -> BoxFuture<'static, Result<ReadResponse<Body>>> + Send + Sync>;
 
 /// A cached request.
 pub struct Entry {
     /// The request, without the query options that do not affect its result.
     pub key: Box<dyn Key>,
     /// The permissions that the value is fetched with.
-    pub who: Option<Authorizer>,
+    pub authorizer: Option<Authorizer>,
     /// Background refresh: the task keeps a blocking query open, so hits are always current.
     refreshed: bool,
     state: watch::Sender<State>,
-    asked: Arc<Notify>,
-    used: AtomicU64,
+    fetch_requested: Arc<Notify>,
+    last_used: AtomicU64,
     /// True until the first read, which counts as a miss because it triggered the fetch.
-    unasked: AtomicBool,
+    first_read: AtomicBool,
     readers: AtomicUsize,
     task: Mutex<Option<AbortHandle>>,
 }
@@ -176,16 +177,16 @@ impl Drop for Entry {
 }
 
 /// Guard that counts an active reader.
-struct Reading<'a>(&'a AtomicUsize);
+struct ReaderGuard<'a>(&'a AtomicUsize);
 
-impl<'a> Reading<'a> {
+impl<'a> ReaderGuard<'a> {
     fn begin(readers: &'a AtomicUsize) -> Self {
         readers.fetch_add(1, Ordering::Relaxed);
-        Reading(readers)
+        ReaderGuard(readers)
     }
 }
 
-impl Drop for Reading<'_> {
+impl Drop for ReaderGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -195,35 +196,35 @@ impl Entry {
     /// Creates an empty entry and spawns its fetch task.
     pub fn start(
         key: Box<dyn Key>,
-        who: Option<Authorizer>,
+        authorizer: Option<Authorizer>,
         refreshed: bool,
         fetch: Fetch,
         rate: Arc<Rate>,
     ) -> Arc<Entry> {
-        let state = State { value: None, error: None, failures: 0, lost: None, done: 0, fetching: true };
+        let state = State { value: None, error: None, failures: 0, failing_since: None, done: 0, fetching: true };
         let entry = Arc::new(Entry {
             key,
-            who,
+            authorizer,
             refreshed,
             state: watch::Sender::new(state),
-            asked: Arc::new(Notify::new()),
-            used: AtomicU64::new(0),
-            unasked: AtomicBool::new(true),
+            fetch_requested: Arc::new(Notify::new()),
+            last_used: AtomicU64::new(0),
+            first_read: AtomicBool::new(true),
             readers: AtomicUsize::new(0),
             task: Mutex::default(),
         });
-        let task = tokio::spawn(keep_fetching(Arc::downgrade(&entry), fetch, Turns::new(rate)));
+        let task = tokio::spawn(fetch_loop(Arc::downgrade(&entry), fetch, FetchLimiter::new(rate)));
         *entry.task.lock() = Some(task.abort_handle());
         entry
     }
 
     /// Returns the time of last use, in seconds since the cache was created.
-    pub fn used(&self) -> u64 {
-        self.used.load(Ordering::Relaxed)
+    pub fn last_used(&self) -> u64 {
+        self.last_used.load(Ordering::Relaxed)
     }
 
     /// Returns whether a read is in progress.
-    pub fn is_read(&self) -> bool {
+    pub fn has_readers(&self) -> bool {
         self.readers.load(Ordering::Relaxed) > 0
     }
 
@@ -234,8 +235,8 @@ impl Entry {
 
     /// Cuts the backoff short if background refresh is failing.
     pub fn retry(&self) {
-        if self.refreshed && self.state.borrow().lost.is_some() {
-            self.asked.notify_one();
+        if self.refreshed && self.state.borrow().failing_since.is_some() {
+            self.fetch_requested.notify_one();
         }
     }
 
@@ -248,32 +249,33 @@ impl Entry {
 
     /// Records a use at time `now`.
     pub fn touch(&self, now: u64) {
-        self.used.store(now, Ordering::Relaxed);
+        self.last_used.store(now, Ordering::Relaxed);
     }
 
     /// Returns the value, waiting for a fetch if necessary.
     ///
     /// # Errors
     /// Returns the fetch error if no cached value satisfies `options`.
-    pub async fn get(&self, wanted: &Wanted) -> Result<(Arc<Value>, Hit)> {
-        let _reading = Reading::begin(&self.readers);
+    pub async fn get(&self, options: &CacheOptions) -> Result<(Arc<Value>, Hit)> {
+        let _reading = ReaderGuard::begin(&self.readers);
         let mut states = self.state.subscribe();
-        let asked_at = if self.unasked.swap(false, Ordering::Relaxed) {
+        let done_before = if self.first_read.swap(false, Ordering::Relaxed) {
             // The first fetch may already have completed.
             states.mark_changed();
             0
         } else {
             let state = states.borrow_and_update();
-            if let Some(value) = self.acceptable(&state, wanted).filter(|_| self.refreshed || !wanted.must_revalidate) {
+            if let Some(value) = self.acceptable(&state, options).filter(|_| self.refreshed || !options.must_revalidate)
+            {
                 return Ok((value.clone(), Hit { age: Some(self.age(&state, value)) }));
             }
             if !state.fetching {
-                self.asked.notify_one();
+                self.fetch_requested.notify_one();
             }
             state.done
         };
-        let blocks = self.refreshed && wanted.index > 0;
-        let deadline = blocks.then(|| Instant::now() + wanted.wait);
+        let blocks = self.refreshed && options.index > 0;
+        let deadline = blocks.then(|| Instant::now() + options.wait);
         loop {
             let changed = match deadline {
                 Some(deadline) => timeout_at(deadline, states.changed()).await,
@@ -282,12 +284,13 @@ impl Entry {
             let state = states.borrow_and_update();
             if changed.is_err() {
                 let held = state.value.clone().map(|value| (value, Hit::default()));
-                return held.ok_or_else(|| state.error.clone().unwrap_or_else(|| Error::new("timed out waiting for a value")));
+                return held
+                    .ok_or_else(|| state.error.clone().unwrap_or_else(|| Error::new("timed out waiting for a value")));
             }
-            if state.done == asked_at {
+            if state.done == done_before {
                 continue;
             }
-            match (&state.error, self.acceptable(&state, wanted)) {
+            match (&state.error, self.acceptable(&state, options)) {
                 (None, Some(value)) => return Ok((value.clone(), Hit::default())),
                 // The value was fetched for this caller, so its age does not matter.
                 (None, None) if !self.refreshed => {
@@ -298,7 +301,7 @@ impl Entry {
                 // With background refresh, prefer a stale value to an error.
                 (Some(_), Some(value)) if self.refreshed => return Ok((value.clone(), Hit::default())),
                 (Some(error), _) if !blocks || state.value.is_none() || state.failures > 1 => {
-                    return self.rescue(&state, wanted).ok_or_else(|| error.clone());
+                    return self.stale_fallback(&state, options).ok_or_else(|| error.clone());
                 }
                 _ => {}
             }
@@ -306,21 +309,21 @@ impl Entry {
     }
 
     /// Returns the cached value if it satisfies `options`.
-    fn acceptable<'s>(&self, state: &'s State, wanted: &Wanted) -> Option<&'s Arc<Value>> {
+    fn acceptable<'s>(&self, state: &'s State, options: &CacheOptions) -> Option<&'s Arc<Value>> {
         let value = state.value.as_ref()?;
         let accepted = if self.refreshed {
-            wanted.index == 0 || value.answer.meta.index > wanted.index
+            options.index == 0 || value.response.meta.index > options.index
         } else {
-            wanted.max_age.is_none_or(|age| value.fetched.elapsed() <= age)
+            options.max_age.is_none_or(|age| value.fetched.elapsed() <= age)
         };
         accepted.then_some(value)
     }
 
     /// Returns the stale value if `stale_if_error` allows it.
-    fn rescue(&self, state: &State, wanted: &Wanted) -> Option<(Arc<Value>, Hit)> {
+    fn stale_fallback(&self, state: &State, options: &CacheOptions) -> Option<(Arc<Value>, Hit)> {
         let value = state.value.as_ref()?;
         let age = value.fetched.elapsed();
-        (age < wanted.stale_if_error).then(|| (value.clone(), Hit { age: Some(age) }))
+        (age < options.stale_if_error).then(|| (value.clone(), Hit { age: Some(age) }))
     }
 
     /// Returns the value's age. With background refresh, it ages only while fetches fail.
@@ -328,19 +331,19 @@ impl Entry {
         if !self.refreshed {
             return value.fetched.elapsed();
         }
-        state.lost.map_or(Duration::ZERO, |lost| lost.elapsed())
+        state.failing_since.map_or(Duration::ZERO, |lost| lost.elapsed())
     }
 
     /// Records the result of a fetch.
-    fn finish(&self, result: Result<Answer<Body>>) {
+    fn finish(&self, result: Result<ReadResponse<Body>>) {
         self.state.send_modify(|state| {
             state.done += 1;
             state.fetching = false;
             match result {
-                Ok(answer) => {
+                Ok(response) => {
                     FETCHED.add(1);
-                    state.value = Some(Arc::new(Value::new(answer)));
-                    (state.error, state.failures, state.lost) = (None, 0, None);
+                    state.value = Some(Arc::new(Value::new(response)));
+                    (state.error, state.failures, state.failing_since) = (None, 0, None);
                 }
                 Err(error) => {
                     FAILED.add(1);
@@ -349,7 +352,7 @@ impl Entry {
                     }
                     state.error = Some(error);
                     state.failures += 1;
-                    state.lost.get_or_insert_with(Instant::now);
+                    state.failing_since.get_or_insert_with(Instant::now);
                 }
             }
         });
@@ -359,18 +362,18 @@ impl Entry {
     fn confirm(&self) {
         self.state.send_if_modified(|state| {
             let failed = state.error.take().is_some();
-            (state.failures, state.lost, state.fetching) = (0, None, false);
+            (state.failures, state.failing_since, state.fetching) = (0, None, false);
             failed
         });
     }
 
     /// Returns whether the response matches the cached value.
-    fn holds(&self, answer: &Answer<Body>) -> bool {
+    fn is_unchanged(&self, response: &ReadResponse<Body>) -> bool {
         let state = self.state.borrow();
         let value = state.value.as_ref().filter(|_| self.refreshed);
         value.is_some_and(|value| {
-            let held = &value.answer;
-            held.meta.index == answer.meta.index && held.not_found == answer.not_found
+            let held = &value.response;
+            held.meta.index == response.meta.index && held.not_found == response.not_found
         })
     }
 
@@ -387,17 +390,17 @@ enum Next {
     /// Immediately.
     Now,
     /// After a delay, or earlier on demand.
-    Pause(Duration),
+    Delay(Duration),
     /// Only on demand.
-    Asked,
+    OnDemand,
 }
 
 /// Runs the fetch loop of an entry until the entry is dropped.
-async fn keep_fetching(entry: Weak<Entry>, fetch: Fetch, mut turns: Turns) {
-    let Some(asked) = entry.upgrade().map(|entry| entry.asked.clone()) else { return };
+async fn fetch_loop(entry: Weak<Entry>, fetch: Fetch, mut limiter: FetchLimiter) {
+    let Some(fetch_requested) = entry.upgrade().map(|entry| entry.fetch_requested.clone()) else { return };
     let mut seen = 0;
     loop {
-        turns.take().await;
+        limiter.take().await;
         match entry.upgrade() {
             Some(entry) => entry.begin(),
             None => return,
@@ -406,39 +409,39 @@ async fn keep_fetching(entry: Weak<Entry>, fetch: Fetch, mut turns: Turns) {
         let result = fetch(seen).await;
         let Some(entry) = entry.upgrade() else { return };
         let next = match &result {
-            Ok(_) if !entry.refreshed => Next::Asked,
-            Ok(answer) => {
-                let same = seen > 0 && answer.meta.index == seen;
+            Ok(_) if !entry.refreshed => Next::OnDemand,
+            Ok(response) => {
+                let same = seen > 0 && response.meta.index == seen;
                 // Reset the index if it goes backwards, since the state was replaced.
-                seen = if answer.meta.index < seen { 0 } else { answer.meta.index.max(1) };
-                if same && begun.elapsed() < SHORTEST_WAIT { Next::Pause(SHORTEST_WAIT) } else { Next::Now }
+                seen = if response.meta.index < seen { 0 } else { response.meta.index.max(1) };
+                if same && begun.elapsed() < MIN_BLOCKING_TIME { Next::Delay(MIN_BLOCKING_TIME) } else { Next::Now }
             }
             Err(error) => {
                 // Make the next query non-blocking, so that recovery is noticed immediately.
                 seen = 0;
                 let gives_up = !entry.refreshed || error.is_denial();
-                if gives_up { Next::Asked } else { Next::Pause(pause(entry.state.borrow().failures + 1)) }
+                if gives_up { Next::OnDemand } else { Next::Delay(backoff_delay(entry.state.borrow().failures + 1)) }
             }
         };
         match result {
-            Ok(answer) if entry.holds(&answer) => entry.confirm(),
+            Ok(response) if entry.is_unchanged(&response) => entry.confirm(),
             result => entry.finish(result),
         }
         drop(entry);
         match next {
             Next::Now => {}
-            Next::Asked => asked.notified().await,
-            Next::Pause(time) => tokio::select! {
+            Next::OnDemand => fetch_requested.notified().await,
+            Next::Delay(time) => tokio::select! {
                 () = sleep(time) => {}
-                () = asked.notified() => {}
+                () = fetch_requested.notified() => {}
             },
         }
     }
 }
 
 /// Returns the jittered exponential backoff for a number of consecutive failures.
-fn pause(failures: u32) -> Duration {
-    let Some(doublings) = failures.checked_sub(EAGER_FAILURES + 1) else { return Duration::ZERO };
-    let base = Duration::from_secs(1 << (doublings + 1).min(6)).min(LONGEST_PAUSE);
+fn backoff_delay(failures: u32) -> Duration {
+    let Some(doublings) = failures.checked_sub(IMMEDIATE_RETRIES + 1) else { return Duration::ZERO };
+    let base = Duration::from_secs(1 << (doublings + 1).min(6)).min(MAX_BACKOFF);
     base + rand::rng().random_range(Duration::ZERO..base)
 }

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 use tribune_rpc::Bucket;
 
 /// Maximum time a throttled entry sleeps before it checks the limits again.
-const LONGEST_WAIT: Duration = Duration::from_secs(1);
+const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 /// The current limits, shared by all entries.
 pub struct Rate {
@@ -33,27 +33,27 @@ impl Rate {
 }
 
 /// The token bucket of one entry.
-pub struct Turns {
+pub struct FetchLimiter {
     rate: Arc<Rate>,
     bucket: Bucket,
 }
 
-impl Turns {
+impl FetchLimiter {
     /// Creates a full bucket.
-    pub fn new(rate: Arc<Rate>) -> Turns {
+    pub fn new(rate: Arc<Rate>) -> FetchLimiter {
         let (_, burst) = rate.get();
-        Turns { rate, bucket: Bucket::full(burst, Instant::now()) }
+        FetchLimiter { rate, bucket: Bucket::full(burst, Instant::now()) }
     }
 
     /// Waits until the next fetch may begin.
     pub async fn take(&mut self) {
         loop {
             let (per_second, burst) = self.rate.get();
-            if !per_second.is_finite() || self.bucket.pass(per_second, burst.max(1.0), Instant::now()) {
+            if !per_second.is_finite() || self.bucket.try_acquire(per_second, burst.max(1.0), Instant::now()) {
                 return;
             }
             // The sleep is capped so that a changed limit takes effect soon.
-            sleep(self.bucket.next(per_second, LONGEST_WAIT)).await;
+            sleep(self.bucket.next(per_second, MAX_SLEEP)).await;
         }
     }
 }

@@ -11,8 +11,8 @@ mod limit;
 #[cfg(test)]
 mod tests;
 
+pub use entry::{CacheOptions, CachedReply, Hit};
 pub(super) use entry::{Fetch, Key};
-pub use entry::{Hit, Kept, Wanted};
 
 use super::Agent;
 use entry::{Entry, Value};
@@ -25,7 +25,7 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tribune_acl::Authorizer;
-use tribune_server::{Answer, AnyRead, Body, Endpoint, ReadEndpoint, any_read};
+use tribune_server::{AnyRead, Body, Endpoint, ReadEndpoint, ReadResponse, any_read};
 use tribune_telemetry::metrics;
 use tribune_types::requests::ReadRequest;
 use tribune_types::{Error, GoDuration, Index, QueryMeta, QueryOptions, Result};
@@ -34,16 +34,16 @@ use tribune_types::{Error, GoDuration, Index, QueryMeta, QueryOptions, Result};
 const REFRESH_WAIT: GoDuration = GoDuration::secs(600);
 
 /// How long an unused entry stays in the cache.
-const IDLE: Duration = Duration::from_secs(72 * 3600);
+const IDLE_TTL: Duration = Duration::from_secs(72 * 3600);
 
 /// Interval between eviction sweeps.
-const SWEEP: Duration = Duration::from_secs(60);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Maximum number of entries.
-const MOST_ENTRIES: usize = 8192;
+const MAX_ENTRIES: usize = 8192;
 
 /// Maximum estimated size of all values.
-const MOST_BYTES: usize = 256 << 20;
+const MAX_BYTES: usize = 256 << 20;
 
 static EXPIRED: metrics::Counter = metrics::Counter::new("cache.evict_expired");
 static ENTRIES: metrics::Gauge = metrics::Gauge::new("cache.entries_count");
@@ -57,7 +57,7 @@ pub struct Cache {
 }
 
 /// A cached response and whether it was a hit.
-pub type Cached<R> = (Kept<R>, Hit);
+pub type Cached<R> = (CachedReply<R>, Hit);
 
 impl Cache {
     /// Creates an empty cache with the given per-entry fetch rate and burst.
@@ -101,7 +101,7 @@ impl Cache {
     fn entry<K: Key>(
         &self,
         key: K,
-        who: Option<&Authorizer>,
+        authorizer: Option<&Authorizer>,
         refreshed: bool,
         fetch: impl FnOnce(&K) -> Fetch,
     ) -> Arc<Entry> {
@@ -111,19 +111,19 @@ impl Cache {
         let found = entries.get(&hash).cloned();
         let mut taken = found.is_some();
         if let Some(entry) = found.filter(|entry| entry.key.is_same(&key)) {
-            if entry.who.as_ref() == who {
+            if entry.authorizer.as_ref() == authorizer {
                 entry.touch(now);
                 return entry;
             }
             taken = false;
         }
         let fetch = fetch(&key);
-        let entry = Entry::start(Box::new(key), who.cloned(), refreshed, fetch, self.rate.clone());
+        let entry = Entry::start(Box::new(key), authorizer.cloned(), refreshed, fetch, self.rate.clone());
         entry.touch(now);
         // On a hash collision the existing entry stays, and the new one is not cached.
         if !taken {
-            if entries.len() >= MOST_ENTRIES {
-                make_room(&mut entries, MOST_ENTRIES / 16, 0);
+            if entries.len() >= MAX_ENTRIES {
+                evict_lru(&mut entries, MAX_ENTRIES / 16, 0);
             }
             entries.insert(hash, entry.clone());
             ENTRIES.set(entries.len() as f64);
@@ -132,7 +132,7 @@ impl Cache {
     }
 
     /// Removes the entry for a request.
-    fn forget(&self, key: &dyn Key, refreshed: bool) {
+    fn remove(&self, key: &dyn Key, refreshed: bool) {
         let hash = self.hash(key, refreshed);
         self.entries.lock().remove(&hash);
     }
@@ -147,11 +147,11 @@ impl Cache {
         let now = self.now();
         let mut entries = self.entries.lock();
         let before = entries.len();
-        entries.retain(|_, entry| entry.is_read() || now.saturating_sub(entry.used()) < idle.as_secs());
+        entries.retain(|_, entry| entry.has_readers() || now.saturating_sub(entry.last_used()) < idle.as_secs());
         EXPIRED.add((before - entries.len()) as u64);
         let weight: usize = entries.values().map(|entry| entry.weight()).sum();
-        if weight > MOST_BYTES {
-            make_room(&mut entries, 0, weight - MOST_BYTES);
+        if weight > MAX_BYTES {
+            evict_lru(&mut entries, 0, weight - MAX_BYTES);
         }
         ENTRIES.set(entries.len() as f64);
     }
@@ -159,9 +159,9 @@ impl Cache {
 
 /// Evicts least recently used entries without readers, until at least `count` entries and `bytes`
 /// bytes are freed.
-fn make_room(entries: &mut HashMap<u64, Arc<Entry>>, count: usize, bytes: usize) -> Vec<Arc<Entry>> {
-    let unread = entries.iter().filter(|(_, entry)| !entry.is_read());
-    let mut oldest: Vec<(u64, u64)> = unread.map(|(hash, entry)| (entry.used(), *hash)).collect();
+fn evict_lru(entries: &mut HashMap<u64, Arc<Entry>>, count: usize, bytes: usize) -> Vec<Arc<Entry>> {
+    let unread = entries.iter().filter(|(_, entry)| !entry.has_readers());
+    let mut oldest: Vec<(u64, u64)> = unread.map(|(hash, entry)| (entry.last_used(), *hash)).collect();
     oldest.sort_unstable();
     let (mut dropped, mut freed) = (Vec::new(), 0);
     for (_, hash) in oldest {
@@ -177,13 +177,13 @@ fn make_room(entries: &mut HashMap<u64, Arc<Entry>>, count: usize, bytes: usize)
 }
 
 /// Converts query options to cache options, clamping the wait time and adding jitter.
-fn wanted(options: &QueryOptions, default_wait: Duration, longest_wait: Duration) -> Wanted {
-    let asked = options.max_query_time.to_std();
-    let wait = if asked.is_zero() { default_wait } else { asked.min(longest_wait) };
-    let spread = (wait / 16).max(Duration::from_nanos(1));
-    Wanted {
+fn to_cache_options(options: &QueryOptions, default_wait: Duration, max_wait: Duration) -> CacheOptions {
+    let requested = options.max_query_time.to_std();
+    let wait = if requested.is_zero() { default_wait } else { requested.min(max_wait) };
+    let jitter = (wait / 16).max(Duration::from_nanos(1));
+    CacheOptions {
         index: options.min_query_index,
-        wait: wait + rand::rng().random_range(Duration::ZERO..spread),
+        wait: wait + rand::rng().random_range(Duration::ZERO..jitter),
         max_age: (!options.max_age.is_zero()).then(|| options.max_age.to_std()),
         must_revalidate: options.must_revalidate,
         stale_if_error: options.stale_if_error.to_std(),
@@ -191,7 +191,7 @@ fn wanted(options: &QueryOptions, default_wait: Duration, longest_wait: Duration
 }
 
 /// Strips the options down to those that affect the result, and allows stale reads.
-fn bare(options: &mut QueryOptions) {
+fn normalize_options(options: &mut QueryOptions) {
     let QueryOptions { token, filter, .. } = std::mem::take(options);
     *options = QueryOptions { token, filter, allow_stale: true, ..QueryOptions::default() };
 }
@@ -208,17 +208,17 @@ impl Agent {
     /// # Errors
     /// Returns the error of [`Agent::call`] if no acceptable value is cached.
     pub async fn cached<M: ReadEndpoint>(&self, args: M::Args) -> Result<Cached<M::Reply>> {
-        let (value, hit) = self.cached_answer(any_read::typed::<M>(args)).await?;
-        Ok((Kept::of(value), hit))
+        let (value, hit) = self.cached_value(any_read::typed::<M>(args)).await?;
+        Ok((CachedReply::of(value), hit))
     }
 
-    async fn cached_answer(&self, mut read: Box<dyn AnyRead>) -> Result<(Arc<Value>, Hit)> {
-        let mut wanted = self.wanted(read.options());
-        bare(read.options_mut());
+    async fn cached_value(&self, mut read: Box<dyn AnyRead>) -> Result<(Arc<Value>, Hit)> {
+        let mut freshness = self.cache_options(read.options());
+        normalize_options(read.options_mut());
         let token = read.options().token.clone();
         loop {
-            let who = self.cached_for(&token, &read, true).await;
-            let entry = self.cache().entry(read.clone(), who.as_ref(), true, |read| {
+            let authorizer = self.resolve_for_cache(&token, &read, true).await;
+            let entry = self.cache().entry(read.clone(), authorizer.as_ref(), true, |read| {
                 let (agent, read) = (Arc::downgrade(&self.inner), read.clone());
                 Box::new(move |seen: Index| {
                     let (agent, mut read) = (agent.clone(), read.clone());
@@ -230,24 +230,24 @@ impl Agent {
                         // A read that is waiting for servers must not look like one that has seen
                         // no change.
                         tokio::select! {
-                            answer = agent.ask(read) => answer,
+                            result = agent.query(read) => result,
                             error = agent.without_servers() => Err(error),
                         }
                     })
                 })
             });
-            if wanted.index == 0 {
-                return entry.get(&wanted).await;
+            if freshness.index == 0 {
+                return entry.get(&freshness).await;
             }
             // Stop blocking if the token's permissions change.
-            let changed = |now: &Authorizer| Some(now) != who.as_ref();
+            let changed = |now: &Authorizer| Some(now) != authorizer.as_ref();
             tokio::select! {
-                answer = entry.get(&wanted) => if self.resolve(&token).await.ok() == who {
-                    return answer;
+                result = entry.get(&freshness) => if self.resolve(&token).await.ok() == authorizer {
+                    return result;
                 },
-                () = self.until_refused(&token, changed), if who.is_some() => {}
+                () = self.wait_until_denied(&token, changed), if authorizer.is_some() => {}
             }
-            wanted.index = 0;
+            freshness.index = 0;
         }
     }
 
@@ -260,22 +260,22 @@ impl Agent {
         M: Endpoint,
         M::Args: ReadRequest + Hash + Eq,
     {
-        let wanted = self.wanted(args.options());
-        bare(args.options_mut());
+        let freshness = self.cache_options(args.options());
+        normalize_options(args.options_mut());
         let key = (TypeId::of::<M>(), args);
-        let who = self.cached_for(&key.1.options().token, &key, false).await;
-        let entry = self.cache().entry(key, who.as_ref(), false, |(_, args)| {
+        let authorizer = self.resolve_for_cache(&key.1.options().token, &key, false).await;
+        let entry = self.cache().entry(key, authorizer.as_ref(), false, |(_, args)| {
             let (agent, args) = (Arc::downgrade(&self.inner), args.clone());
             Box::new(move |_| {
                 let (agent, args) = (agent.clone(), args.clone());
                 Box::pin(async move {
                     let reply = upgrade(&agent)?.call::<M>(args).await?;
-                    Ok(Answer { meta: QueryMeta::default(), body: Body::typed(reply), not_found: false })
+                    Ok(ReadResponse { meta: QueryMeta::default(), body: Body::typed(reply), not_found: false })
                 })
             })
         });
-        let (value, hit) = entry.get(&wanted).await?;
-        Ok((Kept::of(value), hit))
+        let (value, hit) = entry.get(&freshness).await?;
+        Ok((CachedReply::of(value), hit))
     }
 
     /// Caches the result of a custom `fetch` with background refresh, shared by all callers with
@@ -283,30 +283,30 @@ impl Agent {
     ///
     /// # Errors
     /// Returns the fetch error if no acceptable value is cached.
-    pub(super) async fn kept<K: Key, R: Send + Sync + 'static>(
+    pub(super) async fn cached_with<K: Key, R: Send + Sync + 'static>(
         &self,
         key: K,
         options: &QueryOptions,
         fetch: impl FnOnce(&K) -> Fetch,
     ) -> Result<Cached<R>> {
         let entry = self.cache().entry(key, None, true, fetch);
-        let (value, hit) = entry.get(&self.wanted(options)).await?;
-        Ok((Kept::of(value), hit))
+        let (value, hit) = entry.get(&self.cache_options(options)).await?;
+        Ok((CachedReply::of(value), hit))
     }
 
     /// Resolves the permissions that an entry is cached under. If the token does not resolve, the
     /// entry is evicted so that the servers reject the request themselves.
-    async fn cached_for(&self, token: &str, key: &dyn Key, refreshed: bool) -> Option<Authorizer> {
-        let who = self.resolve(token).await.ok();
-        if who.is_none() {
-            self.cache().forget(key, refreshed);
+    async fn resolve_for_cache(&self, token: &str, key: &dyn Key, refreshed: bool) -> Option<Authorizer> {
+        let authorizer = self.resolve(token).await.ok();
+        if authorizer.is_none() {
+            self.cache().remove(key, refreshed);
         }
-        who
+        authorizer
     }
 
-    fn wanted(&self, options: &QueryOptions) -> Wanted {
+    fn cache_options(&self, options: &QueryOptions) -> CacheOptions {
         let config = self.config();
-        wanted(options, config.default_query_time.to_std(), config.max_query_time.to_std())
+        to_cache_options(options, config.default_query_time.to_std(), config.max_query_time.to_std())
     }
 }
 
@@ -318,10 +318,10 @@ pub(super) fn upgrade(agent: &Weak<super::Inner>) -> Result<Agent> {
 
 /// Periodically evicts unused entries until the agent is dropped.
 pub(super) async fn sweep(agent: Weak<super::Inner>) {
-    let mut ticks = tokio::time::interval(SWEEP);
+    let mut ticks = tokio::time::interval(SWEEP_INTERVAL);
     loop {
         ticks.tick().await;
         let Some(agent) = agent.upgrade() else { return };
-        agent.cache.sweep(IDLE);
+        agent.cache.sweep(IDLE_TTL);
     }
 }

@@ -7,7 +7,7 @@ use tribune_types::Index;
 
 /// A stand-in for the servers.
 struct Source {
-    answer: watch::Sender<Result<(Index, &'static str)>>,
+    result: watch::Sender<Result<(Index, &'static str)>>,
     fetches: AtomicUsize,
 }
 
@@ -15,15 +15,15 @@ type Text = &'static str;
 
 impl Source {
     fn new(index: Index, text: Text) -> Arc<Source> {
-        Arc::new(Source { answer: watch::Sender::new(Ok((index, text))), fetches: AtomicUsize::new(0) })
+        Arc::new(Source { result: watch::Sender::new(Ok((index, text))), fetches: AtomicUsize::new(0) })
     }
 
     fn set(&self, index: Index, text: Text) {
-        let _ = self.answer.send_replace(Ok((index, text)));
+        let _ = self.result.send_replace(Ok((index, text)));
     }
 
     fn fail(&self) {
-        let _ = self.answer.send_replace(Err(Error::new("away")));
+        let _ = self.result.send_replace(Err(Error::new("away")));
     }
 
     fn fetches(&self) -> usize {
@@ -36,15 +36,15 @@ impl Source {
             let source = source.clone();
             Box::pin(async move {
                 source.fetches.fetch_add(1, Ordering::SeqCst);
-                let mut answers = source.answer.subscribe();
-                let news =
-                    answers.wait_for(|answer| answer.as_ref().map_or(true, |(index, _)| seen == 0 || *index > seen));
-                let (index, text) = tokio::time::timeout(REFRESH_WAIT.to_std(), news).await.map_or_else(
-                    |_| source.answer.borrow().clone(),
-                    |news| news.expect("source is alive").clone(),
+                let mut results = source.result.subscribe();
+                let update =
+                    results.wait_for(|result| result.as_ref().map_or(true, |(index, _)| seen == 0 || *index > seen));
+                let (index, text) = tokio::time::timeout(REFRESH_WAIT.to_std(), update).await.map_or_else(
+                    |_| source.result.borrow().clone(),
+                    |update| update.expect("source is alive").clone(),
                 )?;
                 let meta = QueryMeta { index, ..QueryMeta::default() };
-                Ok(Answer { meta, body: Body::typed(text), not_found: false })
+                Ok(ReadResponse { meta, body: Body::typed(text), not_found: false })
             })
         })
     }
@@ -54,9 +54,9 @@ fn cache() -> Cache {
     Cache::new(f64::INFINITY, 2)
 }
 
-async fn get(cache: &Cache, source: &Arc<Source>, refreshed: bool, wanted: Wanted) -> Result<(Text, Hit)> {
+async fn get(cache: &Cache, source: &Arc<Source>, refreshed: bool, options: CacheOptions) -> Result<(Text, Hit)> {
     let entry = cache.entry("args", None, refreshed, |_| source.fetch());
-    entry.get(&wanted).await.map(|(value, hit)| (*Kept::of(value).shared().body, hit))
+    entry.get(&options).await.map(|(value, hit)| (*CachedReply::of(value).shared().body, hit))
 }
 
 const MISS: Hit = Hit { age: None };
@@ -65,7 +65,7 @@ const CURRENT: Hit = Hit { age: Some(Duration::ZERO) };
 /// Polls the cache until it returns a hit that matches `expected`.
 async fn until(cache: &Cache, source: &Arc<Source>, expected: impl Fn(Text, Duration) -> bool) {
     loop {
-        let (text, found) = get(cache, source, true, Wanted::default()).await.expect("a value");
+        let (text, found) = get(cache, source, true, CacheOptions::default()).await.expect("a value");
         if found.age.is_some_and(|age| expected(text, age)) {
             return;
         }
@@ -74,22 +74,22 @@ async fn until(cache: &Cache, source: &Arc<Source>, expected: impl Fn(Text, Dura
 }
 
 #[tokio::test]
-async fn a_refreshed_value_is_current_without_asking() {
+async fn background_refresh_keeps_value_current() {
     let (cache, source) = (cache(), Source::new(5, "old"));
-    let any = Wanted::default();
+    let any = CacheOptions::default();
     assert_eq!(get(&cache, &source, true, any).await, Ok(("old", MISS)));
     assert_eq!(get(&cache, &source, true, any).await, Ok(("old", CURRENT)));
     source.set(6, "new");
     until(&cache, &source, |text, age| text == "new" && age.is_zero()).await;
-    let picky = Wanted { must_revalidate: true, max_age: Some(Duration::ZERO), ..any };
+    let picky = CacheOptions { must_revalidate: true, max_age: Some(Duration::ZERO), ..any };
     assert_eq!(get(&cache, &source, true, picky).await, Ok(("new", CURRENT)), "refreshed entries ignore revalidation");
     assert!(source.fetches() <= 3 && cache.len() == 1);
 }
 
 #[tokio::test]
-async fn who_waits_for_an_index_gets_it_or_the_last_value_in_the_end() {
+async fn blocking_read_returns_new_index_or_last_value_on_timeout() {
     let (cache, source) = (cache(), Source::new(5, "old"));
-    let wait = |index, millis| Wanted { index, wait: Duration::from_millis(millis), ..Wanted::default() };
+    let wait = |index, millis| CacheOptions { index, wait: Duration::from_millis(millis), ..CacheOptions::default() };
     assert_eq!(get(&cache, &source, true, wait(1, 60_000)).await, Ok(("old", MISS)));
     assert_eq!(get(&cache, &source, true, wait(4, 60_000)).await, Ok(("old", CURRENT)));
     let begun = Instant::now();
@@ -103,37 +103,37 @@ async fn who_waits_for_an_index_gets_it_or_the_last_value_in_the_end() {
 }
 
 #[tokio::test]
-async fn a_refreshed_value_outlives_its_source_and_tells_its_age() {
+async fn refreshed_value_survives_outage_and_reports_its_age() {
     let (cache, source) = (cache(), Source::new(5, "kept"));
-    let wait = |millis| Wanted { index: 5, wait: Duration::from_millis(millis), ..Wanted::default() };
-    get(&cache, &source, true, Wanted::default()).await.expect("fetched");
+    let wait = |millis| CacheOptions { index: 5, wait: Duration::from_millis(millis), ..CacheOptions::default() };
+    get(&cache, &source, true, CacheOptions::default()).await.expect("fetched");
     source.fail();
     until(&cache, &source, |text, age| text == "kept" && !age.is_zero()).await;
     assert_eq!(get(&cache, &source, true, wait(60_000)).await, Err(Error::new("away")), "blocking read gets the error");
     assert!(source.fetches() < 10, "{} fetches while the source is away", source.fetches());
     source.set(5, "kept");
     assert_eq!(get(&cache, &source, true, wait(20)).await, Ok(("kept", MISS)));
-    assert_eq!(get(&cache, &source, true, Wanted::default()).await, Ok(("kept", CURRENT)), "contact is back");
+    assert_eq!(get(&cache, &source, true, CacheOptions::default()).await, Ok(("kept", CURRENT)), "contact is back");
 }
 
 #[tokio::test]
-async fn an_error_is_told_when_there_is_no_value_and_asking_again_tries_again() {
+async fn error_is_returned_without_value_and_next_read_retries() {
     let (cache, source) = (cache(), Source::new(5, "late"));
     source.fail();
     for refreshed in [true, false] {
-        assert_eq!(get(&cache, &source, refreshed, Wanted::default()).await, Err(Error::new("away")));
+        assert_eq!(get(&cache, &source, refreshed, CacheOptions::default()).await, Err(Error::new("away")));
     }
     source.set(5, "late");
     for refreshed in [true, false] {
-        assert_eq!(get(&cache, &source, refreshed, Wanted::default()).await, Ok(("late", MISS)));
+        assert_eq!(get(&cache, &source, refreshed, CacheOptions::default()).await, Ok(("late", MISS)));
     }
 }
 
 #[tokio::test]
-async fn other_values_are_as_old_as_the_caller_bears() {
+async fn unrefreshed_value_honors_max_age_and_stale_if_error() {
     let (cache, source) = (cache(), Source::new(1, "first"));
-    let any = Wanted::default();
-    let aged = |age| Wanted { max_age: Some(age), ..any };
+    let any = CacheOptions::default();
+    let aged = |age| CacheOptions { max_age: Some(age), ..any };
     let hour = Duration::from_secs(3600);
     let text = |got: Result<(Text, Hit)>| got.map(|(text, hit)| (text, hit.age.is_some()));
     assert_eq!(text(get(&cache, &source, false, any).await), Ok(("first", false)));
@@ -142,28 +142,28 @@ async fn other_values_are_as_old_as_the_caller_bears() {
     assert_eq!(text(get(&cache, &source, false, aged(hour)).await), Ok(("first", true)));
     assert_eq!(text(get(&cache, &source, false, aged(Duration::ZERO)).await), Ok(("second", false)));
     source.set(1, "third");
-    let fresh = Wanted { must_revalidate: true, ..any };
+    let fresh = CacheOptions { must_revalidate: true, ..any };
     assert_eq!(text(get(&cache, &source, false, fresh).await), Ok(("third", false)));
     source.fail();
     assert_eq!(text(get(&cache, &source, false, fresh).await), Err(Error::new("away")));
-    let patient = |stale_if_error| Wanted { stale_if_error, ..fresh };
-    assert_eq!(text(get(&cache, &source, false, patient(hour)).await), Ok(("third", true)));
-    assert!(get(&cache, &source, false, patient(Duration::from_nanos(1))).await.is_err(), "too old");
+    let allow_stale = |stale_if_error| CacheOptions { stale_if_error, ..fresh };
+    assert_eq!(text(get(&cache, &source, false, allow_stale(hour)).await), Ok(("third", true)));
+    assert!(get(&cache, &source, false, allow_stale(Duration::from_nanos(1))).await.is_err(), "too old");
     assert_eq!(text(get(&cache, &source, false, any).await), Ok(("third", true)), "no freshness requirement");
 }
 
 #[tokio::test]
-async fn requests_at_the_same_time_fetch_once() {
+async fn concurrent_requests_share_one_fetch() {
     let (cache, source) = (cache(), Source::new(1, "x"));
-    let all = futures::future::join_all((0..100).map(|_| get(&cache, &source, false, Wanted::default()))).await;
+    let all = futures::future::join_all((0..100).map(|_| get(&cache, &source, false, CacheOptions::default()))).await;
     assert!(all.iter().all(Result::is_ok));
     assert_eq!(source.fetches(), 1);
 }
 
 #[tokio::test]
-async fn fetching_is_bounded_by_the_rate_in_force() {
+async fn fetches_obey_the_current_rate_limit() {
     let (cache, source) = (Cache::new(20.0, 2), Source::new(1, "x"));
-    let fresh = Wanted { must_revalidate: true, ..Wanted::default() };
+    let fresh = CacheOptions { must_revalidate: true, ..CacheOptions::default() };
     let begun = Instant::now();
     for _ in 0..4 {
         get(&cache, &source, false, fresh).await.expect("fetched");
@@ -177,22 +177,22 @@ async fn fetching_is_bounded_by_the_rate_in_force() {
 }
 
 #[tokio::test]
-async fn unused_entries_and_those_that_are_too_many_are_forgotten() {
+async fn idle_and_excess_entries_are_evicted() {
     let cache = cache();
     let source = Source::new(1, "x");
-    for number in 0..=MOST_ENTRIES {
+    for number in 0..=MAX_ENTRIES {
         cache.entry(number, None, true, |_| Box::new(|_| Box::pin(std::future::pending())));
     }
-    assert!(cache.len() <= MOST_ENTRIES && cache.len() > MOST_ENTRIES / 2);
-    get(&cache, &source, true, Wanted::default()).await.expect("fetched");
+    assert!(cache.len() <= MAX_ENTRIES && cache.len() > MAX_ENTRIES / 2);
+    get(&cache, &source, true, CacheOptions::default()).await.expect("fetched");
     let reader = cache.entry(0_usize, None, true, |_| Box::new(|_| Box::pin(std::future::pending())));
-    let waiting = tokio::spawn(async move { reader.get(&Wanted::default()).await.is_ok() });
-    while !cache.entries.lock().values().any(|entry| entry.is_read()) {
+    let waiting = tokio::spawn(async move { reader.get(&CacheOptions::default()).await.is_ok() });
+    while !cache.entries.lock().values().any(|entry| entry.has_readers()) {
         tokio::task::yield_now().await;
     }
     cache.sweep(Duration::ZERO);
     assert_eq!(cache.len(), 1, "the one that is being read");
-    while source.answer.receiver_count() > 0 {
+    while source.result.receiver_count() > 0 {
         tokio::task::yield_now().await; // an evicted entry stops refreshing
     }
     waiting.abort();
@@ -202,12 +202,12 @@ async fn unused_entries_and_those_that_are_too_many_are_forgotten() {
 }
 
 #[tokio::test]
-async fn what_was_fetched_with_other_permissions_is_not_given_away() {
+async fn value_fetched_with_other_permissions_is_not_served() {
     let (cache, source) = (cache(), Source::new(5, "all rows"));
     let (more, less) = (Authorizer::manage(), Authorizer::of_base("", tribune_acl::Base::Deny));
-    let read = async |who: &Authorizer| {
-        let entry = cache.entry("args", Some(who), true, |_| source.fetch());
-        entry.get(&Wanted::default()).await.map(|(value, hit)| (*Kept::of(value).shared().body, hit))
+    let read = async |authorizer: &Authorizer| {
+        let entry = cache.entry("args", Some(authorizer), true, |_| source.fetch());
+        entry.get(&CacheOptions::default()).await.map(|(value, hit)| (*CachedReply::of(value).shared().body, hit))
     };
     assert_eq!(read(&more).await, Ok(("all rows", MISS)));
     assert_eq!(read(&more).await, Ok(("all rows", CURRENT)));
@@ -217,11 +217,11 @@ async fn what_was_fetched_with_other_permissions_is_not_given_away() {
 }
 
 #[tokio::test]
-async fn a_value_is_forgotten_when_its_reader_is_refused() {
+async fn value_is_evicted_when_its_token_is_denied() {
     let (cache, source) = (cache(), Source::new(5, "kept"));
-    get(&cache, &source, true, Wanted::default()).await.expect("fetched");
-    let _ = source.answer.send_replace(Err(Error::from_text("rpc error making call: ACL not found")));
-    while get(&cache, &source, true, Wanted::default()).await.is_ok() {
+    get(&cache, &source, true, CacheOptions::default()).await.expect("fetched");
+    let _ = source.result.send_replace(Err(Error::from_message("rpc error making call: ACL not found")));
+    while get(&cache, &source, true, CacheOptions::default()).await.is_ok() {
         tokio::task::yield_now().await;
     }
 }

@@ -22,7 +22,7 @@ use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
-use tribune_telemetry::metrics::own_memory;
+use tribune_telemetry::metrics::anonymous_memory;
 
 /// Time between two looks at the memory.
 const LOOK: Duration = Duration::from_secs(30);
@@ -68,11 +68,11 @@ fn show_own_name() {
 /// Looks at the memory for as long as the process lives. What is in use may be much too: then the threads are replaced for nothing, at the price of
 /// starting some.
 pub async fn keep_small() {
-    let mut least = own_memory();
+    let mut least = anonymous_memory();
     loop {
         tokio::time::sleep(LOOK).await;
         let_go_of_program();
-        let now = own_memory();
+        let now = anonymous_memory();
         least = least.min(now);
         if now > least + least / 5 + WORTH {
             let replaced = replace_threads().await.len();

@@ -6,10 +6,10 @@ mod server;
 mod signals;
 
 pub(super) use server::{authorizer, reconfiguration};
-use signals::{Caught, Signals};
+use signals::{CaughtSignal, Signals};
 
 use super::data_dir::{DataDir, new_node_id, valid_id};
-use super::{Agent, Client, Delegate, Leaving, Parts, auto, banner, gossip, notify, refusals};
+use super::{Agent, Client, Delegate, Leaving, Parts, auto, banner, gossip, notify, preflight};
 use futures::future::BoxFuture;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use tribune_types::{Error, GoDuration, Result, version};
 
 /// Resolves once a frontend is listening. The returned task ends when the frontend has shut down
 /// after `stop`.
-pub type Opening = BoxFuture<'static, Result<JoinHandle<()>>>;
+pub type FrontendStartup = BoxFuture<'static, Result<JoinHandle<()>>>;
 
 /// A server that exposes the agent, such as the HTTP API or DNS. The CLI passes frontends in
 /// because their crates depend on this one.
@@ -33,20 +33,20 @@ pub struct Frontend {
     /// The protocol name for logs, such as `HTTP` or `DNS`.
     pub name: &'static str,
     /// Binds the listeners and returns the task that serves them until `stop` is set.
-    pub open: fn(Agent, watch::Receiver<bool>) -> Opening,
+    pub open: fn(Agent, watch::Receiver<bool>) -> FrontendStartup,
 }
 
 /// Time limit for a graceful leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Time limit for shutdown after a fatal disk or Raft failure.
-const BROKEN_END_TIMEOUT: Duration = Duration::from_secs(10);
+const FATAL_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time limit for each frontend to shut down.
 const FRONTENDS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval between updates of the server metadata file.
-const PRESENCE_INTERVAL: Duration = Duration::from_secs(3600);
+const SERVER_METADATA_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Number of attempts to connect to syslog, and the delay between them.
 const SYSLOG_TRIES: (u32, Duration) = (12, Duration::from_secs(5));
@@ -56,18 +56,18 @@ pub fn run(load: Load, frontends: &'static [Frontend]) -> i32 {
     memory::refuse_huge_pages();
     let loaded = match config::load(&load) {
         Ok(loaded) => loaded,
-        Err(error) => return refuse(&error.to_string()),
+        Err(error) => return startup_error(&error.to_string()),
     };
     let config = loaded.config;
-    if let Err(error) = refusals::words(&config) {
-        return refuse(&error.text);
+    if let Err(error) = preflight::check_enum_values(&config) {
+        return startup_error(&error.message);
     }
     let tls = match Configurator::new(super::tls::settings(&config)) {
         Ok(tls) => Arc::new(tls),
-        Err(error) => return refuse(&error),
+        Err(error) => return startup_error(&error),
     };
     if let Err(error) = start_log(&config) {
-        return refuse(&error);
+        return startup_error(&error);
     }
     if !config.log.log_json {
         println!("==> Starting Tribune agent...");
@@ -80,9 +80,9 @@ pub fn run(load: Load, frontends: &'static [Frontend]) -> i32 {
         .build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return refuse(&format!("failed to start the runtime: {error}")),
+        Err(error) => return startup_error(&format!("failed to start the runtime: {error}")),
     };
-    let code = runtime.block_on(live(load, config, tls, &loaded.warnings, frontends));
+    let code = runtime.block_on(run_until_exit(load, config, tls, &loaded.warnings, frontends));
     tracing::info!(target: "agent", code, "Exit code");
     logging::release();
     runtime.shutdown_timeout(Duration::from_secs(1));
@@ -90,8 +90,8 @@ pub fn run(load: Load, frontends: &'static [Frontend]) -> i32 {
 }
 
 /// Prints an error that occurs before logging is set up and returns the exit code.
-fn refuse(text: &str) -> i32 {
-    eprintln!("==> {text}");
+fn startup_error(message: &str) -> i32 {
+    eprintln!("==> {message}");
     1
 }
 
@@ -117,14 +117,14 @@ fn start_log(config: &RuntimeConfig) -> std::result::Result<(), String> {
     });
     let syslog_facility = log.enable_syslog.then(|| log.syslog_facility.clone());
     let settings = logging::Settings { level: level(log.log_level), json: log.log_json, file, syslog_facility };
-    let (tries, pause) = if log.enable_syslog { SYSLOG_TRIES } else { (1, Duration::ZERO) };
+    let (tries, delay) = if log.enable_syslog { SYSLOG_TRIES } else { (1, Duration::ZERO) };
     let mut tried = 1;
     loop {
         match logging::start(&settings) {
             Ok(()) => return Ok(()),
             Err(error) if error.kind() == std::io::ErrorKind::NotConnected && tried < tries => {
                 eprintln!("==> Syslog setup error: {error}, retrying");
-                std::thread::sleep(pause);
+                std::thread::sleep(delay);
                 tried += 1;
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotConnected => {
@@ -168,7 +168,7 @@ struct Process {
     _data_dir: Option<DataDir>,
 }
 
-async fn live(
+async fn run_until_exit(
     load: Load,
     config: RuntimeConfig,
     tls: Arc<Configurator>,
@@ -177,7 +177,7 @@ async fn live(
 ) -> i32 {
     let mut signals = match Signals::listen() {
         Ok(signals) => signals,
-        Err(error) => return refuse(&format!("failed to listen for signals: {error}")),
+        Err(error) => return startup_error(&format!("failed to listen for signals: {error}")),
     };
     start_metrics(&config);
     let starting = start(load, config, tls, warnings, frontends);
@@ -188,8 +188,8 @@ async fn live(
             caught = signals.next() => {
                 tracing::info!(target: "agent", signal = caught.name(), "Caught");
                 match caught {
-                    Caught::Hangup => tracing::error!(target: "agent", "cannot reload before agent started"),
-                    Caught::Interrupt | Caught::Terminate => return 1,
+                    CaughtSignal::Hangup => tracing::error!(target: "agent", "cannot reload before agent started"),
+                    CaughtSignal::Interrupt | CaughtSignal::Terminate => return 1,
                 }
             }
         }
@@ -203,7 +203,7 @@ async fn live(
         }
     };
     tracing::info!(target: "agent", "Consul agent running!");
-    crate::spawn(notify::keep_informed(process.agent.clone()));
+    crate::spawn(notify::report_status(process.agent.clone()));
     crate::spawn(memory::keep_small());
     if process.agent.config().join.retry_join.is_empty() {
         notify::ready();
@@ -211,11 +211,11 @@ async fn live(
     let mut failures = process.agent.start_joins();
     let code = tokio::select! {
         code = serve(&process.agent, &mut signals) => code,
-        reason = out_of_order(&process.agent) => {
+        reason = wait_for_fatal_error(&process.agent) => {
             tracing::error!(target: "agent", error = %reason, "fatal server error, exiting so that the server can be restarted");
             notify::stopping();
             // The failure may also block shutdown.
-            if tokio::time::timeout(BROKEN_END_TIMEOUT, process.end()).await.is_err() {
+            if tokio::time::timeout(FATAL_SHUTDOWN_TIMEOUT, process.shutdown()).await.is_err() {
                 tracing::error!(target: "agent", "shutdown timed out, exiting");
             }
             return 1;
@@ -226,7 +226,7 @@ async fn live(
         }
     };
     notify::stopping();
-    process.end().await;
+    process.shutdown().await;
     code
 }
 
@@ -244,11 +244,11 @@ async fn start(
         if data_dir.was_offline_longer_than(config.server_rejoin_age_max, SystemTime::now())? {
             absence::check_membership(&config, &tls).await?;
         }
-        data_dir.mark_presence(&node_id, SystemTime::now())?;
+        data_dir.record_last_seen(&node_id, SystemTime::now())?;
     }
     let configured = auto::configure(&mut load, &mut config, &tls).await?;
     if !config.log.log_json {
-        print!("{}", banner::text(&config, &node_id));
+        print!("{}", banner::render(&config, &node_id));
     }
     logging::release();
     audit::configure(audit_settings(&config))
@@ -256,10 +256,10 @@ async fn start(
     for warning in warnings {
         tracing::warn!(target: "agent", "{warning}");
     }
-    if let Some(warning) = open_to_all(&config) {
+    if let Some(warning) = open_api_warning(&config) {
         tracing::warn!(target: "agent", "{warning}");
     }
-    let (secrets, kept_tokens) = super::tokens::load(&config)?;
+    let (secrets, token_store) = super::tokens::load(&config)?;
     let tokens = Tokens::new(secrets);
     let acl = AclSettings::of(&config, Arc::clone(&tokens));
     let encrypted = auto::encrypt(&config, &tokens, &tls).await?;
@@ -275,7 +275,7 @@ async fn start(
             (lan, None, Delegate::Client(Client::of(&config, security)))
         }
     };
-    let parts = Parts { config: config.clone(), load, node_id, tokens, kept_tokens, lan, wan, delegate, tls };
+    let parts = Parts { config: config.clone(), load, node_id, tokens, token_store, lan, wan, delegate, tls };
     let agent = Agent::new(parts);
     let mut process = Process {
         agent: agent.clone(),
@@ -287,19 +287,19 @@ async fn start(
     match process.open(&config, frontends).await {
         Ok(()) => {
             if let Some(enrolled) = configured.or(encrypted) {
-                crate::spawn(enrolled.keep(agent));
+                crate::spawn(enrolled.run_renewal(agent));
             }
             Ok(process)
         }
         Err(error) => {
-            process.end().await;
+            process.shutdown().await;
             Err(error)
         }
     }
 }
 
 /// Returns a warning if ACLs are disabled and the API listens on a non-loopback address.
-fn open_to_all(config: &RuntimeConfig) -> Option<String> {
+fn open_api_warning(config: &RuntimeConfig) -> Option<String> {
     let frontends = [&config.http_addrs, &config.https_addrs];
     let addresses = frontends.into_iter().flatten().filter_map(|listener| listener.ip());
     let open: Vec<String> =
@@ -355,9 +355,9 @@ pub(super) fn audit_settings(config: &RuntimeConfig) -> audit::Settings {
 impl Process {
     /// Starts the background tasks and frontends, and writes the PID file.
     async fn open(&mut self, config: &RuntimeConfig, frontends: &'static [Frontend]) -> Result<()> {
-        self.agent.start_duties()?;
+        self.agent.start_background_tasks()?;
         if let Some(path) = config.data_dir.clone().filter(|_| config.server && !config.dev_mode) {
-            crate::spawn(keep_presence(path, self.agent.node_id().to_owned()));
+            crate::spawn(update_server_metadata(path, self.agent.node_id().to_owned()));
         }
         for frontend in frontends {
             let task = (frontend.open)(self.agent.clone(), self.stop_frontends.subscribe()).await;
@@ -373,7 +373,7 @@ impl Process {
     }
 
     /// Stops everything, in the order of `spec/cli.md` 10.6.
-    async fn end(self) {
+    async fn shutdown(self) {
         self.agent.shutdown().await;
         for (protocol, _) in &self.frontends {
             tracing::info!(target: "agent", protocol, "Stopping server");
@@ -395,13 +395,13 @@ impl Process {
     }
 }
 
-async fn keep_presence(data_dir: PathBuf, node_id: String) {
+async fn update_server_metadata(data_dir: PathBuf, node_id: String) {
     loop {
         // Also runs immediately, to record that the Raft log now exists.
-        if let Err(error) = super::data_dir::write_presence(&data_dir, &node_id, SystemTime::now()) {
+        if let Err(error) = super::data_dir::write_server_metadata(&data_dir, &node_id, SystemTime::now()) {
             tracing::error!(target: "agent", error = %error, "failed to update server metadata");
         }
-        tokio::time::sleep(PRESENCE_INTERVAL).await;
+        tokio::time::sleep(SERVER_METADATA_INTERVAL).await;
     }
 }
 
@@ -412,7 +412,7 @@ fn write_pid_file(path: &Path) -> Result<()> {
 
 /// Waits for an unrecoverable failure and returns its cause. A full disk does not count: existing
 /// data stays readable, and space may be freed.
-async fn out_of_order(agent: &Agent) -> String {
+async fn wait_for_fatal_error(agent: &Agent) -> String {
     match agent.delegate() {
         Delegate::Server(server) => server.raft().failure().await,
         Delegate::Client(_) => std::future::pending().await,
@@ -429,14 +429,14 @@ async fn serve(agent: &Agent, signals: &mut Signals) -> i32 {
                 tracing::info!(target: "agent", signal = caught.name(), "Caught");
                 let config = agent.config();
                 let graceful = match caught {
-                    Caught::Hangup => {
+                    CaughtSignal::Hangup => {
                         if let Err(error) = agent.reload().await {
                             tracing::error!(target: "agent", error = %error, "Reload config failed");
                         }
                         continue;
                     }
-                    Caught::Interrupt => !config.skip_leave_on_interrupt,
-                    Caught::Terminate => config.leave_on_terminate,
+                    CaughtSignal::Interrupt => !config.skip_leave_on_interrupt,
+                    CaughtSignal::Terminate => config.leave_on_terminate,
                 };
                 if !graceful {
                     tracing::info!(target: "agent", "Graceful shutdown disabled. Exiting");
@@ -481,12 +481,12 @@ mod tests {
     use tribune_config::settings::ListenAddr;
 
     #[test]
-    fn an_agent_that_everybody_reaches_and_nobody_guards_says_so() {
+    fn warns_when_api_is_exposed_without_acls() {
         let listens = |address: &str, acl: bool| {
             let address = ListenAddr::Ip(address.parse().expect("an address"));
             let mut config = RuntimeConfig { http_addrs: vec![address], ..RuntimeConfig::default() };
             config.acl.enabled = acl;
-            open_to_all(&config)
+            open_api_warning(&config)
         };
         assert_eq!(listens("127.0.0.1:8500", false), None);
         assert_eq!(listens("[::1]:8500", false), None);

@@ -26,7 +26,7 @@ pub async fn start(
     security: Arc<dyn Security>,
 ) -> Result<(Pool, Option<Pool>, Delegate)> {
     let auto_config = authorizer(config)?;
-    let port = server_port(config).await?.with_security(security.clone());
+    let port = bind_rpc_port(config).await?.with_security(security.clone());
     let lan = gossip::start_lan(config, node_id).await?;
     let gateways = gateways(config, tls);
     let wan = gossip::start_wan(config, node_id, gateways.clone()).await?;
@@ -100,7 +100,7 @@ pub fn authorizer(config: &RuntimeConfig) -> Result<Option<Arc<AutoConfig>>> {
 }
 
 /// Binds the RPC port.
-async fn server_port(config: &RuntimeConfig) -> Result<Port> {
+async fn bind_rpc_port(config: &RuntimeConfig) -> Result<Port> {
     let Some(address) = config.rpc_bind_addr else { return Err(Error::new("server-port must be greater than zero")) };
     let limits = PortLimits {
         handshake_timeout: config.limits.rpc_handshake_timeout.to_std(),

@@ -13,19 +13,19 @@ pub struct Signals {
 }
 
 /// A signal that the caller must act on.
-pub enum Caught {
+pub enum CaughtSignal {
     Hangup,
     Interrupt,
     Terminate,
 }
 
-impl Caught {
+impl CaughtSignal {
     /// Returns the signal's name for logs.
     pub fn name(&self) -> &'static str {
         match self {
-            Caught::Hangup => "hangup",
-            Caught::Interrupt => "interrupt",
-            Caught::Terminate => "terminated",
+            CaughtSignal::Hangup => "hangup",
+            CaughtSignal::Interrupt => "interrupt",
+            CaughtSignal::Terminate => "terminated",
         }
     }
 }
@@ -44,12 +44,12 @@ impl Signals {
 
     /// Waits for SIGHUP, SIGINT or SIGTERM. Meanwhile SIGUSR1 dumps the metrics and SIGPIPE is
     /// ignored.
-    pub async fn next(&mut self) -> Caught {
+    pub async fn next(&mut self) -> CaughtSignal {
         loop {
             tokio::select! {
-                _ = self.hangup.recv() => return Caught::Hangup,
-                _ = self.interrupt.recv() => return Caught::Interrupt,
-                _ = self.terminate.recv() => return Caught::Terminate,
+                _ = self.hangup.recv() => return CaughtSignal::Hangup,
+                _ = self.interrupt.recv() => return CaughtSignal::Interrupt,
+                _ = self.terminate.recv() => return CaughtSignal::Terminate,
                 _ = self.pipe.recv() => {}
                 _ = self.dump.recv() => {
                     let summary = serde_json::to_string_pretty(&*metrics::summary());

@@ -25,7 +25,7 @@ const FILE_LIMIT: u64 = 1 << 20;
 
 /// The initial keyring of a pool.
 #[derive(derive_more::Debug, Default, PartialEq)]
-pub(super) struct Loaded {
+pub(super) struct LoadedKeyring {
     /// The keys, the primary one first.
     #[debug("{}", hidden(keys))]
     pub keys: Vec<Vec<u8>>,
@@ -37,18 +37,18 @@ pub(super) struct Loaded {
 ///
 /// # Errors
 /// Returns `Failed to configure keyring: ...`.
-pub(super) fn load(config: &RuntimeConfig, name: &str, pool: &str) -> Result<Loaded> {
+pub(super) fn load(config: &RuntimeConfig, name: &str, pool: &str) -> Result<LoadedKeyring> {
     load_from(config, name, pool).map_err(|reason| Error::new(format!("Failed to configure keyring: {reason}")))
 }
 
-fn load_from(config: &RuntimeConfig, name: &str, pool: &str) -> Result<Loaded, String> {
+fn load_from(config: &RuntimeConfig, name: &str, pool: &str) -> Result<LoadedKeyring, String> {
     let configured = match config.encrypt.as_str() {
         "" => None,
         text => Some(decode(text)?),
     };
     let directory = config.data_dir.as_deref().filter(|_| !config.dev_mode && !config.disable_keyring_file);
     let Some(file) = directory.map(|directory| directory.join(name)) else {
-        return Ok(Loaded { keys: configured.into_iter().collect(), file: None });
+        return Ok(LoadedKeyring { keys: configured.into_iter().collect(), file: None });
     };
     let emptied = file.metadata().is_ok_and(|found| found.len() <= FILE_LIMIT)
         && std::fs::read(&file).is_ok_and(|text| is_blank(&text));
@@ -61,14 +61,14 @@ fn load_from(config: &RuntimeConfig, name: &str, pool: &str) -> Result<Loaded, S
     }
     match &configured {
         Some(key) if !existed => create(&file, key).map_err(|error| format!("{}: {error}", file.display()))?,
-        None if !existed => return Ok(Loaded::default()),
+        None if !existed => return Ok(LoadedKeyring::default()),
         _ => {}
     }
     let keys = read(&file)?;
     if configured.is_some_and(|key| !keys.contains(&key)) {
         tracing::warn!(target: "agent", keyring = pool, "keyring doesn't include key provided with -encrypt, using keyring");
     }
-    Ok(Loaded { keys, file: Some(file) })
+    Ok(LoadedKeyring { keys, file: Some(file) })
 }
 
 fn decode(text: &str) -> Result<Vec<u8>, String> {
@@ -115,41 +115,41 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_made_from_the_configured_key_and_wins_from_then_on() {
+    fn keyring_file_is_created_from_configured_key_then_takes_precedence() {
         let directory = tempfile::tempdir().expect("a directory");
         let (first, second) = (STANDARD.encode([1; 16]), STANDARD.encode([2; 32]));
-        assert_eq!(load(&config(directory.path(), ""), LOCAL, "LAN"), Ok(Loaded::default()));
+        assert_eq!(load(&config(directory.path(), ""), LOCAL, "LAN"), Ok(LoadedKeyring::default()));
         let loaded = load(&config(directory.path(), &first), LOCAL, "LAN").expect("a key");
         let file = directory.path().join(LOCAL);
-        assert_eq!(loaded, Loaded { keys: vec![vec![1; 16]], file: Some(file.clone()) });
+        assert_eq!(loaded, LoadedKeyring { keys: vec![vec![1; 16]], file: Some(file.clone()) });
         assert_eq!(std::fs::read_to_string(&file).expect("a file"), format!("[\"{first}\"]"));
         assert_eq!(std::fs::metadata(&file).expect("a file").permissions().mode() & 0o777, 0o600);
         for encrypt in ["", second.as_str()] {
             assert_eq!(load(&config(directory.path(), encrypt), LOCAL, "LAN").expect("the file").keys, [vec![1; 16]]);
         }
         let in_memory = RuntimeConfig { disable_keyring_file: true, ..config(directory.path(), &second) };
-        assert_eq!(load(&in_memory, LOCAL, "LAN"), Ok(Loaded { keys: vec![vec![2; 32]], file: None }));
+        assert_eq!(load(&in_memory, LOCAL, "LAN"), Ok(LoadedKeyring { keys: vec![vec![2; 32]], file: None }));
     }
 
     #[test]
-    fn a_keyring_that_a_crash_emptied_is_made_anew_from_the_configured_key() {
+    fn truncated_keyring_is_recreated_from_configured_key() {
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::create_dir(directory.path().join("serf")).expect("a directory");
         std::fs::write(directory.path().join(LOCAL), [0; 20]).expect("a file");
-        let error = load(&config(directory.path(), ""), LOCAL, "LAN").expect_err("no key").text;
+        let error = load(&config(directory.path(), ""), LOCAL, "LAN").expect_err("no key").message;
         assert!(error.contains("serf/local.keyring is empty: delete it"), "{error}");
         let loaded = load(&config(directory.path(), &STANDARD.encode([1; 16])), LOCAL, "LAN").expect("a key");
         assert_eq!(loaded.keys, [vec![1; 16]]);
     }
 
     #[test]
-    fn a_broken_keyring_stops_the_start() {
+    fn corrupt_keyring_fails_startup() {
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::create_dir(directory.path().join("serf")).expect("a directory");
         for text in ["", "[]", "{}", "[\"AAAA\"]", "[\"!\"]"] {
             std::fs::write(directory.path().join(LOCAL), text).expect("a file");
             let error = load(&config(directory.path(), ""), LOCAL, "LAN").expect_err(text);
-            assert!(error.text.starts_with("Failed to configure keyring: "), "{error}");
+            assert!(error.message.starts_with("Failed to configure keyring: "), "{error}");
         }
     }
 }

@@ -29,12 +29,12 @@ fn names(tags: &Tags) -> Vec<&str> {
 }
 
 #[test]
-fn servers_and_clients_announce_different_things() {
+fn servers_and_clients_advertise_different_tags() {
     let client = tags(&config(false), "id");
     assert_eq!(names(&client), ["build", "dc", "id", "role", "segment", "vsn", "vsn_max", "vsn_min"]);
     assert_eq!((client["role"].as_str(), client["segment"].as_str(), client["vsn"].as_str()), ("node", "", "2"));
     let server = tags(&config(true), "id");
-    let wanted = [
+    let expected = [
         "acls",
         "build",
         "dc",
@@ -50,13 +50,13 @@ fn servers_and_clients_announce_different_things() {
         "vsn_min",
         "wan_join_port",
     ];
-    assert_eq!(names(&server), wanted);
+    assert_eq!(names(&server), expected);
     assert_eq!((server["role"].as_str(), server["port"].as_str()), ("consul", "8300"));
 }
 
 #[test]
 fn bootstrapping_is_announced_in_one_of_two_ways() {
-    for (bootstrap, expect, dev, wanted) in [
+    for (bootstrap, expect, dev, expected) in [
         (true, 0, false, [Some("1"), None]),
         (true, 1, false, [Some("1"), None]),
         (false, 3, false, [None, Some("3")]),
@@ -65,12 +65,12 @@ fn bootstrapping_is_announced_in_one_of_two_ways() {
     ] {
         let config = RuntimeConfig { bootstrap, bootstrap_expect: expect, dev_mode: dev, ..config(true) };
         let tags = tags(&config, "id");
-        assert_eq!(["bootstrap", "expect"].map(|tag| tags.get(tag).map(String::as_str)), wanted);
+        assert_eq!(["bootstrap", "expect"].map(|tag| tags.get(tag).map(String::as_str)), expected);
     }
 }
 
 #[test]
-fn a_client_tells_when_it_may_be_forgotten() {
+fn client_advertises_its_reconnect_timeout() {
     let config = RuntimeConfig { advertise_reconnect_timeout: GoDuration::secs(90), ..config(false) };
     assert_eq!(tags(&config, "id")["rc_tm"], "1m30s");
 }
@@ -90,7 +90,7 @@ fn the_wan_pool_has_names_with_the_datacenter_and_no_wan_port() {
 }
 
 #[test]
-fn members_of_other_datacenters_are_refused() {
+fn members_of_other_datacenters_are_rejected() {
     let check = lan_check(&config(true));
     let cases = [
         (vec![member("a", &[("role", "node"), ("dc", "dc1")])], Ok(())),

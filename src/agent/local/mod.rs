@@ -105,7 +105,7 @@ struct CheckState {
     in_sync: bool,
     deleted: bool,
     /// True until the first result, which is synced immediately even if the status is unchanged.
-    awaited: bool,
+    awaiting_result: bool,
     /// When an output-only change is due to be pushed.
     deferred: Option<Instant>,
     critical_since: Option<Instant>,
@@ -124,11 +124,11 @@ pub struct LocalState {
     tables: RwLock<Tables>,
     changes: watch::Sender<u64>,
     /// Set when something is out of sync or a deferred update was scheduled.
-    sync_wanted: AtomicBool,
+    sync_requested: AtomicBool,
     wake: Notify,
     paused: AtomicUsize,
     /// Set while the agent is leaving, to stop all catalog writes.
-    silent: AtomicBool,
+    sync_stopped: AtomicBool,
     pushing: tokio::sync::Mutex<()>,
 }
 
@@ -149,8 +149,8 @@ impl LocalState {
             settings: RwLock::new(settings),
             tables: RwLock::default(),
             changes: watch::Sender::new(0),
-            sync_wanted: AtomicBool::new(false),
-            silent: AtomicBool::new(false),
+            sync_requested: AtomicBool::new(false),
+            sync_stopped: AtomicBool::new(false),
             wake: Notify::new(),
             paused: AtomicUsize::new(0),
             pushing: tokio::sync::Mutex::new(()),
@@ -163,7 +163,7 @@ impl LocalState {
         *self.settings.write() = settings;
         if node_changed {
             self.tables.write().node_in_sync = false;
-            self.want_sync();
+            self.request_sync();
         }
     }
 
@@ -180,9 +180,9 @@ impl LocalState {
     }
 
     /// Returns the first service that matches a predicate.
-    pub fn find_service(&self, wanted: impl Fn(&NodeService) -> bool) -> Option<Arc<NodeService>> {
+    pub fn find_service(&self, predicate: impl Fn(&NodeService) -> bool) -> Option<Arc<NodeService>> {
         let tables = self.tables.read();
-        let found = tables.live_services().find(|(_, state)| wanted(&state.service));
+        let found = tables.live_services().find(|(_, state)| predicate(&state.service));
         found.map(|(_, state)| state.service.clone())
     }
 
@@ -220,9 +220,13 @@ impl LocalState {
         self.filter_checks(|check| check.service_id == service_id || check.service_id.is_empty())
     }
 
-    fn filter_checks(&self, wanted: impl Fn(&HealthCheck) -> bool) -> Vec<Arc<HealthCheck>> {
+    fn filter_checks(&self, predicate: impl Fn(&HealthCheck) -> bool) -> Vec<Arc<HealthCheck>> {
         let tables = self.tables.read();
-        tables.live_checks().filter(|(_, state)| wanted(&state.check)).map(|(_, state)| state.check.clone()).collect()
+        tables
+            .live_checks()
+            .filter(|(_, state)| predicate(&state.check))
+            .map(|(_, state)| state.check.clone())
+            .collect()
     }
 
     /// Returns the IDs of services and checks that come from configuration files or from the agent
@@ -330,7 +334,7 @@ impl LocalState {
         let output = if discard { "" } else { output };
         let mut tables = self.tables.write();
         let Some(state) = tables.checks.get_mut(id).filter(|state| !state.deleted) else { return };
-        let first = std::mem::take(&mut state.awaited);
+        let first = std::mem::take(&mut state.awaiting_result);
         let status_changed = state.check.status != status.as_str();
         if !status_changed && state.check.output == output {
             return;
@@ -361,7 +365,7 @@ impl LocalState {
             match state.deferred {
                 Some(due) if due <= now => {
                     (state.deferred, state.in_sync) = (None, false);
-                    self.sync_wanted.store(true, SeqCst);
+                    self.sync_requested.store(true, SeqCst);
                 }
                 Some(due) => next = Some(next.map_or(due, |earliest: Instant| earliest.min(due))),
                 None => {}
@@ -371,9 +375,9 @@ impl LocalState {
     }
 
     /// Pauses syncing until the guard is dropped. Guards can be nested.
-    pub fn pause(self: &Arc<Self>) -> Pause {
+    pub fn pause(self: &Arc<Self>) -> PauseGuard {
         self.paused.fetch_add(1, SeqCst);
-        Pause(self.clone())
+        PauseGuard(self.clone())
     }
 
     /// Returns whether syncing is paused.
@@ -382,20 +386,20 @@ impl LocalState {
     }
 
     /// Stops all catalog writes and waits for an in-flight sync to finish.
-    pub async fn fall_silent(&self) {
-        self.silent.store(true, SeqCst);
+    pub async fn pause_sync(&self) {
+        self.sync_stopped.store(true, SeqCst);
         drop(self.pushing.lock().await);
     }
 
     /// Undoes [`LocalState::pause_sync`].
-    pub fn speak_again(&self) {
-        self.silent.store(false, SeqCst);
-        self.want_sync();
+    pub fn resume_sync(&self) {
+        self.sync_stopped.store(false, SeqCst);
+        self.request_sync();
     }
 
     /// Waits until something may need syncing or a deferred update is scheduled.
-    pub async fn sync_wanted(&self) {
-        while !self.sync_wanted.swap(false, SeqCst) {
+    pub async fn wait_for_sync_request(&self) {
+        while !self.sync_requested.swap(false, SeqCst) {
             self.wake.notified().await;
         }
     }
@@ -408,24 +412,24 @@ impl LocalState {
             || tables.checks.values().any(|state| !state.in_sync)
     }
 
-    fn want_sync(&self) {
-        self.sync_wanted.store(true, SeqCst);
+    fn request_sync(&self) {
+        self.sync_requested.store(true, SeqCst);
         self.wake.notify_one();
     }
 
     fn changed(&self) {
         self.changes.send_modify(|count| *count += 1);
-        self.want_sync();
+        self.request_sync();
     }
 }
 
 /// Guard that prevents syncs from starting.
-pub struct Pause(Arc<LocalState>);
+pub struct PauseGuard(Arc<LocalState>);
 
-impl Drop for Pause {
+impl Drop for PauseGuard {
     fn drop(&mut self) {
         if self.0.paused.fetch_sub(1, SeqCst) == 1 {
-            self.0.want_sync();
+            self.0.request_sync();
         }
     }
 }
@@ -480,7 +484,7 @@ impl Tables {
             from_file,
             in_sync,
             deleted: false,
-            awaited: old.is_none_or(|old| old.awaited) || check.output.is_empty(),
+            awaiting_result: old.is_none_or(|old| old.awaiting_result) || check.output.is_empty(),
             deferred: old.filter(|_| in_sync).and_then(|old| old.deferred),
             critical_since: critical.then_some(since),
             check: Arc::new(check),

@@ -48,7 +48,7 @@ impl fmt::Display for SyncError {
 const MAX_STALE: GoDuration = GoDuration::secs(2);
 
 /// Maximum encoded size of the checks sent with their service. The rest are sent individually.
-const CHECKS_BYTES: usize = 512 << 10;
+const MAX_BATCHED_CHECK_BYTES: usize = 512 << 10;
 
 /// The leader manages this service and this check, so agents never deregister them.
 const SERVER_SERVICE: &str = "consul";
@@ -59,10 +59,10 @@ const SERVER_ADDRESS_PREFIX: &str = "consul-";
 
 /// Servers can also remove these addresses, because a service that leaves the mesh loses its
 /// virtual IP.
-const VIRTUAL_ADDRESS_PREFIX: &str = "consul-virtual";
+const VIRTUAL_IP_PREFIX: &str = "consul-virtual";
 
 /// How to handle an error from syncing one item.
-enum Refusal {
+enum SyncFailure {
     /// Denied by ACLs. Not retried until the next full sync.
     Blocked,
     /// The row no longer exists.
@@ -71,11 +71,11 @@ enum Refusal {
     Failed,
 }
 
-fn refusal(error: &Error) -> Refusal {
+fn classify_error(error: &Error) -> SyncFailure {
     match error.kind {
-        Some(kind) if kind.is_denial() => Refusal::Blocked,
-        Some(ErrorKind::NotFound) => Refusal::Unknown,
-        _ => Refusal::Failed,
+        Some(kind) if kind.is_denial() => SyncFailure::Blocked,
+        Some(ErrorKind::NotFound) => SyncFailure::Unknown,
+        _ => SyncFailure::Failed,
     }
 }
 
@@ -181,7 +181,7 @@ impl LocalState {
                 from_file: false,
                 in_sync: false,
                 deleted: true,
-                awaited: false,
+                awaiting_result: false,
                 deferred: None,
                 critical_since: None,
             });
@@ -195,7 +195,7 @@ impl LocalState {
     /// Returns the errors of all items that failed.
     pub async fn push(&self, catalog: &dyn Catalog) -> Result<(), SyncError> {
         let _one_at_a_time = self.pushing.lock().await;
-        if self.silent.load(SeqCst) {
+        if self.sync_stopped.load(SeqCst) {
             return Ok(());
         }
         let mut errors = Vec::new();
@@ -204,11 +204,11 @@ impl LocalState {
         } else {
             errors.extend(self.push_node(catalog).await.err());
         }
-        let speaking = |_: &String| !self.silent.load(SeqCst);
+        let not_stopped = |_: &String| !self.sync_stopped.load(SeqCst);
         for id in self
             .dirty(|tables| tables.services.iter().map(|(id, s)| (id, s.in_sync)).collect(), "Service")
             .into_iter()
-            .take_while(speaking)
+            .take_while(not_stopped)
         {
             let deleted = self.tables.read().services.get(&id).map(|state| state.deleted);
             let pushed = match deleted {
@@ -221,7 +221,7 @@ impl LocalState {
         for id in self
             .dirty(|tables| tables.checks.iter().map(|(id, s)| (id, s.in_sync)).collect(), "Check")
             .into_iter()
-            .take_while(speaking)
+            .take_while(not_stopped)
         {
             let deleted = self.tables.read().checks.get(&id).filter(|state| !state.in_sync).map(|state| state.deleted);
             let pushed = match deleted {
@@ -272,7 +272,7 @@ impl LocalState {
                 tracing::info!(target: "agent", "Synced node info");
                 Ok(())
             }
-            Err(error) if matches!(refusal(&error), Refusal::Blocked) => {
+            Err(error) if matches!(classify_error(&error), SyncFailure::Blocked) => {
                 self.tables.write().node_in_sync = true;
                 tracing::warn!(target: "agent", "Node info update blocked by ACLs");
                 metrics::counter("acl.blocked.node.registration", 1);
@@ -300,7 +300,7 @@ impl LocalState {
                 .map(|(_, check)| check.check.clone())
                 .scan(0, |bytes, check| {
                     *bytes += msgpack::to_vec(&*check).map_or(0, |encoded| encoded.len());
-                    (*bytes <= CHECKS_BYTES).then_some(check)
+                    (*bytes <= MAX_BATCHED_CHECK_BYTES).then_some(check)
                 })
                 .collect();
             request.token = token.to_owned();
@@ -314,12 +314,13 @@ impl LocalState {
             many => request.checks = Some(many.to_vec()),
         }
         let result = catalog.register(request).await;
-        let blocked = result.as_ref().err().map(refusal).is_some_and(|failure| matches!(failure, Refusal::Blocked));
+        let blocked =
+            result.as_ref().err().map(classify_error).is_some_and(|failure| matches!(failure, SyncFailure::Blocked));
         if blocked {
             self.push_statuses(catalog, &checks).await?;
         }
         if result.is_ok() || blocked {
-            self.settle_service(id, &service, &checks, result.is_ok());
+            self.mark_service_synced(id, &service, &checks, result.is_ok());
         }
         match result {
             Ok(()) => {
@@ -339,13 +340,13 @@ impl LocalState {
     }
 
     /// Marks what was pushed as in sync, unless it has changed meanwhile.
-    fn settle_service(&self, id: &str, service: &Arc<NodeService>, checks: &[Arc<HealthCheck>], node_too: bool) {
+    fn mark_service_synced(&self, id: &str, service: &Arc<NodeService>, checks: &[Arc<HealthCheck>], node_too: bool) {
         let mut tables = self.tables.write();
         tables.node_in_sync |= node_too;
         if let Some(state) = tables.services.get_mut(id).filter(|state| Arc::ptr_eq(&state.service, service)) {
             state.in_sync = !state.deleted;
         }
-        checks.iter().for_each(|check| settle_check(&mut tables, check));
+        checks.iter().for_each(|check| mark_check_synced(&mut tables, check));
     }
 
     async fn push_check(&self, catalog: &dyn Catalog, id: &str) -> Result<()> {
@@ -364,14 +365,14 @@ impl LocalState {
             Ok(()) => {
                 let mut tables = self.tables.write();
                 tables.node_in_sync = true;
-                settle_check(&mut tables, &check);
+                mark_check_synced(&mut tables, &check);
                 drop(tables);
                 tracing::info!(target: "agent", check = %id, "Synced check");
                 Ok(())
             }
-            Err(error) if matches!(refusal(&error), Refusal::Blocked) => {
+            Err(error) if matches!(classify_error(&error), SyncFailure::Blocked) => {
                 self.push_statuses(catalog, std::slice::from_ref(&check)).await?;
-                settle_check(&mut self.tables.write(), &check);
+                mark_check_synced(&mut self.tables.write(), &check);
                 tracing::warn!(target: "agent", check = %id, "Check registration blocked by ACLs");
                 metrics::counter("acl.blocked.check.registration", 1);
                 Ok(())
@@ -411,14 +412,14 @@ impl LocalState {
             let id = &check.check_id;
             match catalog.register(RegisterRequest { check: Some(Arc::new(update)), ..base.clone() }).await {
                 Ok(()) => tracing::info!(target: "agent", check = %id, "Synced check status with the agent token"),
-                Err(error) => match refusal(&error) {
-                    Refusal::Blocked => tracing::error!(
+                Err(error) => match classify_error(&error) {
+                    SyncFailure::Blocked => tracing::error!(
                         target: "agent", check = %id, status = %check.status, catalog_status = %row.status, %error,
                         "neither the check's token nor the agent token may update it, so the catalog is out of date; \
                          register it again with a valid token"
                     ),
-                    Refusal::Unknown => {}
-                    Refusal::Failed => return Err(error),
+                    SyncFailure::Unknown => {}
+                    SyncFailure::Failed => return Err(error),
                 },
             }
         }
@@ -440,7 +441,7 @@ impl LocalState {
     async fn deregister(&self, catalog: &dyn Catalog, request: DeregisterRequest, own: Option<String>) -> Result<()> {
         if let Some(token) = own.filter(|token| !token.is_empty() && *token != request.token) {
             match catalog.deregister(DeregisterRequest { token, ..request.clone() }).await {
-                Err(error) if matches!(refusal(&error), Refusal::Blocked) => {}
+                Err(error) if matches!(classify_error(&error), SyncFailure::Blocked) => {}
                 settled => return settled,
             }
         }
@@ -451,8 +452,8 @@ impl LocalState {
         let own = self.tables.read().services.get(id).map(|state| state.token.clone());
         let request = DeregisterRequest { service_id: id.to_owned(), ..self.deregister_request() };
         let result = self.deregister(catalog, request, own).await;
-        match result.as_ref().err().map(refusal) {
-            None | Some(Refusal::Unknown) => {
+        match result.as_ref().err().map(classify_error) {
+            None | Some(SyncFailure::Unknown) => {
                 let mut tables = self.tables.write();
                 // the catalog removes the checks of a service together with it
                 tables.checks.retain(|_, state| !(state.deleted && state.check.service_id == id));
@@ -462,7 +463,7 @@ impl LocalState {
                 tracing::info!(target: "agent", service = %id, "Deregistered service");
                 Ok(())
             }
-            Some(Refusal::Blocked) => {
+            Some(SyncFailure::Blocked) => {
                 if let Some(state) = self.tables.write().services.get_mut(id) {
                     state.in_sync = true;
                 }
@@ -470,7 +471,7 @@ impl LocalState {
                 metrics::counter("acl.blocked.service.deregistration", 1);
                 Ok(())
             }
-            Some(Refusal::Failed) => {
+            Some(SyncFailure::Failed) => {
                 let error = result.expect_err("classified as a failure");
                 tracing::warn!(target: "agent", service = %id, error = %error, "Deregistering service failed.");
                 Err(error)
@@ -482,8 +483,8 @@ impl LocalState {
         let own = self.tables.read().checks.get(id).map(|state| state.token.clone());
         let request = DeregisterRequest { check_id: id.to_owned(), ..self.deregister_request() };
         let result = self.deregister(catalog, request, own).await;
-        match result.as_ref().err().map(refusal) {
-            None | Some(Refusal::Unknown) => {
+        match result.as_ref().err().map(classify_error) {
+            None | Some(SyncFailure::Unknown) => {
                 let mut tables = self.tables.write();
                 if tables.checks.get(id).is_some_and(|state| state.deleted) {
                     tables.checks.remove(id);
@@ -491,7 +492,7 @@ impl LocalState {
                 tracing::info!(target: "agent", check = %id, "Deregistered check");
                 Ok(())
             }
-            Some(Refusal::Blocked) => {
+            Some(SyncFailure::Blocked) => {
                 if let Some(state) = self.tables.write().checks.get_mut(id) {
                     state.in_sync = true;
                 }
@@ -499,7 +500,7 @@ impl LocalState {
                 metrics::counter("acl.blocked.check.deregistration", 1);
                 Ok(())
             }
-            Some(Refusal::Failed) => {
+            Some(SyncFailure::Failed) => {
                 let error = result.expect_err("classified as a failure");
                 tracing::warn!(target: "agent", check = %id, error = %error, "Deregistering check failed.");
                 Err(error)
@@ -513,7 +514,7 @@ fn is_same_subject(a: &HealthCheck, b: &HealthCheck) -> bool {
     a.check_id == b.check_id && a.service_id == b.service_id && a.service_name == b.service_name
 }
 
-fn settle_check(tables: &mut super::Tables, pushed: &Arc<HealthCheck>) {
+fn mark_check_synced(tables: &mut super::Tables, pushed: &Arc<HealthCheck>) {
     let state = tables.checks.get_mut(&pushed.check_id).filter(|state| Arc::ptr_eq(&state.check, pushed));
     if let Some(state) = state {
         state.in_sync = !state.deleted;
@@ -528,7 +529,7 @@ fn adopt(local: &NodeService, remote: &NodeService) -> Option<NodeService> {
         service.tags.clone_from(&remote.tags);
     }
     if let Some(tagged) = &mut service.tagged_addresses {
-        tagged.retain(|name, _| !name.starts_with(VIRTUAL_ADDRESS_PREFIX));
+        tagged.retain(|name, _| !name.starts_with(VIRTUAL_IP_PREFIX));
     }
     let given = remote.tagged_addresses.iter().flatten().filter(|(name, _)| name.starts_with(SERVER_ADDRESS_PREFIX));
     for (name, address) in given {

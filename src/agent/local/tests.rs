@@ -25,13 +25,13 @@ struct Rows {
     /// Number of service list reads.
     comparisons: usize,
     /// If set, every call fails with this error.
-    refusal: Option<Error>,
+    error: Option<Error>,
 }
 
 impl Rows {
     fn call(&mut self, text: String) -> Result<()> {
         self.calls.push(text);
-        self.refusal.clone().map_or(Ok(()), Err)
+        self.error.clone().map_or(Ok(()), Err)
     }
 }
 
@@ -84,7 +84,7 @@ impl Catalog for FakeCatalog {
             services: Some(rows.services.values().cloned().collect()),
         };
         let reply = IndexedNodeServiceList { node_services: list, ..IndexedNodeServiceList::default() };
-        let result = rows.refusal.clone().map_or(Ok(reply), Err);
+        let result = rows.error.clone().map_or(Ok(reply), Err);
         async move { result }.boxed()
     }
 
@@ -99,12 +99,12 @@ impl FakeCatalog {
         std::mem::take(&mut self.rows.lock().calls)
     }
 
-    fn refuse(&self, text: &str) {
-        self.rows.lock().refusal = Some(Error::from_text(text));
+    fn fail_with(&self, text: &str) {
+        self.rows.lock().error = Some(Error::from_message(text));
     }
 
-    async fn until(&self, wanted: impl Fn(&Rows) -> bool) {
-        while !wanted(&self.rows.lock()) {
+    async fn until(&self, predicate: impl Fn(&Rows) -> bool) {
+        while !predicate(&self.rows.lock()) {
             self.changed.notified().await;
         }
     }
@@ -146,7 +146,7 @@ async fn sync(local: &LocalState, catalog: &FakeCatalog) -> Result<(), SyncError
 }
 
 #[tokio::test]
-async fn a_service_goes_to_the_catalog_in_one_request_with_its_checks() {
+async fn service_and_its_checks_sync_in_one_request() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&["v1"]), "", false);
     local.add_check(check("c1", "w1"), "", false).expect("service exists");
@@ -164,7 +164,7 @@ async fn a_service_goes_to_the_catalog_in_one_request_with_its_checks() {
 }
 
 #[tokio::test]
-async fn items_of_files_have_their_own_default_token() {
+async fn config_file_items_use_the_config_file_token() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&[]), "", true);
     local.push(&catalog).await.expect("accepted");
@@ -172,7 +172,7 @@ async fn items_of_files_have_their_own_default_token() {
 }
 
 #[tokio::test]
-async fn what_only_the_catalog_knows_is_removed_from_it_except_what_leaders_put_there() {
+async fn remote_only_items_are_deregistered_unless_leader_managed() {
     let (local, catalog) = (local(), FakeCatalog::default());
     {
         let mut rows = catalog.rows.lock();
@@ -193,7 +193,7 @@ async fn what_only_the_catalog_knows_is_removed_from_it_except_what_leaders_put_
 }
 
 #[tokio::test]
-async fn what_is_removed_here_is_removed_there() {
+async fn local_removal_is_synced_to_the_catalog() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&[]), "", false);
     local.add_check(check("c1", "w1"), "", false).expect("service exists");
@@ -207,13 +207,13 @@ async fn what_is_removed_here_is_removed_there() {
     assert_eq!(catalog.take_calls(), ["deregister w1", "deregister node-check"], "checks go with their service");
     assert_eq!(local.remove_service("w1"), Err(unknown_service("w1")));
     assert_eq!(
-        local.remove_check("c1").expect_err("gone").text,
+        local.remove_check("c1").expect_err("gone").message,
         "Unknown check ID \"c1\". Ensure that the check ID is passed, not the check name."
     );
 }
 
 #[tokio::test]
-async fn catalog_tags_win_only_where_they_may() {
+async fn catalog_tags_win_only_with_tag_override() {
     for (enable_tag_override, expected) in [(true, ["remote"]), (false, ["local"])] {
         let (local, catalog) = (local(), FakeCatalog::default());
         let service = NodeService { enable_tag_override, ..web(&["local"]) };
@@ -248,7 +248,7 @@ async fn addresses_given_by_servers_are_adopted() {
 }
 
 #[tokio::test]
-async fn a_new_status_is_pushed_at_once_and_a_new_output_later() {
+async fn status_change_syncs_immediately_and_output_change_is_deferred() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_check(check("c", ""), "", false).expect("added");
     sync(&local, &catalog).await.expect("accepted");
@@ -286,13 +286,13 @@ async fn outputs_can_be_discarded() {
 }
 
 #[tokio::test]
-async fn a_refusal_by_acls_is_not_repeated_until_the_next_full_sync() {
+async fn acl_denial_is_not_retried_until_the_next_full_sync() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&[]), "", false);
-    catalog.refuse("rpc error making call: Permission denied: token lacks permission");
+    catalog.fail_with("rpc error making call: Permission denied: token lacks permission");
     local.push(&catalog).await.expect("an ACL denial is not a sync error");
     assert!(!local.is_dirty());
-    catalog.rows.lock().refusal = None;
+    catalog.rows.lock().error = None;
     sync(&local, &catalog).await.expect("accepted");
     assert!(catalog.rows.lock().services.contains_key("w1"));
 }
@@ -302,7 +302,7 @@ async fn other_failures_are_reported_and_do_not_stop_the_rest() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&[]), "", false);
     local.add_check(check("c", ""), "", false).expect("added");
-    catalog.refuse("No cluster leader");
+    catalog.fail_with("No cluster leader");
     let error = local.push(&catalog).await.expect_err("refused");
     assert_eq!(catalog.take_calls().len(), 3, "node, service and check were tried");
     assert_eq!(error.0, vec![Error::no_leader(); 3]);
@@ -312,7 +312,7 @@ async fn other_failures_are_reported_and_do_not_stop_the_rest() {
 #[tokio::test]
 async fn a_check_needs_its_service() {
     let error = local().add_check(check("c", "nope"), "", false).expect_err("no service");
-    assert_eq!(error.text, "Check ID \"c\" refers to non-existent service ID \"nope\"");
+    assert_eq!(error.message, "Check ID \"c\" refers to non-existent service ID \"nope\"");
 }
 
 #[test]
@@ -358,22 +358,22 @@ async fn changes_are_pushed_as_they_come() {
     catalog.until(|rows| rows.node.is_some()).await;
     local.add_service(web(&[]), "", false);
     catalog.until(|rows| rows.services.contains_key("w1")).await;
-    let pause = local.pause();
+    let guard = local.pause();
     local.remove_service("w1").expect("exists");
     assert!(local.is_paused());
-    drop(pause);
+    drop(guard);
     catalog.until(|rows| rows.services.is_empty()).await;
     task.abort();
 }
 
 #[tokio::test]
-async fn an_agent_that_leaves_says_nothing_to_the_catalog_any_more() {
+async fn leaving_agent_stops_syncing() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&[]), "", false);
-    local.fall_silent().await;
+    local.pause_sync().await;
     local.push(&catalog).await.expect("sync is skipped");
     assert!(catalog.rows.lock().node.is_none() && local.is_dirty());
-    local.speak_again();
+    local.resume_sync();
     local.push(&catalog).await.expect("accepted");
     assert!(catalog.rows.lock().services.contains_key("w1"));
 }
@@ -381,11 +381,11 @@ async fn an_agent_that_leaves_says_nothing_to_the_catalog_any_more() {
 #[tokio::test]
 async fn a_new_leader_makes_a_failed_sync_start_over() {
     let (local, catalog) = (Arc::new(local()), Arc::new(FakeCatalog::default()));
-    catalog.refuse("No cluster leader");
+    catalog.fail_with("No cluster leader");
     let (server_up, sync) = syncer(&local, &catalog);
     let task = tokio::spawn(sync.run());
     catalog.until(|rows| rows.comparisons == 1).await;
-    catalog.rows.lock().refusal = None;
+    catalog.rows.lock().error = None;
     local.add_service(web(&[]), "", false);
     server_up.send_modify(|count| *count += 1);
     catalog.until(|rows| rows.services.contains_key("w1")).await;

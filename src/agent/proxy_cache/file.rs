@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 use tribune_mesh::wire::ConfigEntryResponse;
-use tribune_sidecar::{Answer, Fact, Question};
+use tribune_sidecar::{DataQuery, DataResult, Input};
 use tribune_types::ca::IssuedCert;
 use tribune_types::{Blob, Timestamp, msgpack};
 
@@ -19,7 +19,7 @@ const DIRECTORY: &str = "proxies";
 const CHECKSUM_BYTES: usize = 32;
 
 /// The results that a proxy's configuration is computed from.
-pub(super) type Inputs = BTreeMap<Question, Fact>;
+pub(super) type Inputs = BTreeMap<DataQuery, Input>;
 
 /// Encoded inputs.
 #[derive(Default, Serialize, Deserialize)]
@@ -34,13 +34,13 @@ pub(super) struct Contents {
 }
 
 /// Returns the key of a query. If another version formats it differently, the result is missing and the proxy waits for it.
-fn key(question: &Question) -> String {
-    format!("{question:?}")
+fn key(query: &DataQuery) -> String {
+    format!("{query:?}")
 }
 
-fn leaf_of(fact: &Fact) -> Option<&IssuedCert> {
+fn leaf_of(fact: &Input) -> Option<&IssuedCert> {
     match fact {
-        Fact::Known(Answer::Leaf(leaf) | Answer::IngressLeaf(leaf)) => Some(leaf),
+        Input::Known(DataResult::Leaf(leaf) | DataResult::IngressLeaf(leaf)) => Some(leaf),
         _ => None,
     }
 }
@@ -48,12 +48,12 @@ fn leaf_of(fact: &Fact) -> Option<&IssuedCert> {
 impl Contents {
     pub(super) fn encode(owner: String, inputs: &Inputs) -> Result<Contents, msgpack::Error> {
         let mut results = BTreeMap::new();
-        for (question, fact) in inputs {
+        for (query, fact) in inputs {
             let encoded = match fact {
-                Fact::Known(answer) => encode(answer).transpose()?,
-                Fact::Refused => Some(Vec::new()),
+                Input::Known(result) => encode(result).transpose()?,
+                Input::Unavailable => Some(Vec::new()),
             };
-            results.extend(encoded.map(|bytes| (key(question), Blob::from(bytes))));
+            results.extend(encoded.map(|bytes| (key(query), Blob::from(bytes))));
         }
         let expires = inputs.values().filter_map(leaf_of).map(|leaf| leaf.valid_before.unix()).min().unwrap_or(0);
         Ok(Contents { owner, expires, results })
@@ -65,33 +65,33 @@ impl Contents {
     }
 
     /// Removes and returns the result of a query.
-    pub(super) fn take(&mut self, question: &Question) -> Option<Fact> {
+    pub(super) fn take(&mut self, query: &DataQuery) -> Option<Input> {
         if self.is_unusable() {
             return None;
         }
-        let bytes = self.results.remove(&key(question))?;
-        if bytes.is_empty() { Some(Fact::Refused) } else { decode(question, &bytes.0).map(Fact::Known) }
+        let bytes = self.results.remove(&key(query))?;
+        if bytes.is_empty() { Some(Input::Unavailable) } else { decode(query, &bytes.0).map(Input::Known) }
     }
 }
 
 macro_rules! codec {
     (stored: $($stored:ident)*; local: $($local:ident)*;) => {
         /// Encodes a result. Returns `None` for what the agent knows without servers.
-        fn encode(answer: &Answer) -> Option<Result<Vec<u8>, msgpack::Error>> {
-            match answer {
-                $(Answer::$stored(value) => Some(msgpack::to_vec(value)),)*
-                Answer::Entry(entry) => {
+        fn encode(result: &DataResult) -> Option<Result<Vec<u8>, msgpack::Error>> {
+            match result {
+                $(DataResult::$stored(value) => Some(msgpack::to_vec(value)),)*
+                DataResult::Entry(entry) => {
                     Some(msgpack::to_vec(&ConfigEntryResponse { entry: Some(entry.clone()), ..Default::default() }))
                 }
-                $(Answer::$local(_))|* => None,
+                $(DataResult::$local(_))|* => None,
             }
         }
 
-        fn decode(question: &Question, bytes: &[u8]) -> Option<Answer> {
+        fn decode(question: &DataQuery, bytes: &[u8]) -> Option<DataResult> {
             match question {
-                $(Question::$stored(_) => msgpack::from_slice(bytes).ok().map(Answer::$stored),)*
-                Question::Entry(_) => msgpack::from_slice::<ConfigEntryResponse>(bytes).ok()?.entry.map(Answer::Entry),
-                $(Question::$local(_))|* => None,
+                $(DataQuery::$stored(_) => msgpack::from_slice(bytes).ok().map(DataResult::$stored),)*
+                DataQuery::Entry(_) => msgpack::from_slice::<ConfigEntryResponse>(bytes).ok()?.entry.map(DataResult::Entry),
+                $(DataQuery::$local(_))|* => None,
             }
         }
     };
@@ -167,9 +167,9 @@ fn remove(path: &Path) {
 
 /// Removes the files of all proxies except these.
 pub(super) fn retain(data_dir: &Path, proxies: &[String]) {
-    let wanted: Vec<PathBuf> = proxies.iter().map(|proxy| CacheFile::new(data_dir, proxy).path).collect();
+    let retained: Vec<PathBuf> = proxies.iter().map(|proxy| CacheFile::new(data_dir, proxy).path).collect();
     let paths = fs::read_dir(data_dir.join(DIRECTORY)).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.filter(|path| !wanted.contains(path)).for_each(|path| remove(&path));
+    paths.filter(|path| !retained.contains(path)).for_each(|path| remove(&path));
 }
 
 #[cfg(test)]
@@ -178,7 +178,7 @@ mod tests {
     use std::sync::Arc;
     use tribune_mesh::intention::Intention;
     use tribune_mesh::{ConfigEntry, Kind};
-    use tribune_sidecar::EntryOf;
+    use tribune_sidecar::EntryKey;
 
     fn inputs(seconds_left: i64) -> Inputs {
         let valid_before = Timestamp::from_unix(Timestamp::now().unix() + seconds_left);
@@ -187,13 +187,13 @@ mod tests {
         let entry = serde_json::json!({ "Kind": "service-defaults", "Name": "db", "Protocol": "http" });
         let entry = ConfigEntry::read(entry).expect("valid");
         Inputs::from([
-            (Question::Leaf("db".into()), Fact::Known(Answer::Leaf(Arc::new(leaf)))),
-            (Question::Intentions("db".into()), Fact::Known(Answer::Intentions(Arc::new(vec![deny])))),
+            (DataQuery::Leaf("db".into()), Input::Known(DataResult::Leaf(Arc::new(leaf)))),
+            (DataQuery::Intentions("db".into()), Input::Known(DataResult::Intentions(Arc::new(vec![deny])))),
             (
-                Question::Entry(EntryOf { kind: Kind::ServiceDefaults, name: "db".into() }),
-                Fact::Known(Answer::Entry(Arc::new(entry))),
+                DataQuery::Entry(EntryKey { kind: Kind::ServiceDefaults, name: "db".into() }),
+                Input::Known(DataResult::Entry(Arc::new(entry))),
             ),
-            (Question::Peers(()), Fact::Refused),
+            (DataQuery::Peers(()), Input::Unavailable),
         ])
     }
 
@@ -203,8 +203,8 @@ mod tests {
         let (file, valid) = (CacheFile::new(directory.path(), "db"), inputs(600));
         file.write("owner".into(), &valid);
         let mut contents = file.read("owner");
-        for (question, fact) in &valid {
-            assert_eq!(contents.take(question).as_ref(), Some(fact));
+        for (query, fact) in &valid {
+            assert_eq!(contents.take(query).as_ref(), Some(fact));
         }
         assert!(file.read("other token").is_unusable());
         let mut bytes = fs::read(&file.path).expect("a file");
@@ -213,6 +213,6 @@ mod tests {
         fs::write(&file.path, bytes).expect("written");
         assert!(file.read("owner").is_unusable());
         file.write("owner".into(), &inputs(-1));
-        assert_eq!(file.read("owner").take(&Question::Intentions("db".into())), None);
+        assert_eq!(file.read("owner").take(&DataQuery::Intentions("db".into())), None);
     }
 }

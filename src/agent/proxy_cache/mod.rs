@@ -7,7 +7,7 @@
 mod file;
 
 use super::persist::file_name;
-use super::proxies::Inside;
+use super::proxies::AgentSource;
 use super::{Agent, Inner};
 use file::{CacheFile, Contents, Inputs};
 use futures::future::BoxFuture;
@@ -20,7 +20,7 @@ use tokio::sync::{OnceCell, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tribune_rpc::method::ConnectCaRoots;
-use tribune_sidecar::{Answer, Fact, QueryError, Question, Seen, Source};
+use tribune_sidecar::{Cursor, DataQuery, DataResult, Input, QueryError, Source};
 use tribune_types::QueryOptions;
 use tribune_types::requests::DcRequest;
 
@@ -40,7 +40,7 @@ const FROM_DISK: &str = "disk";
 pub(super) struct CachedSource {
     agent: Weak<Inner>,
     proxy: String,
-    live: Inside,
+    live: AgentSource,
     file: Arc<CacheFile>,
     /// The stored results that were not used yet.
     restored: OnceCell<Mutex<Contents>>,
@@ -51,7 +51,7 @@ pub(super) struct CachedSource {
 
 impl Agent {
     fn proxy_cache_dir(&self) -> Option<PathBuf> {
-        self.config().data_dir.clone().filter(|_| self.inner.persistence.is_on())
+        self.config().data_dir.clone().filter(|_| self.inner.persistence.is_enabled())
     }
 
     /// Removes the cache files of all proxies except these.
@@ -88,7 +88,7 @@ impl CachedSource {
         Some(Arc::new(CachedSource {
             agent: agent.clone(),
             proxy: proxy.to_owned(),
-            live: Inside::new(agent.clone(), proxy),
+            live: AgentSource::new(agent.clone(), proxy),
             file,
             restored: OnceCell::new(),
             is_offline: AtomicBool::new(false),
@@ -118,71 +118,77 @@ impl CachedSource {
     }
 
     /// Returns the stored result of a query while the servers are down.
-    async fn offline_result(&self, question: &Question) -> Option<Result<Answer, QueryError>> {
+    async fn offline_result(&self, query: &DataQuery) -> Option<Result<DataResult, QueryError>> {
         let restored = self.restored.get_or_init(|| self.restore()).await;
         if !self.is_offline.load(Relaxed) {
             return None;
         }
-        let fact = restored.lock().take(question)?;
+        let fact = restored.lock().take(query)?;
         Some(match fact {
-            Fact::Known(answer) => Ok(answer),
-            Fact::Refused => Err(QueryError::Rejected("the servers rejected this query before the restart".to_owned())),
+            Input::Known(value) => Ok(value),
+            Input::Unavailable => {
+                Err(QueryError::Rejected("the servers rejected this query before the restart".to_owned()))
+            }
         })
     }
 
-    async fn query(&self, question: &Question, seen: &Seen) -> Result<(Answer, Seen), QueryError> {
-        if let Some(result) = self.offline_result(question).await {
-            return result.map(|answer| (answer, FROM_DISK.to_owned()));
+    async fn query(&self, query: &DataQuery, seen: &Cursor) -> Result<(DataResult, Cursor), QueryError> {
+        if let Some(result) = self.offline_result(query).await {
+            return result.map(|value| (value, FROM_DISK.to_owned()));
         }
-        let seen = if seen == FROM_DISK { &Seen::new() } else { seen };
-        if let Question::Registration(id) = question
+        let seen = if seen == FROM_DISK { &Cursor::new() } else { seen };
+        if let DataQuery::Registration(id) = query
             && self.is_offline.load(Relaxed)
         {
             // the usual query waits for the servers to report which checks are exposed
             let (service, seen) = self.live.registration(id, seen).await?;
-            return Ok((Answer::Registration(service), seen));
+            return Ok((DataResult::Registration(service), seen));
         }
-        let result = self.live.answer(question, seen).await;
-        if result.is_ok() && matches!(question, Question::Roots(()) | Question::Intentions(_)) {
+        let result = self.live.execute(query, seen).await;
+        if result.is_ok() && matches!(query, DataQuery::Roots(()) | DataQuery::Intentions(_)) {
             self.is_offline.store(false, Relaxed);
         }
-        if !matches!(question, Question::Leaf(_) | Question::IngressLeaf(_)) {
+        if !matches!(query, DataQuery::Leaf(_) | DataQuery::IngressLeaf(_)) {
             return Ok(result?);
         }
         // servers without a leader serve reads but cannot sign
-        match (result, self.restored.get().and_then(|restored| restored.lock().take(question))) {
-            (Err(error), Some(Fact::Known(leaf))) if !error.is_denial() => Ok((leaf, FROM_DISK.to_owned())),
+        match (result, self.restored.get().and_then(|restored| restored.lock().take(query))) {
+            (Err(error), Some(Input::Known(leaf))) if !error.is_denial() => Ok((leaf, FROM_DISK.to_owned())),
             (result, _) => Ok(result?),
         }
     }
 }
 
 impl Source for CachedSource {
-    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>> {
-        Box::pin(self.query(question, seen))
+    fn fetch<'a>(
+        &'a self,
+        query: &'a DataQuery,
+        seen: &'a Cursor,
+    ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
+        Box::pin(self.query(query, seen))
     }
 
-    fn ask_uncached<'a>(&'a self, question: &'a Question) -> BoxFuture<'a, Result<Answer, QueryError>> {
+    fn fetch_uncached<'a>(&'a self, query: &'a DataQuery) -> BoxFuture<'a, Result<DataResult, QueryError>> {
         Box::pin(async move {
-            match self.offline_result(question).await {
+            match self.offline_result(query).await {
                 Some(result) => result,
-                None => self.live.ask_uncached(question).await,
+                None => self.live.fetch_uncached(query).await,
             }
         })
     }
 
-    fn record_inputs(&self, inputs: &mut dyn Iterator<Item = (&Question, &Fact)>) {
-        self.inputs.send_replace(inputs.map(|(question, fact)| (question.clone(), fact.clone())).collect());
+    fn record_inputs(&self, inputs: &mut dyn Iterator<Item = (&DataQuery, &Input)>) {
+        self.inputs.send_replace(inputs.map(|(query, fact)| (query.clone(), fact.clone())).collect());
     }
 }
 
 /// Returns whether two sets of inputs are equal apart from instances, which change often and grant no access.
 fn differ_in_instances_only(a: &Inputs, b: &Inputs) -> bool {
-    let is_instances = |question: &Question| {
-        use Question::{FederatedGateways, Instances, Members, Query};
-        matches!(question, Instances(_) | Members(_) | Query(_) | FederatedGateways(_))
+    let is_instances = |query: &DataQuery| {
+        use DataQuery::{FederatedGateways, Instances, Members, Query};
+        matches!(query, Instances(_) | Members(_) | Query(_) | FederatedGateways(_))
     };
-    a.keys().eq(b.keys()) && a.iter().zip(b.values()).all(|((question, a), b)| is_instances(question) || a == b)
+    a.keys().eq(b.keys()) && a.iter().zip(b.values()).all(|((query, a), b)| is_instances(query) || a == b)
 }
 
 /// Writes the inputs whenever they change, until the source is dropped.

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_stands_for_its_role_and_paths_are_dropped() {
+    fn canonical_arn_maps_session_to_role_and_drops_path() {
         let cases = [
             ("arn:aws:sts::1234:assumed-role/my-role/session", "arn:aws:iam::1234:role/my-role", ""),
             ("arn:aws:iam::1234:role/some/path/my-role", "arn:aws:iam::1234:role/my-role", "some/path"),

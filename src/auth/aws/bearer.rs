@@ -19,7 +19,7 @@ const ENTITY_HEADERS: &str = "x-consul-iam-getentity-headers";
 const ENTITY_BODY: &str = "x-consul-iam-getentity-body";
 
 /// AWS headers that are allowed without being listed in the configuration.
-const ALLOWED: [&str; 8] = [
+const DEFAULT_ALLOWED_HEADERS: [&str; 8] = [
     "x-amz-algorithm",
     "x-amz-content-sha256",
     "x-amz-credential",
@@ -45,20 +45,20 @@ const ENTITIES: [Form; 2] = [
 /// A validated bearer token.
 pub(super) struct Bearer {
     /// `sts:GetCallerIdentity`.
-    pub(super) caller_identity: Signed,
+    pub(super) caller_identity: SignedRequest,
     /// `iam:GetRole` or `iam:GetUser`.
-    pub(super) entity: Option<Signed>,
+    pub(super) entity: Option<SignedRequest>,
 }
 
 /// A signed request.
-pub(super) struct Signed {
+pub(super) struct SignedRequest {
     url: Url,
     headers: HeaderMap,
     body: String,
 }
 
 #[derive(Deserialize)]
-struct Raw {
+struct RawBearer {
     #[serde(default, rename = "iam_http_request_method")]
     method: String,
     #[serde(default, rename = "iam_request_url")]
@@ -75,7 +75,7 @@ impl Bearer {
     /// # Errors
     /// Returns an error if the token is malformed or contains a disallowed URL, body or header.
     pub(super) fn parse(token: &str, config: &Config) -> Result<Bearer, String> {
-        let raw: Raw = serde_json::from_str(token).map_err(|error| error.to_string())?;
+        let raw: RawBearer = serde_json::from_str(token).map_err(|error| error.to_string())?;
         let decode = |name: &str, text: &str| {
             let bytes = STANDARD.decode(text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
             bytes.ok_or_else(|| format!("{name} is not base64-encoded UTF-8"))
@@ -85,17 +85,17 @@ impl Bearer {
         }
         let url = decode("iam_request_url", &raw.url)?;
         let url = service_url(&url, "sts", !config.sts_endpoint.is_empty())
-            .map_err(|why| format!("iam_request_url is invalid: {why}"))?;
+            .map_err(|reason| format!("iam_request_url is invalid: {reason}"))?;
         let body = decode("iam_request_body", &raw.body)?;
-        check_form(&body, &[CALLER_IDENTITY]).map_err(|why| format!("iam_request_body is invalid: {why}"))?;
+        check_form(&body, &[CALLER_IDENTITY]).map_err(|reason| format!("iam_request_body is invalid: {reason}"))?;
         let headers = headers(&decode("iam_request_headers", &raw.headers)?)?;
         check_headers(&headers, config)?;
         let entity = if config.entity_details { Some(entity(&headers, config)?) } else { None };
-        Ok(Bearer { caller_identity: Signed { url, headers, body }, entity })
+        Ok(Bearer { caller_identity: SignedRequest { url, headers, body }, entity })
     }
 }
 
-impl Signed {
+impl SignedRequest {
     /// Builds the outgoing request. It goes to `endpoint` if set, and keeps the signed `Host`
     /// header.
     ///
@@ -139,12 +139,12 @@ fn service_url(text: &str, service: &str, overridden: bool) -> Result<Url, Strin
     }
     let host = url.host_str().unwrap_or_default();
     let rest = host.strip_suffix(".amazonaws.com").or_else(|| host.strip_suffix(".amazonaws.com.cn"));
-    let own = rest.is_some_and(|rest| {
+    let is_aws_host = rest.is_some_and(|rest| {
         let region = rest.strip_prefix(service).map(|region| region.strip_prefix('.').unwrap_or(region));
         let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         rest == service || (rest.starts_with(&format!("{service}.")) && region.is_some_and(plain))
     });
-    if own && url.scheme() == "https" && url.port().is_none() {
+    if is_aws_host && url.scheme() == "https" && url.port().is_none() {
         Ok(url)
     } else {
         Err(format!("{host:?} is not an AWS endpoint"))
@@ -165,11 +165,12 @@ fn check_form(body: &str, forms: &[Form]) -> Result<(), String> {
         let (key, value) = pair.split_once('=')?;
         Some((decode_form_part(key)?, decode_form_part(value)?))
     };
-    let pairs: Vec<(String, String)> = body.split('&').map(pair).collect::<Option<_>>().ok_or("body is not form-encoded")?;
+    let pairs: Vec<(String, String)> =
+        body.split('&').map(pair).collect::<Option<_>>().ok_or("body is not form-encoded")?;
     let is = |form: &Form| {
         form.len() == pairs.len()
-            && form.iter().all(|(key, wanted)| {
-                pairs.iter().any(|(name, value)| name == key && (value == wanted || wanted.is_empty()))
+            && form.iter().all(|(key, expected)| {
+                pairs.iter().any(|(name, value)| name == key && (value == expected || expected.is_empty()))
             })
     };
     if forms.iter().any(is) { Ok(()) } else { Err("unexpected action or parameters".to_owned()) }
@@ -193,8 +194,9 @@ fn headers(text: &str) -> Result<HeaderMap, String> {
         }
     }
     // Our HTTP client sets these headers itself.
-    for own in ["host", "content-length", "connection", "transfer-encoding", "accept-encoding", "accept", "expect"] {
-        headers.remove(own);
+    for managed in ["host", "content-length", "connection", "transfer-encoding", "accept-encoding", "accept", "expect"]
+    {
+        headers.remove(managed);
     }
     if headers.len() > MAX_HEADERS { Err("too many request headers".to_owned()) } else { Ok(headers) }
 }
@@ -207,7 +209,7 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 fn check_headers(headers: &HeaderMap, config: &Config) -> Result<(), String> {
     for name in headers.keys().map(HeaderName::as_str).filter(|name| name.starts_with("x-amz-")) {
         let listed = config.allowed_headers.iter().any(|allowed| allowed.eq_ignore_ascii_case(name));
-        if !listed && !ALLOWED.contains(&name) {
+        if !listed && !DEFAULT_ALLOWED_HEADERS.contains(&name) {
             return Err(format!("invalid request header: {name}"));
         }
     }
@@ -230,7 +232,7 @@ fn signed_headers(headers: &HeaderMap) -> impl Iterator<Item = String> {
 }
 
 /// Extracts the `GetRole` or `GetUser` request from its headers, which must all be signed.
-fn entity(headers: &HeaderMap, config: &Config) -> Result<Signed, String> {
+fn entity(headers: &HeaderMap, config: &Config) -> Result<SignedRequest, String> {
     let signed: Vec<String> = signed_headers(headers).collect();
     let part = |name: &str| {
         let value = header(headers, name).ok_or_else(|| format!("missing header {name:?}"))?;
@@ -240,10 +242,10 @@ fn entity(headers: &HeaderMap, config: &Config) -> Result<Signed, String> {
         return Err(format!("header {ENTITY_METHOD:?} must be POST"));
     }
     let url = service_url(part(ENTITY_URL)?, "iam", !config.iam_endpoint.is_empty())
-        .map_err(|why| format!("header {ENTITY_URL:?} is invalid: {why}"))?;
+        .map_err(|reason| format!("header {ENTITY_URL:?} is invalid: {reason}"))?;
     let body = part(ENTITY_BODY)?.to_owned();
-    check_form(&body, &ENTITIES).map_err(|why| format!("header {ENTITY_BODY:?} is invalid: {why}"))?;
+    check_form(&body, &ENTITIES).map_err(|reason| format!("header {ENTITY_BODY:?} is invalid: {reason}"))?;
     let headers = self::headers(part(ENTITY_HEADERS)?)?;
-    check_headers(&headers, config).map_err(|why| format!("header {ENTITY_HEADERS:?} is invalid: {why}"))?;
-    Ok(Signed { url, headers, body })
+    check_headers(&headers, config).map_err(|reason| format!("header {ENTITY_HEADERS:?} is invalid: {reason}"))?;
+    Ok(SignedRequest { url, headers, body })
 }

@@ -9,7 +9,7 @@ use super::identity::AwsFields;
 use super::settings::Settings;
 use super::{Fields, Identity, fetch};
 use arn::Arn;
-use bearer::{Bearer, Signed};
+use bearer::{Bearer, SignedRequest};
 use responses::{CallerIdentity, Entity};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -31,14 +31,14 @@ impl Config {
     fn read(config: &BTreeMap<String, Value>) -> Result<Config, String> {
         let mut settings = Settings::new(config);
         let read = Config {
-            bound_principals: settings.texts("BoundIAMPrincipalARNs")?,
+            bound_principals: settings.strings("BoundIAMPrincipalARNs")?,
             entity_details: settings.flag("EnableIAMEntityDetails")?,
-            entity_tags: settings.texts("IAMEntityTags")?,
-            server_id: settings.text("ServerIDHeaderValue")?,
+            entity_tags: settings.strings("IAMEntityTags")?,
+            server_id: settings.string("ServerIDHeaderValue")?,
             max_retries: settings.number("MaxRetries")?,
-            iam_endpoint: settings.text("IAMEndpoint")?,
-            sts_endpoint: settings.text("STSEndpoint")?,
-            allowed_headers: settings.texts("AllowedSTSHeaderValues")?,
+            iam_endpoint: settings.string("IAMEndpoint")?,
+            sts_endpoint: settings.string("STSEndpoint")?,
+            allowed_headers: settings.strings("AllowedSTSHeaderValues")?,
         };
         settings.finish()?;
         read.check()?;
@@ -70,7 +70,7 @@ impl Config {
         }
         for (name, url) in [("STSEndpoint", &self.sts_endpoint), ("IAMEndpoint", &self.iam_endpoint)] {
             if !url.is_empty() {
-                bearer::endpoint(url).map_err(|why| format!("{name} is invalid: {why}"))?;
+                bearer::endpoint(url).map_err(|reason| format!("{name} is invalid: {reason}"))?;
             }
         }
         Ok(())
@@ -101,7 +101,7 @@ impl Validator {
     }
 
     /// Returns an identity with every possible field set to an empty value.
-    pub fn blank(&self) -> Identity {
+    pub fn empty_identity(&self) -> Identity {
         let tags = self.config.entity_tags.iter().map(|tag| (tag.clone(), String::new())).collect();
         self.identity(AwsFields { entity_tags: tags, ..AwsFields::default() })
     }
@@ -112,16 +112,16 @@ impl Validator {
     /// Returns an error if the token is invalid, a request fails, or the principal is not trusted.
     pub async fn validate(&self, token: &str) -> Result<Identity, String> {
         let bearer =
-            Bearer::parse(token, &self.config).map_err(|why| format!("failed to parse bearer token: {why}"))?;
+            Bearer::parse(token, &self.config).map_err(|reason| format!("failed to parse bearer token: {reason}"))?;
         let body = self.send(&bearer.caller_identity, &self.config.sts_endpoint, "STS").await?;
         let caller = CallerIdentity::parse(&body)
-            .map_err(|why| format!("failed to parse the response of sts:GetCallerIdentity: {why}"))?;
+            .map_err(|reason| format!("failed to parse the response of sts:GetCallerIdentity: {reason}"))?;
         let arn = Arn::parse(&caller.arn)?;
         let canonical = arn.canonical();
         let fields = if self.config.entity_details {
             let request = bearer.entity.as_ref().ok_or("the bearer token does not contain an IAM entity request")?;
             let body = self.send(request, &self.config.iam_endpoint, "IAM").await?;
-            let entity = Entity::parse(&body).map_err(|why| format!("failed to parse the IAM entity: {why}"))?;
+            let entity = Entity::parse(&body).map_err(|reason| format!("failed to parse the IAM entity: {reason}"))?;
             self.with_entity(&arn, &caller, entity)?
         } else {
             if !self.config.trusts(&canonical) {
@@ -173,7 +173,7 @@ impl Validator {
 
     /// Sends a signed request, to `endpoint` if set. Retries on connection errors and 5xx
     /// responses.
-    async fn send(&self, signed: &Signed, endpoint: &str, service: &str) -> Result<Vec<u8>, String> {
+    async fn send(&self, signed: &SignedRequest, endpoint: &str, service: &str) -> Result<Vec<u8>, String> {
         let attempts = 1 + self.config.max_retries.clamp(0, 10);
         let mut failure = String::new();
         for _ in 0..attempts {
@@ -181,7 +181,7 @@ impl Validator {
                 Ok((200, body)) => return Ok(body),
                 Ok((status, _)) if status < 500 => return Err(format!("received error code {status} from {service}")),
                 Ok((status, _)) => failure = format!("received error code {status} from {service}"),
-                Err(why) => failure = format!("request to {service} failed: {why}"),
+                Err(reason) => failure = format!("request to {service} failed: {reason}"),
             }
         }
         Err(failure)

@@ -71,8 +71,8 @@ impl Entity {
         let document = document(bytes)?;
         let root = document.root_element();
         let found = ["Role", "User"].into_iter().find_map(|kind| {
-            let right = root.tag_name().name() == format!("Get{kind}Response");
-            let entity = child(child(Some(root).filter(|_| right)?, &format!("Get{kind}Result"))?, kind)?;
+            let root_matches = root.tag_name().name() == format!("Get{kind}Response");
+            let entity = child(child(Some(root).filter(|_| root_matches)?, &format!("Get{kind}Result"))?, kind)?;
             let tags = child(entity, "Tags").into_iter().flat_map(|tags| tags.children());
             let tags = tags.filter_map(|tag| Some((text(tag, "Key")?, text(tag, "Value")?)));
             Some(Entity {
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_read_and_others_refused() {
+    fn parses_valid_responses_and_rejects_others() {
         let xml = br#"<GetCallerIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><GetCallerIdentityResult>
             <Arn>arn:aws:sts::1:assumed-role/r/s</Arn><UserId>AROA:s</UserId><Account>1</Account></GetCallerIdentityResult>
             <ResponseMetadata><RequestId>x</RequestId></ResponseMetadata></GetCallerIdentityResponse>"#;

@@ -27,7 +27,7 @@ fn token(url: &str, headers: &Value, body: &str) -> String {
 }
 
 #[test]
-fn configurations_are_checked() {
+fn invalid_configs_are_rejected() {
     let cases = [
         (json!({}), "BoundIAMPrincipalARNs is required and must have at least 1 entry"),
         (json!({"BoundIAMPrincipalARNs": ["x"]}), "Invalid principal ARN: \"x\""),
@@ -58,17 +58,17 @@ fn configurations_are_checked() {
 }
 
 #[test]
-fn requests_that_would_go_elsewhere_or_ask_something_else_are_refused() {
+fn requests_with_unexpected_url_body_or_headers_are_rejected() {
     let config = config(json!({"BoundIAMPrincipalARNs": [ROLE]})).expect("valid");
     let parse = |url: &str, headers: Value, body: &str| {
         Bearer::parse(&token(url, &headers, body), &config).err().unwrap_or_default()
     };
-    for fine in [
+    for valid in [
         "https://sts.amazonaws.com",
         "https://sts.us-east-2.amazonaws.com/",
         "https://sts.cn-north-1.amazonaws.com.cn/",
     ] {
-        assert_eq!(parse(fine, json!({"X-Amz-Date": ["1"]}), STS_BODY), "");
+        assert_eq!(parse(valid, json!({"X-Amz-Date": ["1"]}), STS_BODY), "");
     }
     for bad in [
         "https://evil.example/",
@@ -102,7 +102,7 @@ fn requests_that_would_go_elsewhere_or_ask_something_else_are_refused() {
 }
 
 #[test]
-fn the_server_id_must_be_there_and_signed() {
+fn server_id_header_must_be_present_and_signed() {
     let config = config(json!({"BoundIAMPrincipalARNs": [ROLE], "ServerIDHeaderValue": "srv"})).expect("valid");
     let parse = |headers: Value| {
         Bearer::parse(&token("https://sts.amazonaws.com/", &headers, STS_BODY), &config).err().unwrap_or_default()
@@ -116,7 +116,7 @@ fn the_server_id_must_be_there_and_signed() {
 }
 
 #[test]
-fn the_request_for_the_entity_must_name_the_server_too() {
+fn entity_request_must_also_have_server_id() {
     let config =
         config(json!({"BoundIAMPrincipalARNs": [ROLE], "EnableIAMEntityDetails": true, "ServerIDHeaderValue": "srv"}))
             .expect("valid");
@@ -131,7 +131,7 @@ fn the_request_for_the_entity_must_name_the_server_too() {
         (json!({}), "missing header \"x-consul-iam-serverid\""),
         (json!({"X-Amz-Foo": ["1"]}), "invalid request header: x-amz-foo"),
     ];
-    for (inner, why) in cases {
+    for (inner, reason) in cases {
         let headers = json!({
             id: ["srv"],
             "X-Consul-IAM-GetEntity-Method": ["POST"],
@@ -142,7 +142,7 @@ fn the_request_for_the_entity_must_name_the_server_too() {
         });
         let error = Bearer::parse(&token("https://sts.amazonaws.com/", &headers, STS_BODY), &config).err();
         let expected =
-            (!why.is_empty()).then(|| format!("header \"x-consul-iam-getentity-headers\" is invalid: {why}"));
+            (!reason.is_empty()).then(|| format!("header \"x-consul-iam-getentity-headers\" is invalid: {reason}"));
         assert_eq!(error, expected);
     }
 }
@@ -154,20 +154,20 @@ async fn fake_aws(role_id: &'static str) -> String {
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = Vec::new();
-            let mut piece = [0; 4096];
+            let mut chunk = [0; 4096];
             let body = |request: &[u8]| {
                 let text = String::from_utf8_lossy(request).into_owned();
                 text.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()
             };
             while !body(&request).contains("Version=") {
-                match stream.read(&mut piece).await {
-                    Ok(length) if length > 0 => request.extend_from_slice(&piece[..length]),
+                match stream.read(&mut chunk).await {
+                    Ok(length) if length > 0 => request.extend_from_slice(&chunk[..length]),
                     _ => break,
                 }
             }
-            let asked = body(&request);
+            let request_body = body(&request);
             let request = String::from_utf8_lossy(&request).into_owned();
-            let (status, body) = if asked.contains("Action=GetRole") {
+            let (status, body) = if request_body.contains("Action=GetRole") {
                 (
                     "200 OK",
                     format!(
@@ -192,7 +192,7 @@ fn validator(value: Value) -> Validator {
 }
 
 #[tokio::test]
-async fn a_signed_request_tells_who_the_caller_is() {
+async fn signed_request_identifies_caller() {
     let sts = fake_aws("AROA").await;
     let bearer = token("https://sts.amazonaws.com/", &json!({"X-Amz-Date": ["1"]}), STS_BODY);
     let trusting = validator(json!({"BoundIAMPrincipalARNs": [ROLE], "STSEndpoint": sts}));
@@ -206,7 +206,7 @@ async fn a_signed_request_tells_who_the_caller_is() {
 }
 
 #[tokio::test]
-async fn entity_details_bring_path_and_tags_and_must_be_the_callers() {
+async fn entity_details_add_path_and_tags_and_must_match_caller() {
     let headers = json!({
         "X-Consul-IAM-GetEntity-Method": ["POST"],
         "X-Consul-IAM-GetEntity-URL": ["https://iam.amazonaws.com/"],
@@ -223,9 +223,9 @@ async fn entity_details_bring_path_and_tags_and_must_be_the_callers() {
     let identity = aws.validate(&bearer).await.expect("accepted");
     assert_eq!(identity.variables["entity_tags.env"], "Prod");
     assert_eq!(identity.fields.matches("entity_path == \"/team/\" and entity_tags.env == Prod"), Ok(true));
-    assert!(aws.blank().variables.contains_key("entity_tags.none"));
-    let stranger = validator(config(&fake_aws("AIDA").await));
-    assert!(stranger.validate(&bearer).await.expect_err("another entity").contains("is not the caller"));
+    assert!(aws.empty_identity().variables.contains_key("entity_tags.none"));
+    let mismatched = validator(config(&fake_aws("AIDA").await));
+    assert!(mismatched.validate(&bearer).await.expect_err("another entity").contains("is not the caller"));
     let unsigned = token("https://sts.amazonaws.com/", &json!({}), STS_BODY);
     assert!(aws.validate(&unsigned).await.expect_err("no entity").contains("missing header"));
 }

@@ -26,7 +26,7 @@ impl Times {
     ///
     /// # Errors
     /// Returns an error if one is not a valid timestamp.
-    pub fn of(claims: &Map<String, Value>) -> Result<Times, String> {
+    pub fn from_claims(claims: &Map<String, Value>) -> Result<Times, String> {
         let time = |name: &str| match claims.get(name) {
             None | Some(Value::Null) => Ok(0),
             Some(value) => value
@@ -43,16 +43,16 @@ impl Times {
     ///
     /// # Errors
     /// Returns an error if the token is expired, not yet valid, or issued in the future.
-    pub fn check_given(self, skew: i64, now: i64) -> Result<(), String> {
-        let refuse = |why: &str| Err(format!("error validating claims: {why}"));
+    pub fn check_present(self, skew: i64, now: i64) -> Result<(), String> {
+        let reject = |reason: &str| Err(format!("error validating claims: {reason}"));
         if self.not_before != 0 && now + skew < self.not_before {
-            return refuse("token not valid yet (nbf)");
+            return reject("token not valid yet (nbf)");
         }
         if self.expiry != 0 && now - skew > self.expiry {
-            return refuse("token is expired (exp)");
+            return reject("token is expired (exp)");
         }
         if self.issued_at != 0 && now + skew < self.issued_at {
-            return refuse("token issued in the future (iat)");
+            return reject("token issued in the future (iat)");
         }
         Ok(())
     }
@@ -80,7 +80,7 @@ impl Times {
                 issued_at => issued_at,
             };
         }
-        self.check_given(seconds(leeways.clock_skew, DEFAULT_SKEW), now)
+        self.check_present(seconds(leeways.clock_skew, DEFAULT_SKEW), now)
     }
 }
 
@@ -97,7 +97,7 @@ pub(super) fn check_audience(claims: &Map<String, Value>, bound: &[String]) -> R
     if bound.is_empty() {
         return Ok(());
     }
-    let is_bound = |value: &Value| value.as_str().is_some_and(|name| bound.iter().any(|wanted| wanted == name));
+    let is_bound = |value: &Value| value.as_str().is_some_and(|name| bound.iter().any(|audience| audience == name));
     let found = match claims.get("aud") {
         Some(Value::Array(names)) => names.iter().any(is_bound),
         Some(value) => is_bound(value),
@@ -123,7 +123,7 @@ fn claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
 }
 
 /// Converts a scalar claim to a string.
-fn text(path: &str, value: &Value) -> Result<String, String> {
+fn claim_to_string(path: &str, value: &Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Bool(flag) => Ok(flag.to_string()),
@@ -153,7 +153,7 @@ pub(super) fn values(
     claims: &Map<String, Value>,
     mappings: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, String>, String> {
-    present(claims, mappings).map(|(path, name, value)| Ok((name.clone(), text(path, value)?))).collect()
+    present(claims, mappings).map(|(path, name, value)| Ok((name.clone(), claim_to_string(path, value)?))).collect()
 }
 
 /// Returns the list claims under their mapped names. Absent and null claims are omitted, and a
@@ -166,7 +166,7 @@ pub(super) fn lists(
     mappings: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, Vec<String>>, String> {
     let list = |path: &str, value: &Value| match value {
-        Value::Array(items) => items.iter().map(|item| text(path, item)).collect(),
+        Value::Array(items) => items.iter().map(|item| claim_to_string(path, item)).collect(),
         Value::String(text) => Ok(vec![text.clone()]),
         _ => Err(format!("{path:?} list claim could not be converted to string list")),
     };
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn times_that_are_absent_follow_from_the_others() {
+    fn missing_time_claims_are_derived_from_others() {
         let times = |expiry, not_before, issued_at| Times { expiry, not_before, issued_at };
         let (none, tight) = (
             Leeways::default(),
@@ -210,8 +210,8 @@ mod tests {
             assert_eq!(times.check(leeways, now).is_ok(), valid, "{times:?} at {now}");
         }
         assert!(Times::default().check(none, 0).is_err());
-        assert!(Times::of(&map(json!({"exp": "x"}))).is_err());
-        assert!(Times::of(&map(json!({"exp": 1e300}))).is_err());
+        assert!(Times::from_claims(&map(json!({"exp": "x"}))).is_err());
+        assert!(Times::from_claims(&map(json!({"exp": 1e300}))).is_err());
     }
 
     #[test]
@@ -229,15 +229,15 @@ mod tests {
     }
 
     #[test]
-    fn one_audience_must_be_bound() {
+    fn one_audience_must_match() {
         let bound = ["a".to_owned(), "b".to_owned()];
-        for (claims, fine) in [
+        for (claims, valid) in [
             (json!({"aud": "a"}), true),
             (json!({"aud": ["x", "b"]}), true),
             (json!({"aud": "x"}), false),
             (json!({}), false),
         ] {
-            assert_eq!(check_audience(&map(claims.clone()), &bound).is_ok(), fine, "{claims}");
+            assert_eq!(check_audience(&map(claims.clone()), &bound).is_ok(), valid, "{claims}");
         }
         assert!(check_audience(&map(json!({})), &[]).is_ok());
     }

@@ -11,7 +11,7 @@ pub fn read(what: &str, data: &[u8]) {
     match what {
         "token" => {
             let Ok(token) = Token::parse(text) else { return };
-            let _ = Times::of(&token.claims).map(|times| times.check(Leeways::default(), 1_700_000_000));
+            let _ = Times::from_claims(&token.claims).map(|times| times.check(Leeways::default(), 1_700_000_000));
             let _ = claims::check_audience(&token.claims, &["consul".to_owned()]);
             let config: JwtConfig = JwtConfig {
                 claim_mappings: [("sub".to_owned(), "name".to_owned()), ("/a/b".to_owned(), "ab".to_owned())].into(),
@@ -24,7 +24,10 @@ pub fn read(what: &str, data: &[u8]) {
         "keys" => {
             for key in keys::from_set(data).unwrap_or_default() {
                 for algorithm in ["RS256", "ES256", "ES384", "none"] {
-                    assert!(!key.verifies(algorithm, b"signed", b"not a signature"), "an invalid signature was accepted");
+                    assert!(
+                        !key.verifies(algorithm, b"signed", b"not a signature"),
+                        "an invalid signature was accepted"
+                    );
                 }
             }
         }

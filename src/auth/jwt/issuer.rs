@@ -4,7 +4,7 @@
 use super::super::fetch;
 use super::claims::{Times, check_audience};
 use super::keys;
-use super::sources::{FRESH, KeySet, Keys, Remote, Retries};
+use super::sources::{DEFAULT_CACHE_TTL, KeySet, Keys, RemoteJwks, Retries};
 use super::token::Token;
 use serde_json::{Map, Value};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
     /// An inline JWKS in JSON.
-    Text(Vec<u8>),
+    Inline(Vec<u8>),
     /// A remote JWKS.
     Url {
         /// The JWKS URL.
@@ -23,9 +23,9 @@ pub enum KeySource {
         /// Connect timeout. Zero selects the default.
         connect: Duration,
         /// Request timeout. Zero selects the default.
-        patience: Duration,
+        timeout: Duration,
         /// How long fetched keys are cached. Zero selects the default.
-        fresh: Duration,
+        cache_ttl: Duration,
         /// Retry policy for failed fetches.
         retries: Retries,
     },
@@ -51,18 +51,18 @@ impl Issuer {
         name: &str,
         audiences: &[String],
         skew: Duration,
-        remembered: usize,
+        cache_size: usize,
     ) -> Result<Issuer, String> {
         let keys = match keys {
-            KeySource::Text(text) => match keys::from_set(text)? {
+            KeySource::Inline(text) => match keys::from_set(text)? {
                 keys if keys.is_empty() => return Err("the key set has no RSA, P-256 or P-384 key".to_owned()),
-                keys => Keys::Fixed(KeySet::new(keys, remembered)),
+                keys => Keys::Fixed(KeySet::new(keys, cache_size)),
             },
-            KeySource::Url { url, ca, connect, patience, fresh, retries } => {
-                let or = |given: Duration, usual: Duration| if given.is_zero() { usual } else { given };
-                let patience = or(*patience, fetch::PATIENCE);
-                let http = fetch::client_within(ca, or(*connect, patience), patience)?;
-                Keys::Remote(Remote::new(http, url, false, or(*fresh, FRESH), *retries, remembered))
+            KeySource::Url { url, ca, connect, timeout, cache_ttl, retries } => {
+                let or = |given: Duration, default: Duration| if given.is_zero() { default } else { given };
+                let timeout = or(*timeout, fetch::REQUEST_TIMEOUT);
+                let http = fetch::client_with_timeouts(ca, or(*connect, timeout), timeout)?;
+                Keys::Remote(RemoteJwks::new(http, url, false, or(*cache_ttl, DEFAULT_CACHE_TTL), *retries, cache_size))
             }
         };
         let skew = i64::try_from(skew.as_secs()).unwrap_or(i64::MAX / 4);
@@ -93,8 +93,8 @@ impl Issuer {
         if !self.name.is_empty() && self.name != found {
             return Err(format!("error validating claims: invalid issuer (iss) claim {found:?}"));
         }
-        self.keys.verify(&token).await.map_err(|why| format!("error verifying token: {why}"))?;
-        Times::of(&token.claims)?.check_given(self.skew, now)?;
+        self.keys.verify(&token).await.map_err(|reason| format!("error verifying token: {reason}"))?;
+        Times::from_claims(&token.claims)?.check_present(self.skew, now)?;
         check_audience(&token.claims, &self.audiences)?;
         Ok(token.claims)
     }

@@ -10,7 +10,7 @@ use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
 /// Minimum RSA modulus size.
-const MIN_RSA: usize = 256;
+const MIN_RSA_MODULUS_BYTES: usize = 256;
 
 /// An elliptic curve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,30 +52,30 @@ pub(super) fn can_verify(name: &str) -> bool {
 
 /// The components of a public key, in big-endian order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Material {
+enum KeyMaterial {
     Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
     Ecdsa { curve: Curve, point: Vec<u8> },
 }
 
-impl Material {
+impl KeyMaterial {
     /// Returns `None` for a key that is too short to verify anything, so it is rejected at
     /// configuration time.
-    fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<Material> {
+    fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<KeyMaterial> {
         // ring rejects leading zeros.
         let trimmed = |number: &[u8]| number.iter().copied().skip_while(|byte| *byte == 0).collect::<Vec<u8>>();
         let (modulus, exponent) = (trimmed(modulus), trimmed(exponent));
-        (modulus.len() >= MIN_RSA).then_some(Material::Rsa { modulus, exponent })
+        (modulus.len() >= MIN_RSA_MODULUS_BYTES).then_some(KeyMaterial::Rsa { modulus, exponent })
     }
 
     /// Extracts the key from an SPKI. Returns `None` if the key type is unsupported.
-    fn of(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
+    fn from_spki(info: &SubjectPublicKeyInfo<'_>) -> Option<KeyMaterial> {
         match info.parsed().ok().filter(|_| info.subject_public_key.unused_bits == 0)? {
-            PublicKey::RSA(key) => Material::rsa(key.modulus, key.exponent),
+            PublicKey::RSA(key) => KeyMaterial::rsa(key.modulus, key.exponent),
             PublicKey::EC(point) => {
                 let named = info.algorithm.parameters.as_ref()?.as_oid().ok()?;
                 let curves = [(OID_EC_P256, Curve::P256), (OID_NIST_EC_P384, Curve::P384)];
                 let (_, curve) = curves.into_iter().find(|(oid, _)| *oid == named)?;
-                Some(Material::Ecdsa { curve, point: point.data().to_vec() })
+                Some(KeyMaterial::Ecdsa { curve, point: point.data().to_vec() })
             }
             _ => None,
         }
@@ -87,7 +87,7 @@ impl Material {
 pub(super) struct Key {
     /// The JWKS key ID (`kid`), or empty.
     pub(super) id: String,
-    material: Material,
+    material: KeyMaterial,
 }
 
 impl Key {
@@ -107,17 +107,17 @@ impl Key {
             }
             _ => None,
         };
-        Ok(Key { id: String::new(), material: info.as_ref().and_then(Material::of).ok_or_else(unsupported)? })
+        Ok(Key { id: String::new(), material: info.as_ref().and_then(KeyMaterial::from_spki).ok_or_else(unsupported)? })
     }
 
     /// Returns whether `signature` is valid for `signed` under this key.
     pub(super) fn verifies(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
         let found = ALGORITHMS.iter().find(|(name, _)| *name == algorithm).and_then(|(_, how)| *how);
         match (found, &self.material) {
-            (Some(Verification::Rsa(parameters)), Material::Rsa { modulus, exponent }) => {
+            (Some(Verification::Rsa(parameters)), KeyMaterial::Rsa { modulus, exponent }) => {
                 sig::RsaPublicKeyComponents { n: modulus, e: exponent }.verify(parameters, signed, signature).is_ok()
             }
-            (Some(Verification::Ecdsa(required, how)), Material::Ecdsa { curve, point }) => {
+            (Some(Verification::Ecdsa(required, how)), KeyMaterial::Ecdsa { curve, point }) => {
                 required == *curve && sig::UnparsedPublicKey::new(how, point).verify(signed, signature).is_ok()
             }
             _ => false,
@@ -146,7 +146,7 @@ struct JwkSet {
 }
 
 /// Maximum number of keys read from a JWKS.
-const MOST: usize = 100;
+const MAX_KEYS: usize = 100;
 
 impl Jwk {
     /// Converts the JWK. Returns `None` if it is unsupported or not a signing key.
@@ -156,14 +156,14 @@ impl Jwk {
         }
         let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok();
         let material = match (self.kty.as_str(), self.crv.as_str()) {
-            ("RSA", _) => Material::rsa(&bytes(&self.n)?, &bytes(&self.e)?)?,
+            ("RSA", _) => KeyMaterial::rsa(&bytes(&self.n)?, &bytes(&self.e)?)?,
             ("EC", curve @ ("P-256" | "P-384")) => {
                 let (curve, length) = if curve == "P-256" { (Curve::P256, 32) } else { (Curve::P384, 48) };
                 let (x, y) = (bytes(&self.x)?, bytes(&self.y)?);
                 if x.len() != length || y.len() != length {
                     return None;
                 }
-                Material::Ecdsa { curve, point: [&[4], x.as_slice(), &y].concat() }
+                KeyMaterial::Ecdsa { curve, point: [&[4], x.as_slice(), &y].concat() }
             }
             _ => return None,
         };
@@ -177,7 +177,7 @@ impl Jwk {
 /// Returns an error if the input is not a JWKS.
 pub(super) fn from_set(text: &[u8]) -> Result<Vec<Key>, String> {
     let set: JwkSet = serde_json::from_slice(text).map_err(|error| format!("failed to decode keys: {error}"))?;
-    let keys = set.keys.into_iter().take(MOST).filter_map(|key| serde_json::from_value::<Jwk>(key).ok()?.key());
+    let keys = set.keys.into_iter().take(MAX_KEYS).filter_map(|key| serde_json::from_value::<Jwk>(key).ok()?.key());
     Ok(keys.collect())
 }
 
@@ -200,11 +200,11 @@ mod tests {
     }
 
     #[test]
-    fn an_rsa_key_is_the_same_in_a_certificate_and_in_a_jwk() {
+    fn rsa_key_from_certificate_equals_key_from_jwk() {
         let (key, modulus) = (Key::from_pem(RSA_CERTIFICATE).expect("a key"), decoded(RSA_MODULUS));
         assert_eq!(rsa_jwk(&modulus).as_ref(), Some(&key));
         assert_eq!(rsa_jwk(&[&[0], modulus.as_slice()].concat()).as_ref(), Some(&key));
-        assert_eq!(rsa_jwk(&modulus[..MIN_RSA - 1]), None);
+        assert_eq!(rsa_jwk(&modulus[..MIN_RSA_MODULUS_BYTES - 1]), None);
         let signature = decoded(RSA_SIGNATURE);
         assert!(key.verifies("RS256", b"message", &signature));
         assert!(!key.verifies("RS256", b"another message", &signature));
@@ -221,7 +221,7 @@ mod tests {
             let pair = rcgen::KeyPair::generate_for(algorithm).expect("a key");
             let certificate = rcgen::CertificateParams::default().self_signed(&pair).expect("a certificate");
             for pem in [certificate.pem(), pair.public_key_pem()] {
-                let expected = Material::Ecdsa { curve, point: pair.public_key_raw().to_vec() };
+                let expected = KeyMaterial::Ecdsa { curve, point: pair.public_key_raw().to_vec() };
                 assert_eq!(Key::from_pem(&pem).expect("a key").material, expected);
             }
             for end in 0..certificate.der().len() {

@@ -75,14 +75,14 @@ impl JwtConfig {
     fn read(config: &BTreeMap<String, Value>) -> Result<JwtConfig, String> {
         let mut settings = Settings::new(config);
         let read = JwtConfig {
-            validation_pub_keys: settings.texts("JWTValidationPubKeys")?,
-            jwks_url: settings.text("JWKSURL")?,
-            jwks_ca_cert: settings.text("JWKSCACert")?,
-            oidc_discovery_url: settings.text("OIDCDiscoveryURL")?,
-            oidc_discovery_ca_cert: settings.text("OIDCDiscoveryCACert")?,
-            supported_algs: settings.texts("JWTSupportedAlgs")?,
-            bound_audiences: settings.texts("BoundAudiences")?,
-            bound_issuer: settings.text("BoundIssuer")?,
+            validation_pub_keys: settings.strings("JWTValidationPubKeys")?,
+            jwks_url: settings.string("JWKSURL")?,
+            jwks_ca_cert: settings.string("JWKSCACert")?,
+            oidc_discovery_url: settings.string("OIDCDiscoveryURL")?,
+            oidc_discovery_ca_cert: settings.string("OIDCDiscoveryCACert")?,
+            supported_algs: settings.strings("JWTSupportedAlgs")?,
+            bound_audiences: settings.strings("BoundAudiences")?,
+            bound_issuer: settings.string("BoundIssuer")?,
             claim_mappings: settings.map("ClaimMappings")?,
             list_claim_mappings: settings.map("ListClaimMappings")?,
             leeways: Leeways {
@@ -91,9 +91,9 @@ impl JwtConfig {
                 clock_skew: settings.duration("ClockSkewLeeway")?,
             },
         };
-        let foreign = OIDC_ONLY.into_iter().find(|key| settings.is_set(key));
+        let oidc_key = OIDC_ONLY.into_iter().find(|key| settings.is_set(key));
         settings.finish()?;
-        match foreign {
+        match oidc_key {
             Some(key) => Err(format!("'{key}' must not be set for type \"jwt\"")),
             None => Ok(read),
         }
@@ -153,16 +153,16 @@ impl Validator {
     /// # Errors
     /// Returns an error if the configuration is invalid.
     pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, String> {
-        Validator::of(JwtConfig::read(config)?)
+        Validator::from_config(JwtConfig::read(config)?)
     }
 
     /// Creates a validator from a typed configuration.
     ///
     /// # Errors
     /// Returns an error if the configuration is invalid.
-    pub fn of(config: JwtConfig) -> Result<Validator, String> {
+    pub fn from_config(config: JwtConfig) -> Result<Validator, String> {
         config.check()?;
-        let keys = Keys::of(&config)?;
+        let keys = Keys::from_config(&config)?;
         Ok(Validator { algorithms: config.algorithms(), keys, config })
     }
 
@@ -171,14 +171,14 @@ impl Validator {
     /// # Errors
     /// Returns an error if the JWKS cannot be fetched or parsed.
     pub async fn check_sources(&self) -> Result<(), String> {
-        self.keys.refresh().await.map_err(|why| match self.config.jwks_url.is_empty() {
-            true => format!("error checking OIDCDiscoveryURL: {why}"),
-            false => format!("error checking JWKSURL: {why}"),
+        self.keys.refresh().await.map_err(|reason| match self.config.jwks_url.is_empty() {
+            true => format!("error checking OIDCDiscoveryURL: {reason}"),
+            false => format!("error checking JWKSURL: {reason}"),
         })
     }
 
     /// Returns an identity with every mapped name set to an empty value.
-    pub fn blank(&self) -> Identity {
+    pub fn empty_identity(&self) -> Identity {
         let empty = |mappings: &BTreeMap<String, String>| mappings.values().cloned().collect::<Vec<_>>();
         let value: BTreeMap<_, _> =
             empty(&self.config.claim_mappings).into_iter().map(|name| (name, String::new())).collect();
@@ -204,12 +204,12 @@ impl Validator {
                 self.algorithms, token.algorithm
             ));
         }
-        let issuer = self.keys.verify(&token).await.map_err(|why| format!("error verifying token: {why}"))?;
+        let issuer = self.keys.verify(&token).await.map_err(|reason| format!("error verifying token: {reason}"))?;
         let claims = token.claims;
-        Times::of(&claims)?.check(self.config.leeways, now)?;
+        Times::from_claims(&claims)?.check(self.config.leeways, now)?;
         let found = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
         let bound = [Some(self.config.bound_issuer.as_str()).filter(|issuer| !issuer.is_empty()), issuer.as_deref()];
-        if bound.into_iter().flatten().any(|wanted| wanted != found) {
+        if bound.into_iter().flatten().any(|expected| expected != found) {
             return Err(format!("error validating claims: invalid issuer (iss) claim {found:?}"));
         }
         // A token with an audience was issued for another application unless that audience is bound. Consul makes an exception

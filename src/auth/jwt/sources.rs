@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 /// Default time for which a fetched JWKS is cached.
-pub(super) const FRESH: Duration = Duration::from_secs(300);
+pub(super) const DEFAULT_CACHE_TTL: Duration = Duration::from_secs(300);
 
 /// Minimum interval between fetches, so that unknown key IDs cannot force frequent requests.
-const AGAIN: Duration = Duration::from_secs(10);
+const MIN_REFETCH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Hard limits on the configured number of retries and of cached tokens, in that order.
-const MOST: (u32, usize) = (10, 100_000);
+const MAX_RETRIES_AND_CACHE_SIZE: (u32, usize) = (10, 100_000);
 
 /// Exponential backoff policy for JWKS fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,14 +27,14 @@ pub struct Retries {
     /// Number of retries after the first attempt.
     pub attempts: u32,
     /// Delay before the first retry. It doubles after each one.
-    pub pause: Duration,
+    pub initial_backoff: Duration,
     /// Upper bound for the delay.
-    pub longest: Duration,
+    pub max_backoff: Duration,
 }
 
 impl Default for Retries {
     fn default() -> Retries {
-        Retries { attempts: 0, pause: Duration::from_secs(1), longest: Duration::from_secs(10) }
+        Retries { attempts: 0, initial_backoff: Duration::from_secs(1), max_backoff: Duration::from_secs(10) }
     }
 }
 
@@ -42,48 +42,48 @@ impl Default for Retries {
 #[derive(Default)]
 pub(super) struct KeySet {
     keys: Vec<Key>,
-    good: Mutex<HashSet<[u8; 32]>>,
+    verified: Mutex<HashSet<[u8; 32]>>,
     /// Maximum number of cached tokens.
-    most: usize,
+    cache_size: usize,
 }
 
 impl KeySet {
-    pub(super) fn new(keys: Vec<Key>, most: usize) -> KeySet {
-        KeySet { keys, good: Mutex::default(), most: most.min(MOST.1) }
+    pub(super) fn new(keys: Vec<Key>, cache_size: usize) -> KeySet {
+        KeySet { keys, verified: Mutex::default(), cache_size: cache_size.min(MAX_RETRIES_AND_CACHE_SIZE.1) }
     }
 
     /// Returns whether one of the keys signed the token. A token with a `kid` is not checked
     /// against keys with a different ID.
-    pub(super) fn signed(&self, token: &Token<'_>) -> bool {
+    pub(super) fn verifies_token(&self, token: &Token<'_>) -> bool {
         let named = |key: &&Key| token.key_id.is_empty() || key.id.is_empty() || key.id == token.key_id;
         let verifies = |key: &Key| key.verifies(&token.algorithm, token.signed.as_bytes(), &token.signature);
         let signed = || self.keys.iter().filter(named).any(verifies);
-        if self.most == 0 {
+        if self.cache_size == 0 {
             return signed();
         }
         let id = token.id();
-        if self.good.lock().contains(&id) {
+        if self.verified.lock().contains(&id) {
             return true;
         }
-        let is_good = signed();
-        if is_good {
-            let mut good = self.good.lock();
-            if good.len() >= self.most
-                && let Some(any) = good.iter().next().copied()
+        let is_valid = signed();
+        if is_valid {
+            let mut verified = self.verified.lock();
+            if verified.len() >= self.cache_size
+                && let Some(any) = verified.iter().next().copied()
             {
-                good.remove(&any);
+                verified.remove(&any);
             }
-            good.insert(id);
+            verified.insert(id);
         }
-        is_good
+        is_valid
     }
 }
 
 #[cfg(test)]
 impl KeySet {
     /// Returns the number of cached tokens.
-    pub(super) fn remembered(&self) -> usize {
-        self.good.lock().len()
+    pub(super) fn cached_tokens(&self) -> usize {
+        self.verified.lock().len()
     }
 }
 
@@ -92,34 +92,34 @@ pub(super) enum Keys {
     /// Static keys from the configuration.
     Fixed(KeySet),
     /// Keys fetched from a URL.
-    Remote(Remote),
+    Remote(RemoteJwks),
 }
 
 /// A remote JWKS with its cache.
-pub(super) struct Remote {
+pub(super) struct RemoteJwks {
     http: reqwest::Client,
     url: String,
     /// Whether `url` is an OIDC provider whose discovery document gives the JWKS URL.
     discover: bool,
     /// How long a fetched JWKS is cached.
-    fresh: Duration,
+    cache_ttl: Duration,
     retries: Retries,
     /// Maximum number of cached tokens.
-    most: usize,
-    kept: ArcSwap<Kept>,
+    cache_size: usize,
+    cached: ArcSwap<CachedJwks>,
     /// Held during a fetch, so that only one is in flight.
-    turn: tokio::sync::Mutex<()>,
+    fetch_lock: tokio::sync::Mutex<()>,
 }
 
 /// The most recently fetched JWKS.
 #[derive(Clone, Default)]
-struct Kept {
+struct CachedJwks {
     keys: Arc<KeySet>,
     /// The issuer from the discovery document, if any.
     issuer: Option<String>,
-    read: Option<Instant>,
+    fetched_at: Option<Instant>,
     /// Time of the last fetch attempt, successful or not.
-    tried: Option<Instant>,
+    attempted_at: Option<Instant>,
 }
 
 /// OIDC provider metadata (OpenID Connect Discovery, section 3).
@@ -154,10 +154,10 @@ impl Keys {
     ///
     /// # Errors
     /// Returns an error if a key or CA certificate cannot be parsed.
-    pub(super) fn of(config: &JwtConfig) -> Result<Keys, String> {
+    pub(super) fn from_config(config: &JwtConfig) -> Result<Keys, String> {
         let remote = |url: &str, ca: &str, name: &str, discover| {
-            let http = fetch::client(ca).map_err(|why| format!("'{name}' could not be parsed: {why}"))?;
-            Ok(Keys::Remote(Remote::new(http, url, discover, FRESH, Retries::default(), 0)))
+            let http = fetch::client(ca).map_err(|reason| format!("'{name}' could not be parsed: {reason}"))?;
+            Ok(Keys::Remote(RemoteJwks::new(http, url, discover, DEFAULT_CACHE_TTL, Retries::default(), 0)))
         };
         if !config.jwks_url.is_empty() {
             return remote(&config.jwks_url, &config.jwks_ca_cert, "JWKSCACert", false);
@@ -177,8 +177,8 @@ impl Keys {
         match self {
             Keys::Fixed(_) => Ok(()),
             Keys::Remote(remote) => {
-                let _turn = remote.turn.lock().await;
-                remote.read().await
+                let _turn = remote.fetch_lock.lock().await;
+                remote.reload().await
             }
         }
     }
@@ -190,7 +190,7 @@ impl Keys {
     pub(super) async fn verify(&self, token: &Token<'_>) -> Result<Option<String>, String> {
         match self {
             Keys::Fixed(keys) => keys
-                .signed(token)
+                .verifies_token(token)
                 .then_some(None)
                 .ok_or_else(|| "no known key successfully validated the token signature".to_owned()),
             Keys::Remote(remote) => remote.verify(token).await,
@@ -198,67 +198,70 @@ impl Keys {
     }
 }
 
-impl Remote {
+impl RemoteJwks {
     /// Creates a source that has not been fetched yet and caches up to `cache_size` verified
     /// tokens.
     pub(super) fn new(
         http: reqwest::Client,
         url: &str,
         discover: bool,
-        fresh: Duration,
+        cache_ttl: Duration,
         retries: Retries,
-        most: usize,
-    ) -> Remote {
-        let (kept, turn) = (ArcSwap::default(), tokio::sync::Mutex::default());
-        Remote { http, url: url.to_owned(), discover, fresh, retries, most, kept, turn }
+        cache_size: usize,
+    ) -> RemoteJwks {
+        let (cached, fetch_lock) = (ArcSwap::default(), tokio::sync::Mutex::default());
+        RemoteJwks { http, url: url.to_owned(), discover, cache_ttl, retries, cache_size, cached, fetch_lock }
     }
 
     async fn verify(&self, token: &Token<'_>) -> Result<Option<String>, String> {
         let old = |at: Option<Instant>, age: Duration| at.is_none_or(|at| at.elapsed() >= age);
-        let is_due = |kept: &Kept| old(kept.read, self.fresh) && old(kept.tried, AGAIN);
-        let knows = |kept: &Kept| kept.keys.signed(token);
-        let kept = self.kept.load_full();
-        if knows(&kept) && !is_due(&kept) {
-            return Ok(kept.issuer.clone());
+        let is_due = |cached: &CachedJwks| {
+            old(cached.fetched_at, self.cache_ttl) && old(cached.attempted_at, MIN_REFETCH_INTERVAL)
+        };
+        let is_verified = |cached: &CachedJwks| cached.keys.verifies_token(token);
+        let cached = self.cached.load_full();
+        if is_verified(&cached) && !is_due(&cached) {
+            return Ok(cached.issuer.clone());
         }
         // Allow one fetch at a time. A caller whose token already verifies does not wait for it.
-        let turn = if knows(&kept) { self.turn.try_lock().ok() } else { Some(self.turn.lock().await) };
+        let fetch_lock =
+            if is_verified(&cached) { self.fetch_lock.try_lock().ok() } else { Some(self.fetch_lock.lock().await) };
         let mut read = Ok(());
-        if turn.is_some() {
-            let kept = self.kept.load_full();
-            if is_due(&kept) || !knows(&kept) && old(kept.tried, AGAIN) {
-                read = self.read().await;
+        if fetch_lock.is_some() {
+            let cached = self.cached.load_full();
+            if is_due(&cached) || !is_verified(&cached) && old(cached.attempted_at, MIN_REFETCH_INTERVAL) {
+                read = self.reload().await;
             }
         }
         // If the fetch failed, fall back to the stale keys.
-        let kept = self.kept.load_full();
-        match (knows(&kept), read) {
-            (true, _) => Ok(kept.issuer.clone()),
-            (false, Err(why)) => Err(format!("fetching keys: {why}")),
+        let cached = self.cached.load_full();
+        match (is_verified(&cached), read) {
+            (true, _) => Ok(cached.issuer.clone()),
+            (false, Err(reason)) => Err(format!("fetching keys: {reason}")),
             (false, Ok(())) => Err("failed to verify id token signature".to_owned()),
         }
     }
 
     /// Fetches the JWKS and updates the cache. On failure, the cached keys remain.
-    async fn read(&self) -> Result<(), String> {
-        let tried = Some(Instant::now());
-        self.kept.store(Arc::new(Kept { tried, ..Kept::clone(&self.kept.load()) }));
+    async fn reload(&self) -> Result<(), String> {
+        let attempted_at = Some(Instant::now());
+        self.cached.store(Arc::new(CachedJwks { attempted_at, ..CachedJwks::clone(&self.cached.load()) }));
         let (keys, issuer) = self.fetch().await?;
-        let keys = Arc::new(KeySet::new(keys, self.most));
-        self.kept.store(Arc::new(Kept { keys, issuer, read: tried, tried }));
+        let keys = Arc::new(KeySet::new(keys, self.cache_size));
+        self.cached.store(Arc::new(CachedJwks { keys, issuer, fetched_at: attempted_at, attempted_at }));
         Ok(())
     }
 
     /// Fetches the keys and the discovered issuer, retrying with exponential backoff.
     async fn fetch(&self) -> Result<(Vec<Key>, Option<String>), String> {
-        let Retries { mut pause, longest, attempts } = self.retries;
-        let mut left = attempts.min(MOST.0);
+        let Retries { initial_backoff: mut backoff, max_backoff, attempts } = self.retries;
+        let mut left = attempts.min(MAX_RETRIES_AND_CACHE_SIZE.0);
         loop {
             match self.fetch_once().await {
-                Err(_) if left > 0 => sleep(pause.min(longest)).await,
+                Err(_) if left > 0 => sleep(backoff.min(max_backoff)).await,
                 fetched => return fetched,
             }
-            (left, pause) = (left - 1, pause.saturating_mul(2));
+            (left, backoff) = (left - 1, backoff.saturating_mul(2));
         }
     }
 

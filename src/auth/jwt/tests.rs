@@ -71,7 +71,7 @@ fn fixed(signer: &Signer) -> Validator {
 const NOW: i64 = 1_700_000_000;
 
 #[tokio::test]
-async fn a_token_with_an_audience_needs_bound_audiences() {
+async fn token_with_audience_requires_bound_audiences() {
     let signer = Signer::new();
     let config = json!({"JWTValidationPubKeys": [signer.pem()], "JWTSupportedAlgs": ["ES256"]});
     let validator = validator(config).expect("valid");
@@ -83,7 +83,7 @@ async fn a_token_with_an_audience_needs_bound_audiences() {
 }
 
 #[tokio::test]
-async fn a_token_of_a_known_key_becomes_an_identity() {
+async fn token_signed_by_known_key_yields_identity() {
     let signer = Signer::new();
     let validator = fixed(&signer);
     let claims = json!({"iss": "me", "aud": ["a", "b"], "exp": NOW + 60, "sub": "Bob", "groups": ["x", "y"],
@@ -92,8 +92,8 @@ async fn a_token_of_a_known_key_becomes_an_identity() {
     assert_eq!(identity.variables["value.user"], "Bob");
     assert_eq!(identity.variables["value.name"], "n");
     assert_eq!(identity.fields.matches("value.user == Bob and x in list.groups"), Ok(true));
-    let blank = validator.blank();
-    assert_eq!(blank.variables.keys().collect::<Vec<_>>(), ["value.name", "value.user"]);
+    let empty_identity = validator.empty_identity();
+    assert_eq!(empty_identity.variables.keys().collect::<Vec<_>>(), ["value.name", "value.user"]);
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn selectors_do_not_see_absent_or_null_claims() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_token_is_told() {
+async fn invalid_tokens_are_rejected_with_reason() {
     let (signer, other) = (Signer::new(), Signer::new());
     let validator = fixed(&signer);
     let good = json!({"iss": "me", "aud": "a", "exp": NOW + 60});
@@ -143,12 +143,12 @@ async fn what_is_wrong_with_a_token_is_told() {
         claims
     };
     let es = |claims: &Value| signer.token(claims);
-    let mut torn = es(&good);
-    torn.replace_range(torn.len() - 4.., "AAAA");
+    let mut tampered = es(&good);
+    tampered.replace_range(tampered.len() - 4.., "AAAA");
     let none = format!("{}.{}.", URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#), URL_SAFE_NO_PAD.encode(good.to_string()));
     let cases = [
         (other.token(&good), "no known key successfully validated"),
-        (torn, "no known key successfully validated"),
+        (tampered, "no known key successfully validated"),
         (none, "unsupported algorithm, expected [\"ES256\"] got \"none\""),
         (signer.sign(json!({"alg": "HS256"}), &good), "unsupported algorithm"),
         (signer.sign(json!({"alg": "ES256", "crit": ["x"]}), &good), "critical"),
@@ -170,7 +170,7 @@ async fn what_is_wrong_with_a_token_is_told() {
 }
 
 #[test]
-fn configurations_are_refused_in_the_words_of_the_reference() {
+fn invalid_configs_are_rejected_with_consul_messages() {
     let pem = Signer::new().pem();
     let cases = [
         (
@@ -213,11 +213,11 @@ fn configurations_are_refused_in_the_words_of_the_reference() {
 }
 
 /// Starts an HTTP server that responds by path and counts requests.
-async fn serve(answer: impl Fn(&str, &str) -> Option<String> + Send + Sync + 'static) -> (String, Arc<AtomicUsize>) {
+async fn serve(handler: impl Fn(&str, &str) -> Option<String> + Send + Sync + 'static) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let base = format!("http://{}", listener.local_addr().expect("an address"));
     let count = Arc::new(AtomicUsize::new(0));
-    let (own, seen) = (base.clone(), Arc::clone(&count));
+    let (base_url, seen) = (base.clone(), Arc::clone(&count));
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             seen.fetch_add(1, Ordering::SeqCst);
@@ -225,7 +225,7 @@ async fn serve(answer: impl Fn(&str, &str) -> Option<String> + Send + Sync + 'st
             let length = stream.read(&mut request).await.unwrap_or(0);
             let line = String::from_utf8_lossy(&request[..length]).into_owned();
             let path = line.split(' ').nth(1).unwrap_or_default();
-            let (status, body) = match answer(path, &own) {
+            let (status, body) = match handler(path, &base_url) {
                 Some(body) => ("200 OK", body),
                 None => ("404 Not Found", String::new()),
             };
@@ -238,7 +238,7 @@ async fn serve(answer: impl Fn(&str, &str) -> Option<String> + Send + Sync + 'st
 }
 
 #[tokio::test]
-async fn a_key_set_is_read_once_and_again_only_now_and_then() {
+async fn jwks_is_cached_and_refetches_are_rate_limited() {
     let (signer, other) = (Signer::new(), Signer::new());
     let set = json!({"keys": [{"kty": "oct", "k": "x"}, {"kty": 1}, signer.jwk("k1")]}).to_string();
     let (base, count) = serve(move |path, _| (path == "/keys").then(|| set.clone())).await;
@@ -256,12 +256,12 @@ async fn a_key_set_is_read_once_and_again_only_now_and_then() {
 }
 
 #[tokio::test]
-async fn a_provider_tells_where_its_keys_are_and_must_be_the_issuer() {
+async fn oidc_discovery_locates_jwks_and_binds_issuer() {
     let signer = Signer::new();
     let set = json!({"keys": [signer.jwk("k1")]}).to_string();
-    let (base, _) = serve(move |path, own| match path {
+    let (base, _) = serve(move |path, base_url| match path {
         "/.well-known/openid-configuration" => {
-            Some(json!({"issuer": own, "jwks_uri": format!("{own}/certs")}).to_string())
+            Some(json!({"issuer": base_url, "jwks_uri": format!("{base_url}/certs")}).to_string())
         }
         "/certs" => Some(set.clone()),
         _ => None,
@@ -275,7 +275,7 @@ async fn a_provider_tells_where_its_keys_are_and_must_be_the_issuer() {
 }
 
 #[tokio::test]
-async fn a_source_that_cannot_be_read_is_told_when_it_is_configured() {
+async fn unreadable_key_source_is_reported_at_config_time() {
     let (base, _) = serve(|path, _| (path == "/text").then(|| "no JSON".to_owned())).await;
     for (config, text) in [
         (json!({"JWKSURL": format!("{base}/none")}), "error checking JWKSURL: GET"),
@@ -288,12 +288,12 @@ async fn a_source_that_cannot_be_read_is_told_when_it_is_configured() {
 }
 
 #[tokio::test]
-async fn tokens_of_an_issuer_are_good_for_their_time_and_their_audience() {
+async fn issuer_checks_times_audience_and_signature() {
     let signer = Signer::new();
-    let set = KeySource::Text(json!({"keys": [signer.jwk("k1")]}).to_string().into_bytes());
+    let set = KeySource::Inline(json!({"keys": [signer.jwk("k1")]}).to_string().into_bytes());
     let issuer = Issuer::new(&set, "me", &["a".to_owned()], Duration::from_secs(30), 0).expect("an issuer");
     // Claims and the expected error.
-    for (claims, wrong) in [
+    for (claims, expected_error) in [
         (json!({"iss": "me", "aud": ["x", "a"], "sub": "bob"}), ""),
         (json!({"iss": "me", "aud": "a", "exp": NOW - 29, "nbf": NOW + 29}), ""),
         (json!({"iss": "me", "aud": "a", "exp": NOW - 31}), "token is expired"),
@@ -302,53 +302,56 @@ async fn tokens_of_an_issuer_are_good_for_their_time_and_their_audience() {
         (json!({"iss": "me", "aud": "b"}), "aud claim"),
     ] {
         match issuer.claims_at(&signer.token(&claims), NOW).await {
-            Ok(found) => assert!(wrong.is_empty() && Value::Object(found) == claims, "{claims}"),
-            Err(why) => assert!(!wrong.is_empty() && why.contains(wrong), "{claims}: {why}"),
+            Ok(found) => assert!(expected_error.is_empty() && Value::Object(found) == claims, "{claims}"),
+            Err(reason) => assert!(!expected_error.is_empty() && reason.contains(expected_error), "{claims}: {reason}"),
         }
     }
     let forged = issuer.claims_at(&Signer::new().token(&json!({"iss": "me", "aud": "a"})), NOW).await;
     assert!(forged.expect_err("another key").contains("no known key"));
     let unsigned = signer.sign(json!({"alg": "none"}), &json!({"iss": "me", "aud": "a"}));
     assert!(issuer.claims_at(&unsigned, NOW).await.is_err());
-    assert!(Issuer::new(&KeySource::Text(b"{\"keys\":[]}".to_vec()), "", &[], Duration::ZERO, 0).is_err());
+    assert!(Issuer::new(&KeySource::Inline(b"{\"keys\":[]}".to_vec()), "", &[], Duration::ZERO, 0).is_err());
 }
 
 #[tokio::test]
-async fn keys_are_asked_for_again_as_often_as_it_is_said() {
+async fn jwks_fetch_is_retried_as_configured() {
     let signer = Signer::new();
     let set = json!({"keys": [signer.jwk("k1")]}).to_string();
     for (attempts, expected) in [(0, false), (1, false), (2, true)] {
-        let (base, asked) = serve({
+        let (base, request_count) = serve({
             let (set, before) = (set.clone(), AtomicUsize::new(0));
             move |_, _| (before.fetch_add(1, Ordering::SeqCst) >= 2).then(|| set.clone())
         })
         .await;
-        let pause = Duration::from_millis(1);
+        let backoff = Duration::from_millis(1);
         let source = KeySource::Url {
             url: base,
             ca: String::new(),
             connect: Duration::ZERO,
-            patience: Duration::ZERO,
-            fresh: Duration::ZERO,
-            retries: Retries { attempts, pause, longest: pause },
+            timeout: Duration::ZERO,
+            cache_ttl: Duration::ZERO,
+            retries: Retries { attempts, initial_backoff: backoff, max_backoff: backoff },
         };
         let issuer = Issuer::new(&source, "", &[], Duration::ZERO, 0).expect("an issuer");
         assert_eq!(issuer.refresh().await.is_ok(), expected, "{attempts}");
-        assert_eq!(asked.load(Ordering::SeqCst), attempts as usize + 1);
+        assert_eq!(request_count.load(Ordering::SeqCst), attempts as usize + 1);
     }
 }
 
 #[test]
-fn so_many_good_tokens_are_remembered_as_it_is_said() {
+fn verified_token_cache_respects_size_limit() {
     let signer = Signer::new();
     let key = Key::from_pem(&signer.pem()).expect("a key");
-    for most in [0, 2] {
-        let keys = KeySet::new(vec![key.clone()], most);
+    for cache_size in [0, 2] {
+        let keys = KeySet::new(vec![key.clone()], cache_size);
         for user in 0..3 {
             let texts = [signer.token(&json!({"sub": user})), Signer::new().token(&json!({"sub": user}))];
             let tokens = texts.each_ref().map(|text| Token::parse(text).expect("a token"));
-            assert_eq!(tokens.map(|token| [keys.signed(&token), keys.signed(&token)]), [[true; 2], [false; 2]]);
+            assert_eq!(
+                tokens.map(|token| [keys.verifies_token(&token), keys.verifies_token(&token)]),
+                [[true; 2], [false; 2]]
+            );
         }
-        assert_eq!(keys.remembered(), most);
+        assert_eq!(keys.cached_tokens(), cache_size);
     }
 }

@@ -22,20 +22,20 @@ async fn local_changes_are_followed() {
         *source.local.lock() = AliasView::default();
         let mut check = run_in(&env, json!({"AliasService": "web", "AliasNode": node}));
         assert_eq!(check.next().await, result(Critical, format!("Service web could not be found on node {node}")));
-        for (status, wanted) in [
+        for (status, expected) in [
             ("passing", result(Passing, "All checks passing.")),
             ("warning", result(Warning, "Aliased check \"c\" failing: why")),
             ("critical", result(Critical, "Aliased check \"c\" failing: why")),
         ] {
             *source.local.lock() = view(status);
             source.changes.send_modify(|version| *version += 1);
-            assert_eq!(check.next().await, wanted);
+            assert_eq!(check.next().await, expected);
         }
     }
 }
 
 #[tokio::test]
-async fn other_nodes_are_asked() {
+async fn remote_nodes_are_queried() {
     let (source, remote) = views();
     let mut check = run_in(&CheckEnv { alias: source, ..env() }, json!({"AliasService": "web", "AliasNode": "there"}));
     remote.send(Ok(view("passing"))).expect("the check is querying");

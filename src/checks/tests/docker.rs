@@ -3,19 +3,20 @@
 use super::*;
 
 /// Starts a fake daemon on a Unix socket, with canned responses by `METHOD path`.
-fn engine(answers: BTreeMap<&'static str, String>) -> (tempfile::TempDir, CheckEnv) {
+fn engine(responses: BTreeMap<&'static str, String>) -> (tempfile::TempDir, CheckEnv) {
     let dir = tempfile::tempdir().expect("directory");
     let socket = dir.path().join("docker.sock");
     let listener = UnixListener::bind(&socket).expect("a socket");
-    let answers = Arc::new(answers);
+    let responses = Arc::new(responses);
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let answers = answers.clone();
+            let responses = responses.clone();
             tokio::spawn(async move {
                 let head = read_head(&mut stream).await;
                 let line: Vec<&str> = head.split(' ').take(2).collect();
-                let text = answers.get(line.join(" ").as_str()).cloned();
-                let _ = stream.write_all(text.unwrap_or_else(|| answer("418 Teapot", "", &head)).as_bytes()).await;
+                let text = responses.get(line.join(" ").as_str()).cloned();
+                let _ =
+                    stream.write_all(text.unwrap_or_else(|| http_response("418 Teapot", "", &head)).as_bytes()).await;
             });
         }
     });
@@ -33,9 +34,9 @@ const INSPECT: &str = "GET /exec/id1/json";
 
 fn exited(code: i64) -> BTreeMap<&'static str, String> {
     BTreeMap::from([
-        (CREATE, answer("201 Created", "", "{\"Id\":\"id1\"}")),
-        (START, answer("200 OK", "", "\u{1}\0\0\0\0\0\0\u{4}out\n")),
-        (INSPECT, answer("200 OK", "", &format!("{{\"ExitCode\":{code}}}"))),
+        (CREATE, http_response("201 Created", "", "{\"Id\":\"id1\"}")),
+        (START, http_response("200 OK", "", "\u{1}\0\0\0\0\0\0\u{4}out\n")),
+        (INSPECT, http_response("200 OK", "", &format!("{{\"ExitCode\":{code}}}"))),
     ])
 }
 
@@ -48,7 +49,7 @@ async fn the_exit_code_of_the_command_is_the_status() {
 }
 
 #[tokio::test]
-async fn refusals_of_the_engine_are_told() {
+async fn docker_api_errors_are_reported() {
     for (step, with, output) in [
         (CREATE, "404 Not Found", "create exec failed for unknown container abc"),
         (CREATE, "409 Conflict", "create exec failed since container abc is paused or stopped"),
@@ -56,9 +57,9 @@ async fn refusals_of_the_engine_are_told() {
         (START, "404 Not Found", "start exec failed for container abc: invalid exec id id1"),
         (INSPECT, "404 Not Found", "inspect exec failed for container abc: invalid exec id id1"),
     ] {
-        let mut answers = exited(0);
-        answers.insert(step, answer(with, "", "why"));
-        let (_dir, env) = engine(answers);
+        let mut responses = exited(0);
+        responses.insert(step, http_response(with, "", "why"));
+        let (_dir, env) = engine(responses);
         assert_eq!(run_in(&env, def()).next().await, result(Critical, output));
     }
 }

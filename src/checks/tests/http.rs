@@ -7,11 +7,11 @@ async fn the_status_code_is_the_status() {
     let server = http_server(|head| {
         let path = head.split(' ').nth(1).unwrap_or_default().to_owned();
         match path.as_str() {
-            "/429" => answer("429 Too Many Requests", "", "slow down"),
-            "/500" => answer("500 Internal Server Error", "", "ouch"),
-            "/204" => answer("204 No Content", "", ""),
-            "/odd" => answer("299 So So", "", "x"),
-            _ => answer("200 OK", "", "fine"),
+            "/429" => http_response("429 Too Many Requests", "", "slow down"),
+            "/500" => http_response("500 Internal Server Error", "", "ouch"),
+            "/204" => http_response("204 No Content", "", ""),
+            "/odd" => http_response("299 So So", "", "x"),
+            _ => http_response("200 OK", "", "fine"),
         }
     })
     .await;
@@ -29,8 +29,8 @@ async fn the_status_code_is_the_status() {
 }
 
 #[tokio::test]
-async fn the_request_carries_what_the_definition_says() {
-    let server = http_server(|head| answer("200 OK", "", &head.to_ascii_lowercase())).await;
+async fn request_uses_method_headers_and_body_of_the_definition() {
+    let server = http_server(|head| http_response("200 OK", "", &head.to_ascii_lowercase())).await;
     let url = format!("http://{server}/hdr");
     let (_, plain) = first(json!({"HTTP": url})).await;
     for line in [
@@ -52,8 +52,8 @@ async fn the_request_carries_what_the_definition_says() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_long_body_is_kept() {
-    let server = http_server(|_| answer("200 OK", "", &format!("{}end", "x".repeat(10_000)))).await;
+async fn long_body_is_truncated_to_its_tail() {
+    let server = http_server(|_| http_response("200 OK", "", &format!("{}end", "x".repeat(10_000)))).await;
     let url = format!("http://{server}/");
     let (status, output) = first(json!({"HTTP": url, "OutputMaxSize": 5})).await;
     assert_eq!((status, output), result(Passing, format!("HTTP GET {url}: 200 OK Output: xxend")));
@@ -62,13 +62,15 @@ async fn the_end_of_a_long_body_is_kept() {
 #[tokio::test]
 async fn redirects_are_followed_ten_times_or_not_at_all() {
     let server = http_server(|head| match head.split(' ').nth(1).unwrap_or_default() {
-        "/loop" => answer("302 Found", "location: /loop\r\n", ""),
-        "/a" => answer("301 Moved Permanently", "location: b?c\r\n", ""),
-        "/keep" => answer("307 Temporary Redirect", "location: /b?c\r\n", ""),
-        "/b?c" => {
-            answer("200 OK", "", &format!("{} {}", &head[..4], head.split("\r\n\r\n").nth(1).unwrap_or_default()))
-        }
-        _ => answer("404 Not Found", "", ""),
+        "/loop" => http_response("302 Found", "location: /loop\r\n", ""),
+        "/a" => http_response("301 Moved Permanently", "location: b?c\r\n", ""),
+        "/keep" => http_response("307 Temporary Redirect", "location: /b?c\r\n", ""),
+        "/b?c" => http_response(
+            "200 OK",
+            "",
+            &format!("{} {}", &head[..4], head.split("\r\n\r\n").nth(1).unwrap_or_default()),
+        ),
+        _ => http_response("404 Not Found", "", ""),
     })
     .await;
     let url = |path: &str| format!("http://{server}{path}");
@@ -87,7 +89,7 @@ async fn redirects_are_followed_ten_times_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn failures_are_told_in_gos_words() {
+async fn error_messages_match_go() {
     let (_socket, closed) = silent_socket();
     let server = http_server(|head| match head.split(' ').nth(1).unwrap_or_default() {
         "/never" => "never".to_owned(),

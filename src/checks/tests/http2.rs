@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn grpc_asks_the_health_service() {
+async fn grpc_check_calls_the_health_service() {
     let server = health_server().await;
     for (service, status, rest) in [
         ("", Passing, "gRPC check {}: success"),
@@ -19,7 +19,7 @@ async fn grpc_asks_the_health_service() {
 }
 
 #[tokio::test]
-async fn grpc_tells_what_stands_in_the_way() {
+async fn grpc_check_reports_connection_errors() {
     let (_socket, closed) = silent_socket();
     assert_eq!(
         first(json!({"GRPC": closed})).await,
@@ -58,7 +58,7 @@ async fn h2ping_is_acknowledged_or_not() {
 }
 
 #[tokio::test]
-async fn tls_is_verified_unless_told_otherwise() {
+async fn tls_is_verified_unless_skip_verify_is_set() {
     let (trusting, acceptor) = tls_pair(&["localhost"], &[b"h2", b"http/1.1"]);
     let server = tls_server(acceptor).await;
     let url = format!("https://{server}/");
@@ -72,10 +72,10 @@ async fn tls_is_verified_unless_told_otherwise() {
     for (def, output) in checks {
         let passing = result(Passing, output);
         assert_eq!(run_in(&trusting, def.clone()).next().await, passing);
-        let (status, refusal) = run_in(&distrusting, def.clone()).next().await;
+        let (status, error) = run_in(&distrusting, def.clone()).next().await;
         assert_eq!(status, Critical, "{def}");
         let reason = "tls: failed to verify certificate: x509: certificate signed by unknown authority";
-        assert!(refusal.contains(reason), "{refusal}");
+        assert!(error.contains(reason), "{error}");
         let mut careless = def.clone();
         careless["TLSSkipVerify"] = json!(true);
         assert_eq!(run_in(&distrusting, careless).next().await, passing);

@@ -19,7 +19,7 @@ async fn the_exit_code_is_the_status() {
 }
 
 #[tokio::test]
-async fn commands_that_cannot_start_say_why() {
+async fn start_failures_are_reported() {
     for (program, output) in [
         ("/nonexistent", "fork/exec /nonexistent: no such file or directory"),
         ("/tmp", "fork/exec /tmp: permission denied"),
@@ -31,7 +31,7 @@ async fn commands_that_cannot_start_say_why() {
 }
 
 #[tokio::test]
-async fn only_the_end_of_the_output_is_kept() {
+async fn long_output_is_truncated_to_its_tail() {
     let (status, output) = first(shell("seq 1 3000")).await;
     assert_eq!(status, Passing);
     let rest = output.strip_prefix("Captured 4096 of 13893 bytes\n...\n").expect("a prefix");
@@ -51,7 +51,7 @@ async fn until_dead(pid: &str) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, gone).await.expect("the process ends");
+    tokio::time::timeout(TEST_TIMEOUT, gone).await.expect("the process ends");
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ fn end(output: &str) {
 }
 
 #[tokio::test]
-async fn what_a_script_leaves_in_the_background_does_not_hold_the_check() {
+async fn background_processes_do_not_block_the_check() {
     for start in ["setsid sleep 1000", "sleep 1000"] {
         let mut check = run(shell(&format!("{start} & echo $!; exit 1")));
         for _ in 0..2 {
@@ -104,7 +104,7 @@ async fn an_exit_in_time_counts_when_only_its_output_is_late() {
             }
         }
     };
-    let output = tokio::time::timeout(PATIENCE, in_time).await.expect("it passes");
+    let output = tokio::time::timeout(TEST_TIMEOUT, in_time).await.expect("it passes");
     end(&output);
 }
 
@@ -126,7 +126,7 @@ async fn a_stopped_check_leaves_nothing_behind() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, written).await.expect("the script writes");
+    tokio::time::timeout(TEST_TIMEOUT, written).await.expect("the script writes");
     let pids = std::fs::read_to_string(&file).expect("pids");
     drop(check);
     for pid in pids.split_whitespace() {
@@ -142,7 +142,7 @@ async fn permissions_depend_on_the_source() {
         "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true";
     let local = "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or \
                  'enable_local_script_checks' to true";
-    for (all, locals, source, wanted) in [
+    for (all, locals, source, expected) in [
         (false, false, CheckSource::Api, Some(remote)),
         (false, true, CheckSource::Api, Some(remote)),
         (true, false, CheckSource::Api, None),
@@ -153,6 +153,6 @@ async fn permissions_depend_on_the_source() {
         let env = CheckEnv { enable_script_checks: all, enable_local_script_checks: locals, ..env() };
         let spec = CheckSpec { check_id: "x", def: &def, source, token: "" };
         let prepared = prepare(spec, &env);
-        assert_eq!(prepared.err().map(|error| error.text).as_deref(), wanted);
+        assert_eq!(prepared.err().map(|error| error.message).as_deref(), expected);
     }
 }

@@ -32,7 +32,7 @@ async fn a_service_that_recovers_is_seen() {
 }
 
 #[tokio::test]
-async fn udp_is_well_with_an_answer_or_silence() {
+async fn udp_passes_on_a_reply_or_a_timeout() {
     let echo = UdpSocket::bind("127.0.0.1:0").await.expect("socket");
     let silent = UdpSocket::bind("127.0.0.1:0").await.expect("socket");
     let address = |socket: &UdpSocket| socket.local_addr().expect("address").to_string();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn silence_is_critical_until_the_next_word() {
+async fn expired_ttl_is_critical_until_the_next_update() {
     let mut check = run(json!({"TTL": "50ms"}));
     assert_eq!(check.handle.kind(), CheckKind::Ttl);
     assert_eq!(check.next().await, result(Critical, "TTL expired"));
@@ -13,24 +13,24 @@ async fn silence_is_critical_until_the_next_word() {
 }
 
 #[tokio::test]
-async fn a_word_restarts_the_time() {
+async fn update_restarts_the_ttl_and_truncates_output() {
     let mut check = run(json!({"TTL": "1h"}));
     for status in [Passing, Warning, Critical, Passing] {
         let note = "x".repeat(5000);
-        let told = check.handle.ttl_set(status, &note).expect("a TTL check");
-        assert_eq!(told, format!("{} ... (captured 4096 of 5000 bytes)", "x".repeat(4096)));
-        assert_eq!(check.next().await, (status, told));
+        let stored = check.handle.ttl_set(status, &note).expect("a TTL check");
+        assert_eq!(stored, format!("{} ... (captured 4096 of 5000 bytes)", "x".repeat(4096)));
+        assert_eq!(check.next().await, (status, stored));
     }
 }
 
 #[tokio::test]
-async fn other_kinds_take_no_word() {
+async fn other_check_types_reject_ttl_updates() {
     let check = run(json!({"AliasService": "web"}));
     assert!(check.handle.ttl_set(Passing, "").is_err());
 }
 
 #[tokio::test]
-async fn the_time_of_an_earlier_run_goes_on() {
+async fn remaining_ttl_is_resumed_after_a_restart() {
     let mut check = run(json!({"TTL": "1h"}));
     check.handle.ttl_resume(Duration::from_millis(50), "fine");
     assert_eq!(check.next().await, result(Critical, "TTL expired (last output before timeout follows): fine"));

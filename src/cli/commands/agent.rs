@@ -26,8 +26,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
 
 /// The agent's frontends. HTTP starts last, so a client that reaches HTTP can rely on the others
 /// being up.
-static DOORS: [Frontend; 3] =
-    [Frontend { name: "DNS", open: tribune_dns::open }, tribune_grpc::DOOR, tribune_http::DOOR];
+static FRONTENDS: [Frontend; 3] =
+    [Frontend { name: "DNS", open: tribune_dns::open }, tribune_grpc::FRONTEND, tribune_http::FRONTEND];
 
 /// Agent flags. A serde rename gives the configuration key where it differs from the flag name.
 #[derive(Args, Serialize)]
@@ -261,7 +261,7 @@ pub struct Flags {
     ui_dir: Option<String>,
     #[arg(hide = true)]
     #[serde(skip)]
-    words: Vec<String>,
+    args: Vec<String>,
 }
 
 /// `-config-file` and `-config-dir` in command-line order. Later files take precedence.
@@ -275,11 +275,7 @@ const FILES: [(&str, ValueHint, &str); 2] = [
         ValueHint::DirPath,
         "Directory of configuration files. Files ending in .hcl or .json are loaded in alphabetical order. May be repeated",
     ),
-    (
-        "config-file",
-        ValueHint::AnyPath,
-        "Configuration file. The extension selects HCL or JSON. May be repeated",
-    ),
+    ("config-file", ValueHint::AnyPath, "Configuration file. The extension selects HCL or JSON. May be repeated"),
 ];
 
 impl Args for Files {
@@ -298,8 +294,8 @@ impl FromArgMatches for Files {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Files, clap::Error> {
         let mut files = Vec::new();
         for (name, ..) in FILES {
-            let places = matches.indices_of(name).into_iter().flatten();
-            files.extend(places.zip(matches.get_many::<String>(name).into_iter().flatten()));
+            let positions = matches.indices_of(name).into_iter().flatten();
+            files.extend(positions.zip(matches.get_many::<String>(name).into_iter().flatten()));
         }
         files.sort();
         Ok(Files(files.into_iter().map(|(_, file)| PathBuf::from(file)).collect()))
@@ -323,11 +319,11 @@ fn object<S: Serializer>(pairs: &[Pair], to: S) -> Result<S::Ok, S::Error> {
 
 impl Run for Flags {
     fn run(&self, _: &Context) -> Result<(), Exit> {
-        if !self.words.is_empty() {
-            return Err(Exit::error(format!("==> Unexpected extra arguments: [{}]", self.words.join(" "))));
+        if !self.args.is_empty() {
+            return Err(Exit::error(format!("==> Unexpected extra arguments: [{}]", self.args.join(" "))));
         }
         let load = self.sources().map_err(|why| Exit::error(format!("==> {why}")))?;
-        Exit::from_code(daemon::run(load, &DOORS))
+        Exit::from_code(daemon::run(load, &FRONTENDS))
     }
 }
 
@@ -391,15 +387,15 @@ mod tests {
     use super::*;
     use tribune_config as config;
 
-    fn load(words: &[&str]) -> Load {
-        let words: Vec<_> = words.iter().map(Into::into).collect();
-        let matches = crate::command::parse(COMMAND.clap("").no_binary_name(true), &words).expect("good flags");
+    fn load(args: &[&str]) -> Load {
+        let args: Vec<_> = args.iter().map(Into::into).collect();
+        let matches = crate::command::parse(COMMAND.clap("").no_binary_name(true), &args).expect("good flags");
         Flags::from_arg_matches(&matches).expect("typed").sources().expect("good sources")
     }
 
     #[test]
-    fn the_commands_of_the_issue_are_understood() {
-        let words = [
+    fn typical_dev_and_server_flags_are_accepted() {
+        let args = [
             "-dev",
             "-node=csagent",
             "-datacenter=csdc01",
@@ -408,13 +404,13 @@ mod tests {
             "-log-level=info",
             "-disable-host-node-id",
         ];
-        let config = config::load(&load(&words)).expect("valid").config;
+        let config = config::load(&load(&args)).expect("valid").config;
         assert_eq!((config.node_name.as_str(), config.datacenter.as_str()), ("csagent", "csdc01"));
         assert_eq!(config.log.log_level, config::LogLevel::Info);
         assert_eq!(config.client_addrs, ["0.0.0.0"]);
         assert!(config.ui_config.enabled && config.disable_host_node_id && config.dev_mode);
 
-        let words = [
+        let args = [
             "-server",
             "-bootstrap-expect=1",
             "-data-dir=/nowhere/x",
@@ -423,14 +419,14 @@ mod tests {
             "-bind=127.0.0.1",
             "-datacenter=Beijing-c",
         ];
-        let config = config::load(&load(&words)).expect("valid").config;
+        let config = config::load(&load(&args)).expect("valid").config;
         assert!(config.server && config.bootstrap);
         assert_eq!(config.datacenter, "beijing-c");
     }
 
     #[test]
     fn lists_maps_numbers_and_files_keep_their_order() {
-        let words = [
+        let args = [
             "-join=a",
             "-retry-join=b",
             "-node-meta=k:v:w",
@@ -444,7 +440,7 @@ mod tests {
             "-recursor=8.8.8.8",
             "-dev",
         ];
-        let load = load(&words);
+        let load = load(&args);
         assert_eq!(load.files, [PathBuf::from("d"), PathBuf::from("f"), PathBuf::from("e")]);
         assert_eq!(load.flags["retry_join"], serde_json::json!(["a", "b"]));
         assert_eq!(load.flags["node_meta"], serde_json::json!({"k": "v:w"}));
@@ -462,8 +458,8 @@ mod tests {
         let mut count = 0;
         for name in names.filter(|name| !keyless.contains(name)) {
             let value = |value: &str| {
-                let words = [format!("-{name}={value}").into()];
-                let matches = crate::command::parse(COMMAND.clap("").no_binary_name(true), &words).ok()?;
+                let args = [format!("-{name}={value}").into()];
+                let matches = crate::command::parse(COMMAND.clap("").no_binary_name(true), &args).ok()?;
                 Flags::from_arg_matches(&matches).expect("typed").sources().ok()
             };
             let load = ["a:b", "1", "1s"].into_iter().find_map(value).expect("one of them fits");

@@ -59,7 +59,7 @@ pub struct Flags {
     /// Ignored; accepted for compatibility with Consul. Earlier logs cannot be retrieved.
     #[arg(long)]
     since: String,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<(), ()>,
 }
@@ -81,7 +81,7 @@ struct Recording<'a> {
     interval: Duration,
     duration: Duration,
     targets: Vec<String>,
-    folder: PathBuf,
+    dir: PathBuf,
     archive: bool,
     /// Whether profiles were requested and the agent provides them.
     profiles: bool,
@@ -125,22 +125,22 @@ impl<'a> Recording<'a> {
             name => name.to_owned(),
         };
         let (duration, interval) = (duration.to_std(), interval.to_std());
-        let folder = PathBuf::from(name);
+        let dir = PathBuf::from(name);
         let archive = flags.archive;
-        for (path, what) in [(folder.clone(), "directory"), (with_ending(&folder), "archive")] {
+        for (path, what) in [(dir.clone(), "directory"), (archive_path(&dir), "archive")] {
             if (archive || what == "directory") && fs::symlink_metadata(&path).is_ok() {
                 return Err(format!("output {what} already exists: {}", path.display()));
             }
         }
         let make = |error: std::io::Error| format!("could not create output directory: {}", os_text(&error));
-        make_folder(&folder).map_err(make)?;
+        create_private_dir(&dir).map_err(make)?;
         let pprof = targets.iter().any(|target| target == "pprof");
         let profiles = pprof && cx.block_on(has_profiles(&client, &own));
-        Ok(Recording { cx, client, own, interval, duration, targets, folder, archive, profiles })
+        Ok(Recording { cx, client, own, interval, duration, targets, dir, archive, profiles })
     }
 
     fn wants(&self, target: &str) -> bool {
-        self.targets.iter().any(|wanted| wanted == target)
+        self.targets.iter().any(|selected| selected == target)
     }
 
     fn version(&self) -> &str {
@@ -149,7 +149,7 @@ impl<'a> Recording<'a> {
 
     /// Returns the path of the final archive or directory.
     fn output(&self) -> PathBuf {
-        if self.archive { with_ending(&self.folder) } else { self.folder.clone() }
+        if self.archive { archive_path(&self.dir) } else { self.dir.clone() }
     }
 
     fn announce(&self) {
@@ -168,11 +168,13 @@ impl<'a> Recording<'a> {
     }
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Step {
-        let path = self.folder.join(name);
-        if let Some(folder) = path.parent() {
-            make_folder(folder).map_err(|error| os_text(&error))?;
+        let path = self.dir.join(name);
+        if let Some(dir) = path.parent() {
+            create_private_dir(dir).map_err(|error| os_text(&error))?;
         }
-        make_file(&path).and_then(|mut file| file.write_all(content.as_ref())).map_err(|error| os_text(&error))
+        create_private_file(&path)
+            .and_then(|mut file| file.write_all(content.as_ref()))
+            .map_err(|error| os_text(&error))
     }
 
     fn write_json(&self, name: &str, value: &Value) -> Step {
@@ -225,7 +227,7 @@ impl<'a> Recording<'a> {
             }
             streams.push(Box::pin(self.profiles()));
         }
-        streams.push(Box::pin(self.tell_intervals()));
+        streams.push(Box::pin(self.report_progress()));
         let results = futures::future::join_all(streams).await;
         let errors: Vec<String> = results.into_iter().filter_map(Step::err).collect();
         if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
@@ -233,7 +235,7 @@ impl<'a> Recording<'a> {
 
     /// Copies a stream into a file until the time is over or the stream ends.
     async fn stream(&self, name: &str, path: &'static str, params: Params) -> Step {
-        let mut file = make_file(&self.folder.join(name)).map_err(|error| os_text(&error))?;
+        let mut file = create_private_file(&self.dir.join(name)).map_err(|error| os_text(&error))?;
         let copy = async {
             let mut response = self.client.open(Method::GET, path, params, None).await.map_err(|e| e.to_string())?;
             if response.status() != 200 {
@@ -250,9 +252,9 @@ impl<'a> Recording<'a> {
     }
 
     async fn profile(&self, name: String, path: &'static str, params: Params) -> Step {
-        let answer = self.client.send(Method::GET, path, params, None).await.and_then(|answer| answer.success());
-        let answer = answer.map_err(|error| format!("error collecting {name}: {error}"))?;
-        self.write(&name, answer.body)
+        let response = self.client.send(Method::GET, path, params, None).await.and_then(|response| response.success());
+        let response = response.map_err(|error| format!("error collecting {name}: {error}"))?;
+        self.write(&name, response.body)
     }
 
     /// Captures heap and goroutine profiles at every interval.
@@ -264,16 +266,16 @@ impl<'a> Recording<'a> {
             if number > 0 {
                 tokio::time::sleep(self.interval).await;
             }
-            let folder = file_time(Utc::now().with_timezone(&Utc));
+            let dir = file_time(Utc::now().with_timezone(&Utc));
             for (kind, path) in [("heap", "/debug/pprof/heap"), ("goroutine", "/debug/pprof/goroutine")] {
-                self.profile(format!("{folder}/{kind}.prof"), path, Params::new()).await?;
+                self.profile(format!("{dir}/{kind}.prof"), path, Params::new()).await?;
             }
         }
         Ok(())
     }
 
     /// Prints progress at every interval.
-    async fn tell_intervals(&self) -> Step {
+    async fn report_progress(&self) -> Step {
         let end = tokio::time::Instant::now() + self.duration + GRACE;
         for number in 0u32.. {
             let started = tokio::time::Instant::now();
@@ -301,19 +303,19 @@ impl<'a> Recording<'a> {
 
     /// Archives the directory and removes it.
     fn pack(&self) -> Result<(), std::io::Error> {
-        let root = self.folder.file_name().map_or_else(|| self.folder.clone(), PathBuf::from);
-        let partial = self.folder.with_file_name(format!(".{}.partial", root.display()));
-        let mut archive = tar::Builder::new(GzEncoder::new(make_file(&partial)?, Compression::default()));
-        archive.append_dir_all(root, &self.folder)?;
+        let root = self.dir.file_name().map_or_else(|| self.dir.clone(), PathBuf::from);
+        let partial = self.dir.with_file_name(format!(".{}.partial", root.display()));
+        let mut archive = tar::Builder::new(GzEncoder::new(create_private_file(&partial)?, Compression::default()));
+        archive.append_dir_all(root, &self.dir)?;
         archive.into_inner()?.finish()?.sync_all()?;
         fs::rename(partial, self.output())?;
-        fs::remove_dir_all(&self.folder)
+        fs::remove_dir_all(&self.dir)
     }
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if !self.words.is_empty() {
+        if !self.args.is_empty() {
             return Err(Exit::error("debug: Too many arguments provided, expected 0"));
         }
         let client = connect(cx, &self.api)?;
@@ -345,17 +347,17 @@ impl Run for Flags {
 }
 
 /// Creates an owner-only directory, since logs and configuration are sensitive.
-fn make_folder(path: &Path) -> std::io::Result<()> {
+fn create_private_dir(path: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-fn make_file(path: &Path) -> std::io::Result<File> {
+fn create_private_file(path: &Path) -> std::io::Result<File> {
     File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
 /// Appends `.tar.gz` without replacing an existing extension.
-fn with_ending(folder: &Path) -> PathBuf {
-    let mut name = folder.as_os_str().to_owned();
+fn archive_path(dir: &Path) -> PathBuf {
+    let mut name = dir.as_os_str().to_owned();
     name.push(".tar.gz");
     PathBuf::from(name)
 }
@@ -381,6 +383,6 @@ mod tests {
         assert_eq!(go_time(time), "2026-11-20 22:30:01.1 +0000 UTC");
         assert_eq!(go_time("2026-11-20T22:30:10Z".parse().expect("a time")), "2026-11-20 22:30:10 +0000 UTC");
         assert_eq!(file_time(time), "2026-11-20T22-30-01Z");
-        assert_eq!(with_ending(Path::new("a/b.c")), Path::new("a/b.c.tar.gz"));
+        assert_eq!(archive_path(Path::new("a/b.c")), Path::new("a/b.c.tar.gz"));
     }
 }

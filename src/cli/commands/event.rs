@@ -1,8 +1,8 @@
 //! `event`: fires a user event (`spec/cli.md` 14.2).
 
 use crate::connect::connect;
-use crate::flags::{Api, chosen};
-use crate::names::Known;
+use crate::flags::{Api, non_empty};
+use crate::names::NameSource;
 use crate::pattern;
 use crate::{Command, Context, Exit, OrExit, Run};
 use std::ffi::OsString;
@@ -23,18 +23,18 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Name of the event.
-    #[arg(long, add = Known::Events.completer())]
+    #[arg(long, add = NameSource::Events.completer())]
     name: String,
     /// Regular expression for node names.
-    #[arg(long, value_parser = chosen, add = Known::Nodes.completer())]
+    #[arg(long, value_parser = non_empty, add = NameSource::Nodes.completer())]
     node: Option<String>,
     /// Regular expression for services that a node must run.
-    #[arg(long, value_parser = chosen, add = Known::Services.completer())]
+    #[arg(long, value_parser = non_empty, add = NameSource::Services.completer())]
     service: Option<String>,
     /// Regular expression for tags of such a service; needs -service.
-    #[arg(long, value_parser = chosen)]
+    #[arg(long, value_parser = non_empty)]
     tag: Option<String>,
-    words: Vec<OsString>,
+    args: Vec<OsString>,
     #[command(flatten)]
     api: Api<(), ()>,
 }
@@ -42,7 +42,7 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let name = self.name.as_str();
-        if self.words.len() > 1 {
+        if self.args.len() > 1 {
             return Err(Exit::usage("Too many command line arguments."));
         }
         if name.is_empty() {
@@ -59,11 +59,11 @@ impl Run for Flags {
         let client = connect(cx, &self.api)?;
         cx.block_on(super::node_name(&client)).or_exit("Error querying Consul agent")?;
         let params = super::filters(&self.node, &self.service, &self.tag);
-        let payload = self.words.first().map(|payload| Body::bytes(payload.as_bytes().to_vec()));
-        let answer = cx
+        let payload = self.args.first().map(|payload| Body::bytes(payload.as_bytes().to_vec()));
+        let response = cx
             .block_on(client.put(Path::from("/v1/event/fire").part(name), params, payload))
             .or_exit("Error firing event")?;
-        let event: serde_json::Value = serde_json::from_slice(&answer).or_exit("Error firing event")?;
+        let event: serde_json::Value = serde_json::from_slice(&response).or_exit("Error firing event")?;
         cx.output(format!("Event ID: {}", event["ID"].as_str().unwrap_or_default()));
         Ok(())
     }

@@ -2,8 +2,8 @@
 //! `spec/semantics.md` 19).
 
 use crate::connect::connect;
-use crate::flags::{Api, Server, chosen};
-use crate::names::Known;
+use crate::flags::{Api, Server, non_empty};
+use crate::names::NameSource;
 use crate::pattern;
 use crate::{Command, Context, Exit, OrExit, Run};
 use serde::Serialize;
@@ -12,7 +12,7 @@ use std::collections::HashSet;
 use std::io::Read;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
-use tribune_client::session::{Session, Wanted};
+use tribune_client::session::{Session, SessionOptions};
 use tribune_client::{Body, Client, Error, Params};
 use tribune_types::{Blob, GoDuration};
 
@@ -34,19 +34,19 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Regular expression for node names.
-    #[arg(long, value_parser = chosen, add = Known::Nodes.completer())]
+    #[arg(long, value_parser = non_empty, add = NameSource::Nodes.completer())]
     node: Option<String>,
     /// KV prefix used to distribute the job and collect results.
-    #[arg(long, value_parser = chosen, default_value = "_rexec")]
+    #[arg(long, value_parser = non_empty, default_value = "_rexec")]
     prefix: String,
     /// Regular expression for services that a node must run.
-    #[arg(long, value_parser = chosen, add = Known::Services.completer())]
+    #[arg(long, value_parser = non_empty, add = NameSource::Services.completer())]
     service: Option<String>,
     /// Run the command through a shell.
     #[arg(long, default_value = "true")]
     shell: bool,
     /// Regular expression for tags of such a service; needs -service.
-    #[arg(long, value_parser = chosen)]
+    #[arg(long, value_parser = non_empty)]
     tag: Option<String>,
     /// Print progress details.
     #[arg(long)]
@@ -58,7 +58,7 @@ pub struct Flags {
     /// stale reads.
     #[arg(long, default_value = "200ms")]
     wait_repl: GoDuration,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<Server, ()>,
 }
@@ -85,9 +85,9 @@ struct Job {
 
 impl Job {
     fn read(flags: &Flags) -> Result<Job, Exit> {
-        let (words, shell) = (&*flags.words, flags.shell);
+        let (args, shell) = (&*flags.args, flags.shell);
         let mut job = Job { wait: flags.wait.0, ..Job::default() };
-        match words {
+        match args {
             [only] if only == "-" => {
                 if !shell {
                     return Err(Exit::error("Cannot configure -shell=false when reading from stdin"));
@@ -96,8 +96,8 @@ impl Job {
                 std::io::stdin().read_to_end(&mut script).or_exit("Failed to read stdin")?;
                 job.script = Blob::from(script);
             }
-            words if shell => job.command = words.join(" "),
-            words => job.args = words.to_vec(),
+            args if shell => job.command = args.join(" "),
+            args => job.args = args.to_vec(),
         }
         if job.command.is_empty() && job.args.is_empty() && job.script.is_empty() {
             return Err(Exit::usage("Must specify a command to execute"));
@@ -108,13 +108,13 @@ impl Job {
 
 /// A progress update from a node.
 #[derive(Debug, PartialEq)]
-enum News {
+enum NodeUpdate {
     Acknowledged(String),
     Heartbeat(String),
     Output(String, String),
     Exit(String, i32),
     /// An error message to print verbatim.
-    Trouble(String),
+    Failure(String),
 }
 
 /// The meaning of a key under the job's prefix.
@@ -172,7 +172,7 @@ struct Running<'a> {
 }
 
 impl Running<'_> {
-    fn tell(&self, text: impl AsRef<str>) {
+    fn print_verbose(&self, text: impl AsRef<str>) {
         if self.flags.verbose {
             self.cx.output(text.as_ref());
         }
@@ -180,14 +180,14 @@ impl Running<'_> {
 
     async fn all(&self, job: &Job) -> Result<(), Exit> {
         let session = self.session().await?;
-        self.tell(format!("Created remote execution session: {}", session.id()));
-        let folder = format!("{}/{}", self.flags.prefix.trim_end_matches('/'), session.id());
+        self.print_verbose(format!("Created remote execution session: {}", session.id()));
+        let job_prefix = format!("{}/{}", self.flags.prefix.trim_end_matches('/'), session.id());
         let end = tokio::select! {
-            end = self.with_session(&session, &folder, job) => end,
+            end = self.with_session(&session, &job_prefix, job) => end,
             () = crate::interrupted() => Err(Exit::code(1)),
         };
         // Cleanup is best effort: leftover keys are deleted with the session.
-        let _ = self.client.kv_delete(&folder, Params::new().with("recurse", "")).await;
+        let _ = self.client.kv_delete(&job_prefix, Params::new().with("recurse", "")).await;
         let _ = session.end().await;
         end
     }
@@ -197,70 +197,71 @@ impl Running<'_> {
         let field = |name: &str| self.own["Config"][name].as_str().unwrap_or_default();
         let (datacenter, local) =
             (self.flags.api.server.datacenter.as_deref().unwrap_or_default(), field("Datacenter"));
-        let mut wanted = Wanted { name: "Remote Exec".into(), ttl: TTL, delete: true, ..Wanted::default() };
+        let mut options =
+            SessionOptions { name: "Remote Exec".into(), ttl: TTL, delete: true, ..SessionOptions::default() };
         if !datacenter.is_empty() && datacenter != local {
-            self.tell("Remote exec in foreign datacenter, using Session TTL");
+            self.print_verbose("Remote exec in foreign datacenter, using Session TTL");
             let none = "Failed to create session: Failed to find Consul server in remote datacenter";
             let params = Params::new().with("passing", 1);
             let found: Vec<Value> = self.client.get("/v1/health/service/consul", params).await.or_exit(none)?;
             let server = found.first().and_then(|row| row["Node"]["Node"].as_str());
-            wanted.node = Some(server.ok_or_else(|| Exit::error(none))?.to_owned());
-            wanted.name = format!("Remote Exec via {}@{local}", field("NodeName"));
+            options.node = Some(server.ok_or_else(|| Exit::error(none))?.to_owned());
+            options.name = format!("Remote Exec via {}@{local}", field("NodeName"));
         }
-        Session::create(&self.client, &wanted, Some(RENEWAL)).await.or_exit("Failed to create session")
+        Session::create(&self.client, &options, Some(RENEWAL)).await.or_exit("Failed to create session")
     }
 
-    async fn with_session(&self, session: &Session, folder: &str, job: &Job) -> Result<(), Exit> {
+    async fn with_session(&self, session: &Session, job_prefix: &str, job: &Job) -> Result<(), Exit> {
         let spec = serde_json::to_vec(job).expect("texts and a number are JSON");
         let params = Params::new().with("acquire", session.id());
-        let stored = self.client.kv_put(&format!("{folder}/job"), spec, params).await;
+        let stored = self.client.kv_put(&format!("{job_prefix}/job"), spec, params).await;
         if !stored.or_exit("Failed to create job file")? {
             return Err(Exit::error("Failed to create job file: failed to write job file"));
         }
-        self.tell("Uploaded remote execution spec");
+        self.print_verbose("Uploaded remote execution spec");
         tokio::time::sleep(self.flags.wait_repl.to_std()).await;
         let event = self.fire(session.id()).await.or_exit("Failed to fire event")?;
-        self.tell(format!("Fired remote execution event: {event}"));
-        self.collect(folder).await
+        self.print_verbose(format!("Fired remote execution event: {event}"));
+        self.collect(job_prefix).await
     }
 
     async fn fire(&self, session: &str) -> Result<String, Error> {
         let params = super::filters(&self.flags.node, &self.flags.service, &self.flags.tag);
         let payload = json!({ "Prefix": self.flags.prefix, "Session": session });
-        let answer = self.client.put("/v1/event/fire/_rexec", params, Some(Body::json(&payload))).await?;
-        let event: Value = serde_json::from_slice(&answer).map_err(|error| Error::Other(error.to_string()))?;
+        let response = self.client.put("/v1/event/fire/_rexec", params, Some(Body::json(&payload))).await?;
+        let event: Value = serde_json::from_slice(&response).map_err(|error| Error::Other(error.to_string()))?;
         Ok(event["ID"].as_str().unwrap_or_default().to_owned())
     }
 
     /// Prints the nodes' updates until none arrives within the wait time.
-    async fn collect(&self, folder: &str) -> Result<(), Exit> {
+    async fn collect(&self, job_prefix: &str) -> Result<(), Exit> {
         let start = Instant::now();
-        let (sender, mut news) = mpsc::channel(QUEUE);
-        let reading = self.read(folder, sender);
+        let (sender, mut updates) = mpsc::channel(QUEUE);
+        let reading = self.read(job_prefix, sender);
         tokio::pin!(reading);
         let (mut acknowledged, mut exited, mut failed) = (0, 0, false);
         loop {
             let working = if acknowledged > exited { 2 } else { 1 };
             let silence = self.flags.wait.to_std() * working;
-            let told = tokio::select! {
+            let update = tokio::select! {
                 biased;
-                Some(told) = news.recv() => told,
+                Some(update) = updates.recv() => update,
                 error = &mut reading => return Err(Exit::error(format!("Failed to read results: {error}"))),
                 () = tokio::time::sleep(silence) => break,
             };
-            match told {
-                News::Acknowledged(node) => {
+            match update {
+                NodeUpdate::Acknowledged(node) => {
                     acknowledged += 1;
-                    self.tell(prefixed("==> ", &node, "acknowledged"));
+                    self.print_verbose(prefixed("==> ", &node, "acknowledged"));
                 }
-                News::Heartbeat(node) => self.tell(prefixed("==> ", &node, "heartbeat received")),
-                News::Output(node, text) => self.cx.content(prefixed("    ", &node, &text)),
-                News::Exit(node, code) => {
+                NodeUpdate::Heartbeat(node) => self.print_verbose(prefixed("==> ", &node, "heartbeat received")),
+                NodeUpdate::Output(node, text) => self.cx.content(prefixed("    ", &node, &text)),
+                NodeUpdate::Exit(node, code) => {
                     exited += 1;
                     failed |= code != 0;
                     self.cx.output(prefixed("==> ", &node, &format!("finished with exit code {code}")));
                 }
-                News::Trouble(text) => self.cx.error(text),
+                NodeUpdate::Failure(text) => self.cx.error(text),
             }
         }
         self.cx.output(format!("{exited} / {acknowledged} node(s) completed / acknowledged"));
@@ -270,19 +271,19 @@ impl Running<'_> {
                  and -tag.",
             );
         }
-        self.tell(format!("Completed in {:.2} seconds", start.elapsed().as_secs_f64()));
+        self.print_verbose(format!("Completed in {:.2} seconds", start.elapsed().as_secs_f64()));
         Exit::from_code(if failed || exited < acknowledged { 2 } else { 0 })
     }
 
     /// Watches the job's prefix with blocking queries and reports each key once. Returns only on
     /// error.
-    async fn read(&self, folder: &str, news: mpsc::Sender<News>) -> Error {
-        let folder = format!("{folder}/");
+    async fn read(&self, job_prefix: &str, updates: mpsc::Sender<NodeUpdate>) -> Error {
+        let job_prefix = format!("{job_prefix}/");
         let wait = GoDuration(self.flags.wait.0.max(1_000_000)).to_string();
         let (mut index, mut seen) = (0, HashSet::new());
         loop {
             let params = Params::new().with("wait", &wait).with_if(index > 0, "index", index);
-            let (next, keys) = match self.client.kv_keys_indexed(&folder, params).await {
+            let (next, keys) = match self.client.kv_keys_indexed(&job_prefix, params).await {
                 Ok(found) => found,
                 Err(error) => return error,
             };
@@ -292,8 +293,8 @@ impl Running<'_> {
             index = next;
             for key in keys {
                 if !seen.contains(&key)
-                    && let Some(told) = self.look(&folder, &key).await
-                    && news.send(told).await.is_err()
+                    && let Some(update) = self.read_update(&job_prefix, &key).await
+                    && updates.send(update).await.is_err()
                 {
                     return Error::Other("update channel closed".into());
                 }
@@ -303,28 +304,28 @@ impl Running<'_> {
     }
 
     /// Reads a key and converts it to an update.
-    async fn look(&self, folder: &str, full: &str) -> Option<News> {
-        let key = full.strip_prefix(folder).unwrap_or(full);
+    async fn read_update(&self, job_prefix: &str, full: &str) -> Option<NodeUpdate> {
+        let key = full.strip_prefix(job_prefix).unwrap_or(full);
         let value = async || match self.client.kv_get(full, Params::new()).await {
             Ok(pair) => Ok(pair.map(|pair| String::from_utf8_lossy(&pair.value.0).into_owned()).unwrap_or_default()),
-            Err(error) => Err(News::Trouble(format!("Failed to read key '{full}': {error}"))),
+            Err(error) => Err(NodeUpdate::Failure(format!("Failed to read key '{full}': {error}"))),
         };
         Some(match Key::parse(key) {
             Key::Job => return None,
-            Key::Acknowledged(node) => News::Acknowledged(node.to_owned()),
+            Key::Acknowledged(node) => NodeUpdate::Acknowledged(node.to_owned()),
             Key::Exit(node) => match value().await {
                 Ok(text) => match text.trim().parse() {
-                    Ok(code) => News::Exit(node.to_owned(), code),
-                    Err(_) => News::Trouble(format!("Failed to parse exit code '{text}'")),
+                    Ok(code) => NodeUpdate::Exit(node.to_owned(), code),
+                    Err(_) => NodeUpdate::Failure(format!("Failed to parse exit code '{text}'")),
                 },
-                Err(trouble) => trouble,
+                Err(failure) => failure,
             },
             Key::Output(node) => match value().await {
-                Ok(text) if text.is_empty() => News::Heartbeat(node.to_owned()),
-                Ok(text) => News::Output(node.to_owned(), text),
-                Err(trouble) => trouble,
+                Ok(text) if text.is_empty() => NodeUpdate::Heartbeat(node.to_owned()),
+                Ok(text) => NodeUpdate::Output(node.to_owned(), text),
+                Err(failure) => failure,
             },
-            Key::Unknown => News::Trouble(format!("Unknown key '{key}', ignoring.")),
+            Key::Unknown => NodeUpdate::Failure(format!("Unknown key '{key}', ignoring.")),
         })
     }
 }
@@ -340,7 +341,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_tell_who_says_what() {
+    fn keys_identify_node_and_update_kind() {
         let cases = [
             ("job", Key::Job),
             ("n1/ack", Key::Acknowledged("n1")),
@@ -361,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_leaves_out_what_it_has_not() {
+    fn job_omits_empty_fields() {
         let job = Job { command: "uptime".into(), wait: 2_000_000_000, ..Job::default() };
         assert_eq!(serde_json::to_string(&job).expect("JSON"), r#"{"Command":"uptime","Wait":2000000000}"#);
         let job = Job { script: "x".into(), ..Job::default() };

@@ -2,7 +2,7 @@
 
 use crate::connect::connect;
 use crate::flags::{Api, Partition};
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::{Params, Path};
 
@@ -26,15 +26,15 @@ pub struct Flags {
     /// Only in the WAN pool, where members are named NODE.DATACENTER.
     #[arg(long)]
     wan: bool,
-    #[arg(add = Known::Members.completer())]
-    words: Vec<String>,
+    #[arg(add = NameSource::Members.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<(), Partition>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let [node] = &*self.words else {
+        let [node] = &*self.args else {
             return Err(Exit::usage("A single node name must be specified to force leave."));
         };
         let client = connect(cx, &self.api)?;

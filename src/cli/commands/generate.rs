@@ -21,7 +21,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    words: Vec<String>,
+    args: Vec<String>,
 }
 
 /// The completion scripts, which delegate to `generate candidates`.
@@ -34,24 +34,24 @@ const SCRIPTS: [(&str, &str); 3] = [
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let named = |text: &str| text.replace("tribune", &cx.program);
-        let (files, folder) = match &*self.words {
-            [what, words @ ..] if what == "candidates" => {
-                candidates(cx, words);
+        let (files, dir) = match &*self.args {
+            [what, args @ ..] if what == "candidates" => {
+                candidates(cx, args);
                 return Ok(());
             }
-            [what, folder] if what == "completions" => {
-                (SCRIPTS.map(|(name, text)| (named(name), named(text))).to_vec(), Path::new(folder))
+            [what, dir] if what == "completions" => {
+                (SCRIPTS.map(|(name, text)| (named(name), named(text))).to_vec(), Path::new(dir))
             }
-            [what, folder] if what == "man" => {
-                (man::pages(&cx.program, man::date()).or_exit("Error writing pages")?, Path::new(folder))
+            [what, dir] if what == "man" => {
+                (man::pages(&cx.program, man::date()).or_exit("Error writing pages")?, Path::new(dir))
             }
             _ => return Err(Exit::usage("Expected 'completions' or 'man', and a directory")),
         };
         let failed =
             |path: &Path, error: std::io::Error| Exit::error(format!("{}: {}", path.display(), os_text(&error)));
-        std::fs::create_dir_all(folder).map_err(|error| failed(folder, error))?;
+        std::fs::create_dir_all(dir).map_err(|error| failed(dir, error))?;
         for (name, text) in files {
-            let path = folder.join(name);
+            let path = dir.join(name);
             std::fs::write(&path, text).map_err(|error| failed(&path, error))?;
             cx.output(path.display().to_string());
         }
@@ -61,9 +61,9 @@ impl Run for Flags {
 
 /// Prints completion candidates for the last argument, one per line, each with its description
 /// after a tab. The arguments exclude the program name.
-fn candidates(cx: &Context, words: &[String]) {
-    let words = words.strip_prefix(&["--".to_owned()][..]).unwrap_or(words);
-    for (candidate, about) in complete::candidates(words) {
+fn candidates(cx: &Context, args: &[String]) {
+    let args = args.strip_prefix(&["--".to_owned()][..]).unwrap_or(args);
+    for (candidate, about) in complete::candidates(args) {
         cx.output(if about.is_empty() { candidate } else { format!("{candidate}\t{about}") });
     }
 }

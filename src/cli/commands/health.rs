@@ -3,12 +3,12 @@
 
 use crate::connect::connect;
 use crate::flags::{Api, Format, Server};
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use std::fmt::Write;
 use tribune_client::{Client, Error, Method, Params};
 use tribune_types::name::is_same;
-use tribune_types::overview::{Affected, Fault, Overview, Problem, ServerSummary, ServiceHealth, StateCounts};
+use tribune_types::overview::{AffectedService, Fault, Overview, Problem, ServerSummary, ServiceHealth, StateCounts};
 use tribune_types::{ErrorKind, Timestamp};
 
 /// The `health` command.
@@ -35,8 +35,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    #[arg(num_args = 0..=1, add = Known::Services.completer())]
-    words: Vec<String>,
+    #[arg(num_args = 0..=1, add = NameSource::Services.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -48,16 +48,16 @@ impl Run for Flags {
         let client = connect(cx, &self.api)?;
         let (mut overview, has_leader) =
             cx.block_on(read(&client, self.api.server.params())).or_exit("Error reading the health overview")?;
-        if let Some(service) = self.words.first() {
-            narrow(&mut overview, service)?;
+        if let Some(service) = self.args.first() {
+            filter_to_service(&mut overview, service)?;
         }
         if !self.format.json(cx, &overview)? {
-            cx.output(page(&overview, has_leader, Timestamp::now()));
+            cx.output(render(&overview, has_leader, Timestamp::now()));
         }
-        let is_ill = |servers: &ServerSummary| servers.healthy < servers.total;
+        let is_degraded = |servers: &ServerSummary| servers.healthy < servers.total;
         let is_critical = overview.problems.iter().any(|problem| problem.status == "critical")
             || overview.services.iter().any(|service| service.instances.critical > 0)
-            || self.words.is_empty() && (!has_leader || overview.servers.as_ref().is_some_and(is_ill));
+            || self.args.is_empty() && (!has_leader || overview.servers.as_ref().is_some_and(is_degraded));
         Exit::from_code(if is_critical { 2 } else { 0 })
     }
 }
@@ -65,23 +65,23 @@ impl Run for Flags {
 /// Fetches the overview and whether there is a leader. Without a leader, falls back to a stale
 /// read.
 async fn read(client: &Client, params: Params) -> Result<(Overview, bool), Error> {
-    let ask = async |params| client.send(Method::GET, "/v1/internal/ui/overview", params, None).await;
-    let mut answer = ask(params.clone()).await?;
-    if ErrorKind::of_text(String::from_utf8_lossy(&answer.body).trim()) == Some(ErrorKind::NoLeader) {
-        answer = ask(params.with("stale", "")).await?;
+    let fetch = async |params| client.send(Method::GET, "/v1/internal/ui/overview", params, None).await;
+    let mut response = fetch(params.clone()).await?;
+    if ErrorKind::from_message(String::from_utf8_lossy(&response.body).trim()) == Some(ErrorKind::NoLeader) {
+        response = fetch(params.with("stale", "")).await?;
     }
-    let has_leader = answer.headers.get("x-consul-knownleader").is_none_or(|known| known != "false");
-    Ok((answer.success()?.json()?, has_leader))
+    let has_leader = response.headers.get("x-consul-knownleader").is_none_or(|known| known != "false");
+    Ok((response.success()?.json()?, has_leader))
 }
 
 /// Filters the overview down to one service.
-fn narrow(overview: &mut Overview, name: &str) -> Result<(), Exit> {
+fn filter_to_service(overview: &mut Overview, name: &str) -> Result<(), Exit> {
     overview.services.retain(|service| is_same(&service.name, name));
     let blames = |fault: &Fault| fault.services.iter().any(|service| is_same(service, name));
     overview.servers.iter_mut().for_each(|servers| servers.faults.retain(blames));
     // A missing service can still be the subject of a fault, for example as an upstream.
-    let is_wanted = overview.servers.as_ref().is_some_and(|servers| !servers.faults.is_empty());
-    if overview.services.is_empty() && !is_wanted {
+    let has_faults = overview.servers.as_ref().is_some_and(|servers| !servers.faults.is_empty());
+    if overview.services.is_empty() && !has_faults {
         return Err(Exit::error(format!("Error! Service {name:?} does not exist, or your token cannot read it")));
     }
     let concerns = |problem: &Problem| problem.affects.iter().any(|affected| is_same(&affected.service, name));
@@ -91,7 +91,7 @@ fn narrow(overview: &mut Overview, name: &str) -> Result<(), Exit> {
 }
 
 /// Renders the human-readable report.
-fn page(overview: &Overview, has_leader: bool, now: Timestamp) -> String {
+fn render(overview: &Overview, has_leader: bool, now: Timestamp) -> String {
     let mut page = Page { text: String::new(), now };
     page.servers(&overview.datacenter, overview.servers.as_ref(), has_leader);
     let faults = overview.servers.as_ref().map_or(&[][..], |servers| &servers.faults);
@@ -126,13 +126,13 @@ struct Page {
 impl Page {
     /// Appends a line, stripping control characters from untrusted names and check output.
     fn line(&mut self, text: &str) {
-        self.text.extend(text.chars().filter(|letter| !letter.is_control()));
+        self.text.extend(text.chars().filter(|ch| !ch.is_control()));
         self.text.push('\n');
     }
 
     /// Returns `prefix` and a duration such as `for 14 min`, or an empty string if `since` is
     /// unknown.
-    fn lasting(&self, words: &str, since: Timestamp) -> String {
+    fn duration_since(&self, prefix: &str, since: Timestamp) -> String {
         if since.is_zero() {
             return String::new();
         }
@@ -143,16 +143,15 @@ impl Page {
             3600..172_800 => (seconds / 3600, "h"),
             _ => (seconds / 86400, "days"),
         };
-        format!("{words}for {number} {unit}")
+        format!("{prefix}for {number} {unit}")
     }
 
     fn servers(&mut self, datacenter: &str, servers: Option<&ServerSummary>, has_leader: bool) {
         let known = servers.map(|ServerSummary { total, healthy, leader, leader_since, .. }| {
-            let leads = format!(", {leader} is leader{}", self.lasting(" ", *leader_since));
+            let leads = format!(", {leader} is leader{}", self.duration_since(" ", *leader_since));
             format!("{healthy} of {} healthy{}", count(*total, "server"), if has_leader { &leads } else { LAST_KNOWN })
         });
-        let known =
-            known.unwrap_or_else(|| "server health is unavailable, or your token cannot read it".to_owned());
+        let known = known.unwrap_or_else(|| "server health is unavailable, or your token cannot read it".to_owned());
         self.line(&format!("{datacenter}: {known}"));
         let is_at_risk = |servers: &ServerSummary| servers.failure_tolerance < 1 && servers.healthy < servers.total;
         if !has_leader {
@@ -177,9 +176,11 @@ impl Page {
             write!(text, ", {number} {state}").expect("writing to a String cannot fail");
         }
         self.line(&text);
-        let paused = services.iter().flat_map(|service| service.reasons.iter().map(move |reason| (service, reason)));
-        let paused = paused.map(|(service, reason)| format!("{} on {}: {}", service.name, reason.node, reason.text));
-        for text in paused.collect::<Vec<_>>() {
+        let in_maintenance =
+            services.iter().flat_map(|service| service.reasons.iter().map(move |reason| (service, reason)));
+        let in_maintenance =
+            in_maintenance.map(|(service, reason)| format!("{} on {}: {}", service.name, reason.node, reason.text));
+        for text in in_maintenance.collect::<Vec<_>>() {
             self.line(&format!("maintenance  {text}"));
         }
     }
@@ -188,12 +189,12 @@ impl Page {
         let Problem { status, name, service, count: check_count, .. } = problem;
         let subject = match (service.as_str(), problem.affects.first()) {
             ("", _) => name.clone(),
-            (service, Some(Affected { down, total, .. })) => {
+            (service, Some(AffectedService { down, total, .. })) => {
                 format!("{service}, {down} of {}: {name}", count(*total, "instance"))
             }
             (service, None) => format!("{service}: {name}"),
         };
-        self.line(&format!("{status:8}  {subject}{}", self.lasting(", ", problem.since)));
+        self.line(&format!("{status:8}  {subject}{}", self.duration_since(", ", problem.since)));
         for check in &problem.places {
             let output = if check.output.is_empty() { "no output" } else { &check.output };
             self.line(&format!("          {}: {output}", check.node));
@@ -202,7 +203,7 @@ impl Page {
             self.line(&format!("          and {} more checks", check_count - problem.places.len()));
         }
         if service.is_empty() && !problem.affects.is_empty() {
-            let affected = |one: &Affected| format!("{} {} of {}", one.service, one.down, one.total);
+            let affected = |one: &AffectedService| format!("{} {} of {}", one.service, one.down, one.total);
             let mut affected: Vec<String> = problem.affects.iter().map(affected).collect();
             affected.extend((problem.more_affected > 0).then(|| format!("{} more services", problem.more_affected)));
             let verb = if status == "critical" { "takes down" } else { "affects" };
@@ -212,21 +213,25 @@ impl Page {
 }
 
 /// Formats a count with a pluralized noun: `1 server`, `3 servers`.
-fn count(number: usize, thing: &str) -> String {
-    format!("{number} {thing}{}", if number == 1 { "" } else { "s" })
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tribune_types::overview::{Place, Reason};
+    use tribune_types::overview::{FailingCheck, MaintenanceReason};
 
     #[test]
-    fn people_read_what_is_broken_and_terminals_obey_nothing_of_it() {
+    fn report_lists_problems_and_strips_control_characters() {
         let now = Timestamp::from_unix(1_800_000_000);
         let before = |minutes: i64| Timestamp::from_unix(1_800_000_000 - 60 * minutes);
-        let place = |node: &str, output: &str| Place { node: node.into(), output: output.into(), ..Place::default() };
-        let affected = |service: &str, down, total| Affected { service: service.into(), down, total };
+        let place = |node: &str, output: &str| FailingCheck {
+            node: node.into(),
+            output: output.into(),
+            ..FailingCheck::default()
+        };
+        let affected = |service: &str, down, total| AffectedService { service: service.into(), down, total };
         let disk = Problem {
             status: "critical".into(),
             name: "Disk usage".into(),
@@ -248,7 +253,7 @@ mod tests {
         let web = ServiceHealth {
             name: "web".into(),
             instances: StateCounts { total: 4, warning: 2, critical: 1, maintenance: 1, ..StateCounts::default() },
-            reasons: vec![Reason { node: "web-9".into(), text: "a new disk".into() }],
+            reasons: vec![MaintenanceReason { node: "web-9".into(), text: "a new disk".into() }],
             ..ServiceHealth::default()
         };
         let servers = ServerSummary {
@@ -285,20 +290,20 @@ critical  Disk usage, for 14 min
 warning   web, 2 of 3 instances: latency
           web-1: no output
           and 1 more checks";
-        assert_eq!(page(&overview, true, now), expected);
-        assert!(narrow(&mut overview.clone(), "nothing").is_err());
+        assert_eq!(render(&overview, true, now), expected);
+        assert!(filter_to_service(&mut overview.clone(), "nothing").is_err());
         overview.services.push(ServiceHealth { name: "db".into(), ..ServiceHealth::default() });
         for (service, faults) in [("web", 1), ("db", 0)] {
             let mut narrowed = overview.clone();
-            assert!(narrow(&mut narrowed, service).is_ok());
+            assert!(filter_to_service(&mut narrowed, service).is_ok());
             assert_eq!(narrowed.servers.expect("known").faults.len(), faults, "{service}");
         }
         overview.problems.clear();
-        let old = page(&overview, false, now);
+        let old = render(&overview, false, now);
         assert!(old.starts_with("dc1: 2 of 3 servers healthy (last known state)\nNo cluster leader"), "{old}");
         overview.servers = None;
         for has_leader in [true, false] {
-            let calm = page(&overview, has_leader, now);
+            let calm = render(&overview, has_leader, now);
             assert_eq!(calm.contains("No cluster leader"), !has_leader, "{calm}");
             assert_eq!(calm.ends_with("No problems found."), has_leader, "{calm}");
         }

@@ -20,19 +20,19 @@ pub struct Flags {
     /// Join the servers of another datacenter over the WAN.
     #[arg(long)]
     wan: bool,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<(), Partition>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if self.words.is_empty() {
+        if self.args.is_empty() {
             return Err(Exit::usage("At least one address to join must be specified."));
         }
         let client = connect(cx, &self.api)?;
         let mut joined = 0;
-        for address in &*self.words {
+        for address in &*self.args {
             let params = Params::new().with_if(self.wan, "wan", 1);
             match cx.block_on(client.put(Path::from("/v1/agent/join").part(address), params, None)) {
                 Ok(_) => joined += 1,

@@ -101,14 +101,14 @@ impl Run for Flags {
             } else {
                 "==> Gathering installed encryption keys..."
             });
-            let answer = send(Method::GET, None).and_then(|answer| answer.success()).or_exit("error")?;
-            let pools: Vec<Pool> = answer.json().or_exit("error")?;
+            let response = send(Method::GET, None).and_then(|response| response.success()).or_exit("error")?;
+            let pools: Vec<Pool> = response.json().or_exit("error")?;
             pools.iter().for_each(|pool| cx.output(describe(pool, primary)));
             return Ok(());
         };
         cx.output(announcement);
         let body = Body::json(&serde_json::json!({"Key": key}));
-        send(method, Some(body)).and_then(|answer| answer.success()).or_exit("error")?;
+        send(method, Some(body)).and_then(|response| response.success()).or_exit("error")?;
         Ok(())
     }
 }

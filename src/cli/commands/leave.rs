@@ -17,15 +17,15 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<(), ()>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if !self.words.is_empty() {
-            cx.error(format!("Error found unexpected args: [{}]", self.words.join(" ")));
+        if !self.args.is_empty() {
+            cx.error(format!("Error found unexpected args: [{}]", self.args.join(" ")));
             cx.content(help::command(&cx.program, &COMMAND, cx.colour));
             return Err(Exit::code(1));
         }

@@ -3,7 +3,7 @@
 
 use crate::connect::connect;
 use crate::flags::{Api, Server};
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::signals::ShutdownSignals;
 use crate::watchdog::Watchdog;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -64,7 +64,7 @@ pub struct Flags {
     /// Print progress details.
     #[arg(long)]
     verbose: bool,
-    #[arg(add = Known::Keys.completer())]
+    #[arg(add = NameSource::Keys.completer())]
     prefix: Option<String>,
     child: Vec<String>,
     #[command(flatten)]
@@ -72,13 +72,13 @@ pub struct Flags {
 }
 
 /// Delay before retrying a failed check of the held lock.
-const MONITOR_PAUSE: Duration = Duration::from_secs(1);
+const MONITOR_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);
 /// Time limit for releasing the lock. After that, the lock expires with its session.
-const RELEASE: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval for polling whether the child's process group has exited.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The validated flags and arguments.
 struct Plan<'a> {
@@ -120,7 +120,7 @@ impl<'a> Plan<'a> {
             "" => format!("Consul lock for '{}' at '{prefix}'", child.join(" ")),
             name => name.to_string(),
         };
-        let patience = (!timeout.is_zero()).then(|| timeout.to_std());
+        let wait_timeout = (!timeout.is_zero()).then(|| timeout.to_std());
         Ok(Plan {
             cx,
             prefix,
@@ -130,11 +130,17 @@ impl<'a> Plan<'a> {
             pass_stdin: flags.pass_stdin,
             child_exit_code: flags.child_exit_code,
             verbose: flags.verbose,
-            options: Options { session_name, patience, monitor_retries, monitor_pause: MONITOR_PAUSE, grace: GRACE },
+            options: Options {
+                session_name,
+                wait_timeout,
+                monitor_retries,
+                monitor_retry_delay: MONITOR_RETRY_DELAY,
+                grace: GRACE,
+            },
         })
     }
 
-    fn tell(&self, text: impl AsRef<str>) {
+    fn print_verbose(&self, text: impl AsRef<str>) {
         if self.verbose {
             self.cx.output(text.as_ref());
         }
@@ -149,11 +155,11 @@ impl Run for Flags {
         let key_prefix = plan.prefix.trim_end_matches('/');
         if plan.limit == 1 {
             let key = format!("{key_prefix}/.lock");
-            plan.tell(format!("Setting up lock at path: {key}"));
+            plan.print_verbose(format!("Setting up lock at path: {key}"));
             let mutex = Mutex::new(client, key, plan.options.clone());
             return cx.block_on(guard(&plan, &mutex));
         }
-        plan.tell(format!("Setting up semaphore (limit {}) at prefix: {}", plan.limit, plan.prefix));
+        plan.print_verbose(format!("Setting up semaphore (limit {}) at prefix: {}", plan.limit, plan.prefix));
         let semaphore = Semaphore::new(client, plan.prefix.clone(), plan.limit, plan.options.clone());
         cx.block_on(guard(&plan, &semaphore))
     }
@@ -163,7 +169,7 @@ impl Run for Flags {
 async fn guard(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
     let stopped = |_| Exit::error("Lock setup failed: signals cannot be received");
     let mut signals = Signals::new(plan).map_err(stopped)?;
-    plan.tell("Attempting lock acquisition");
+    plan.print_verbose("Attempting lock acquisition");
     let acquired = tokio::select! {
         acquired = lock.acquire() => acquired.or_exit("Lock acquisition failed")?,
         _ = signals.next() => None,
@@ -171,15 +177,16 @@ async fn guard(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
     let Some(held) = acquired else {
         return Err(Exit::error("Shutdown triggered or timeout during lock acquisition"));
     };
-    let child_failed = attend(plan, lock, &held, &mut signals).await;
+    let child_failed = run_child(plan, lock, &held, &mut signals).await;
     let release = async {
         lock.release(held).await.or_exit("Lock release failed")?;
         Ok::<_, Exit>(lock.destroy().await)
     };
-    let silent = |_| Exit::error("Lock release failed: the agent did not respond; the lock will expire with its session");
-    match tokio::time::timeout(RELEASE, release).await.map_err(silent)?? {
-        Ok(()) => plan.tell("Cleanup succeeded"),
-        Err(Failure::InUse) => plan.tell("Cleanup aborted, lock in use"),
+    let timed_out =
+        |_| Exit::error("Lock release failed: the agent did not respond; the lock will expire with its session");
+    match tokio::time::timeout(RELEASE_TIMEOUT, release).await.map_err(timed_out)?? {
+        Ok(()) => plan.print_verbose("Cleanup succeeded"),
+        Err(Failure::InUse) => plan.print_verbose("Cleanup aborted, lock in use"),
         Err(error) => return Err(Exit::error(format!("Lock cleanup failed: {error}"))),
     }
     Exit::from_code(if child_failed && plan.child_exit_code { 2 } else { 0 })
@@ -187,12 +194,12 @@ async fn guard(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
 
 /// Runs the child until it exits, the lock is lost or a signal arrives. Returns true if the child
 /// failed on its own.
-async fn attend(plan: &Plan<'_>, lock: &impl Exclusion, held: &Held, signals: &mut Signals) -> bool {
+async fn run_child(plan: &Plan<'_>, lock: &impl Exclusion, held: &Held, signals: &mut Signals) -> bool {
     if held.left() <= GRACE {
         plan.cx.error("The lock was confirmed too late to start the child");
         return true;
     }
-    plan.tell("Starting handler");
+    plan.print_verbose("Starting handler");
     let watchdog = Watchdog::start();
     let child = match start(plan) {
         Ok(child) => child,
@@ -226,7 +233,7 @@ async fn supervise(
     let reason = tokio::select! {
         status = child.wait() => {
             let failed = report(plan, status);
-            plan.tell("Child terminated, releasing lock");
+            plan.print_verbose("Child terminated, releasing lock");
             return failed;
         }
         () = lock.lost(held) => "Lock lost, killing child",
@@ -236,8 +243,8 @@ async fn supervise(
             "Shutdown triggered, killing child"
         }
     };
-    plan.tell(reason);
-    end(plan, &mut child, GRACE.min(held.left())).await;
+    plan.print_verbose(reason);
+    terminate(plan, &mut child, GRACE.min(held.left())).await;
     false
 }
 
@@ -252,7 +259,7 @@ fn start(plan: &Plan<'_>) -> Result<Child, String> {
     };
     command.env("CONSUL_LOCK_HELD", "true").stdin(if plan.pass_stdin { Stdio::inherit() } else { Stdio::null() });
     if plan.pass_stdin {
-        plan.tell("Stdin passed to handler process");
+        plan.print_verbose("Stdin passed to handler process");
     } else {
         // Use a new process group so that descendants are terminated too. A child that reads from a
         // terminal must stay in the foreground group.
@@ -280,9 +287,9 @@ fn send(plan: &Plan<'_>, pid: u32, signal: impl Into<Option<Signal>>) -> Result<
 }
 
 /// Sends SIGTERM, then SIGKILL if the processes outlive the grace period.
-async fn end(plan: &Plan<'_>, child: &mut Child, grace: Duration) {
+async fn terminate(plan: &Plan<'_>, child: &mut Child, grace: Duration) {
     let Some(pid) = child.id() else { return };
-    plan.tell(format!("Terminating child pid {pid}"));
+    plan.print_verbose(format!("Terminating child pid {pid}"));
     if let Err(error) = send(plan, pid, Signal::SIGTERM) {
         return plan.cx.error(format!("Failed to terminate {pid}: {error}"));
     }
@@ -290,14 +297,14 @@ async fn end(plan: &Plan<'_>, child: &mut Child, grace: Duration) {
         report(plan, child.wait().await);
         // A process group ID is not reused while the group has members.
         while !plan.pass_stdin && send(plan, pid, None).is_ok() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     if tokio::time::timeout(grace, gone).await.is_ok() {
-        return plan.tell("Child terminated");
+        return plan.print_verbose("Child terminated");
     }
-    plan.tell(format!("Child did not exit after grace period of {}", tribune_types::GoDuration::from(grace)));
-    plan.tell(format!("Killing child pid {pid}"));
+    plan.print_verbose(format!("Child did not exit after grace period of {}", tribune_types::GoDuration::from(grace)));
+    plan.print_verbose(format!("Killing child pid {pid}"));
     if let Err(error) = send(plan, pid, Signal::SIGKILL) {
         return plan.cx.error(format!("Failed to kill {pid}: {error}"));
     }

@@ -2,8 +2,8 @@
 
 use crate::connect::settings;
 use crate::flags::{Api, Pair, map, pair};
-use crate::names::{Known, one_of};
-use crate::{Command, Context, Exit, OrExit, Run, draft};
+use crate::names::{NameSource, one_of};
+use crate::{Command, Context, Exit, OrExit, Run, atomic_file};
 use clap::ValueHint;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
@@ -64,7 +64,7 @@ pub struct Flags {
     #[arg(long, value_parser = pair)]
     meta: Vec<Pair>,
     /// Name of the auth method. This flag is required.
-    #[arg(long, add = Known::AuthMethods.completer())]
+    #[arg(long, add = NameSource::AuthMethods.completer())]
     method: String,
     /// File to write the token's secret to. This flag is required.
     #[arg(long, value_hint = ValueHint::AnyPath)]
@@ -72,14 +72,14 @@ pub struct Flags {
     /// Type of the auth method. Optional.
     #[arg(long = "type", add = one_of(&["aws-iam", "jwt", "kubernetes"]))]
     kind: String,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if !self.words.is_empty() {
+        if !self.args.is_empty() {
             return Err(Exit::error("Should have no non-flag arguments."));
         }
         for (flag, value) in [("method", &self.method), ("token-sink-file", &self.token_sink_file)] {
@@ -162,10 +162,10 @@ fn aws(cx: &Context, flags: &Flags) -> Result<String, Exit> {
 
 /// Writes the secret to `file`, creating its directory if needed.
 fn write_sink(file: &Path, secret: &str) -> std::io::Result<()> {
-    if let Some(folder) = file.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-        std::fs::DirBuilder::new().recursive(true).mode(0o755).create(folder)?;
+    if let Some(dir) = file.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+        std::fs::DirBuilder::new().recursive(true).mode(0o755).create(dir)?;
     }
-    draft::write(file, secret.as_bytes(), false)
+    atomic_file::write(file, secret.as_bytes(), false)
 }
 
 #[cfg(test)]
@@ -174,9 +174,9 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn the_sink_holds_the_secret_for_its_owner_alone() {
-        let folder = tempfile::tempdir().expect("temporary directory");
-        let file = folder.path().join("a/b/token");
+    fn token_sink_is_readable_only_by_its_owner() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let file = dir.path().join("a/b/token");
         for secret in ["first", "second"] {
             write_sink(&file, secret).expect("writes");
             assert_eq!(std::fs::read_to_string(&file).expect("reads"), secret);

@@ -17,14 +17,14 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<Server, ()>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if !self.words.is_empty() {
+        if !self.args.is_empty() {
             return Err(Exit::error("Should have no non-flag arguments."));
         }
         let client = connect(cx, &self.api)?;

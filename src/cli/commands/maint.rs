@@ -1,8 +1,8 @@
 //! `maint`: maintenance mode of a node or service (`spec/cli.md` 20).
 
 use crate::connect::connect;
-use crate::flags::{Api, Format, chosen};
-use crate::names::Known;
+use crate::flags::{Api, Format, non_empty};
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub struct Flags {
     #[arg(long)]
     reason: String,
     /// ID of a service to act on instead of the node.
-    #[arg(long, value_parser = chosen, add = Known::ServiceIds.completer())]
+    #[arg(long, value_parser = non_empty, add = NameSource::ServiceIds.completer())]
     service: Option<String>,
     #[command(flatten)]
     format: Format,
@@ -59,13 +59,13 @@ impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let (enable, disable) = (self.enable, self.disable);
         let (reason, service) = (self.reason.as_str(), self.service.as_deref().unwrap_or_default());
-        let refusals = [
+        let conflicts = [
             (enable && disable, "Only one of -enable or -disable may be provided"),
             (!enable && !reason.is_empty(), "Reason may only be provided with -enable"),
             (!enable && !disable && !service.is_empty(), "Service requires either -enable or -disable"),
         ];
-        if let Some((_, refusal)) = refusals.iter().find(|(applies, _)| *applies) {
-            return Err(Exit::error(*refusal));
+        if let Some((_, message)) = conflicts.iter().find(|(applies, _)| *applies) {
+            return Err(Exit::error(*message));
         }
         let client = connect(cx, &self.api)?;
         if !enable && !disable {
@@ -92,11 +92,11 @@ impl Flags {
         let node = cx.block_on(super::node_name(client)).or_exit("Error querying Consul agent")?;
         let checks: BTreeMap<String, Check> =
             cx.block_on(client.get("/v1/agent/checks", Params::new())).or_exit("Error getting checks")?;
-        let is_ours = |check: &&Check| {
+        let is_maintenance = |check: &&Check| {
             check.check_id == "_node_maintenance"
                 || !check.service_id.is_empty() && check.check_id.starts_with("_service_maintenance:")
         };
-        let checks: Vec<&Check> = checks.values().filter(is_ours).collect();
+        let checks: Vec<&Check> = checks.values().filter(is_maintenance).collect();
         if self.format.json(cx, &checks)? {
             return Ok(());
         }

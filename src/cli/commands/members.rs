@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_spans_all_segments_and_a_stranger_is_unknown() {
+    fn server_spans_all_segments_and_roleless_member_is_unknown() {
         let mut server = member("s", &[("role", "consul"), ("build", "1.21.4:abc"), ("vsn", "2"), ("dc", "dc1")]);
         server.complete(true);
         let mut other = member("x", &[]);

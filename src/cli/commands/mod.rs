@@ -36,7 +36,7 @@ pub mod validate;
 pub mod version;
 pub mod watch;
 
-use crate::{Command, words};
+use crate::{Command, go_flags};
 use tribune_client::{Client, Params};
 
 /// Every command, groups included; order does not matter. Dispatch, help, completion and manual pages come from it.
@@ -186,8 +186,10 @@ pub const ABSENT: &[(&str, &str)] =
 /// command.
 pub fn tree(program: &str, path: &[&str]) -> clap::Command {
     let own = ALL.iter().find(|command| command.path == path);
-    let own = own
-        .map_or_else(|| clap::Command::new(program.to_owned()), |command| command.clap(program).mut_args(words::plain));
+    let own = own.map_or_else(
+        || clap::Command::new(program.to_owned()),
+        |command| command.clap(program).mut_args(go_flags::for_help),
+    );
     let below = ALL.iter().filter(|command| command.path.len() == path.len() + 1 && command.path.starts_with(path));
     own.subcommands(below.map(|command| clap::Command::new(command.path[path.len()]).about(command.synopsis)))
         .subcommand_help_heading("Subcommands")

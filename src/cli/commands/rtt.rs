@@ -2,7 +2,7 @@
 
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use std::sync::Arc;
 use tribune_client::{Client, Params};
@@ -27,8 +27,8 @@ pub struct Flags {
     /// Use WAN coordinates instead of LAN coordinates.
     #[arg(long)]
     wan: bool,
-    #[arg(add = Known::Nodes.completer())]
-    words: Vec<String>,
+    #[arg(add = NameSource::Nodes.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<(), ()>,
 }
@@ -37,13 +37,13 @@ type Found = Option<Arc<Coordinate>>;
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if self.words.is_empty() || self.words.len() > 2 {
+        if self.args.is_empty() || self.args.len() > 2 {
             return Err(Exit::usage("One or two node names must be specified"));
         }
         let client = connect(cx, &self.api)?;
         let wan = self.wan;
-        let first = self.words[0].clone();
-        let second = match self.words.get(1) {
+        let first = self.args[0].clone();
+        let second = match self.args.get(1) {
             Some(node) => node.clone(),
             None => cx.block_on(own_name(&client, wan)).or_exit("Unable to look up agent info")?,
         };

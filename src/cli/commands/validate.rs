@@ -5,7 +5,7 @@ use crate::names::one_of;
 use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
 use std::path::PathBuf;
-use tribune_agent::refusals::{Refusal, doubts, refusals};
+use tribune_agent::preflight::{ConfigProblem, errors, warnings};
 use tribune_config::{self as config, Load};
 
 /// Checks configuration files.
@@ -32,26 +32,27 @@ pub struct Flags {
     #[arg(long)]
     quiet: bool,
     #[arg(value_hint = ValueHint::AnyPath)]
-    words: Vec<String>,
+    args: Vec<String>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let config_format = config_format(&self.config_format)
             .map_err(|_| Exit::error("-config-format must be either 'hcl' or 'json".to_string()))?;
-        if self.words.is_empty() {
+        if self.args.is_empty() {
             return Err(Exit::error("Must specify at least one config file or directory".to_string()));
         }
-        let files = self.words.iter().map(PathBuf::from).collect();
+        let files = self.args.iter().map(PathBuf::from).collect();
         let load = Load { config_format, files, ..Load::default() };
         let loaded = config::load(&load).or_exit("Config validation failed")?;
-        let shown = |found: Refusal| match config::place_of(&load, found.key, &found.value) {
-            Some(place) => format!("{place}: {}", found.text),
-            None => found.text,
+        let shown = |found: ConfigProblem| match config::locate_value(&load, found.key, &found.value) {
+            Some(location) => format!("{location}: {}", found.message),
+            None => found.message,
         };
-        let sockets =
-            tribune_agent::listener::check(&loaded.config).err().map(|error| Refusal::new(error, "unix_sockets", ""));
-        let errors: Vec<String> = refusals(&loaded.config).into_iter().chain(sockets).map(shown).collect();
+        let sockets = tribune_agent::listener::check(&loaded.config)
+            .err()
+            .map(|error| ConfigProblem::new(error, "unix_sockets", ""));
+        let errors: Vec<String> = errors(&loaded.config).into_iter().chain(sockets).map(shown).collect();
         if !errors.is_empty() {
             return Err(Exit::error(format!("Config validation failed: {}", errors.join("\n"))));
         }
@@ -59,7 +60,7 @@ impl Run for Flags {
             for warning in &loaded.warnings {
                 cx.error(warning);
             }
-            doubts(&loaded.config).into_iter().map(shown).for_each(|doubt| cx.error(doubt));
+            warnings(&loaded.config).into_iter().map(shown).for_each(|warning| cx.error(warning));
             cx.output("Configuration is valid!");
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! `watch`: prints a data view once, or runs a handler on every change (`spec/cli.md` 19.2).
 
 use crate::connect::connect;
-use crate::flags::{Api, Server, chosen};
-use crate::names::{Known, one_of};
+use crate::flags::{Api, Server, non_empty};
+use crate::names::{NameSource, one_of};
 use crate::output::json;
 use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::{Map, Value, json};
@@ -29,36 +29,36 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Filter expression; for services, nodes, service and checks.
-    #[arg(long, value_name = "EXPRESSION", value_parser = chosen)]
+    #[arg(long, value_name = "EXPRESSION", value_parser = non_empty)]
     filter: Option<String>,
     /// Key to watch; for key.
-    #[arg(long, add = Known::Keys.completer(), value_parser = chosen)]
+    #[arg(long, add = NameSource::Keys.completer(), value_parser = non_empty)]
     key: Option<String>,
     /// Name of the events to watch; for event.
-    #[arg(long, add = Known::Events.completer(), value_parser = chosen)]
+    #[arg(long, add = NameSource::Events.completer(), value_parser = non_empty)]
     name: Option<String>,
     /// Only passing instances, [true|false]; for service.
     #[arg(long, value_name = "[true|false]", add = one_of(&["false", "true"]))]
     passingonly: String,
     /// Prefix of the keys to watch; for keyprefix.
-    #[arg(long, add = Known::Keys.completer(), value_parser = chosen)]
+    #[arg(long, add = NameSource::Keys.completer(), value_parser = non_empty)]
     prefix: Option<String>,
     /// Service to watch; for service, optional for checks.
-    #[arg(long, add = Known::Services.completer(), value_parser = chosen)]
+    #[arg(long, add = NameSource::Services.completer(), value_parser = non_empty)]
     service: Option<String>,
     /// Run the child through a shell.
     #[arg(long, default_value = "true")]
     shell: bool,
     /// State of the checks to watch; for checks.
-    #[arg(long, add = one_of(&["any", "critical", "passing", "warning"]), value_parser = chosen)]
+    #[arg(long, add = one_of(&["any", "critical", "passing", "warning"]), value_parser = non_empty)]
     state: Option<String>,
     /// Tag that instances must have; for service. May be repeated.
     #[arg(long)]
     tag: Vec<String>,
     /// Watch type: key, keyprefix, services, nodes, service, checks or event.
-    #[arg(long = "type", add = one_of(&["checks", "event", "key", "keyprefix", "node", "nodes", "service", "services"]), value_parser = chosen)]
+    #[arg(long = "type", add = one_of(&["checks", "event", "key", "keyprefix", "node", "nodes", "service", "services"]), value_parser = non_empty)]
     kind: Option<String>,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<Server, ()>,
 }
@@ -117,10 +117,10 @@ fn parameters(flags: &Flags) -> Result<Map<String, Value>, Exit> {
 }
 
 async fn follow(cx: &Context, flags: &Flags, plan: &Plan, client: &Client) -> Result<(), Exit> {
-    let child = match &*flags.words {
+    let child = match &*flags.args {
         [] => None,
-        words if flags.shell => Some(Handler::Shell(words.join(" "))),
-        words => Some(Handler::Args(words.to_vec())),
+        args if flags.shell => Some(Handler::Shell(args.join(" "))),
+        args => Some(Handler::Args(args.to_vec())),
     };
     let on_change = async |index: u64, data: &Value| match &child {
         None => {
@@ -134,10 +134,10 @@ async fn follow(cx: &Context, flags: &Flags, plan: &Plan, client: &Client) -> Re
             Err(error) => ControlFlow::Break(Err(Exit::error(format!("Error executing handler: {error}")))),
         },
     };
-    let on_failure = async |line: &str, pause: Duration| {
+    let on_failure = async |line: &str, backoff: Duration| {
         let time = chrono::Local::now().format("%Y-%m-%dT%H:%M:%S%.3f%z");
         cx.error(format!("{time} [ERROR] {line}"));
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(backoff).await;
     };
     plan.run(|| Ok(client.clone()), on_change, on_failure).await
 }

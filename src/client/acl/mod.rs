@@ -21,7 +21,7 @@ pub enum By<'a> {
 
 impl Client {
     /// Fetches an object, or `None` on 404.
-    async fn maybe<T: DeserializeOwned>(&self, path: impl Into<Path>) -> Result<Option<T>> {
+    async fn get_optional<T: DeserializeOwned>(&self, path: impl Into<Path>) -> Result<Option<T>> {
         let response = self.send(Method::GET, path, Params::new(), None).await?;
         if response.status == 404 {
             return Ok(None);
@@ -142,7 +142,7 @@ impl Client {
     pub async fn acl_policy(&self, by: By<'_>) -> Result<Option<Policy>> {
         match by {
             By::Id(id) => self.get(Path::from("/v1/acl/policy").part(id), Params::new()).await.map(Some),
-            By::Name(name) => self.maybe(Path::from("/v1/acl/policy/name").part(name)).await,
+            By::Name(name) => self.get_optional(Path::from("/v1/acl/policy/name").part(name)).await,
         }
     }
 
@@ -176,8 +176,8 @@ impl Client {
     /// Returns an error if the request fails or is rejected.
     pub async fn acl_role(&self, by: By<'_>) -> Result<Option<Role>> {
         match by {
-            By::Id(id) => self.maybe(Path::from("/v1/acl/role").part(id)).await,
-            By::Name(name) => self.maybe(Path::from("/v1/acl/role/name").part(name)).await,
+            By::Id(id) => self.get_optional(Path::from("/v1/acl/role").part(id)).await,
+            By::Name(name) => self.get_optional(Path::from("/v1/acl/role/name").part(name)).await,
         }
     }
 
@@ -210,7 +210,7 @@ impl Client {
     /// # Errors
     /// Returns an error if the request fails or is rejected.
     pub async fn acl_auth_method(&self, name: &str) -> Result<Option<AuthMethod>> {
-        self.maybe(Path::from("/v1/acl/auth-method").part(name)).await
+        self.get_optional(Path::from("/v1/acl/auth-method").part(name)).await
     }
 
     /// Lists all auth methods, without their configuration.
@@ -250,7 +250,7 @@ impl Client {
     /// # Errors
     /// Returns an error if the request fails or is rejected.
     pub async fn acl_binding_rule(&self, id: &str) -> Result<Option<BindingRule>> {
-        self.maybe(Path::from("/v1/acl/binding-rule").part(id)).await
+        self.get_optional(Path::from("/v1/acl/binding-rule").part(id)).await
     }
 
     /// Lists the binding rules of an auth method, or all rules if `method` is empty.
@@ -291,7 +291,7 @@ impl Client {
     /// # Errors
     /// Returns an error if the request fails or is rejected.
     pub async fn acl_template(&self, name: &str) -> Result<Option<Template>> {
-        self.maybe(Path::from("/v1/acl/templated-policy/name").part(name)).await
+        self.get_optional(Path::from("/v1/acl/templated-policy/name").part(name)).await
     }
 
     /// Renders a templated policy into a policy.

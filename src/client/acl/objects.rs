@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_token_leaves_the_rest_to_the_server() {
+    fn new_token_omits_server_assigned_fields() {
         let token = Token { policies: vec![Link { id: String::new(), name: "p1".into() }], ..Token::default() };
         let token = Token { create_time: NO_TIME.into(), ..token };
         let text = serde_json::to_string(&token).expect("JSON");
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_auth_method_keeps_its_time_to_live_in_both_directions() {
+    fn auth_method_ttl_round_trips() {
         let text = r#"{"MaxTokenTTL":"5m0s","Name":"j","Type":"jwt","Config":{"a":1},"CreateIndex":1,"ModifyIndex":2}"#;
         let method: AuthMethod = serde_json::from_str(text).expect("a method");
         assert_eq!(method.max_token_ttl, GoDuration::secs(300));

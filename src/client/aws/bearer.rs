@@ -134,11 +134,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_request_for_the_entity_is_for_the_same_server() {
-        let url = serve(|asked| {
+    async fn entity_request_carries_the_server_id() {
+        let url = serve(|request| {
             let caller = "<GetCallerIdentityResponse xmlns=\"x\"><GetCallerIdentityResult><Arn>arn:aws:iam::1:user/me</Arn>\
                           </GetCallerIdentityResult></GetCallerIdentityResponse>";
-            if asked.body == CALLER_IDENTITY { (200, caller.to_owned()) } else { (400, String::new()) }
+            if request.body == CALLER_IDENTITY { (200, caller.to_owned()) } else { (400, String::new()) }
         });
         let sts = Sts::new(url.as_str(), "us-gov-east-1").expect("an endpoint");
         let login = Login { credentials: example(), sts, server_id: "srv".into(), include_entity: true };

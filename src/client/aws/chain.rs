@@ -12,7 +12,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 /// Maximum length of a `source_profile` chain.
-const DEPTH: usize = 5;
+const MAX_PROFILE_DEPTH: usize = 5;
 
 /// The AWS credential provider chain.
 pub struct Chain<'a> {
@@ -55,7 +55,7 @@ impl<'a> Chain<'a> {
     /// Returns an error if a configured provider fails, or if none is configured. The message then
     /// lists the providers that were checked.
     pub async fn credentials(&self, sts: &Sts) -> Result<Credentials, String> {
-        if let Some(found) = self.of_environment() {
+        if let Some(found) = self.environment_credentials() {
             return Ok(found);
         }
         if let Some(file) = self.variable("AWS_WEB_IDENTITY_TOKEN_FILE") {
@@ -68,10 +68,10 @@ impl<'a> Chain<'a> {
         if let Some(found) = self.by_profile(sts, &name, 0).await? {
             return Ok(found);
         }
-        if let Some(found) = self.of_container().await? {
+        if let Some(found) = self.container_credentials().await? {
             return Ok(found);
         }
-        let instance = match self.of_instance(&self.profile()).await {
+        let instance = match self.instance_credentials(&self.profile()).await {
             Ok(Some(found)) => return Ok(found),
             Ok(None) => "switched off by AWS_EC2_METADATA_DISABLED".to_owned(),
             Err(error) => error,
@@ -87,7 +87,7 @@ impl<'a> Chain<'a> {
         ))
     }
 
-    fn of_environment(&self) -> Option<Credentials> {
+    fn environment_credentials(&self) -> Option<Credentials> {
         Credentials::of(
             self.first(["AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY"]),
             self.first(["AWS_SECRET_ACCESS_KEY", "AWS_SECRET_KEY"]),
@@ -95,7 +95,7 @@ impl<'a> Chain<'a> {
         )
     }
 
-    async fn of_container(&self) -> Found<Credentials> {
+    async fn container_credentials(&self) -> Found<Credentials> {
         let found = async {
             match Container::find(&|name| self.variable(name)).await? {
                 Some(service) => service.credentials().await.map(Some),
@@ -105,7 +105,7 @@ impl<'a> Chain<'a> {
         found.await.map_err(|error| format!("AWS credentials of the container: {error}"))
     }
 
-    async fn of_instance(&self, profile: &Profile) -> Found<Credentials> {
+    async fn instance_credentials(&self, profile: &Profile) -> Found<Credentials> {
         match Instance::find(&|name, key| self.variable(name).or_else(|| profile.get(key)))? {
             Some(service) => service.credentials().await.map(Some),
             None => Ok(None),
@@ -120,26 +120,28 @@ impl<'a> Chain<'a> {
         depth: usize,
     ) -> Pin<Box<dyn Future<Output = Found<Credentials>> + 'f>> {
         Box::pin(async move {
-            let of_profile = |error: String| format!("AWS credentials of profile {name:?}: {error}");
+            let with_context = |error: String| format!("AWS credentials of profile {name:?}: {error}");
             match self.files.profile(name) {
-                Some(profile) => self.of_profile(sts, name, &profile, depth).await.map_err(of_profile),
+                Some(profile) => self.profile_credentials(sts, name, &profile, depth).await.map_err(with_context),
                 // An explicitly named profile must exist; falling back would use the wrong
                 // identity.
                 None if depth > 0 || self.first(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]).is_some() => {
-                    Err(of_profile(format!("not found in {}", self.files.described())))
+                    Err(with_context(format!("not found in {}", self.files.described())))
                 }
                 None => Ok(None),
             }
         })
     }
 
-    async fn of_profile(&self, sts: &Sts, name: &str, profile: &Profile, depth: usize) -> Found<Credentials> {
+    async fn profile_credentials(&self, sts: &Sts, name: &str, profile: &Profile, depth: usize) -> Found<Credentials> {
         let missing = |what: &str| format!("missing {what}");
         let arn = profile.get("role_arn");
         let named_source = profile.get("source_profile").filter(|_| arn.is_some());
         let source = match (named_source, profile.keys(), profile.get("credential_source")) {
             (Some(source), Some(keys), _) if source == name => keys,
-            (Some(_), ..) if depth >= DEPTH => return Err(format!("source_profile chain is longer than {DEPTH}")),
+            (Some(_), ..) if depth >= MAX_PROFILE_DEPTH => {
+                return Err(format!("source_profile chain is longer than {MAX_PROFILE_DEPTH}"));
+            }
             (Some(source), ..) if source == name => return Err(missing("keys")),
             (Some(source), ..) => match self.by_profile(sts, &source, depth + 1).await? {
                 Some(found) => found,
@@ -147,9 +149,13 @@ impl<'a> Chain<'a> {
             },
             (None, Some(keys), _) => return Ok(Some(keys)),
             (None, None, Some(source)) => match source.as_str() {
-                "Environment" => self.of_environment().ok_or("there are no keys in the environment")?,
-                "EcsContainer" => self.of_container().await?.ok_or("no container credentials endpoint is set")?,
-                "Ec2InstanceMetadata" => self.of_instance(profile).await?.ok_or("AWS_EC2_METADATA_DISABLED is set")?,
+                "Environment" => self.environment_credentials().ok_or("there are no keys in the environment")?,
+                "EcsContainer" => {
+                    self.container_credentials().await?.ok_or("no container credentials endpoint is set")?
+                }
+                "Ec2InstanceMetadata" => {
+                    self.instance_credentials(profile).await?.ok_or("AWS_EC2_METADATA_DISABLED is set")?
+                }
                 _ => {
                     return Err(
                         "credential_source must be one of Environment, EcsContainer, Ec2InstanceMetadata".to_owned()
@@ -270,15 +276,15 @@ credential_process = exit 7
     /// Starts a mock of all credential endpoints. The access key identifies the provider, and for a
     /// role, the identity that assumed it.
     fn service() -> reqwest::Url {
-        serve(|asked| {
-            let form: Vec<&str> = asked.body.split('&').collect();
+        serve(|request| {
+            let form: Vec<&str> = request.body.split('&').collect();
             let role = form.iter().find_map(|pair| pair.strip_prefix("RoleArn=arn%3Aaws%3Aiam%3A%3A1%3Arole%2F"));
-            let signer = asked.header("authorization");
+            let signer = request.header("authorization");
             let signer = signer.strip_prefix("AWS4-HMAC-SHA256 Credential=").and_then(|rest| rest.split('/').next());
             let of_token = form.contains(&"WebIdentityToken=t0ken").then_some("token");
             let document =
                 |id: &str| format!(r#"{{"Code":"Success","AccessKeyId":"{id}","SecretAccessKey":"b","Token":"c"}}"#);
-            match (asked.line.as_str(), role, signer.or(of_token)) {
+            match (request.line.as_str(), role, signer.or(of_token)) {
                 ("POST / HTTP/1.1", Some(role), Some(by)) => {
                     let text = format!(
                         "<R><Credentials><AccessKeyId>{role}-by-{by}</AccessKeyId><SecretAccessKey>b</SecretAccessKey>\
@@ -296,7 +302,7 @@ credential_process = exit 7
     }
 
     #[tokio::test]
-    async fn the_first_place_that_is_named_decides() {
+    async fn first_configured_provider_wins() {
         let home = tempfile::tempdir().expect("temporary directory");
         let path = |name: &str| home.path().join(name).display().to_string();
         std::fs::write(path("token"), "t0ken\n").expect("written");
@@ -314,51 +320,51 @@ credential_process = exit 7
         let containers = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", container.as_str())];
         let instance = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", url.as_str()), ("AWS_EC2_METADATA_DISABLED", "false")];
         let profile = |name: &'static str| vec![("AWS_PROFILE", name)];
-        let places = |list: &[&[(&'static str, &'_ str)]]| {
+        let providers = |list: &[&[(&'static str, &'_ str)]]| {
             list.iter()
-                .flat_map(|place| place.iter().map(|(name, value)| (*name, value.to_string())))
+                .flat_map(|provider| provider.iter().map(|(name, value)| (*name, value.to_string())))
                 .collect::<Vec<_>>()
         };
         let of = |name: &str| format!("AWS credentials of profile {name:?}: ");
         let cases: Vec<(Environment, Result<&str, String>)> = vec![
-            (places(&[&keys, &web, &file, &containers, &instance]), Ok("ENV")),
-            (places(&[&old_keys, &web]), Ok("OLD")),
-            (places(&[&web, &file, &containers, &instance]), Ok("env-by-token")),
-            (places(&[&web[..1], &file]), Err("AWS_WEB_IDENTITY_TOKEN_FILE is set and AWS_ROLE_ARN is not".to_owned())),
+            (providers(&[&keys, &web, &file, &containers, &instance]), Ok("ENV")),
+            (providers(&[&old_keys, &web]), Ok("OLD")),
+            (providers(&[&web, &file, &containers, &instance]), Ok("env-by-token")),
+            (providers(&[&web[..1], &file]), Err("AWS_WEB_IDENTITY_TOKEN_FILE is set and AWS_ROLE_ARN is not".to_owned())),
             (
-                places(&[&[("AWS_WEB_IDENTITY_TOKEN_FILE", &none)], &web[1..], &file]),
+                providers(&[&[("AWS_WEB_IDENTITY_TOKEN_FILE", &none)], &web[1..], &file]),
                 Err(format!("AWS credentials of the web identity: open {none}: no such file or directory")),
             ),
-            (places(&[&file, &containers, &instance]), Ok("FILE")),
-            (places(&[&containers, &instance]), Ok("CONTAINER")),
-            (places(&[&instance]), Ok("INSTANCE")),
-            (places(&[&keys[..1], &instance]), Ok("INSTANCE")),
-            (places(&[&profile("role")]), Ok("r-by-BASE")),
-            (places(&[&[("AWS_DEFAULT_PROFILE", "role")]]), Ok("r-by-BASE")),
-            (places(&[&profile("role"), &keys]), Ok("ENV")),
-            (places(&[&profile("self")]), Ok("self-by-SELF")),
-            (places(&[&profile("chained")]), Ok("second-by-r-by-BASE")),
-            (places(&[&profile("web"), &containers]), Ok("web-by-token")),
-            (places(&[&profile("instance"), &instance]), Ok("r-by-INSTANCE")),
-            (places(&[&profile("process"), &containers]), Ok("PROC")),
-            (places(&[&profile("fails"), &containers]), Err(of("fails") + "credential_process: exit status 7")),
-            (places(&[&profile("hollow")]), Err(of("hollow") + "missing keys")),
-            (places(&[&profile("mfa")]), Err(of("mfa") + "the role requires MFA, which is not supported")),
-            (places(&[&profile("environment")]), Err(of("environment") + "there are no keys in the environment")),
+            (providers(&[&file, &containers, &instance]), Ok("FILE")),
+            (providers(&[&containers, &instance]), Ok("CONTAINER")),
+            (providers(&[&instance]), Ok("INSTANCE")),
+            (providers(&[&keys[..1], &instance]), Ok("INSTANCE")),
+            (providers(&[&profile("role")]), Ok("r-by-BASE")),
+            (providers(&[&[("AWS_DEFAULT_PROFILE", "role")]]), Ok("r-by-BASE")),
+            (providers(&[&profile("role"), &keys]), Ok("ENV")),
+            (providers(&[&profile("self")]), Ok("self-by-SELF")),
+            (providers(&[&profile("chained")]), Ok("second-by-r-by-BASE")),
+            (providers(&[&profile("web"), &containers]), Ok("web-by-token")),
+            (providers(&[&profile("instance"), &instance]), Ok("r-by-INSTANCE")),
+            (providers(&[&profile("process"), &containers]), Ok("PROC")),
+            (providers(&[&profile("fails"), &containers]), Err(of("fails") + "credential_process: exit status 7")),
+            (providers(&[&profile("hollow")]), Err(of("hollow") + "missing keys")),
+            (providers(&[&profile("mfa")]), Err(of("mfa") + "the role requires MFA, which is not supported")),
+            (providers(&[&profile("environment")]), Err(of("environment") + "there are no keys in the environment")),
             (
-                places(&[&profile("elsewhere")]),
+                providers(&[&profile("elsewhere")]),
                 Err(of("elsewhere") + "credential_source must be one of Environment, EcsContainer, Ec2InstanceMetadata"),
             ),
             (
-                places(&[&profile("gone"), &containers]),
+                providers(&[&profile("gone"), &containers]),
                 Err(of("gone") + &format!("not found in {config}, {none}")),
             ),
             (
-                places(&[&profile("lost")]),
+                providers(&[&profile("lost")]),
                 Err(of("lost") + &of("nowhere") + &format!("not found in {config}, {none}")),
             ),
             (
-                places(&[&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://192.0.2.1/")], &instance]),
+                providers(&[&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://192.0.2.1/")], &instance]),
                 Err("AWS credentials of the container: AWS_CONTAINER_CREDENTIALS_FULL_URI must be an https URL, or name this machine, \
                      169.254.170.2, 169.254.170.23 or [fd00:ec2::23]: 192.0.2.1 is none of these"
                     .to_owned()),
@@ -379,7 +385,7 @@ credential_process = exit 7
             assert_eq!(found, expected.clone().map(str::to_owned), "{environment:?}");
         }
         for (name, part) in [("loop", "source_profile chain is longer than 5"), ("sso", "which is not supported")] {
-            let error = find(&places(&[&profile(name)])).await.expect_err(name);
+            let error = find(&providers(&[&profile(name)])).await.expect_err(name);
             assert!(error.contains(part), "{error}");
         }
         let nothing = find(&[]).await.expect_err("no provider is configured");
@@ -398,7 +404,7 @@ credential_process = exit 7
     }
 
     #[test]
-    fn the_region_is_that_of_the_environment_else_of_the_profile() {
+    fn region_comes_from_environment_then_profile() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "[default]\nregion = a\n[profile x]\nregion = b\n").expect("written");
         let path = file.path().display().to_string();

@@ -23,7 +23,7 @@ pub(super) struct Container {
 }
 
 /// Returns whether plain HTTP is allowed: only for loopback and the ECS and EKS endpoints.
-fn is_near(ip: IpAddr) -> bool {
+fn allows_plain_http(ip: IpAddr) -> bool {
     ip.is_loopback() || ip == ECS || ip == EKS.0 || ip == EKS.1
 }
 
@@ -52,7 +52,7 @@ impl Container {
             let port = url.port_or_known_default().unwrap_or(80);
             let found = tokio::net::lookup_host((bare, port)).await;
             addresses = found.map_err(|error| format!("{host}: {}", os_text(&error)))?.collect();
-            if addresses.is_empty() || !addresses.iter().all(|address| is_near(address.ip())) {
+            if addresses.is_empty() || !addresses.iter().all(|address| allows_plain_http(address.ip())) {
                 return Err(format!(
                     "{FULL} must be an https URL, or name this machine, {ECS}, {} or [{}]: {host} is none of these",
                     EKS.0, EKS.1
@@ -64,8 +64,8 @@ impl Container {
 
     /// Fetches the credentials.
     pub(super) async fn credentials(&self) -> Result<Credentials, String> {
-        let http = fetch::near(&self.url, &self.addresses)?;
-        let (status, text) = fetch::send_patiently(|| {
+        let http = fetch::local_client(&self.url, &self.addresses)?;
+        let (status, text) = fetch::send_with_retries(|| {
             let request = http.get(self.url.clone()).header(ACCEPT, "application/json");
             match &self.token {
                 Some(token) => request.header(AUTHORIZATION, token),
@@ -77,8 +77,12 @@ impl Container {
         match status {
             200 => document?.credentials(),
             _ => {
-                let said = document.ok().and_then(|document| document.credentials().err().filter(|_| !text.is_empty()));
-                Err(format!("the endpoint returned {status}{}", said.map_or(String::new(), |said| format!(" ({said})"))))
+                let detail =
+                    document.ok().and_then(|document| document.credentials().err().filter(|_| !text.is_empty()));
+                Err(format!(
+                    "the endpoint returned {status}{}",
+                    detail.map_or(String::new(), |detail| format!(" ({detail})"))
+                ))
             }
         }
     }
@@ -97,7 +101,8 @@ fn token(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<HeaderValue
             (name.to_owned(), text)
         }
     };
-    let mut value = HeaderValue::from_str(text.trim_end()).map_err(|_| format!("{name} is not a valid header value"))?;
+    let mut value =
+        HeaderValue::from_str(text.trim_end()).map_err(|_| format!("{name} is not a valid header value"))?;
     value.set_sensitive(true);
     Ok(Some(value))
 }
@@ -108,7 +113,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn plain_http_goes_to_known_addresses_alone() {
+    async fn plain_http_is_limited_to_known_addresses() {
         let far = |host: &str| {
             format!(
                 "{FULL} must be an https URL, or name this machine, 169.254.170.2, 169.254.170.23 or [fd00:ec2::23]: {host} is none \
@@ -144,10 +149,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_service_sees_the_token_and_nobody_else() {
+    async fn authorization_token_is_sent_but_never_in_errors() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "t0ken\n").expect("written");
-        let url = serve(|asked| match (asked.line.as_str(), asked.header("authorization").as_str()) {
+        let url = serve(|request| match (request.line.as_str(), request.header("authorization").as_str()) {
             ("GET /c HTTP/1.1", "t0ken") => {
                 (200, r#"{"AccessKeyId":"a","SecretAccessKey":"b","Token":"c","RoleArn":"r"}"#.to_owned())
             }

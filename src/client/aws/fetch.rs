@@ -8,17 +8,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Maximum response size.
-const LARGEST: usize = 256 << 10;
+const MAX_RESPONSE_BYTES: usize = 256 << 10;
 /// Connect timeout for local metadata endpoints.
-const CONNECT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Request timeout for local metadata endpoints.
-const NEAR: Duration = Duration::from_secs(5);
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Request timeout for AWS APIs.
-const FAR: Duration = Duration::from_secs(20);
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of attempts for a local metadata endpoint.
-const TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 /// Backoff before the second attempt; doubled for the third.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 fn client(url: &Url, tune: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder) -> Result<Client, String> {
     let tls = tls::config(&Settings::for_address("")?, url.scheme() == "https")?;
@@ -27,15 +27,15 @@ fn client(url: &Url, tune: impl FnOnce(reqwest::ClientBuilder) -> reqwest::Clien
 }
 
 /// Creates a client for AWS APIs, which honors the proxy environment variables.
-pub(super) fn far(url: &Url) -> Result<Client, String> {
-    client(url, |builder| builder.timeout(FAR))
+pub(super) fn remote_client(url: &Url) -> Result<Client, String> {
+    client(url, |builder| builder.timeout(REMOTE_TIMEOUT))
 }
 
 /// Creates a client for a local metadata endpoint, which never uses a proxy. If `addresses` is not
 /// empty, the URL's host is pinned to them.
-pub(super) fn near(url: &Url, addresses: &[SocketAddr]) -> Result<Client, String> {
+pub(super) fn local_client(url: &Url, addresses: &[SocketAddr]) -> Result<Client, String> {
     client(url, |builder| {
-        let builder = builder.no_proxy().connect_timeout(CONNECT).timeout(NEAR);
+        let builder = builder.no_proxy().connect_timeout(CONNECT_TIMEOUT).timeout(LOCAL_TIMEOUT);
         match url.host_str() {
             Some(host) if !addresses.is_empty() => builder.resolve_to_addrs(host, addresses),
             _ => builder,
@@ -77,25 +77,27 @@ impl From<reqwest::Error> for Failure {
 /// Sends a request and returns the status and body.
 pub(super) async fn send(request: RequestBuilder) -> Result<(u16, String), Failure> {
     let unusable = |text: String| Failure { text, reached: true };
-    let mut answer = request.send().await?;
-    let status = answer.status().as_u16();
+    let mut response = request.send().await?;
+    let status = response.status().as_u16();
     let mut body = Vec::new();
-    while let Some(piece) = answer.chunk().await? {
-        if body.len() + piece.len() > LARGEST {
-            return Err(unusable(format!("the response is larger than {LARGEST} bytes")));
+    while let Some(piece) = response.chunk().await? {
+        if body.len() + piece.len() > MAX_RESPONSE_BYTES {
+            return Err(unusable(format!("the response is larger than {MAX_RESPONSE_BYTES} bytes")));
         }
         body.extend_from_slice(&piece);
     }
-    String::from_utf8(body).map(|text| (status, text)).map_err(|_| unusable("the response is not valid UTF-8".to_owned()))
+    String::from_utf8(body)
+        .map(|text| (status, text))
+        .map_err(|_| unusable("the response is not valid UTF-8".to_owned()))
 }
 
 /// Sends a request, retrying connection failures and 5xx responses with backoff.
-pub(super) async fn send_patiently(make: impl Fn() -> RequestBuilder) -> Result<(u16, String), Failure> {
+pub(super) async fn send_with_retries(make: impl Fn() -> RequestBuilder) -> Result<(u16, String), Failure> {
     let mut tries = 1;
     loop {
         match send(make()).await {
-            Ok((500.., _)) | Err(Failure { reached: false, .. }) if tries < TRIES => {
-                tokio::time::sleep(PAUSE * tries).await;
+            Ok((500.., _)) | Err(Failure { reached: false, .. }) if tries < MAX_ATTEMPTS => {
+                tokio::time::sleep(RETRY_BACKOFF * tries).await;
             }
             result => return result,
         }
@@ -111,32 +113,35 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     #[tokio::test]
-    async fn a_service_is_asked_again_when_it_fails_and_not_when_it_refuses() {
+    async fn server_errors_are_retried_and_other_statuses_are_not() {
         let cases = [(503, 3), (500, 3), (404, 1), (302, 1), (200, 1)];
-        for (status, asked) in cases {
+        for (status, attempts) in cases {
             let count = Arc::new(AtomicU32::new(0));
             let counted = Arc::clone(&count);
             let url = serve(move |_| {
                 counted.fetch_add(1, Ordering::Relaxed);
                 (status, String::new())
             });
-            let http = near(&url, &[]).expect("a client");
-            let (answered, _) = send_patiently(|| http.get(url.clone())).await.expect("a response");
-            assert_eq!((answered, count.load(Ordering::Relaxed)), (status, asked));
+            let http = local_client(&url, &[]).expect("a client");
+            let (received, _) = send_with_retries(|| http.get(url.clone())).await.expect("a response");
+            assert_eq!((received, count.load(Ordering::Relaxed)), (status, attempts));
         }
     }
 
     #[tokio::test]
-    async fn an_error_names_the_host_alone_and_an_answer_has_an_end() {
+    async fn errors_omit_the_path_and_response_size_is_limited() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let closed =
             Url::parse(&format!("http://{}/secret", listener.local_addr().expect("an address"))).expect("a URL");
         drop(listener);
         let Failure { text, reached } =
-            send(near(&closed, &[]).expect("a client").get(closed)).await.expect_err("the port is closed");
+            send(local_client(&closed, &[]).expect("a client").get(closed)).await.expect_err("the port is closed");
         assert!(text.starts_with("127.0.0.1: ") && !text.contains("secret") && !reached, "{text}");
-        let url = serve(|_| (200, "x".repeat(LARGEST + 1)));
-        let error = send(near(&url, &[]).expect("a client").get(url)).await.expect_err("too large");
-        assert_eq!(error, Failure { text: format!("the response is larger than {LARGEST} bytes"), reached: true });
+        let url = serve(|_| (200, "x".repeat(MAX_RESPONSE_BYTES + 1)));
+        let error = send(local_client(&url, &[]).expect("a client").get(url)).await.expect_err("too large");
+        assert_eq!(
+            error,
+            Failure { text: format!("the response is larger than {MAX_RESPONSE_BYTES} bytes"), reached: true }
+        );
     }
 }

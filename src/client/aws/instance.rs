@@ -46,13 +46,14 @@ impl Instance {
 
     /// Fetches the credentials of the instance's role.
     pub(super) async fn credentials(&self) -> Result<Credentials, String> {
-        let http = fetch::near(&self.base, &[])?;
+        let http = fetch::local_client(&self.base, &[])?;
         let url = |path: &str| self.base.join(path).map_err(|error| error.to_string());
         let target = url("latest/api/token")?;
-        let asked = fetch::send_patiently(|| http.put(target.clone()).header(LIFETIME.0, LIFETIME.1)).await;
-        let session = match asked {
+        let token_response = fetch::send_with_retries(|| http.put(target.clone()).header(LIFETIME.0, LIFETIME.1)).await;
+        let session = match token_response {
             Ok((200, text)) => {
-                let mut value = HeaderValue::from_str(text.trim()).map_err(|_| "the session token is not a valid header value")?;
+                let mut value =
+                    HeaderValue::from_str(text.trim()).map_err(|_| "the session token is not a valid header value")?;
                 value.set_sensitive(true);
                 Some(value)
             }
@@ -68,7 +69,7 @@ impl Instance {
                 Some(session) => http.get(url.clone()).header(SESSION, session),
                 None => http.get(url.clone()),
             };
-            fetch::send_patiently(request).await.map_err(String::from)
+            fetch::send_with_retries(request).await.map_err(String::from)
         };
         let mut target = url(ROLES)?;
         let (status, roles) = get(target.clone()).await?;
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_session_comes_first_then_the_role_then_its_credentials() {
+    async fn session_token_then_role_then_credentials_are_fetched() {
         const GOOD: &str =
             r#"{"Code":"Success","Type":"AWS-HMAC","AccessKeyId":"a","SecretAccessKey":"b","Token":"c"}"#;
         // status of the session, role and its status, document and its status, more of the environment, result
@@ -145,7 +146,13 @@ mod tests {
                 "false",
                 Err("the request for the credentials of role \"my-role\" returned status 404"),
             ),
-            (200, (200, "my-role"), (200, "<html>"), "false", Err("the response is not a JSON document of credentials")),
+            (
+                200,
+                (200, "my-role"),
+                (200, "<html>"),
+                "false",
+                Err("the response is not a JSON document of credentials"),
+            ),
             (
                 200,
                 (200, "my-role"),
@@ -155,11 +162,11 @@ mod tests {
             ),
         ];
         for (token, role, document, only, expected) in cases {
-            let url = serve(move |asked| {
-                let with_session = asked.header("x-aws-ec2-metadata-token") == "s3ssion";
+            let url = serve(move |request| {
+                let with_session = request.header("x-aws-ec2-metadata-token") == "s3ssion";
                 let own = |(status, text): (u16, &str)| (status, text.to_owned());
-                match asked.line.as_str() {
-                    "PUT /latest/api/token HTTP/1.1" if asked.header(LIFETIME.0) == "300" => own((token, "s3ssion")),
+                match request.line.as_str() {
+                    "PUT /latest/api/token HTTP/1.1" if request.header(LIFETIME.0) == "300" => own((token, "s3ssion")),
                     _ if with_session != (token == 200) => own((401, "")),
                     "GET /latest/meta-data/iam/security-credentials/ HTTP/1.1" => own(role),
                     "GET /latest/meta-data/iam/security-credentials/my-role HTTP/1.1" => own(document),

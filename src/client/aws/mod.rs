@@ -68,7 +68,7 @@ impl Document {
     /// Returns the credentials, or the error that the document reports.
     fn credentials(self) -> Result<Credentials, String> {
         if let Some(code) = self.code.filter(|code| !code.eq_ignore_ascii_case("success")) {
-            return Err(refusal(&code, self.message.as_deref().unwrap_or_default()));
+            return Err(format_aws_error(&code, self.message.as_deref().unwrap_or_default()));
         }
         let found = Credentials::of(self.access_key_id, self.secret_access_key, self.token);
         found.ok_or_else(|| "the response has no access key and secret".to_owned())
@@ -76,8 +76,8 @@ impl Document {
 }
 
 /// Formats an AWS error code and message, truncated and without control characters.
-fn refusal(code: &str, message: &str) -> String {
-    let shown = |text: &str| text.chars().filter(|letter| !letter.is_control()).take(300).collect::<String>();
+fn format_aws_error(code: &str, message: &str) -> String {
+    let shown = |text: &str| text.chars().filter(|ch| !ch.is_control()).take(300).collect::<String>();
     if message.is_empty() { shown(code) } else { format!("{}: {}", shown(code), shown(message)) }
 }
 
@@ -105,17 +105,17 @@ mod tests {
     pub(super) fn variables(list: &Variables<'_>) -> impl Fn(&str) -> Option<String> {
         let list: Vec<(String, String)> =
             list.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        move |wanted| list.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone())
+        move |key| list.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone())
     }
 
     /// A request received by the mock server.
-    pub(super) struct Asked {
+    pub(super) struct MockRequest {
         pub(super) line: String,
         headers: Vec<String>,
         pub(super) body: String,
     }
 
-    impl Asked {
+    impl MockRequest {
         pub(super) fn header(&self, name: &str) -> String {
             let found = self.headers.iter().find_map(|line| {
                 let (found, value) = line.split_once(':')?;
@@ -129,34 +129,34 @@ mod tests {
     pub(super) const CLOSED: u16 = 0;
 
     /// Starts a mock server that handles one request per connection.
-    pub(super) fn serve(answer: impl Fn(&Asked) -> (u16, String) + Send + 'static) -> Url {
+    pub(super) fn serve(respond: impl Fn(&MockRequest) -> (u16, String) + Send + 'static) -> Url {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}/", listener.local_addr().expect("an address"));
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let _ = serve_one(&stream, &answer);
+                let _ = serve_one(&stream, &respond);
             }
         });
         Url::parse(&url).expect("a URL")
     }
 
-    fn serve_one(stream: &TcpStream, answer: &impl Fn(&Asked) -> (u16, String)) -> std::io::Result<()> {
+    fn serve_one(stream: &TcpStream, respond: &impl Fn(&MockRequest) -> (u16, String)) -> std::io::Result<()> {
         stream.set_read_timeout(Some(Duration::from_secs(30)))?;
         let mut reader = BufReader::new(stream);
-        let mut asked = Asked { line: String::new(), headers: Vec::new(), body: String::new() };
-        reader.read_line(&mut asked.line)?;
-        asked.line.truncate(asked.line.trim_end().len());
+        let mut request = MockRequest { line: String::new(), headers: Vec::new(), body: String::new() };
+        reader.read_line(&mut request.line)?;
+        request.line.truncate(request.line.trim_end().len());
         loop {
             let mut line = String::new();
             reader.read_line(&mut line)?;
             match line.trim_end() {
                 "" => break,
-                text => asked.headers.push(text.to_owned()),
+                text => request.headers.push(text.to_owned()),
             }
         }
-        let length = asked.header("content-length").parse().unwrap_or(0);
-        reader.take(length).read_to_string(&mut asked.body)?;
-        let (status, body) = answer(&asked);
+        let length = request.header("content-length").parse().unwrap_or(0);
+        reader.take(length).read_to_string(&mut request.body)?;
+        let (status, body) = respond(&request);
         if status == CLOSED {
             return Ok(());
         }

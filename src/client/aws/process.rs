@@ -7,9 +7,9 @@ use tokio::process::Command;
 use tribune_process::{self as process, Running};
 
 /// Time limit for the program, which may prompt the user.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of the program's output.
-const LARGEST: usize = 64 << 10;
+const MAX_OUTPUT_BYTES: usize = 64 << 10;
 
 /// Runs the command in a shell and parses its stdout. Its stderr goes to the user.
 pub(super) async fn credentials(line: &str) -> Result<Credentials, String> {
@@ -18,10 +18,10 @@ pub(super) async fn credentials(line: &str) -> Result<Credentials, String> {
     let running = Running::start_for_stdout(&mut command);
     let mut running = running.map_err(|error| process::start_error(&command, &error))?;
     let mut text = Vec::new();
-    let read = running.finish(|bytes| text.extend_from_slice(&bytes[..bytes.len().min(LARGEST - text.len())]));
-    let status = match tokio::time::timeout(PATIENCE, read).await {
+    let read = running.finish(|bytes| text.extend_from_slice(&bytes[..bytes.len().min(MAX_OUTPUT_BYTES - text.len())]));
+    let status = match tokio::time::timeout(PROCESS_TIMEOUT, read).await {
         Ok(status) => status.map_err(|error| os_text(&error))?,
-        Err(_) => return Err(format!("timed out after {} s", PATIENCE.as_secs())),
+        Err(_) => return Err(format!("timed out after {} s", PROCESS_TIMEOUT.as_secs())),
     };
     if !status.success() {
         return Err(process::describe(status));

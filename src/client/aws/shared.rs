@@ -114,7 +114,7 @@ fn uncommented(line: &str) -> &str {
     let line = line.trim();
     let begins = line
         .char_indices()
-        .find(|(at, letter)| matches!(letter, '#' | ';') && (*at == 0 || line[..*at].ends_with([' ', '\t'])));
+        .find(|(at, ch)| matches!(ch, '#' | ';') && (*at == 0 || line[..*at].ends_with([' ', '\t'])));
     begins.map_or(line, |(at, _)| &line[..at]).trim_end()
 }
 
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_where_the_environment_says() {
+    fn environment_selects_the_shared_files() {
         let home = tempfile::tempdir().expect("temporary directory");
         let path = |name: &str| home.path().join(name);
         std::fs::create_dir_all(path(".aws/subdir")).expect("a directory");

@@ -2,7 +2,7 @@
 
 use super::super::Params;
 use super::sign::Request;
-use super::{Credentials, fetch, refusal};
+use super::{Credentials, fetch, format_aws_error};
 use chrono::Utc;
 use reqwest::Url;
 use reqwest::header::CONTENT_TYPE;
@@ -91,25 +91,25 @@ impl Sts {
 
     /// Returns the ARN of the credentials' owner (`GetCallerIdentity`).
     pub(super) async fn caller(&self, credentials: &Credentials) -> Result<String, String> {
-        let answer = self.call(super::bearer::CALLER_IDENTITY.to_owned(), Some(credentials)).await?;
-        within(&answer, "GetCallerIdentityResult", "Arn").ok_or_else(|| "the response has no ARN".to_owned())
+        let response = self.call(super::bearer::CALLER_IDENTITY.to_owned(), Some(credentials)).await?;
+        within(&response, "GetCallerIdentityResult", "Arn").ok_or_else(|| "the response has no ARN".to_owned())
     }
 
     /// Assumes a role with a web identity token (`AssumeRoleWithWebIdentity`).
     pub(super) async fn role_by_token(&self, role: &Role, token: &str) -> Result<Credentials, String> {
         let form = role.form("AssumeRoleWithWebIdentity").with("WebIdentityToken", token);
-        of_answer(&self.call(form.encode(), None).await?)
+        parse_credentials(&self.call(form.encode(), None).await?)
     }
 
     /// Assumes a role with existing credentials (`AssumeRole`).
     pub(super) async fn role(&self, role: &Role, credentials: &Credentials) -> Result<Credentials, String> {
-        of_answer(&self.call(role.form("AssumeRole").encode(), Some(credentials)).await?)
+        parse_credentials(&self.call(role.form("AssumeRole").encode(), Some(credentials)).await?)
     }
 
     /// Sends a query, signed if there are credentials, and returns the response body.
     async fn call(&self, body: String, credentials: Option<&Credentials>) -> Result<String, String> {
         let request = Request::new(self.url.clone(), body);
-        let mut call = fetch::far(&self.url)?.post(self.url.clone());
+        let mut call = fetch::remote_client(&self.url)?.post(self.url.clone());
         call = match credentials {
             Some(credentials) => {
                 let headers = request.sign(credentials, self.signing_region(), "sts", Utc::now());
@@ -121,7 +121,7 @@ impl Sts {
             (200, text) => Ok(text),
             (status, text) => {
                 let field = |name: &str| within(&text, "Error", name);
-                let detail = field("Code").map(|code| refusal(&code, &field("Message").unwrap_or_default()));
+                let detail = field("Code").map(|code| format_aws_error(&code, &field("Message").unwrap_or_default()));
                 Err(format!("STS returned {status}{}", detail.map_or(String::new(), |detail| format!(" ({detail})"))))
             }
         }
@@ -153,7 +153,7 @@ fn within(xml: &str, outer: &str, name: &str) -> Option<String> {
     Some(inner.text()?.trim().to_owned())
 }
 
-fn of_answer(xml: &str) -> Result<Credentials, String> {
+fn parse_credentials(xml: &str) -> Result<Credentials, String> {
     let [id, secret, token] =
         ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| within(xml, "Credentials", name));
     Credentials::of(id, secret, token).ok_or_else(|| "the STS response has no credentials".to_owned())
@@ -198,13 +198,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn roles_are_given_for_tokens_and_for_credentials() {
+    async fn roles_are_assumed_with_tokens_and_with_credentials() {
         const GOOD: &str = "<R xmlns=\"x\"><S><AssumedRoleUser><Arn>x</Arn></AssumedRoleUser><Credentials>\
                             <AccessKeyId>ASIA</AccessKeyId><SecretAccessKey>s&amp;</SecretAccessKey>\
                             <SessionToken>t</SessionToken></Credentials></S></R>";
-        let url = serve(|asked| {
-            let signed = asked.header("authorization").starts_with("AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/");
-            match (signed, asked.body.as_str()) {
+        let url = serve(|request| {
+            let signed = request.header("authorization").starts_with("AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/");
+            match (signed, request.body.as_str()) {
                 (
                     false,
                     "Action=AssumeRoleWithWebIdentity&RoleArn=arn%3Aaws%3Aiam%3A%3A1%3Arole%2Fr&RoleSessionName=me\
@@ -233,8 +233,8 @@ mod tests {
         let good = sts.role_by_token(&role(None, None), "a.b+c").await.expect("a role");
         assert_eq!((good.access_key_id.as_str(), good.secret_access_key.as_str()), ("ASIA", "s&"));
         assert_eq!(sts.role(&role(Some("a b"), Some("900")), &example()).await, Ok(good));
-        let refused = sts.role_by_token(&role(None, None), "x").await;
-        assert_eq!(refused, Err("STS returned 400 (InvalidIdentityToken: no)".to_owned()));
+        let rejected = sts.role_by_token(&role(None, None), "x").await;
+        assert_eq!(rejected, Err("STS returned 400 (InvalidIdentityToken: no)".to_owned()));
         let empty = sts.role(&role(None, None), &example()).await;
         assert_eq!(empty, Err("the STS response has no credentials".to_owned()));
     }

@@ -7,7 +7,7 @@ mod semaphore;
 pub use mutex::Mutex;
 pub use semaphore::Semaphore;
 
-use super::session::{Session, Wanted};
+use super::session::{Session, SessionOptions};
 use super::{Client, Error, Params};
 use std::fmt;
 use std::future::Future;
@@ -17,11 +17,11 @@ use tribune_types::GoDuration;
 /// Time to live of the session behind a lock.
 const SESSION_TTL: Duration = Duration::from_secs(15);
 /// Session renewal interval. It is short so that the TTL outlasts a leader election.
-const RENEWAL: Duration = Duration::from_secs(3);
+const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum wait of one blocking query for the lock.
-const WAIT: Duration = Duration::from_secs(15);
+const MAX_QUERY_WAIT: Duration = Duration::from_secs(15);
 /// Retry interval while a lock delay prevents acquiring a free lock.
-const DELAYED: Duration = Duration::from_secs(5);
+const LOCK_DELAY_RETRY: Duration = Duration::from_secs(5);
 
 /// Options of a lock or semaphore.
 #[derive(Clone, Debug)]
@@ -29,11 +29,11 @@ pub struct Options {
     /// Name of the session.
     pub session_name: String,
     /// How long to try to acquire. `None` waits forever.
-    pub patience: Option<Duration>,
+    pub wait_timeout: Option<Duration>,
     /// Number of consecutive monitoring failures to tolerate.
     pub monitor_retries: u32,
     /// Delay before each monitoring retry.
-    pub monitor_pause: Duration,
+    pub monitor_retry_delay: Duration,
     /// Time that the holder needs to stop. If renewals are not confirmed, the lock counts as lost
     /// this long before the session can expire.
     pub grace: Duration,
@@ -92,12 +92,13 @@ pub trait Exclusion {
 
 /// Creates the session of a lock.
 async fn session(client: &Client, options: &Options, delete: bool) -> Result<Session> {
-    let wanted = Wanted { name: options.session_name.clone(), ttl: SESSION_TTL, delete, ..Wanted::default() };
-    Session::create(client, &wanted, Some(RENEWAL)).await.map_err(failed("failed to create session"))
+    let session_options =
+        SessionOptions { name: options.session_name.clone(), ttl: SESSION_TTL, delete, ..SessionOptions::default() };
+    Session::create(client, &session_options, Some(RENEW_INTERVAL)).await.map_err(failed("failed to create session"))
 }
 
 /// Returns the held lock, or destroys the session if the attempt did not succeed.
-async fn settle(session: Session, attempt: Result<bool>) -> Result<Option<Held>> {
+async fn finish_attempt(session: Session, attempt: Result<bool>) -> Result<Option<Held>> {
     if let Ok(true) = attempt {
         return Ok(Some(Held { session }));
     }
@@ -109,30 +110,30 @@ async fn settle(session: Session, attempt: Result<bool>) -> Result<Option<Held>>
 /// Tracks the time remaining to acquire a lock.
 struct Deadline {
     start: Instant,
-    most: Option<Duration>,
+    timeout: Option<Duration>,
     attempts: u32,
 }
 
 impl Deadline {
-    fn new(most: Option<Duration>) -> Deadline {
-        Deadline { start: Instant::now(), most, attempts: 0 }
+    fn new(timeout: Option<Duration>) -> Deadline {
+        Deadline { start: Instant::now(), timeout, attempts: 0 }
     }
 
     /// Returns the next wait time, or `None` once the deadline has passed. The first attempt is
     /// always made.
     fn next(&mut self) -> Option<Duration> {
         self.attempts += 1;
-        let Some(most) = self.most else { return Some(WAIT) };
+        let Some(timeout) = self.timeout else { return Some(MAX_QUERY_WAIT) };
         if self.attempts == 1 {
-            return Some(most);
+            return Some(timeout);
         }
-        most.checked_sub(self.start.elapsed()).filter(|left| !left.is_zero())
+        timeout.checked_sub(self.start.elapsed()).filter(|left| !left.is_zero())
     }
 
     /// Sleeps for `delay`, but not past the deadline.
-    async fn sleep(&self, pause: Duration) {
-        let left = self.most.map_or(pause, |most| most.saturating_sub(self.start.elapsed()));
-        tokio::time::sleep(pause.min(left)).await;
+    async fn sleep(&self, delay: Duration) {
+        let left = self.timeout.map_or(delay, |timeout| timeout.saturating_sub(self.start.elapsed()));
+        tokio::time::sleep(delay.min(left)).await;
     }
 }
 
@@ -153,12 +154,12 @@ async fn monitor<T>(
 ) {
     tokio::select! {
         () = held.session.ending(options.grace) => {}
-        () = look(options, read, still_held) => {}
+        () = watch_lock(options, read, still_held) => {}
     }
 }
 
 /// Watches the lock with consistent blocking queries, until it is lost or the retries run out.
-async fn look<T>(
+async fn watch_lock<T>(
     options: &Options,
     read: impl AsyncFn(Params) -> super::Result<(u64, T)>,
     still_held: impl Fn(T) -> bool,
@@ -179,7 +180,7 @@ async fn look<T>(
                 }
                 retries -= 1;
                 index = 0;
-                tokio::time::sleep(options.monitor_pause).await;
+                tokio::time::sleep(options.monitor_retry_delay).await;
             }
         }
     }
@@ -191,21 +192,21 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     #[test]
-    fn one_attempt_is_made_whatever_the_patience() {
+    fn first_attempt_is_made_even_with_zero_timeout() {
         let mut none = Deadline::new(Some(Duration::ZERO));
         assert_eq!(none.next(), Some(Duration::ZERO));
         assert_eq!(none.next(), None);
         let mut forever = Deadline::new(None);
-        assert_eq!((forever.next(), forever.next()), (Some(WAIT), Some(WAIT)));
+        assert_eq!((forever.next(), forever.next()), (Some(MAX_QUERY_WAIT), Some(MAX_QUERY_WAIT)));
     }
 
     #[tokio::test]
     async fn a_held_lock_survives_as_many_failures_in_a_row_as_are_allowed() {
         let options = |retries| Options {
             session_name: String::new(),
-            patience: None,
+            wait_timeout: None,
             monitor_retries: retries,
-            monitor_pause: Duration::ZERO,
+            monitor_retry_delay: Duration::ZERO,
             grace: Duration::ZERO,
         };
         let broken = || Err(Error::Status { code: 500, body: String::new() });
@@ -215,14 +216,14 @@ mod tests {
             2 => Ok((7, true)),
             _ => broken(),
         };
-        look(&options(2), read, |held| held).await;
+        watch_lock(&options(2), read, |held| held).await;
         assert_eq!(reads.load(Ordering::Relaxed), 6);
         let reads = AtomicU32::new(0);
         let forbidden = async |_: Params| {
             reads.fetch_add(1, Ordering::Relaxed);
             Err::<(u64, bool), _>(Error::Status { code: 403, body: String::new() })
         };
-        look(&options(2), forbidden, |held| held).await;
+        watch_lock(&options(2), forbidden, |held| held).await;
         assert_eq!(reads.load(Ordering::Relaxed), 1);
     }
 }

@@ -1,6 +1,9 @@
 //! A distributed mutex: one key, acquired with a session.
 
-use super::{DELAYED, Deadline, Exclusion, Failure, Held, Options, Result, blocking, failed, monitor, session, settle};
+use super::{
+    Deadline, Exclusion, Failure, Held, LOCK_DELAY_RETRY, Options, Result, blocking, failed, finish_attempt, monitor,
+    session,
+};
 use crate::kv::KvPair;
 use crate::{Client, Params};
 
@@ -31,9 +34,9 @@ impl Mutex {
 
     /// Waits until the key is free and acquires it. Returns false on timeout.
     async fn take(&self, session: &str) -> Result<bool> {
-        let mut patience = Deadline::new(self.options.patience);
+        let mut deadline = Deadline::new(self.options.wait_timeout);
         let mut index = 0;
-        while let Some(wait) = patience.next() {
+        while let Some(wait) = deadline.next() {
             let (seen, pair) = self.read(blocking(index, Some(wait))).await?;
             if pair.as_ref().is_some_and(|pair| pair.flags != FLAGS) {
                 return Err(conflict());
@@ -55,7 +58,7 @@ impl Mutex {
             let held = pair.is_some_and(|pair| !pair.session.is_empty());
             index = if held { seen } else { 0 };
             if !held {
-                patience.sleep(DELAYED).await;
+                deadline.sleep(LOCK_DELAY_RETRY).await;
             }
         }
         Ok(false)
@@ -66,7 +69,7 @@ impl Exclusion for Mutex {
     async fn acquire(&self) -> Result<Option<Held>> {
         let session = session(&self.client, &self.options, false).await?;
         let attempt = self.take(session.id()).await;
-        settle(session, attempt).await
+        finish_attempt(session, attempt).await
     }
 
     async fn lost(&self, held: &Held) {

@@ -1,7 +1,7 @@
 //! A distributed semaphore. A coordination key under the prefix lists the holders, and each
 //! contender locks a key of its own.
 
-use super::{Deadline, Exclusion, Failure, Held, Options, Result, blocking, failed, monitor, session, settle};
+use super::{Deadline, Exclusion, Failure, Held, Options, Result, blocking, failed, finish_attempt, monitor, session};
 use crate::kv::KvPair;
 use crate::{Client, Error, Params};
 use serde::{Deserialize, Serialize};
@@ -88,16 +88,18 @@ impl Semaphore {
         if !self.client.kv_put(&self.key(session), Vec::new(), params).await.map_err(failed(contending))? {
             return Err(Failure::Other(format!("{contending}: <nil>")));
         }
-        let mut patience = Deadline::new(self.options.patience);
+        let mut deadline = Deadline::new(self.options.wait_timeout);
         let mut index = 0;
-        while let Some(wait) = patience.next() {
+        while let Some(wait) = deadline.next() {
             let (seen, pairs) = self.list(blocking(index, Some(wait))).await?;
             let mut found = self.find(&pairs)?;
-            let (theirs, ours) = (found.coordination.limit, self.limit);
-            if theirs != ours {
-                return Err(Failure::Other(format!("semaphore limit conflict (lock: {theirs}, local: {ours})")));
+            let (stored_limit, local_limit) = (found.coordination.limit, self.limit);
+            if stored_limit != local_limit {
+                return Err(Failure::Other(format!(
+                    "semaphore limit conflict (lock: {stored_limit}, local: {local_limit})"
+                )));
             }
-            if found.coordination.holders.len() as i64 >= ours {
+            if found.coordination.holders.len() as i64 >= local_limit {
                 index = seen;
                 continue;
             }
@@ -127,7 +129,7 @@ impl Exclusion for Semaphore {
     async fn acquire(&self) -> Result<Option<Held>> {
         let session = session(&self.client, &self.options, true).await?;
         let attempt = self.enter(session.id()).await;
-        settle(session, attempt).await
+        finish_attempt(session, attempt).await
     }
 
     async fn lost(&self, held: &Held) {
@@ -171,9 +173,9 @@ mod tests {
         let client = Client::new(Settings::for_address("127.0.0.1:1").expect("valid")).expect("client");
         let options = Options {
             session_name: String::new(),
-            patience: None,
+            wait_timeout: None,
             monitor_retries: 0,
-            monitor_pause: Duration::ZERO,
+            monitor_retry_delay: Duration::ZERO,
             grace: Duration::ZERO,
         };
         Semaphore::new(client, "p".into(), 2, options)
@@ -185,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn holders_without_a_live_key_of_their_own_do_not_count() {
+    fn holders_without_a_live_contender_key_are_pruned() {
         let lock = r#"{"Limit":2,"Holders":{"alive":true,"freed":true,"gone":true}}"#;
         let pairs = [pair("p/.lock", lock, ""), pair("p/alive", "", "alive"), pair("p/freed", "", "")];
         let found = semaphore().find(&pairs).expect("decodes");
@@ -206,12 +208,12 @@ mod tests {
     #[test]
     fn a_key_with_other_flags_is_left_alone() {
         let foreign = KvPair { flags: 0, ..pair("p/.lock", "x", "") };
-        let refusal = semaphore().find(&[foreign]).map(drop).expect_err("conflicting flags");
-        assert_eq!(refusal.to_string(), "Existing key does not match semaphore use");
+        let error = semaphore().find(&[foreign]).map(drop).expect_err("conflicting flags");
+        assert_eq!(error.to_string(), "Existing key does not match semaphore use");
     }
 
     #[test]
-    fn the_value_is_that_of_other_libraries() {
+    fn coordination_value_matches_consul_clients() {
         let coordination = Coordination { limit: 2, holders: [("a".to_owned(), true)].into() };
         let text = serde_json::to_string(&coordination).expect("JSON");
         assert_eq!(text, r#"{"Limit":2,"Holders":{"a":true}}"#);

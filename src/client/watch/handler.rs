@@ -77,10 +77,9 @@ impl Handler {
             ("http", ..) | ("script" | "", Some(_), Some(_)) => Err("Only one watch handler allowed".into()),
             ("script" | "", None, None) => Err("Must define a watch handler".into()),
             ("script" | "", Some(args), None) => {
-                let words = args.as_array().map(|words| words.iter().map(|word| word.as_str().map(str::to_string)));
-                let words: Option<Vec<String>> = words.and_then(Iterator::collect);
-                words
-                    .filter(|words| !words.is_empty())
+                let argv = args.as_array().map(|argv| argv.iter().map(|word| word.as_str().map(str::to_string)));
+                let argv: Option<Vec<String>> = argv.and_then(Iterator::collect);
+                argv.filter(|argv| !argv.is_empty())
                     .map(Handler::Args)
                     .ok_or_else(|| "Watch args must be a list of strings".into())
             }
@@ -101,8 +100,8 @@ impl Handler {
     pub async fn run(&self, index: u64, data: &Value, output: Output) -> Result<String, String> {
         match self {
             Handler::Shell(script) => run_child(script_command(script), index, data, output).await,
-            Handler::Args(words) => {
-                let (program, args) = words.split_first().ok_or("need an executable to run")?;
+            Handler::Args(argv) => {
+                let (program, args) = argv.split_first().ok_or("need an executable to run")?;
                 let mut command = Command::new(program);
                 command.args(args);
                 run_child(command, index, data, output).await
@@ -180,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_one_handler_is_wanted() {
+    fn exactly_one_handler_is_required() {
         assert_eq!(parse(json!({})), Err("Must define a watch handler".into()));
         assert_eq!(parse(json!({"args": ["a"], "handler": "b"})), Err("Only one watch handler allowed".into()));
         assert_eq!(parse(json!({"handler_type": "x"})), Err("Handler type 'x' not recognized".into()));
@@ -205,13 +204,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_child_that_reads_nothing_and_leaves_something_behind_has_ended() {
+    async fn handler_finishes_despite_unread_stdin_and_background_process() {
         let script = "exec 3<&0; (exec sleep 600 <&3) & echo $!; exit 4";
         let large = json!("x".repeat(1 << 20));
         let script = format!("{{ {script}; }} >$0");
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let words = ["sh", "-c", &script, &file.path().to_string_lossy()].map(String::from).to_vec();
-        let handler = Handler::Args(words);
+        let argv = ["sh", "-c", &script, &file.path().to_string_lossy()].map(String::from).to_vec();
+        let handler = Handler::Args(argv);
         let ended = handler.run(1, &large, Output::Inherit);
         let ended = tokio::time::timeout(std::time::Duration::from_secs(60), ended).await;
         let left = std::fs::read_to_string(file.path()).expect("its id");

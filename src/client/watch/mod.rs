@@ -18,9 +18,9 @@ use tribune_types::secret::hidden;
 
 /// Backoff after the first failed query. It grows with the square of the number of consecutive
 /// failures.
-const RETRY: Duration = Duration::from_secs(5);
+const BASE_BACKOFF: Duration = Duration::from_secs(5);
 /// Maximum backoff.
-const MAX_RETRY: Duration = Duration::from_secs(180);
+const MAX_BACKOFF: Duration = Duration::from_secs(180);
 
 /// Parameters that are valid for every watch type.
 const COMMON: [&str; 7] = ["type", "datacenter", "token", "handler_type", "args", "handler", "http_handler_config"];
@@ -197,28 +197,28 @@ impl Plan {
         // True before the first response and after a failure, when the next response always counts
         // as a change.
         let mut fresh = true;
-        let mut kept = None;
+        let mut cached_client = None;
         loop {
-            let answer = match kept.take().map_or_else(&connect, Ok) {
+            let outcome = match cached_client.take().map_or_else(&connect, Ok) {
                 Ok(client) => {
-                    let answer = self.poll(&client, &cursor).await;
-                    kept = answer.is_ok().then_some(client);
-                    answer
+                    let outcome = self.poll(&client, &cursor).await;
+                    cached_client = outcome.is_ok().then_some(client);
+                    outcome
                 }
                 Err(text) => Err(Error::Other(text)),
             };
-            let (next, result) = match answer {
-                Ok(answer) => answer,
+            let (next, result) = match outcome {
+                Ok(outcome) => outcome,
                 Err(error) => {
                     failures = failures.saturating_add(1);
-                    let pause = RETRY.saturating_mul(failures.saturating_mul(failures)).min(MAX_RETRY);
-                    let retry = tribune_types::GoDuration::from(pause);
+                    let backoff = BASE_BACKOFF.saturating_mul(failures.saturating_mul(failures)).min(MAX_BACKOFF);
+                    let retry = tribune_types::GoDuration::from(backoff);
                     let text = format!("Watch errored: type={} error={:?} retry={retry}", self.kind, error.to_string());
                     // A failure must not cause events to be delivered again.
                     if !self.is_event() {
                         (cursor, fresh) = (Cursor::default(), true);
                     }
-                    failed(&text, pause).await;
+                    failed(&text, backoff).await;
                     continue;
                 }
             };
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_definitions_are_refused_in_the_references_words() {
+    fn invalid_definitions_are_rejected_with_consuls_messages() {
         let cases = [
             (json!({}), "Watch type must be specified"),
             (json!({"type": "nosuch"}), "Unsupported watch type: nosuch"),

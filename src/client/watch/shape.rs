@@ -84,11 +84,11 @@ fn reorder(value: &Value, fields: &[Field]) -> Value {
         Value::Object(map) => map.is_empty(),
         Value::Bool(_) => false,
     };
-    let kept = fields.iter().filter_map(|(name, optional)| {
+    let present = fields.iter().filter_map(|(name, optional)| {
         let value = value.get(name)?;
         (!optional || !empty(value)).then(|| (name.to_string(), value.clone()))
     });
-    Value::Object(kept.collect::<Map<_, _>>())
+    Value::Object(present.collect::<Map<_, _>>())
 }
 
 /// Reshapes a node.
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_stand_in_the_libraries_order_and_unknown_ones_are_dropped() {
+    fn fields_are_reordered_and_unknown_ones_dropped() {
         let value =
             json!({"Status": "passing", "Node": "n", "Interval": "", "Definition": {"TCP": "x"}, "PeerName": ""});
         let shaped = check(&value);

@@ -9,7 +9,7 @@ mod scanner;
 pub mod tree;
 mod value;
 
-pub(super) use parser::{Repeated, already_set};
+pub(super) use parser::{DuplicateKeys, already_set};
 
 use super::json;
 use std::fmt;
@@ -71,7 +71,7 @@ pub fn parse(source: &[u8]) -> Result<hcl::Map<String, hcl::Value>, SyntaxError>
         return json::parse_object(text).map(value::from_json).map_err(SyntaxError::plain);
     }
     let text = text.replace("\r\n", "\n");
-    let items = parser::parse(&text, Repeated::Allowed)?;
+    let items = parser::parse(&text, DuplicateKeys::Allowed)?;
     value::object("root", items)
 }
 
@@ -86,7 +86,7 @@ pub fn parse_one(source: &[u8], head: &str) -> Result<hcl::Map<String, hcl::Valu
         return json::parse_object(text).map_err(SyntaxError::plain);
     }
     let text = text.replace("\r\n", "\n");
-    let items = parser::parse(&text, Repeated::Allowed)?;
+    let items = parser::parse(&text, DuplicateKeys::Allowed)?;
     let is_head = |item: &&parser::Item<'_>| item.keys[0].text.trim_matches('"').eq_ignore_ascii_case(head);
     if let Some(second) = items.iter().filter(is_head).nth(1) {
         let message = format!("a second {head} begins here; put each in a separate file");

@@ -28,15 +28,15 @@ impl Node<'_> {
 
 /// How to handle an attribute that is set twice in one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repeated {
+pub enum DuplicateKeys {
     /// Keep both items.
     Allowed,
     /// Return an error.
-    Refused,
+    Rejected,
 }
 
 /// Parses a whole document.
-pub fn parse(source: &str, repeated: Repeated) -> Result<Vec<Item<'_>>, SyntaxError> {
+pub fn parse(source: &str, repeated: DuplicateKeys) -> Result<Vec<Item<'_>>, SyntaxError> {
     let scanner = Scanner::new(source);
     let start = Token { kind: TokenKind::Eof, position: Position::default(), text: "" };
     Parser { scanner, current: start, pending: false, depth: 0, repeated }.items(false)
@@ -48,11 +48,11 @@ struct Parser<'a> {
     /// Whether the current token was pushed back and must be read again.
     pending: bool,
     depth: usize,
-    repeated: Repeated,
+    repeated: DuplicateKeys,
 }
 
 /// What follows the keys of an item.
-enum After {
+enum AfterKeys {
     Value,
     /// End of input, which is valid only if there were no keys.
     End,
@@ -83,7 +83,7 @@ impl<'a> Parser<'a> {
                 }
             }
             let Some((item, is_argument)) = self.item()? else { break };
-            if is_argument && self.repeated == Repeated::Refused {
+            if is_argument && self.repeated == DuplicateKeys::Rejected {
                 let key = &item.keys[0];
                 if !assigned.insert(key.text) {
                     return Err(already_set(key.text, key.position));
@@ -101,7 +101,7 @@ impl<'a> Parser<'a> {
     /// even after `key =`, because Consul drops such a key.
     fn item(&mut self) -> Result<Option<(Item<'a>, bool)>, SyntaxError> {
         let mut keys = Vec::new();
-        if let After::End = self.keys(&mut keys)? {
+        if let AfterKeys::End = self.keys(&mut keys)? {
             if keys.is_empty() {
                 return Ok(None);
             }
@@ -130,12 +130,12 @@ impl<'a> Parser<'a> {
         )
     }
 
-    fn keys(&mut self, keys: &mut Vec<Token<'a>>) -> Result<After, SyntaxError> {
+    fn keys(&mut self, keys: &mut Vec<Token<'a>>) -> Result<AfterKeys, SyntaxError> {
         loop {
             let token = self.scan()?;
             let fail = |message: String| Err(SyntaxError::at(token.position, message));
             match token.kind {
-                TokenKind::Eof => return Ok(After::End),
+                TokenKind::Eof => return Ok(AfterKeys::End),
                 TokenKind::Assign if keys.len() > 1 => {
                     return fail("nested object expected: LBRACE got: ASSIGN".to_string());
                 }
@@ -143,8 +143,8 @@ impl<'a> Parser<'a> {
                 TokenKind::LeftBrace if keys.is_empty() => {
                     return fail("expected: IDENT | STRING got: LBRACE".to_string());
                 }
-                TokenKind::Assign | TokenKind::LeftBrace => return Ok(After::Value),
-                TokenKind::RightBrace if !keys.is_empty() => return Ok(After::Value),
+                TokenKind::Assign | TokenKind::LeftBrace => return Ok(AfterKeys::Value),
+                TokenKind::RightBrace if !keys.is_empty() => return Ok(AfterKeys::Value),
                 TokenKind::Ident | TokenKind::Text if keys.len() < MAX_DEPTH => keys.push(token),
                 TokenKind::Ident | TokenKind::Text => return fail("too many keys".to_string()),
                 kind => return fail(format!("expected: IDENT | STRING | ASSIGN | LBRACE got: {}", kind.name())),
@@ -169,7 +169,7 @@ impl<'a> Parser<'a> {
         }))
     }
 
-    fn deeper(&mut self) -> Result<(), SyntaxError> {
+    fn enter_nested(&mut self) -> Result<(), SyntaxError> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
             return Err(SyntaxError::at(self.current.position, "nested too deeply"));
@@ -178,7 +178,7 @@ impl<'a> Parser<'a> {
     }
 
     fn object(&mut self) -> Result<Node<'a>, SyntaxError> {
-        self.deeper()?;
+        self.enter_nested()?;
         let position = self.current.position;
         let items = self.items(true)?;
         let end = self.scan()?;
@@ -191,7 +191,7 @@ impl<'a> Parser<'a> {
     }
 
     fn list(&mut self) -> Result<Node<'a>, SyntaxError> {
-        self.deeper()?;
+        self.enter_nested()?;
         let position = self.current.position;
         let mut nodes = Vec::new();
         let mut need_comma = false;

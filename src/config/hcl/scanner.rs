@@ -134,12 +134,12 @@ impl<'a> Scanner<'a> {
         Ok(match first {
             c if is_letter(c) => {
                 self.take_while(|c| is_letter(c) || c.is_numeric() || c == '-' || c == '.');
-                self.look_past_end();
+                self.advance_at_eof();
                 TokenKind::Ident
             }
             c if c.is_ascii_digit() => self.number(c)?,
             '"' => {
-                self.text()?;
+                self.string_literal()?;
                 TokenKind::Text
             }
             '<' => {
@@ -168,7 +168,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Advances the column if an identifier or number ends the input, as Consul's scanner does.
-    fn look_past_end(&mut self) {
+    fn advance_at_eof(&mut self) {
         if self.peek().is_none() {
             self.bump();
         }
@@ -203,12 +203,12 @@ impl<'a> Scanner<'a> {
                 return Err(SyntaxError::at(self.next_position(), "illegal hexadecimal number"));
             }
             self.take_while(|c| c.is_ascii_hexdigit());
-            self.look_past_end();
+            self.advance_at_eof();
             return Ok(TokenKind::Number);
         }
         self.take_while(|c| c.is_ascii_digit());
         if first != '0' {
-            self.look_past_end();
+            self.advance_at_eof();
         }
         let kind = if self.peek().is_some_and(|c| matches!(c, '.' | 'e' | 'E')) {
             if self.peek() == Some('.') {
@@ -219,7 +219,7 @@ impl<'a> Scanner<'a> {
         } else {
             TokenKind::Number
         };
-        self.look_past_end();
+        self.advance_at_eof();
         Ok(kind)
     }
 
@@ -235,7 +235,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn text(&mut self) -> Result<(), SyntaxError> {
+    fn string_literal(&mut self) -> Result<(), SyntaxError> {
         let mut braces = 0usize;
         loop {
             let before = self.next_position();

@@ -230,7 +230,7 @@ fn numbers_as_floats(value: Value) -> Value {
 }
 
 #[test]
-fn texts_give_the_values_of_hcl_1() {
+fn valid_inputs_parse_to_hcl1_values() {
     for (input, expected) in VALUES {
         let map = parse(input.as_bytes()).unwrap_or_else(|error| panic!("{input:?}: {error}"));
         let value = serde_json::to_value(&map).expect("plain values");
@@ -240,25 +240,25 @@ fn texts_give_the_values_of_hcl_1() {
 }
 
 #[test]
-fn bad_texts_are_refused_with_place_and_reason() {
-    let wrong: Vec<String> = ERRORS
+fn invalid_inputs_report_position_and_reason() {
+    let mismatches: Vec<String> = ERRORS
         .iter()
         .filter_map(|(input, expected)| {
             let got = parse(input.as_bytes()).map_or_else(|error| error.to_string(), |map| format!("{map:?}"));
             (got != *expected).then(|| format!("{input:?}\n  expected {expected}\n  got      {got}"))
         })
         .collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[test]
-fn bytes_that_are_not_utf8_are_named_by_place() {
+fn invalid_utf8_reports_position() {
     let error = parse(b"a = 1\nb = \"\xff\"").expect_err("not UTF-8");
     assert_eq!(error.to_string(), "At 2:6: illegal UTF-8 encoding");
 }
 
 #[test]
-fn deep_nesting_is_refused_and_never_exhausts_the_stack() {
+fn deep_nesting_is_rejected_without_stack_overflow() {
     for text in ["a = ".to_string() + &"[".repeat(100_000), "a {".repeat(100_000), "{\"a\":".repeat(100_000)] {
         parse(text.as_bytes()).expect_err("too deep");
     }
@@ -267,12 +267,12 @@ fn deep_nesting_is_refused_and_never_exhausts_the_stack() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_parser_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn parser_never_panics_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         let _ = parse(&bytes);
     }
 
     #[test]
-    fn no_text_of_tokens_makes_the_parser_panic(
+    fn parser_never_panics_on_arbitrary_tokens(
         tokens in proptest::collection::vec(
             prop_oneof![
                 Just("{"), Just("}"), Just("["), Just("]"), Just(","), Just("="), Just("a"), Just("\"x\\"), Just("\""),
@@ -287,7 +287,7 @@ proptest! {
 }
 
 #[test]
-fn debug_forms_tell_shape_and_place_and_hide_what_is_written() {
+fn debug_output_shows_structure_and_redacts_values() {
     let text = "acl { tokens { agent = \"s3cret\" } }\nencrypt = <<E\ns3cret\nE\nport = 4711\nserver = true";
     let tree = super::tree::parse(text.as_bytes()).expect("a tree");
     let json = super::tree::parse(br#"{"encrypt": "s3cret", "port": 4711}"#).expect("a tree");

@@ -1,6 +1,6 @@
 //! HCL syntax tree, for decoders that report positions or distinguish blocks from assignments.
 
-use super::parser::{self, Item, Node, Repeated};
+use super::parser::{self, DuplicateKeys, Item, Node};
 use super::scanner::TokenKind;
 use super::{Position, SyntaxError, as_text, is_json, value};
 use crate::json;
@@ -11,7 +11,7 @@ use tribune_types::secret::hidden;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tree {
     /// Position where the value starts.
-    pub place: SourcePosition,
+    pub position: SourcePosition,
     /// The value's type and contents.
     pub kind: TreeKind,
 }
@@ -36,7 +36,7 @@ pub struct Entry {
     /// The key followed by any block labels. Never empty.
     pub keys: Vec<String>,
     /// Position where the entry starts.
-    pub place: SourcePosition,
+    pub position: SourcePosition,
     /// The assigned value or block body.
     pub value: Tree,
 }
@@ -67,16 +67,16 @@ pub fn parse(source: &[u8]) -> Result<Vec<Entry>, SyntaxError> {
         });
     }
     let text = text.replace("\r\n", "\n");
-    parser::parse(&text, Repeated::Refused)?.into_iter().map(entry).collect()
+    parser::parse(&text, DuplicateKeys::Rejected)?.into_iter().map(entry).collect()
 }
 
 fn entry(item: Item<'_>) -> Result<Entry, SyntaxError> {
     let keys: Result<Vec<String>, SyntaxError> = item.keys.iter().map(value::key_text).collect();
-    Ok(Entry { keys: keys?, place: SourcePosition(Some(item.keys[0].position)), value: node(item.value)? })
+    Ok(Entry { keys: keys?, position: SourcePosition(Some(item.keys[0].position)), value: node(item.value)? })
 }
 
 fn node(node: Node<'_>) -> Result<Tree, SyntaxError> {
-    let place = SourcePosition(Some(node.position()));
+    let position = SourcePosition(Some(node.position()));
     let kind = match node {
         Node::Literal(token) => match token.kind {
             TokenKind::Bool => TreeKind::Bool,
@@ -86,11 +86,11 @@ fn node(node: Node<'_>) -> Result<Tree, SyntaxError> {
         Node::List(_, nodes) => TreeKind::List(nodes.into_iter().map(self::node).collect::<Result<_, _>>()?),
         Node::Object(_, items) => TreeKind::Object(items.into_iter().map(entry).collect::<Result<_, _>>()?),
     };
-    Ok(Tree { place, kind })
+    Ok(Tree { position, kind })
 }
 
 fn from_json(value: hcl::Value) -> Tree {
-    let nowhere = SourcePosition(None);
+    let no_position = SourcePosition(None);
     let kind = match value {
         hcl::Value::Null => TreeKind::Text(String::new()),
         hcl::Value::Bool(_) => TreeKind::Bool,
@@ -99,9 +99,9 @@ fn from_json(value: hcl::Value) -> Tree {
         hcl::Value::Array(values) => TreeKind::List(values.into_iter().map(from_json).collect()),
         hcl::Value::Object(map) => TreeKind::Object(
             map.into_iter()
-                .map(|(key, value)| Entry { keys: vec![key], place: nowhere, value: from_json(value) })
+                .map(|(key, value)| Entry { keys: vec![key], position: no_position, value: from_json(value) })
                 .collect(),
         ),
     };
-    Tree { place: nowhere, kind }
+    Tree { position: no_position, kind }
 }

@@ -22,7 +22,7 @@ pub fn object(name: &str, items: Vec<Item<'_>>) -> Result<Map<String, Value>, Sy
             value = Value::Array(vec![Value::Object(inner)]);
         }
         match (map.get_mut(&key), value) {
-            (Some(Value::Array(known)), Value::Array(more)) => known.extend(more),
+            (Some(Value::Array(existing)), Value::Array(more)) => existing.extend(more),
             (Some(Value::Array(_)), _) => {
                 return Err(SyntaxError::at(position, format!("unknown slice type: {kind}")));
             }
@@ -83,7 +83,7 @@ pub fn text(token: &Token<'_>) -> Result<String, SyntaxError> {
 
 /// Parses a scanned integer like Go's `strconv.ParseInt(text, 0, 64)`.
 fn integer(text: &str) -> Result<i64, String> {
-    let fail = |why: &str| format!("strconv.ParseInt: parsing {text:?}: {why}");
+    let fail = |reason: &str| format!("strconv.ParseInt: parsing {text:?}: {reason}");
     let (sign, digits) = text.strip_prefix('-').map_or(("", text), |digits| ("-", digits));
     let (base, digits) = match digits.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &digits[2..]),
@@ -97,7 +97,7 @@ fn integer(text: &str) -> Result<i64, String> {
 }
 
 fn float(text: &str) -> Result<f64, String> {
-    let fail = |why: &str| format!("strconv.ParseFloat: parsing {text:?}: {why}");
+    let fail = |reason: &str| format!("strconv.ParseFloat: parsing {text:?}: {reason}");
     let number: f64 = text.parse().map_err(|_| fail("invalid syntax"))?;
     if number.is_infinite() { Err(fail("value out of range")) } else { Ok(number) }
 }

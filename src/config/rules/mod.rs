@@ -14,20 +14,20 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use tribune_types::validate;
 
-type Outcome = Result<(), ConfigError>;
+type RuleResult = Result<(), ConfigError>;
 
-fn fail(text: impl Into<String>) -> Outcome {
-    Err(ConfigError(text.into()))
+fn fail(message: impl Into<String>) -> RuleResult {
+    Err(ConfigError(message.into()))
 }
 
 /// The input to a validation rule.
-struct Case<'a> {
+struct RuleContext<'a> {
     config: &'a RuntimeConfig,
     r: &'a Reader<'a>,
 }
 
 /// The rules in the order in which they are reported.
-const RULES: [fn(&Case<'_>) -> Outcome; 14] = [
+const RULES: [fn(&RuleContext<'_>) -> RuleResult; 14] = [
     names,
     limits,
     audit,
@@ -46,19 +46,19 @@ const RULES: [fn(&Case<'_>) -> Outcome; 14] = [
 
 /// Validates the configuration and appends warnings. Errors are reported in this order: rules,
 /// individual values, then service and check definitions.
-pub fn check(config: &RuntimeConfig, errors: Vec<String>, warnings: &mut Vec<String>) -> Outcome {
-    let case = Case { config, r: &Reader::new(&config.origin.tree) };
-    RULES.iter().try_for_each(|rule| rule(&case))?;
+pub fn check(config: &RuntimeConfig, errors: Vec<String>, warnings: &mut Vec<String>) -> RuleResult {
+    let context = RuleContext { config, r: &Reader::new(&config.origin.tree) };
+    RULES.iter().try_for_each(|rule| rule(&context))?;
     if !errors.is_empty() {
         return fail(decode::error_list(errors));
     }
-    definitions(&case)?;
-    warnings::add(&case, warnings);
+    definitions(&context)?;
+    warnings::add(&context, warnings);
     Ok(())
 }
 
-fn names(case: &Case<'_>) -> Outcome {
-    let config = case.config;
+fn names(context: &RuleContext<'_>) -> RuleResult {
+    let config = context.config;
     if config.node_name.is_empty() {
         return fail("node_name cannot be empty");
     }
@@ -72,17 +72,17 @@ fn names(case: &Case<'_>) -> Outcome {
             ));
         }
     }
-    if let Some(why) = validate::meta_error(&config.node_meta, false, "") {
-        return fail(format!("node_meta invalid: {why}"));
+    if let Some(reason) = validate::meta_error(&config.node_meta, false, "") {
+        return fail(format!("node_meta invalid: {reason}"));
     }
-    if config.locality.as_ref().is_some_and(|place| place.region.is_empty() && !place.zone.is_empty()) {
+    if config.locality.as_ref().is_some_and(|locality| locality.region.is_empty() && !locality.zone.is_empty()) {
         return fail("locality is invalid: zone cannot be set without region");
     }
     Ok(())
 }
 
-fn limits(case: &Case<'_>) -> Outcome {
-    let r = case.r;
+fn limits(context: &RuleContext<'_>) -> RuleResult {
+    let r = context.r;
     let trailing = r.int("autopilot.max_trailing_logs");
     if trailing < 0 {
         return fail(format!(
@@ -99,7 +99,7 @@ fn limits(case: &Case<'_>) -> Outcome {
             ));
         }
     }
-    let mode = r.text("limits.request_limits.mode");
+    let mode = r.string("limits.request_limits.mode");
     if !mode.is_empty() && RequestLimitsMode::parse(&mode).is_none() {
         return fail(format!("limits.request_limits.mode: invalid mode: {mode:?}"));
     }
@@ -115,25 +115,25 @@ fn limits(case: &Case<'_>) -> Outcome {
 }
 
 /// Rejects unsupported audit settings, so that the audit log is never partially enabled.
-fn audit(case: &Case<'_>) -> Outcome {
-    const KNOWN: [(&str, &str); 3] = [("type", "file"), ("format", "json"), ("delivery_guarantee", "best-effort")];
-    let sinks = case.r.object("audit.sink");
-    if case.r.bool("audit.enabled") && sinks.is_empty() {
+fn audit(context: &RuleContext<'_>) -> RuleResult {
+    const SUPPORTED: [(&str, &str); 3] = [("type", "file"), ("format", "json"), ("delivery_guarantee", "best-effort")];
+    let sinks = context.r.object("audit.sink");
+    if context.r.bool("audit.enabled") && sinks.is_empty() {
         return fail("audit.enabled needs at least one sink");
     }
     for (name, sink) in &sinks {
         let Some(tree) = sink.as_object() else { continue };
         let inner = Reader::new(tree);
-        for (key, known) in KNOWN {
-            let value = inner.text(key);
-            if value != known && (inner.is_set(key) || key == "type") {
-                return fail(format!("audit.sink[{name:?}].{key}: invalid value {value:?}, must be {known:?}"));
+        for (key, supported) in SUPPORTED {
+            let value = inner.string(key);
+            if value != supported && (inner.is_set(key) || key == "type") {
+                return fail(format!("audit.sink[{name:?}].{key}: invalid value {value:?}, must be {supported:?}"));
             }
         }
-        if inner.text("path").is_empty() {
+        if inner.string("path").is_empty() {
             return fail(format!("audit.sink[{name:?}].path cannot be empty"));
         }
-        let mode = inner.text("mode");
+        let mode = inner.string("mode");
         let digits = mode.chars().all(|digit| digit.is_digit(8));
         if inner.is_set("mode") && !(digits && u32::from_str_radix(&mode, 8).is_ok_and(|mode| mode <= 0o777)) {
             return fail(format!("audit.sink[{name:?}].mode: invalid file mode {mode:?}"));
@@ -142,8 +142,8 @@ fn audit(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-fn ui(case: &Case<'_>) -> Outcome {
-    let path = case.r.text("ui_config.content_path");
+fn ui(context: &RuleContext<'_>) -> RuleResult {
+    let path = context.r.string("ui_config.content_path");
     if !path.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '/')) {
         return fail(format!("ui-content-path can only contain alphanumeric, -, _, or /. received: {path:?}"));
     }
@@ -151,21 +151,21 @@ fn ui(case: &Case<'_>) -> Outcome {
     if bytes.windows(2).any(|pair| pair[0] == b'v' && pair[1].is_ascii_digit()) {
         return fail(format!("ui-content-path cannot have 'v[0-9]'. received: {path:?}"));
     }
-    let ui = &case.config.ui_config;
-    if ui.enabled && !ui.dir.is_empty() && !case.config.dev_mode {
+    let ui = &context.config.ui_config;
+    if ui.enabled && !ui.dir.is_empty() && !context.config.dev_mode {
         return fail(
             "Both the ui_config.enabled and ui_config.dir (or -ui and -ui-dir) were specified, please provide only one.\n\
              If trying to use your own web UI resources, use ui_config.dir or the -ui-dir flag.\n\
              The web UI is included in the binary so use ui_config.enabled or the -ui flag to enable it",
         );
     }
-    let provider = case.r.text("ui_config.metrics_provider");
+    let provider = context.r.string("ui_config.metrics_provider");
     if !provider.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_')) {
         return fail(format!(
             "ui_config.metrics_provider can only contain lowercase alphanumeric, - or _ characters. received: {provider:?}"
         ));
     }
-    let options = case.r.text("ui_config.metrics_provider_options_json");
+    let options = context.r.string("ui_config.metrics_provider_options_json");
     if !options.is_empty() && !serde_json::from_str::<serde_json::Value>(&options).is_ok_and(|value| value.is_object())
     {
         return fail(format!(
@@ -180,7 +180,7 @@ fn ui(case: &Case<'_>) -> Outcome {
                     return fail(format!("ui_config.metrics_provider_files: {script} is not a file"));
                 }
                 Err(error) => {
-                    let reason = super::source::reason(&error);
+                    let reason = super::source::os_error_message(&error);
                     return fail(format!("ui_config.metrics_provider_files: {script}: {reason}"));
                 }
                 Ok(_) => {}
@@ -199,12 +199,10 @@ fn ui(case: &Case<'_>) -> Outcome {
     if let Some(path) = proxy.path_allowlist.iter().find(|path| !path.starts_with('/')) {
         return fail(format!("ui_config.metrics_proxy.path_allowlist: path {path:?} is not an absolute path"));
     }
-    let is_wrong =
+    let is_invalid =
         |(name, value): &&(String, String)| !validate::is_header_name(name) || value.contains(char::is_control);
-    if let Some((name, _)) = proxy.add_headers.iter().find(is_wrong) {
-        return fail(format!(
-            "ui_config.metrics_proxy.add_headers: header {name:?} has an invalid name or value"
-        ));
+    if let Some((name, _)) = proxy.add_headers.iter().find(is_invalid) {
+        return fail(format!("ui_config.metrics_proxy.add_headers: header {name:?} has an invalid name or value"));
     }
     if let Some(url) = ui.dashboard_url_templates.values().find(|url| !is_web(url)) {
         return fail(format!(
@@ -214,11 +212,11 @@ fn ui(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-fn data_dir(case: &Case<'_>) -> Outcome {
-    if case.config.dev_mode {
+fn data_dir(context: &RuleContext<'_>) -> RuleResult {
+    if context.config.dev_mode {
         return Ok(());
     }
-    let Some(path) = &case.config.data_dir else {
+    let Some(path) = &context.config.data_dir else {
         return fail(
             "data_dir cannot be empty\nSet data_dir or -data-dir to the directory for the agent's state, or use 'agent -dev' to run in memory.",
         );
@@ -227,15 +225,17 @@ fn data_dir(case: &Case<'_>) -> Outcome {
         Ok(metadata) if !metadata.is_dir() => {
             fail(format!("data_dir {:?} is not a directory", path.display().to_string()))
         }
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            fail(format!("Error getting info on data_dir: stat {}: {}", path.display(), super::source::reason(&error)))
-        }
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => fail(format!(
+            "Error getting info on data_dir: stat {}: {}",
+            path.display(),
+            super::source::os_error_message(&error)
+        )),
         _ => Ok(()),
     }
 }
 
-fn advertise(case: &Case<'_>) -> Outcome {
-    let config = case.config;
+fn advertise(context: &RuleContext<'_>) -> RuleResult {
+    let config = context.config;
     for (what, ip) in [("Advertise", config.advertise_addr), ("Advertise WAN", config.advertise_addr_wan)] {
         if ip.is_some_and(|ip| ip.is_unspecified()) {
             return fail(format!("{what} address cannot be 0.0.0.0, :: or [::]"));
@@ -244,23 +244,23 @@ fn advertise(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-fn alt_domain(case: &Case<'_>) -> Outcome {
-    let first = case.config.alt_domain.split('.').next().unwrap_or_default();
-    let dc = &case.config.datacenter;
+fn alt_domain(context: &RuleContext<'_>) -> RuleResult {
+    let first = context.config.alt_domain.split('.').next().unwrap_or_default();
+    let dc = &context.config.datacenter;
     if !first.is_empty() && (["service", "connect", "node", "query", "addr"].contains(&first) || first == dc) {
         return fail(format!("alt_domain cannot start with {{service,connect,node,query,addr,{dc}}}"));
     }
     Ok(())
 }
 
-fn bootstrap(case: &Case<'_>) -> Outcome {
-    let (config, r) = (case.config, case.r);
+fn bootstrap(context: &RuleContext<'_>) -> RuleResult {
+    let (config, r) = (context.config, context.r);
     // Waiting for one server is the same as bootstrap mode.
-    let (alone, expect) = match r.int("bootstrap_expect") {
+    let (is_bootstrap, expect) = match r.int("bootstrap_expect") {
         1 => (true, 0),
         expect => (r.bool("bootstrap"), expect),
     };
-    if alone && !config.server {
+    if is_bootstrap && !config.server {
         return fail("'bootstrap = true' requires 'server = true'");
     }
     if expect < 0 {
@@ -272,7 +272,7 @@ fn bootstrap(case: &Case<'_>) -> Outcome {
     if expect > 0 && config.dev_mode {
         return fail("'bootstrap_expect > 0' not allowed in dev mode");
     }
-    if expect > 0 && alone {
+    if expect > 0 && is_bootstrap {
         return fail("'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive");
     }
     if config.advertise_reconnect_timeout.0 != 0 && config.server {
@@ -289,8 +289,8 @@ fn bootstrap(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-fn numbers(case: &Case<'_>) -> Outcome {
-    let (config, r) = (case.config, case.r);
+fn numbers(context: &RuleContext<'_>) -> RuleResult {
+    let (config, r) = (context.config, context.r);
     if config.check_output_max_size < 1 {
         return fail(
             "check_output_max_size must be positive, to discard check output use the discard_check_output flag",
@@ -304,7 +304,7 @@ fn numbers(case: &Case<'_>) -> Outcome {
         let version = config.raft.raft_protocol;
         return fail(format!("raft_protocol version {version} is not supported by this version of Consul"));
     }
-    if !matches!(r.text("raft_logstore.backend").as_str(), "default" | "boltdb" | "wal") {
+    if !matches!(r.string("raft_logstore.backend").as_str(), "default" | "boltdb" | "wal") {
         return fail("raft_logstore.backend must be one of 'boltdb' or 'wal'");
     }
     match r.int("raft_logstore.wal.segment_size_mb") {
@@ -321,8 +321,8 @@ fn numbers(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-fn encryption(case: &Case<'_>) -> Outcome {
-    let key = &case.config.encrypt;
+fn encryption(context: &RuleContext<'_>) -> RuleResult {
+    let key = &context.config.encrypt;
     if key.is_empty() {
         return Ok(());
     }
@@ -335,10 +335,10 @@ fn encryption(case: &Case<'_>) -> Outcome {
     }
 }
 
-fn collisions(case: &Case<'_>) -> Outcome {
-    let config = case.config;
-    let mut known: HashMap<String, &str> = HashMap::new();
-    let mut claim = |address: String, owner: &'static str| match known.insert(address.clone(), owner) {
+fn collisions(context: &RuleContext<'_>) -> RuleResult {
+    let config = context.config;
+    let mut owners: HashMap<String, &str> = HashMap::new();
+    let mut claim = |address: String, owner: &'static str| match owners.insert(address.clone(), owner) {
         Some(other) => fail(format!("{owner} address {address} already configured for {other}")),
         None => Ok(()),
     };
@@ -370,10 +370,10 @@ fn collisions(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-fn required_ports(case: &Case<'_>) -> Outcome {
-    let ports = &case.config.ports;
+fn required_ports(context: &RuleContext<'_>) -> RuleResult {
+    let ports = &context.config.ports;
     // An out-of-range port is reported as an invalid value, not as missing.
-    let missing = |name: &str, port: i32| port <= 0 && case.r.int(&format!("ports.{name}")) <= 0;
+    let missing = |name: &str, port: i32| port <= 0 && context.r.int(&format!("ports.{name}")) <= 0;
     if missing("server", ports.server) {
         return fail("server-port must be greater than zero");
     }
@@ -383,9 +383,9 @@ fn required_ports(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-fn features(case: &Case<'_>) -> Outcome {
-    let (config, r) = (case.config, case.r);
-    let provider = r.text("connect.ca_provider");
+fn features(context: &RuleContext<'_>) -> RuleResult {
+    let (config, r) = (context.config, context.r);
+    let provider = r.string("connect.ca_provider");
     if config.connect_enabled && !matches!(provider.as_str(), "" | "consul" | "vault" | "aws-pca") {
         return fail(format!("{provider} is not a valid CA provider"));
     }
@@ -414,7 +414,7 @@ fn features(case: &Case<'_>) -> Outcome {
         return fail("auto_encrypt.allow_tls can only be used on a server.");
     }
     if r.bool("auto_config.enabled") {
-        auto_config(case)?;
+        auto_config(context)?;
     }
     if r.bool("auto_config.authorization.enabled") && !config.server {
         return fail("auto_config.authorization.enabled cannot be set to true for client agents");
@@ -424,7 +424,7 @@ fn features(case: &Case<'_>) -> Outcome {
 
 /// Validates `cluster_id`. A typo must not create a cluster with a different ID, because the ID is
 /// permanent.
-fn cluster_id(ca_config: Option<&Value>) -> Outcome {
+fn cluster_id(ca_config: Option<&Value>) -> RuleResult {
     match ca_config.and_then(|config| config.get("cluster_id")) {
         Some(Value::String(id)) if validate::check_uuid(id).is_err() => {
             fail("cluster_id was supplied but was not a valid UUID")
@@ -434,8 +434,8 @@ fn cluster_id(ca_config: Option<&Value>) -> Outcome {
     }
 }
 
-fn auto_config(case: &Case<'_>) -> Outcome {
-    let (config, r) = (case.config, case.r);
+fn auto_config(context: &RuleContext<'_>) -> RuleResult {
+    let (config, r) = (context.config, context.r);
     if config.server {
         return fail("auto_config.enabled cannot be set to true for server agents.");
     }
@@ -446,28 +446,31 @@ fn auto_config(case: &Case<'_>) -> Outcome {
         return fail("auto_config.enabled cannot be set without configuring TLS for server communications");
     }
     let has_token = std::env::var("CONSUL_INTRO_TOKEN").is_ok_and(|token| !token.is_empty());
-    if !has_token && r.text("auto_config.intro_token").is_empty() && r.text("auto_config.intro_token_file").is_empty() {
+    if !has_token
+        && r.string("auto_config.intro_token").is_empty()
+        && r.string("auto_config.intro_token_file").is_empty()
+    {
         return fail(
             "One of auto_config.intro_token, auto_config.intro_token_file or the CONSUL_INTRO_TOKEN environment variable \
              must be set to enable auto_config",
         );
     }
-    if r.texts("auto_config.server_addresses").is_empty() {
+    if r.strings("auto_config.server_addresses").is_empty() {
         return fail("auto_config.enabled is set without providing a list of addresses");
     }
     Ok(())
 }
 
-fn definitions(case: &Case<'_>) -> Outcome {
-    let config = case.config;
+fn definitions(context: &RuleContext<'_>) -> RuleResult {
+    let config = context.config;
     for service in &config.services {
-        if let Some(why) = definition::service_error(service) {
-            return fail(why);
+        if let Some(reason) = definition::service_error(service) {
+            return fail(reason);
         }
     }
     for check in &config.checks {
-        if let Some(why) = definition::check_error(check) {
-            return fail(why);
+        if let Some(reason) = definition::check_error(check) {
+            return fail(reason);
         }
     }
     if !config.watches.is_empty() && config.http_addrs.is_empty() && config.https_addrs.is_empty() {
@@ -479,7 +482,7 @@ fn definitions(case: &Case<'_>) -> Outcome {
 /// Watch types allowed in the agent configuration.
 const WATCH_TYPES: [&str; 8] = ["key", "keyprefix", "services", "nodes", "service", "checks", "event", "agent_service"];
 
-fn watch(plan: &decode::Tree) -> Outcome {
+fn watch(plan: &decode::Tree) -> RuleResult {
     let text = |key: &str| plan.get(key).and_then(serde_json::Value::as_str).unwrap_or_default();
     let kind = text("type");
     if kind.is_empty() {

@@ -1,18 +1,18 @@
 //! Warnings about configurations that are valid but questionable.
 
-use super::Case;
+use super::RuleContext;
 
 const DEPLOYMENT_TABLE: &str = "See https://developer.hashicorp.com/docs/internals/consensus.html#deployment-table";
 
 /// Returns whether a name contains characters that are invalid in a DNS label.
-fn not_dns(name: &str) -> bool {
+fn has_invalid_dns_chars(name: &str) -> bool {
     !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
 /// Appends all warnings for the configuration.
-pub fn add(case: &Case<'_>, warnings: &mut Vec<String>) {
-    let (config, r) = (case.config, case.r);
-    let mut warn = |text: String| warnings.push(text);
+pub fn add(context: &RuleContext<'_>, warnings: &mut Vec<String>) {
+    let (config, r) = (context.config, context.r);
+    let mut warn = |message: String| warnings.push(message);
     if config.client_addrs.is_empty() {
         warn(
             "client_addr is empty, client services (DNS, HTTP, HTTPS, GRPC) will not be listening for connections"
@@ -20,14 +20,14 @@ pub fn add(case: &Case<'_>, warnings: &mut Vec<String>) {
         );
     }
     node_name_warnings(&config.node_name, r.bool("auto_config.enabled"), &mut warn);
-    if not_dns(&config.datacenter) {
+    if has_invalid_dns_chars(&config.datacenter) {
         let dc = &config.datacenter;
         warn(format!(
             "Datacenter : {dc:?} will not be PKI X.509 compatible due to invalid characters. Valid characters include \
              lowercase alphanumeric characters with dashes in between."
         ));
     }
-    for rule in r.texts("telemetry.prefix_filter") {
+    for rule in r.strings("telemetry.prefix_filter") {
         if rule.is_empty() {
             warn("Cannot have empty filter rule in prefix_filter".to_string());
         } else if !rule.starts_with(['+', '-']) {
@@ -73,7 +73,7 @@ pub fn add(case: &Case<'_>, warnings: &mut Vec<String>) {
         );
     }
     super::tls::warnings(r, &mut warn);
-    for ip in r.texts("auto_encrypt.ip_san") {
+    for ip in r.strings("auto_encrypt.ip_san") {
         if ip.parse::<std::net::IpAddr>().is_err() {
             warn(format!("Cannot parse ip {ip:?} from AutoEncrypt.IPSAN"));
         }
@@ -89,7 +89,7 @@ pub fn add(case: &Case<'_>, warnings: &mut Vec<String>) {
 }
 
 fn node_name_warnings(name: &str, auto_config: bool, warn: &mut impl FnMut(String)) {
-    if not_dns(name) {
+    if has_invalid_dns_chars(name) {
         warn(format!(
             "Node name {name:?} will not be discoverable via DNS due to invalid characters. Valid characters include all \
              alpha-numerics and dashes."

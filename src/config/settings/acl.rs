@@ -1,7 +1,7 @@
 //! The `acl` block (`spec/agent-config.md` 3.2).
 
-use super::old;
-use crate::setting::{settings, enum_setting};
+use super::deprecated;
+use crate::setting::{enum_setting, settings};
 use tribune_types::GoDuration;
 use tribune_types::secret::hidden;
 
@@ -56,7 +56,7 @@ settings! {
         /// Tokens that the agent uses.
         tokens: AclTokens, Block;
     }
-    with old::ACL
+    with deprecated::ACL
 }
 
 settings! {
@@ -85,5 +85,5 @@ settings! {
         #[debug("{}", hidden(dns))]
         dns: String, Reload;
     }
-    with old::TOKENS
+    with deprecated::TOKENS
 }

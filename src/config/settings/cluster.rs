@@ -1,7 +1,7 @@
 //! Settings for joining, gossip and Raft: `retry_*`, `gossip_lan`, `gossip_wan`, `performance`,
 //! `autopilot` and `raft_*`.
 
-use super::old;
+use super::deprecated;
 use crate::reader::Reader;
 use crate::setting::{Key, join, rows, settings};
 use tribune_types::GoDuration;
@@ -154,5 +154,5 @@ settings! {
         /// value applies.
         dead_server_timeout: GoDuration = "5m", Restart;
     }
-    with old::AUTOPILOT
+    with deprecated::AUTOPILOT
 }

@@ -1,8 +1,8 @@
 //! The `dns_config` block (`spec/dns.md` 10).
 
-use super::old;
+use super::deprecated;
 use crate::reader::Reader;
-use crate::setting::{Setting, ValueType, join, rows, settings, enum_setting};
+use crate::setting::{Setting, ValueType, enum_setting, join, rows, settings};
 use std::collections::BTreeMap;
 use tribune_types::GoDuration;
 
@@ -99,7 +99,7 @@ settings! {
         /// TTL by service name; keys ending in `*` are prefixes.
         service_ttl: BTreeMap<String, GoDuration>;
     }
-    with old::DNS
+    with deprecated::DNS
 }
 
 impl DnsConfig {

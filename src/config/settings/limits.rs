@@ -1,6 +1,6 @@
 //! The `limits` block (`docs/limits.md`).
 
-use crate::setting::{settings, enum_setting};
+use crate::setting::{enum_setting, settings};
 use tribune_types::GoDuration;
 
 settings! {

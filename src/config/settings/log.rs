@@ -1,6 +1,6 @@
 //! Logging settings (`spec/agent-config.md` 8).
 
-use crate::setting::{settings, enum_setting};
+use crate::setting::{enum_setting, settings};
 use tribune_types::GoDuration;
 
 enum_setting! {
@@ -23,7 +23,8 @@ enum_setting! {
 }
 
 /// Error message for an invalid [`LogLevel`]. `{}` is replaced with the value.
-pub const NO_LOG_LEVEL: &str = "Invalid log level: {}. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]";
+pub const INVALID_LOG_LEVEL_MESSAGE: &str =
+    "Invalid log level: {}. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]";
 
 settings! {
     /// Log settings.

@@ -266,8 +266,8 @@ pub fn default_names() -> &'static [String] {
     NAMES.get_or_init(|| {
         let table = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
         let columns = table.lines().skip(1).filter_map(|line| {
-            let mut words = line.split_whitespace();
-            Some((words.next()?, words.next()?))
+            let mut fields = line.split_whitespace();
+            Some((fields.next()?, fields.next()?))
         });
         columns.filter(|(_, destination)| *destination == "00000000").map(|(name, _)| name.to_string()).collect()
     })

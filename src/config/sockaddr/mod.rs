@@ -13,7 +13,7 @@ use interfaces::{Attribute, default_names, is_forwardable, rfc_blocks};
 use std::cmp::Ordering;
 
 /// The value passed between the steps of a pipeline.
-enum Flow {
+enum PipelineValue {
     List(Vec<Interface>),
     Text(String),
 }
@@ -29,7 +29,8 @@ struct Step<'a> {
 
 /// Replaces each pipeline in a template with its result. Error messages match Consul's.
 pub fn expand(template: &str, interfaces: &[Interface]) -> Result<String, String> {
-    let fail = |why: String| Err(format!("unable to parse template {template:?}: template: sockaddr.Parse:1: {why}"));
+    let fail =
+        |reason: String| Err(format!("unable to parse template {template:?}: template: sockaddr.Parse:1: {reason}"));
     let mut out = String::new();
     let mut rest = 0;
     while let Some(open) = template[rest..].find("{{").map(|at| rest + at) {
@@ -49,18 +50,18 @@ pub fn expand(template: &str, interfaces: &[Interface]) -> Result<String, String
         }
         let steps = match steps(template, from, to) {
             Ok(steps) => steps,
-            Err(why) => return fail(why),
+            Err(reason) => return fail(reason),
         };
         if let Some(unknown) = steps.iter().find(|step| !FUNCTIONS.contains(&step.name)) {
             return fail(format!("function {:?} not defined", unknown.name));
         }
         match run(&steps, interfaces) {
-            Ok(Flow::Text(text)) => out.push_str(&text),
-            Ok(Flow::List(list)) => out.push_str(&addresses(&list)),
-            Err((at, text, why)) => {
+            Ok(PipelineValue::Text(text)) => out.push_str(&text),
+            Ok(PipelineValue::List(list)) => out.push_str(&addresses(&list)),
+            Err((at, text, reason)) => {
                 return Err(format!(
                     "unable to execute sockaddr input {template:?}: template: sockaddr.Parse:1:{at}: executing \
-                     \"sockaddr.Parse\" at <{text}>: {why}"
+                     \"sockaddr.Parse\" at <{text}>: {reason}"
                 ));
             }
         }
@@ -138,7 +139,7 @@ fn step(at: usize, text: &str) -> Result<Step<'_>, String> {
 }
 
 /// A failed step: its offset, its source text and the error message.
-type Failure<'a> = (usize, &'a str, String);
+type StepError<'a> = (usize, &'a str, String);
 
 /// Joins addresses with spaces.
 fn addresses(list: &[Interface]) -> String {
@@ -146,28 +147,30 @@ fn addresses(list: &[Interface]) -> String {
     texts.join(" ")
 }
 
-fn run<'a>(steps: &[Step<'a>], interfaces: &[Interface]) -> Result<Flow, Failure<'a>> {
-    let mut flow: Option<Flow> = None;
+fn run<'a>(steps: &[Step<'a>], interfaces: &[Interface]) -> Result<PipelineValue, StepError<'a>> {
+    let mut flow: Option<PipelineValue> = None;
     for step in steps {
         let piped = usize::from(flow.is_some());
-        let (wanted, given) = (wanted_arguments(step.name), step.args.len() + piped);
-        let result = if wanted == given {
+        let (expected, given) = (arity(step.name), step.args.len() + piped);
+        let result = if expected == given {
             match flow.take() {
                 None => source(step, interfaces),
-                Some(Flow::List(list)) => filter(step, list),
-                Some(Flow::Text(_)) => Err("wrong type for value; expected sockaddr.IfAddrs; got string".to_string()),
+                Some(PipelineValue::List(list)) => filter(step, list),
+                Some(PipelineValue::Text(_)) => {
+                    Err("wrong type for value; expected sockaddr.IfAddrs; got string".to_string())
+                }
             }
-            .map_err(|why| format!("error calling {}: {why}", step.name))
+            .map_err(|reason| format!("error calling {}: {reason}", step.name))
         } else {
-            Err(format!("wrong number of args for {}: want {wanted} got {given}", step.name))
+            Err(format!("wrong number of args for {}: want {expected} got {given}", step.name))
         };
-        flow = Some(result.map_err(|why| (step.at, step.text, why))?);
+        flow = Some(result.map_err(|reason| (step.at, step.text, reason))?);
     }
-    Ok(flow.unwrap_or(Flow::Text(String::new())))
+    Ok(flow.unwrap_or(PipelineValue::Text(String::new())))
 }
 
 /// Returns the number of arguments a function takes, including the piped one.
-fn wanted_arguments(name: &str) -> usize {
+fn arity(name: &str) -> usize {
     match name {
         "GetInterfaceIP" | "GetInterfaceIPs" => 1,
         "include" | "exclude" | "join" | "math" => 3,
@@ -176,7 +179,7 @@ fn wanted_arguments(name: &str) -> usize {
     }
 }
 
-fn source(step: &Step<'_>, interfaces: &[Interface]) -> Result<Flow, String> {
+fn source(step: &Step<'_>, interfaces: &[Interface]) -> Result<PipelineValue, String> {
     let usable = |item: &&Interface| item.up && is_forwardable(item.ip);
     let on_default = |item: &&Interface| default_names().contains(&item.name);
     let select = |keep: &dyn Fn(&&Interface) -> bool| -> Vec<Interface> {
@@ -184,17 +187,18 @@ fn source(step: &Step<'_>, interfaces: &[Interface]) -> Result<Flow, String> {
     };
     let private = || select(&|item| usable(item) && on_default(item) && is_private(item.ip));
     let public = || select(&|item| usable(item) && on_default(item) && !is_private(item.ip));
-    let first = |list: Vec<Interface>| Flow::Text(list.first().map(|item| item.ip.to_string()).unwrap_or_default());
-    let texts = |list: Vec<Interface>| Flow::Text(addresses(&list));
+    let first =
+        |list: Vec<Interface>| PipelineValue::Text(list.first().map(|item| item.ip.to_string()).unwrap_or_default());
+    let texts = |list: Vec<Interface>| PipelineValue::Text(addresses(&list));
     let v4_first = |mut list: Vec<Interface>| {
         list.sort_by_key(|item| item.ip.is_ipv6());
         list
     };
     Ok(match step.name {
-        "GetAllInterfaces" => Flow::List(interfaces.to_vec()),
-        "GetDefaultInterfaces" => Flow::List(select(&|item| on_default(item))),
-        "GetPrivateInterfaces" => Flow::List(v4_first(private())),
-        "GetPublicInterfaces" => Flow::List(v4_first(public())),
+        "GetAllInterfaces" => PipelineValue::List(interfaces.to_vec()),
+        "GetDefaultInterfaces" => PipelineValue::List(select(&|item| on_default(item))),
+        "GetPrivateInterfaces" => PipelineValue::List(v4_first(private())),
+        "GetPublicInterfaces" => PipelineValue::List(v4_first(public())),
         "GetPrivateIP" => first(v4_first(private())),
         "GetPublicIP" => first(v4_first(public())),
         "GetPrivateIPs" => texts(v4_first(select(&|item| usable(item) && is_private(item.ip)))),
@@ -213,7 +217,7 @@ fn pattern(text: &str) -> Result<regex::Regex, String> {
     regex::Regex::new(text).map_err(|_| format!("unable to compile regexp {text:?}"))
 }
 
-fn filter(step: &Step<'_>, mut list: Vec<Interface>) -> Result<Flow, String> {
+fn filter(step: &Step<'_>, mut list: Vec<Interface>) -> Result<PipelineValue, String> {
     let number = |text: &str| text.parse::<usize>().map_err(|_| format!("invalid number {text:?}"));
     match step.name {
         "include" | "exclude" => {
@@ -237,12 +241,12 @@ fn filter(step: &Step<'_>, mut list: Vec<Interface>) -> Result<Flow, String> {
         "attr" | "Attr" => {
             let attribute = Attribute::parse(&step.args[0])?;
             let text = list.first().map(|item| item.attribute(attribute)).transpose()?;
-            return Ok(Flow::Text(text.unwrap_or_default()));
+            return Ok(PipelineValue::Text(text.unwrap_or_default()));
         }
         "join" => {
             let attribute = Attribute::parse(&step.args[0])?;
             let texts: Result<Vec<String>, String> = list.iter().map(|item| item.attribute(attribute)).collect();
-            return Ok(Flow::Text(texts?.join(&step.args[1])));
+            return Ok(PipelineValue::Text(texts?.join(&step.args[1])));
         }
         "math" => {
             for item in &mut list {
@@ -251,7 +255,7 @@ fn filter(step: &Step<'_>, mut list: Vec<Interface>) -> Result<Flow, String> {
         }
         other => return Err(format!("{other} does not filter addresses")),
     }
-    Ok(Flow::List(list))
+    Ok(PipelineValue::List(list))
 }
 
 type Test = Box<dyn Fn(&Interface) -> bool>;
@@ -290,8 +294,8 @@ fn selector_test(function: &str, selector: &str, value: &str) -> Result<Test, St
             Box::new(move |item| item.prefix == bits)
         }
         "type" => {
-            let wanted = value.to_ascii_lowercase();
-            Box::new(move |item| wanted == "ip" || wanted == if item.ip.is_ipv4() { "ipv4" } else { "ipv6" })
+            let expected = value.to_ascii_lowercase();
+            Box::new(move |item| expected == "ip" || expected == if item.ip.is_ipv4() { "ipv4" } else { "ipv6" })
         }
         _ => return Err(format!("invalid {function} selector {selector:?}")),
     })
@@ -347,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_give_the_addresses_of_matching_interfaces() {
+    fn templates_expand_to_matching_addresses() {
         let cases = [
             ("10.0.0.1", "10.0.0.1"),
             ("{{ GetInterfaceIP \"eth0\" }}", "10.1.2.3"),
@@ -389,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_templates_are_refused_with_the_reason() {
+    fn invalid_templates_are_rejected_with_reason() {
         let cases = [
             ("{{ X }}", "unable to parse template \"{{ X }}\": template: sockaddr.Parse:1: function \"X\" not defined"),
             (

@@ -92,7 +92,7 @@ impl Client {
         let rtt = self.median(node, rtt.as_secs_f64());
         self.vivaldi(other, rtt);
         self.adjust(other, rtt);
-        self.pull();
+        self.apply_gravity();
         if !self.coordinate.is_valid() {
             self.resets += 1;
             self.coordinate = Coordinate::default();
@@ -104,12 +104,12 @@ impl Client {
     }
 
     /// Returns the last observed coordinate of `node`.
-    pub fn of(&self, node: &str) -> Option<&Coordinate> {
+    pub fn peer_coordinate(&self, node: &str) -> Option<&Coordinate> {
         self.peers.get(node).map(|peer| &peer.coordinate)
     }
 
     /// Removes the cached state for `node`.
-    pub fn forget(&mut self, node: &str) {
+    pub fn remove_node(&mut self, node: &str) {
         self.peers.remove(node);
     }
 
@@ -156,7 +156,7 @@ impl Client {
         self.coordinate.adjustment = sum / (2.0 * ADJUSTMENT_WINDOW as f64);
     }
 
-    fn pull(&mut self) {
+    fn apply_gravity(&mut self) {
         let far = seconds(distance(&self.origin, &self.coordinate));
         let force = -(far / GRAVITY_RHO).powi(2);
         apply_force(&mut self.coordinate, force, &self.origin, &mut self.rng);

@@ -11,7 +11,7 @@ const MAX_PAYLOAD: usize = 1024;
 pub fn encode_payload(coordinate: &Coordinate) -> Vec<u8> {
     let mut out = Vec::with_capacity(130);
     out.push(VERSION);
-    msgpack::to_end_of(&mut out, coordinate).expect("encoding a coordinate cannot fail");
+    msgpack::append(&mut out, coordinate).expect("encoding a coordinate cannot fail");
     out
 }
 

@@ -84,7 +84,7 @@ fn recorded_distances_are_reproduced() {
 }
 
 #[test]
-fn payloads_are_those_of_the_reference() {
+fn payload_encoding_matches_consul() {
     let vector = vectors().coordinate_encoding;
     let hex = vector["ack_payload_hex"].get().trim_matches('"');
     let bytes: Vec<u8> =
@@ -99,7 +99,7 @@ fn payloads_are_those_of_the_reference() {
 }
 
 #[test]
-fn unusable_observations_are_refused() {
+fn invalid_observations_are_rejected() {
     let mut client = Client::new(1);
     let usable = Coordinate::default();
     let flat = Coordinate { vec: vec![0.0; 3], ..usable.clone() };
@@ -108,20 +108,20 @@ fn unusable_observations_are_refused() {
         assert!(client.update("n", other, Duration::from_millis(rtt)).is_err());
     }
     assert_eq!(client.coordinate(), &usable);
-    assert_eq!(client.of("n"), None);
+    assert_eq!(client.peer_coordinate("n"), None);
     client.update("n", &usable, Duration::ZERO).expect("a zero RTT is valid");
-    assert_eq!(client.of("n"), Some(&usable));
-    client.forget("n");
-    assert_eq!(client.of("n"), None);
+    assert_eq!(client.peer_coordinate("n"), Some(&usable));
+    client.remove_node("n");
+    assert_eq!(client.peer_coordinate("n"), None);
 }
 
 #[test]
-fn nodes_of_a_line_find_their_order() {
-    let places: [f64; 3] = [0.0, 0.010, 0.030];
+fn collinear_nodes_converge_to_ordered_distances() {
+    let positions: [f64; 3] = [0.0, 0.010, 0.030];
     let mut clients: Vec<Client> = (0..3).map(|seed| Client::new(seed as u64)).collect();
     for round in 0..600 {
         let (me, peer) = (round % 3, (round + 1 + round / 3 % 2) % 3);
-        let rtt = Duration::from_secs_f64((places[me] - places[peer]).abs());
+        let rtt = Duration::from_secs_f64((positions[me] - positions[peer]).abs());
         let other = clients[peer].coordinate().clone();
         clients[me].update(&peer.to_string(), &other, rtt).expect("valid");
     }
@@ -136,7 +136,7 @@ fn nodes_of_a_line_find_their_order() {
 }
 
 #[test]
-fn an_overflow_starts_again_at_the_origin() {
+fn overflow_resets_coordinate_to_origin() {
     let mut client = Client::new(1);
     let far = Coordinate { vec: vec![f64::MAX; DIMENSIONS], ..Coordinate::default() };
     client.update("n", &far, Duration::from_millis(1)).expect("finite");

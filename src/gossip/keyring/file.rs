@@ -9,7 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 /// Maximum file size in bytes, enough for more than a thousand keys.
-const MAX_FILE: u64 = 64 << 10;
+const MAX_FILE_BYTES: u64 = 64 << 10;
 
 /// Creates a keyring file with one key on the agent's first start: compact JSON, mode 0600,
 /// directory mode 0700. Returns `false` and changes nothing if the file exists.
@@ -26,9 +26,9 @@ pub(super) fn read(path: &Path) -> Result<Vec<String>, Error> {
     let failed = |error: &dyn std::fmt::Display| Error::File(format!("keyring file {}: {error}", path.display()));
     let mut content = Vec::new();
     File::open(path)
-        .and_then(|file| file.take(MAX_FILE + 1).read_to_end(&mut content))
+        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content))
         .map_err(|error| failed(&error))?;
-    if content.len() as u64 > MAX_FILE {
+    if content.len() as u64 > MAX_FILE_BYTES {
         return Err(failed(&"file is too large"));
     }
     serde_json::from_slice(&content).map_err(|error| failed(&format_args!("not a JSON array of strings: {error}")))

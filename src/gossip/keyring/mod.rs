@@ -58,8 +58,8 @@ impl Keyring {
     }
 
     /// Creates a keyring from base64 keys. The first key is the primary.
-    pub fn from_base64<T: AsRef<str>>(texts: &[T]) -> Result<Self, Error> {
-        let keys = texts.iter().map(|text| decode_key(text.as_ref())).collect::<Result<Vec<_>, _>>()?;
+    pub fn from_base64<T: AsRef<str>>(encoded_keys: &[T]) -> Result<Self, Error> {
+        let keys = encoded_keys.iter().map(|text| decode_key(text.as_ref())).collect::<Result<Vec<_>, _>>()?;
         Keyring::new(&keys)
     }
 
@@ -101,9 +101,9 @@ impl Keyring {
     /// Makes an installed key the primary one.
     pub fn use_key(&self, key: &[u8]) -> Result<(), Error> {
         let mut ciphers = self.ciphers.write();
-        let wanted = ciphers.iter().find(|cipher| cipher.key() == key).cloned().ok_or(Error::UnknownKey)?;
+        let primary = ciphers.iter().find(|cipher| cipher.key() == key).cloned().ok_or(Error::UnknownKey)?;
         let others = ciphers.iter().filter(|cipher| cipher.key() != key).cloned();
-        let reordered = [wanted].into_iter().chain(others).collect();
+        let reordered = [primary].into_iter().chain(others).collect();
         *ciphers = reordered;
         Ok(())
     }
@@ -114,8 +114,8 @@ impl Keyring {
         if ciphers[0].key() == key {
             return Err(Error::PrimaryKey);
         }
-        let kept = ciphers.iter().filter(|cipher| cipher.key() != key).cloned().collect();
-        *ciphers = kept;
+        let remaining = ciphers.iter().filter(|cipher| cipher.key() != key).cloned().collect();
+        *ciphers = remaining;
         Ok(())
     }
 

@@ -23,7 +23,7 @@ fn keys_are_installed_used_and_removed() {
 }
 
 #[test]
-fn refusals_speak_the_words_of_the_reference() {
+fn error_messages_match_consul() {
     let ring = Keyring::new(&[SHORT]).expect("a ring");
     let cases = [
         (ring.install(&[0; 17]), "key size must be 16, 24 or 32 bytes"),
@@ -40,7 +40,7 @@ fn refusals_speak_the_words_of_the_reference() {
 }
 
 #[test]
-fn files_have_both_looks_of_the_reference() {
+fn file_formats_match_consul() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("serf/local.keyring");
     assert_eq!(create_file(&path, &SHORT), Ok(true));
@@ -54,11 +54,14 @@ fn files_have_both_looks_of_the_reference() {
     assert_eq!(std::fs::read_to_string(&path).expect("written"), text);
     assert_eq!(Keyring::load(&path).expect("our own file").keys(), ring.keys());
     assert_eq!(std::fs::metadata(&path).expect("exists").permissions().mode() & 0o777, 0o600);
-    assert_eq!(std::fs::metadata(path.parent().expect("a parent")).expect("exists").permissions().mode() & 0o777, 0o700);
+    assert_eq!(
+        std::fs::metadata(path.parent().expect("a parent")).expect("exists").permissions().mode() & 0o777,
+        0o700
+    );
 }
 
 #[test]
-fn a_broken_file_is_reported_with_its_path() {
+fn malformed_file_error_includes_path() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("local.keyring");
     for content in ["", "{}", "[1]", "[]", r#"["AQ=="]"#, &format!("[\"{}\"]", "A".repeat(70_000))] {

@@ -66,7 +66,7 @@ impl JoinAddress {
             return Ok(vec![SocketAddr::new(ip.to_canonical(), self.port)]);
         }
         if self.host.contains('.')
-            && let Some(found) = ask_over_tcp(&self.host).await
+            && let Some(found) = lookup_over_tcp(&self.host).await
         {
             return Ok(found.into_iter().map(|ip| SocketAddr::new(ip, self.port)).collect());
         }
@@ -92,10 +92,10 @@ pub fn display(name: Option<&str>, address: SocketAddr) -> String {
 
 /// Sends an ANY query to the first name server. Uses TCP because long address lists do not fit in a
 /// UDP response.
-async fn ask_over_tcp(host: &str) -> Option<Vec<IpAddr>> {
+async fn lookup_over_tcp(host: &str) -> Option<Vec<IpAddr>> {
     let config = tokio::fs::read_to_string(RESOLV_CONF).await.ok()?;
     let server = name_server(&config)?;
-    let addresses = tokio::time::timeout(TCP_TIMEOUT, question(server, host)).await.ok()??;
+    let addresses = tokio::time::timeout(TCP_TIMEOUT, query_name_server(server, host)).await.ok()??;
     (!addresses.is_empty()).then_some(addresses)
 }
 
@@ -105,7 +105,7 @@ fn name_server(config: &str) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, 53))
 }
 
-async fn question(server: SocketAddr, host: &str) -> Option<Vec<IpAddr>> {
+async fn query_name_server(server: SocketAddr, host: &str) -> Option<Vec<IpAddr>> {
     let mut name = Name::from_ascii(host).ok()?;
     name.set_fqdn(true);
     let mut message = Message::new(tribune_env::rng().random(), MessageType::Query, OpCode::Query);
@@ -116,20 +116,20 @@ async fn question(server: SocketAddr, host: &str) -> Option<Vec<IpAddr>> {
     stream.write_u16(u16::try_from(bytes.len()).ok()?).await.ok()?;
     stream.write_all(&bytes).await.ok()?;
     let len = stream.read_u16().await.ok()?;
-    let mut answer = vec![0; usize::from(len)];
-    stream.read_exact(&mut answer).await.ok()?;
-    addresses(&answer)
+    let mut response = vec![0; usize::from(len)];
+    stream.read_exact(&mut response).await.ok()?;
+    addresses(&response)
 }
 
 /// Extracts the A and AAAA addresses from a DNS response.
-fn addresses(answer: &[u8]) -> Option<Vec<IpAddr>> {
-    let answer = Message::from_vec(answer).ok()?;
+fn addresses(response: &[u8]) -> Option<Vec<IpAddr>> {
+    let response = Message::from_vec(response).ok()?;
     let ip = |data: &RData| match data {
         RData::A(a) => Some(IpAddr::V4(a.0)),
         RData::AAAA(aaaa) => Some(IpAddr::V6(aaaa.0)),
         _ => None,
     };
-    Some(answer.answers.iter().filter_map(|record| ip(&record.data)).collect())
+    Some(response.answers.iter().filter_map(|record| ip(&record.data)).collect())
 }
 
 #[cfg(test)]
@@ -141,7 +141,7 @@ mod tests {
         let of = |name: Option<&str>, host: &str, port| {
             Ok(JoinAddress { name: name.map(str::to_owned), host: host.to_owned(), port })
         };
-        for (text, wanted) in [
+        for (text, expected) in [
             ("10.0.0.1", of(None, "10.0.0.1", 8301)),
             ("10.0.0.1:9000", of(None, "10.0.0.1", 9000)),
             ("srv1/10.0.0.1:9000", of(Some("srv1"), "10.0.0.1", 9000)),
@@ -156,12 +156,12 @@ mod tests {
             ("host:port", Err("strconv.ParseUint: parsing \"port\": invalid syntax".to_owned())),
             ("a:b:c", Err("address a:b:c: too many colons in address".to_owned())),
         ] {
-            assert_eq!(JoinAddress::parse(text, 8301), wanted, "{text}");
+            assert_eq!(JoinAddress::parse(text, 8301), expected, "{text}");
         }
     }
 
     #[test]
-    fn the_first_name_server_is_asked() {
+    fn first_name_server_is_used() {
         let first = |config| name_server(config).map(|server| server.to_string());
         assert_eq!(first("# c\nsearch x\nnameserver 10.0.0.2\nnameserver 10.0.0.3\n"), Some("10.0.0.2:53".into()));
         assert_eq!(first("nameserver fe80::1%eth0"), Some("[fe80::1]:53".into()));
@@ -169,10 +169,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_server_is_asked_for_more_addresses_than_fit_into_a_packet() {
+    async fn tcp_lookup_returns_more_addresses_than_fit_in_udp() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = listener.local_addr().unwrap();
-        let wanted: Vec<IpAddr> = (0..1000u16)
+        let expected: Vec<IpAddr> = (0..1000u16)
             .map(|n| {
                 if n % 2 == 0 {
                     IpAddr::from([127, 1, (n >> 8) as u8, n as u8])
@@ -181,12 +181,12 @@ mod tests {
                 }
             })
             .collect();
-        let records = wanted.clone();
-        let answering = async {
+        let records = expected.clone();
+        let responder = async {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let mut question = vec![0; usize::from(stream.read_u16().await.unwrap())];
-            stream.read_exact(&mut question).await.unwrap();
-            let mut message = Message::from_vec(&question).unwrap();
+            let mut query = vec![0; usize::from(stream.read_u16().await.unwrap())];
+            stream.read_exact(&mut query).await.unwrap();
+            let mut message = Message::from_vec(&query).unwrap();
             assert_eq!(message.queries[0].name().to_string(), "servers.example.");
             message.metadata.message_type = MessageType::Response;
             message.answers = records.into_iter().map(record).collect();
@@ -194,8 +194,8 @@ mod tests {
             stream.write_u16(u16::try_from(bytes.len()).unwrap()).await.unwrap();
             stream.write_all(&bytes).await.unwrap();
         };
-        let (found, ()) = tokio::join!(question(server, "servers.example"), answering);
-        assert_eq!(found, Some(wanted));
+        let (found, ()) = tokio::join!(query_name_server(server, "servers.example"), responder);
+        assert_eq!(found, Some(expected));
     }
 
     fn record(ip: IpAddr) -> hickory_proto::rr::Record {

@@ -1,6 +1,6 @@
 //! Settings of a running pool.
 
-use super::Detour;
+use super::GatewayTransport;
 use crate::serf::{Logger, MergeCheck, Tags};
 use crate::swim::Timing;
 use std::fmt;
@@ -65,7 +65,7 @@ pub struct PoolConfig {
     /// Capacity of each subscriber's event channel.
     pub event_channel_size: usize,
     /// Transport for members that are only reachable through mesh gateways.
-    pub detour: Option<Arc<dyn Detour>>,
+    pub gateway_transport: Option<Arc<dyn GatewayTransport>>,
     /// Name of the pool in the log.
     pub log: Logger,
     /// Value of the label `network` of metrics; `lan` or `wan`.
@@ -101,7 +101,7 @@ impl PoolConfig {
             broadcast_timeout: Duration::from_secs(5),
             min_queue_depth: 4096,
             event_channel_size: 2048,
-            detour: None,
+            gateway_transport: None,
             log: Logger::ServerLan,
             network: "lan",
         }

@@ -1,11 +1,11 @@
 //! Background task that writes the Serf snapshot and keyring file in order, so that disk I/O does
 //! not block the driver.
 
-use super::driver::Link;
+use super::driver::DriverHandle;
 use super::snapshot::{Record, Snapshot};
 use crate::keyring::Keyring;
 use crate::serf::keys::{KeyOperation, encode_response};
-use crate::serf::{Answering, Layer, Logger};
+use crate::serf::{Layer, Logger, ReceivedQuery};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,27 +17,27 @@ use tribune_env::spawn_blocking;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum delay before member records are flushed. It is short so that a node killed right after
 /// joining can still rejoin.
-const FLUSH_MEMBERS: Duration = Duration::from_millis(20);
+const MEMBER_FLUSH_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A job for the disk task.
 pub(super) enum Job {
     /// Append a record to the snapshot.
     Record(Record),
     /// Apply a keyring operation and respond to its query.
-    Keys(KeyOperation, Answering),
+    Keys(KeyOperation, ReceivedQuery),
 }
 
 /// The disk task. Runs jobs until all senders are dropped.
-pub(super) struct Disk {
+pub(super) struct DiskWorker {
     pub jobs: mpsc::Receiver<Job>,
     pub snapshot: Option<Snapshot>,
     pub keyring: Option<Arc<Keyring>>,
     pub keyring_file: Option<PathBuf>,
-    pub link: Link,
+    pub link: DriverHandle,
     pub log: Logger,
 }
 
-impl Disk {
+impl DiskWorker {
     pub async fn run(mut self) {
         let mut records = Vec::new();
         let mut flush_at = Instant::now();
@@ -54,11 +54,11 @@ impl Disk {
                     if self.snapshot.is_none() {
                         continue;
                     }
-                    let patience = match record {
-                        Record::Alive(..) | Record::NotAlive(_) => FLUSH_MEMBERS,
+                    let max_delay = match record {
+                        Record::Alive(..) | Record::NotAlive(_) => MEMBER_FLUSH_INTERVAL,
                         _ => FLUSH_INTERVAL,
                     };
-                    let due = Instant::now() + patience;
+                    let due = Instant::now() + max_delay;
                     flush_at = if records.is_empty() { due } else { flush_at.min(due) };
                     let urgent = record == Record::Leave;
                     records.push(record);
@@ -66,7 +66,7 @@ impl Disk {
                         self.write(&mut records).await;
                     }
                 }
-                Some(Job::Keys(operation, query)) => self.keys(operation, query).await,
+                Some(Job::Keys(operation, query)) => self.handle_key_query(operation, query).await,
                 None => break,
             }
         }
@@ -83,7 +83,7 @@ impl Disk {
         self.snapshot = written.await.ok();
     }
 
-    async fn keys(&self, operation: KeyOperation, query: Answering) {
+    async fn handle_key_query(&self, operation: KeyOperation, query: ReceivedQuery) {
         let (keyring, file) = (self.keyring.clone(), self.keyring_file.clone());
         let applied = spawn_blocking({
             let operation = operation.clone();
@@ -92,12 +92,12 @@ impl Disk {
         let Ok(response) = applied.await else { return };
         self.log.info(Layer::Serf, format_args!("Received {} query", operation.name()));
         if !response.result {
-            let text = format_args!("Failed {} query: {}", operation.name(), response.message);
-            self.log.error(Layer::Serf, text);
+            let message = format_args!("Failed {} query: {}", operation.name(), response.message);
+            self.log.error(Layer::Serf, message);
         }
         match encode_response(&query, response) {
             // No response is sent if the pool is shutting down.
-            Ok(encoded) => drop(self.link.run(move |driver| driver.answer(&query, encoded)).await),
+            Ok(encoded) => drop(self.link.run(move |driver| driver.respond(&query, encoded)).await),
             Err(error) => self.log.error(Layer::Serf, format_args!("Failed to respond to key query: {error}")),
         }
     }

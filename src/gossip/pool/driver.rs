@@ -1,14 +1,14 @@
 //! The driver task, which owns the SWIM and Serf state machines. It feeds them packets, commands
 //! and timer ticks, and executes their outputs.
 
-use super::detour::Carriers;
 use super::disk::Job;
+use super::gateway_transport::PacketConnections;
 use super::snapshot::Record;
 use super::stream::Streams;
 use super::{PoolState, Shared};
 use crate::serf::message::QueryKey;
-use crate::serf::{self, Answering, Event, IncomingQuery, Layer, QueryReply, Serf, Ticket};
-use crate::swim::{self, BroadcastId, Dial, Exchange, Place, Swim, Time};
+use crate::serf::{self, Event, IncomingQuery, Layer, QueryReply, ReceivedQuery, Serf, Ticket};
+use crate::swim::{self, BroadcastId, Destination, Dial, Exchange, Swim, Time};
 use crate::wire::{Error as WireError, MAX_PACKET, PushPull, StreamMessage};
 use bytes::Bytes;
 use std::collections::{HashMap, VecDeque};
@@ -19,12 +19,12 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tribune_env::net::UdpSocket;
-use tribune_types::error::{Error, Result, os_text};
+use tribune_types::error::{Error, Result, os_message};
 
 /// Capacity of the driver's command channel.
 pub(super) const MAX_COMMANDS: usize = 1024;
 /// Maximum number of packets or commands handled per wakeup.
-const BATCH: usize = 64;
+const BATCH_SIZE: usize = 64;
 /// Maximum number of packets queued while the socket's send buffer is full. Further packets are
 /// dropped.
 const MAX_UNSENT: usize = 1024;
@@ -34,9 +34,9 @@ pub(super) type Command = Box<dyn FnOnce(&mut Driver) + Send>;
 
 /// A handle for running commands on the driver task.
 #[derive(Clone)]
-pub(super) struct Link(pub mpsc::Sender<Command>);
+pub(super) struct DriverHandle(pub mpsc::Sender<Command>);
 
-impl Link {
+impl DriverHandle {
     /// Runs `job` on the driver task and returns its result.
     ///
     /// # Errors
@@ -67,7 +67,7 @@ pub(super) struct Driver {
     pub updates: Vec<(BroadcastId, oneshot::Sender<()>)>,
     pub leaving: Option<oneshot::Sender<()>>,
     pub unsent: VecDeque<(SocketAddr, Bytes)>,
-    pub carriers: Option<Carriers>,
+    pub packet_connections: Option<PacketConnections>,
     pub recorded_clock: u64,
     pub lagging: bool,
     pub listener: tokio::task::AbortHandle,
@@ -84,7 +84,7 @@ impl Driver {
                 command = commands.recv() => {
                     let Some(command) = command else { break };
                     command(&mut self);
-                    for _ in 1..BATCH {
+                    for _ in 1..BATCH_SIZE {
                         let Ok(command) = commands.try_recv() else { break };
                         command(&mut self);
                     }
@@ -92,7 +92,7 @@ impl Driver {
                 ready = self.socket.readable() => self.receive(ready, &mut buffer),
                 ready = self.socket.writable(), if !self.unsent.is_empty() => {
                     if ready.is_ok() {
-                        self.send_rest();
+                        self.send_queued();
                     }
                 }
                 () = sleep_until(wake) => {}
@@ -127,7 +127,7 @@ impl Driver {
         if let Err(error) = ready {
             return self.log_packet_error("reading", &error);
         }
-        for _ in 0..BATCH {
+        for _ in 0..BATCH_SIZE {
             match self.socket.try_recv_from(buffer) {
                 Ok((len, from)) => {
                     let from = SocketAddr::new(from.ip().to_canonical(), from.port());
@@ -141,8 +141,8 @@ impl Driver {
     }
 
     fn log_packet_error(&self, what: &str, error: &io::Error) {
-        let text = format_args!("Error {what} UDP packet: {}", os_text(error));
-        self.shared.config.log.error(Layer::Memberlist, text);
+        let message = format_args!("Error {what} UDP packet: {}", os_message(error));
+        self.shared.config.log.error(Layer::Memberlist, message);
     }
 
     /// Executes the state machines' pending outputs and publishes the member list and stats.
@@ -151,29 +151,29 @@ impl Driver {
             if self.serf.take_changed() {
                 self.shared.publish(self.serf.members().cloned().collect());
             }
-            let wanted: Vec<serf::Output> = self.serf.outputs().collect();
-            let wired: Vec<swim::Output> = self.swim.outputs().collect();
-            if wanted.is_empty() && wired.is_empty() {
+            let serf_outputs: Vec<serf::Output> = self.serf.outputs().collect();
+            let swim_outputs: Vec<swim::Output> = self.swim.outputs().collect();
+            if serf_outputs.is_empty() && swim_outputs.is_empty() {
                 break;
             }
-            wanted.into_iter().for_each(|output| self.carry_out(output));
-            wired.into_iter().for_each(|output| self.transmit(output));
+            serf_outputs.into_iter().for_each(|output| self.handle_serf_output(output));
+            swim_outputs.into_iter().for_each(|output| self.handle_swim_output(output));
         }
         self.notify();
-        self.publish_figures();
+        self.publish_stats();
     }
 
-    fn carry_out(&mut self, output: serf::Output) {
+    fn handle_serf_output(&mut self, output: serf::Output) {
         match output {
             serf::Output::Send { to, message } => self.swim.send_user(&to, &message),
-            serf::Output::Event(event) => self.tell(event),
+            serf::Output::Event(event) => self.publish_event(event),
             serf::Output::Query(query) => {
                 let query = self.incoming(query);
-                self.tell(Event::Query(query));
+                self.publish_event(Event::Query(query));
             }
             serf::Output::Keys(operation, query) => {
-                self.job(Job::Record(Record::QueryClock(query.key.0)));
-                self.job(Job::Keys(operation, query));
+                self.queue_disk_job(Job::Record(Record::QueryClock(query.key.0)));
+                self.queue_disk_job(Job::Keys(operation, query));
             }
             serf::Output::Reply(key, reply) => {
                 if let Some(replies) = self.replies.get(&key) {
@@ -187,7 +187,7 @@ impl Driver {
                     let _ = waiting.send(());
                 }
             }
-            serf::Output::Position { node, coordinate, own } => self.shared.place(node, coordinate, own),
+            serf::Output::Position { node, coordinate, own } => self.shared.store_coordinates(node, coordinate, own),
             serf::Output::Reconnect(address) => {
                 let streams = self.streams.clone();
                 let default_port = self.shared.address.port();
@@ -206,14 +206,17 @@ impl Driver {
         }
     }
 
-    fn transmit(&mut self, output: swim::Output) {
+    fn handle_swim_output(&mut self, output: swim::Output) {
         match output {
             swim::Output::Packet { to, bytes } => self.send(to, bytes),
             // Skip TCP fallback pings and address checks for members behind a gateway: they would
             // take the same path as the packets.
             swim::Output::Dial(Dial { name: Some(name), exchange: Exchange::Ping { .. }, .. })
-            | swim::Output::LookUp { name, .. }
-                if self.carriers.as_ref().is_some_and(|carriers| carriers.lead_to(&name)) => {}
+            | swim::Output::CheckAddress { name, .. }
+                if self
+                    .packet_connections
+                    .as_ref()
+                    .is_some_and(|packet_connections| packet_connections.routes_to(&name)) => {}
             swim::Output::Dial(dial) => {
                 let streams = self.streams.clone();
                 tokio::spawn(async move {
@@ -221,36 +224,36 @@ impl Driver {
                     let _ = streams.dial(dial).await;
                 });
             }
-            swim::Output::LookUp { name, at } => {
+            swim::Output::CheckAddress { name, at } => {
                 let streams = self.streams.clone();
                 tokio::spawn(async move {
                     if streams.is_vacant(at).await {
                         // This only fails when the pool is shutting down.
-                        let _ = streams.link.run(move |driver| driver.vacant(&name, at)).await;
+                        let _ = streams.link.run(move |driver| driver.address_vacant(&name, at)).await;
                     }
                 });
             }
-            swim::Output::Log { level, text } => self.shared.config.log.say(level, &text),
+            swim::Output::Log { level, line: message } => self.shared.config.log.log_swim(level, &message),
         }
     }
 
     /// Sends a packet immediately, or queues it until the socket is writable.
-    fn send(&mut self, to: Place, bytes: Bytes) {
-        if let (Some(name), Some(carriers)) = (&to.name, &mut self.carriers)
-            && carriers.lead_to(name)
+    fn send(&mut self, to: Destination, bytes: Bytes) {
+        if let (Some(name), Some(packet_connections)) = (&to.name, &mut self.packet_connections)
+            && packet_connections.routes_to(name)
         {
-            return carriers.send(name.clone(), bytes);
+            return packet_connections.send(name.clone(), bytes);
         }
         let to = to.address;
         if !self.unsent.is_empty() {
             return self.send_later(to, bytes);
         }
-        match self.socket.try_send_to(&bytes, self.reachable(to)) {
+        match self.socket.try_send_to(&bytes, self.to_socket_family(to)) {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.send_later(to, bytes),
             Err(error) => {
-                let text = format_args!("Failed to send packet to {to}: {}", os_text(&error));
-                self.shared.config.log.debug(Layer::Memberlist, text);
+                let message = format_args!("Failed to send packet to {to}: {}", os_message(&error));
+                self.shared.config.log.debug(Layer::Memberlist, message);
             }
         }
     }
@@ -261,9 +264,9 @@ impl Driver {
         }
     }
 
-    fn send_rest(&mut self) {
+    fn send_queued(&mut self) {
         while let Some((to, bytes)) = self.unsent.front() {
-            match self.socket.try_send_to(bytes, self.reachable(*to)) {
+            match self.socket.try_send_to(bytes, self.to_socket_family(*to)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 // Any other error affects only this destination.
                 _ => drop(self.unsent.pop_front()),
@@ -272,7 +275,7 @@ impl Driver {
     }
 
     /// Converts an address to the socket's address family.
-    fn reachable(&self, to: SocketAddr) -> SocketAddr {
+    fn to_socket_family(&self, to: SocketAddr) -> SocketAddr {
         match to.ip() {
             IpAddr::V4(ip) if self.shared.bound.is_ipv6() => SocketAddr::new(ip.to_ipv6_mapped().into(), to.port()),
             _ => to,
@@ -280,9 +283,9 @@ impl Driver {
     }
 
     /// Delivers an event to subscribers and records it in the snapshot.
-    fn tell(&mut self, event: Event) {
-        for record in Record::of(&event) {
-            self.job(Job::Record(record));
+    fn publish_event(&mut self, event: Event) {
+        for record in Record::from_event(&event) {
+            self.queue_disk_job(Job::Record(record));
         }
         let mut lost = false;
         self.shared.listeners.lock().retain(|listener| match listener.try_send(event.clone()) {
@@ -294,49 +297,54 @@ impl Driver {
             Err(mpsc::error::TrySendError::Closed(_)) => false,
         });
         if lost && !self.lagging {
-            let text = format_args!("dropping events because a subscriber is too slow");
-            self.shared.config.log.warn(Layer::Serf, text);
+            let message = format_args!("dropping events because a subscriber is too slow");
+            self.shared.config.log.warn(Layer::Serf, message);
         }
         self.lagging = lost;
     }
 
     /// Wraps a query for subscribers. Its response is sent through the driver task.
-    fn incoming(&self, query: Answering) -> IncomingQuery {
+    fn incoming(&self, query: ReceivedQuery) -> IncomingQuery {
         let deadline = Instant::now() + query.timeout;
-        let (answered, link) = (AtomicBool::new(false), self.streams.link.clone());
-        let Answering { key: (ltime, id), name, payload, source, to, timeout, .. } = query.clone();
-        let answer = move |payload: Bytes| {
+        let (responded, link) = (AtomicBool::new(false), self.streams.link.clone());
+        let ReceivedQuery { key: (ltime, id), name, payload, source, to, timeout, .. } = query.clone();
+        let responder = move |payload: Bytes| {
             let encoded = query.encode(payload).map_err(Error::new)?;
             if Instant::now() > deadline {
                 return Err(Error::new("response is past the deadline"));
             }
-            if answered.swap(true, Relaxed) {
+            if responded.swap(true, Relaxed) {
                 return Err(Error::new("response already sent"));
             }
             let query = query.clone();
-            let command: Command = Box::new(move |driver| driver.answer(&query, encoded));
-            link.0.try_send(command).map_err(|_| Error::new("failed to send response: gossip pool is busy or shut down"))
+            let command: Command = Box::new(move |driver| driver.respond(&query, encoded));
+            link.0
+                .try_send(command)
+                .map_err(|_| Error::new("failed to send response: gossip pool is busy or shut down"))
         };
-        IncomingQuery { ltime, id, name, payload, source, source_address: to, timeout, answer: Arc::new(answer) }
+        IncomingQuery { ltime, id, name, payload, source, source_address: to, timeout, responder: Arc::new(responder) }
     }
 
     /// Queues a job for the disk task. If the queue is full the job is dropped; later records
     /// compensate.
-    pub fn job(&mut self, job: Job) {
-        if self.jobs.try_send(job).is_err() {
-            self.shared.config.log.warn(Layer::Serf, format_args!("dropping a snapshot record because the disk is too slow"));
+    pub fn queue_disk_job(&mut self, queue_disk_job: Job) {
+        if self.jobs.try_send(queue_disk_job).is_err() {
+            self.shared
+                .config
+                .log
+                .warn(Layer::Serf, format_args!("dropping a snapshot record because the disk is too slow"));
         }
     }
 
     /// Removes those of `names` from the snapshot that are not in the cluster this node has joined, so that a later start does
     /// not lead back to a cluster it was moved from.
-    pub fn forget_unknown(&mut self, names: Vec<String>) {
+    pub fn prune_snapshot(&mut self, names: Vec<String>) {
         if !self.serf.knows_cluster() {
             return;
         }
         for name in names {
             if self.serf.member(&name).is_none() {
-                self.job(Job::Record(Record::NotAlive(name)));
+                self.queue_disk_job(Job::Record(Record::NotAlive(name)));
             }
         }
     }
@@ -350,27 +358,27 @@ impl Driver {
         self.updates.retain(|(broadcast, _)| swim.is_queued(*broadcast));
     }
 
-    fn publish_figures(&mut self) {
+    fn publish_stats(&mut self) {
         let clocks = self.serf.clocks();
-        let figures = &self.shared.figures;
+        let stats = &self.shared.stats;
         let resets = self.serf.coordinates().map_or(0, |client| client.resets());
-        figures.store(clocks, self.serf.queue_lengths(), self.swim.health_score(), resets);
+        stats.store(clocks, self.serf.queue_lengths(), self.swim.health_score(), resets);
         let seen = clocks.member.saturating_sub(1);
         if seen > self.recorded_clock {
             self.recorded_clock = seen;
-            self.job(Job::Record(Record::Clock(seen)));
+            self.queue_disk_job(Job::Record(Record::Clock(seen)));
         }
     }
 
     /// Sends the response to a query.
-    pub fn answer(&mut self, query: &Answering, encoded: Bytes) {
-        self.serf.send_answer(query, encoded);
+    pub fn respond(&mut self, query: &ReceivedQuery, encoded: Bytes) {
+        self.serf.send_response(query, encoded);
     }
 
     /// Delivers a packet from an authenticated gateway connection to the SWIM layer.
-    pub fn packet_of_known(&mut self, from: SocketAddr, packet: &[u8]) {
+    pub fn authenticated_packet(&mut self, from: SocketAddr, packet: &[u8]) {
         let now = self.now();
-        self.swim.packet_of_known(now, from, packet, &mut self.serf);
+        self.swim.authenticated_packet(now, from, packet, &mut self.serf);
     }
 
     /// Delivers the message of an accepted stream to the SWIM layer. `authenticated` means that the
@@ -379,11 +387,11 @@ impl Driver {
         &mut self,
         from: SocketAddr,
         message: std::result::Result<StreamMessage, WireError>,
-        known: bool,
-    ) -> swim::Answer {
+        authenticated: bool,
+    ) -> swim::StreamOutcome {
         let now = self.now();
-        match known {
-            true => self.swim.accept_stream_of_known(now, from, message, &mut self.serf),
+        match authenticated {
+            true => self.swim.accept_authenticated_stream(now, from, message, &mut self.serf),
             false => self.swim.accept_stream(now, from, message, &mut self.serf),
         }
     }
@@ -412,9 +420,9 @@ impl Driver {
     }
 
     /// Reports to the SWIM layer that nothing is listening at a member's address.
-    fn vacant(&mut self, name: &Arc<str>, at: SocketAddr) {
+    fn address_vacant(&mut self, name: &Arc<str>, at: SocketAddr) {
         let now = self.now();
-        self.swim.vacant(now, name, at, &mut self.serf);
+        self.swim.address_vacant(now, name, at, &mut self.serf);
     }
 
     /// Builds the push/pull request that joins the node at `to`.

@@ -8,13 +8,13 @@ use crate::swim::{Dial, Exchange};
 
 /// Joins every IP address that `target` resolves to. Returns the number of successes and the
 /// errors.
-pub(super) async fn join_one(streams: &Streams, text: &str, default_port: u16) -> (usize, Vec<String>) {
+pub(super) async fn join_one(streams: &Streams, target: &str, default_port: u16) -> (usize, Vec<String>) {
     let unresolved = |error: String| {
-        let text = format!("Failed to resolve {text}: {error}");
-        streams.log.warn(Layer::Memberlist, format_args!("{text}"));
-        (0, vec![text])
+        let message = format!("Failed to resolve {target}: {error}");
+        streams.log.warn(Layer::Memberlist, format_args!("{message}"));
+        (0, vec![message])
     };
-    let address = match JoinAddress::parse(text, default_port) {
+    let address = match JoinAddress::parse(target, default_port) {
         Ok(address) => address,
         Err(error) => return unresolved(error),
     };
@@ -29,7 +29,7 @@ pub(super) async fn join_one(streams: &Streams, text: &str, default_port: u16) -
             streams.link.run(move |driver| (driver.join_dial(to, name.as_deref()), driver.serf.knows_cluster()));
         let (dial, needs_preflight) = match planned.await {
             Ok(planned) => planned,
-            Err(error) => return (joined, vec![error.text]),
+            Err(error) => return (joined, vec![error.message]),
         };
         let join = async {
             // A Consul agent merges whatever a join sends, so its members are checked first.
@@ -41,10 +41,10 @@ pub(super) async fn join_one(streams: &Streams, text: &str, default_port: u16) -
         match join.await {
             Ok(()) => joined += 1,
             Err(error) => {
-                let text = format!("Failed to join {to}: {error}");
-                let whom = display(address.name.as_deref(), to);
-                streams.log.debug(Layer::Memberlist, format_args!("Failed to join {whom}: {error}"));
-                errors.push(text);
+                let message = format!("Failed to join {to}: {error}");
+                let peer = display(address.name.as_deref(), to);
+                streams.log.debug(Layer::Memberlist, format_args!("Failed to join {peer}: {error}"));
+                errors.push(message);
             }
         }
     }
@@ -52,7 +52,7 @@ pub(super) async fn join_one(streams: &Streams, text: &str, default_port: u16) -
 }
 
 /// Formats several errors as one message, in Consul's multierror format.
-pub(super) fn list(errors: &[String]) -> String {
+pub(super) fn format_errors(errors: &[String]) -> String {
     let count = if errors.len() == 1 { "1 error".to_owned() } else { format!("{} errors", errors.len()) };
     let lines: String = errors.iter().map(|error| format!("\t* {error}\n")).collect();
     format!("{count} occurred:\n{lines}\n")
@@ -63,8 +63,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_listed_under_their_number() {
-        let errors = |texts: &[&str]| list(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>());
+    fn errors_are_listed_with_their_count() {
+        let errors = |texts: &[&str]| format_errors(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>());
         assert_eq!(errors(&["a"]), "1 error occurred:\n\t* a\n\n");
         assert_eq!(errors(&["a", "b"]), "2 errors occurred:\n\t* a\n\t* b\n\n");
     }

@@ -29,24 +29,24 @@ impl Pool {
     /// Lists the installed keys and how many members have each.
     pub fn list_keys(&self, relay_factor: u8) -> BoxFuture<'_, KeyReply> {
         Box::pin(async move {
-            let _turn = self.shared.key_operations.read().await;
-            self.ask_for_keys(KeyOperation::List, relay_factor).await
+            let _guard = self.shared.key_operations.read().await;
+            self.run_key_query(KeyOperation::List, relay_factor).await
         })
     }
 
     async fn change_keys(&self, operation: KeyOperation, relay_factor: u8) -> KeyReply {
-        let _turn = self.shared.key_operations.write().await;
-        self.ask_for_keys(operation, relay_factor).await
+        let _guard = self.shared.key_operations.write().await;
+        self.run_key_query(operation, relay_factor).await
     }
 
-    async fn ask_for_keys(&self, operation: KeyOperation, relay_factor: u8) -> KeyReply {
+    async fn run_key_query(&self, operation: KeyOperation, relay_factor: u8) -> KeyReply {
         let mut reply = KeyReply::default();
         let outcome = self.collect(&operation, relay_factor, &mut reply).await;
-        let (asked, answered, refused) = (reply.num_nodes, reply.num_responses, reply.num_errors);
+        let (total, responded, failed) = (reply.num_nodes, reply.num_responses, reply.num_errors);
         reply.error = match outcome {
-            Err(error) => Some(error.text),
-            Ok(()) if refused > 0 => Some(format!("{refused}/{asked} nodes reported failure")),
-            Ok(()) if answered != asked => Some(format!("{answered}/{asked} nodes reported success")),
+            Err(error) => Some(error.message),
+            Ok(()) if failed > 0 => Some(format!("{failed}/{total} nodes reported failure")),
+            Ok(()) if responded != total => Some(format!("{responded}/{total} nodes reported success")),
             Ok(()) => None,
         };
         reply
@@ -60,7 +60,7 @@ impl Pool {
         reply.num_nodes = responses.members();
         while reply.num_responses < reply.num_nodes {
             match responses.next().await {
-                Some(QueryReply::Response { from, payload }) => self.count_in(reply, from, &payload),
+                Some(QueryReply::Response { from, payload }) => self.record_key_response(reply, from, &payload),
                 Some(QueryReply::Ack { .. }) => {}
                 None => break,
             }
@@ -68,7 +68,7 @@ impl Pool {
         Ok(())
     }
 
-    fn count_in(&self, reply: &mut KeyReply, from: String, payload: &[u8]) {
+    fn record_key_response(&self, reply: &mut KeyReply, from: String, payload: &[u8]) {
         reply.num_responses += 1;
         let decoded = match payload.split_first() {
             Some((&kind, body)) if kind == MessageKind::KeyResponse as u8 => message::decode::<KeyResponse>(body)
@@ -77,9 +77,9 @@ impl Pool {
         };
         let response = match decoded {
             Ok(response) => response,
-            Err(text) => {
+            Err(error) => {
                 reply.num_errors += 1;
-                reply.messages.insert(from, text);
+                reply.messages.insert(from, error);
                 return;
             }
         };

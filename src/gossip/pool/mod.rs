@@ -3,23 +3,23 @@
 
 mod address;
 mod config;
-mod detour;
 mod disk;
 mod driver;
-mod figures;
+mod gateway_transport;
 mod join;
 mod keys;
 mod query;
 mod snapshot;
 mod sockets;
 mod start;
+mod stats;
 mod stream;
 #[cfg(test)]
 mod tests;
 
 pub use address::JoinAddress;
 pub use config::PoolConfig;
-pub use detour::{AnyStream, Carried, Detour, Duplex};
+pub use gateway_transport::{AnyStream, Duplex, GatewayTransport, TrafficKind};
 pub use query::{KeyReply, QueryResponses};
 
 use super::keyring::Keyring;
@@ -28,10 +28,10 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use disk::Job;
 use driver::Driver;
-use figures::Figures;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use snapshot::Record;
+use stats::Stats;
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tribune_types::coordinate::Coordinate;
-use tribune_types::error::{Error, Result, os_text};
+use tribune_types::error::{Error, Result, os_message};
 
 /// Capacity of a query's reply channel, per member.
 const REPLIES_PER_MEMBER: usize = 4;
@@ -79,7 +79,7 @@ struct Shared {
     state: watch::Sender<PoolState>,
     listeners: Mutex<Vec<mpsc::Sender<Event>>>,
     positions: RwLock<HashMap<String, Coordinate>>,
-    figures: Figures,
+    stats: Stats,
     /// Serializes keyring changes.
     key_operations: tokio::sync::RwLock<()>,
     /// A call of [`Pool::join`] has tried all its addresses.
@@ -104,7 +104,7 @@ impl Shared {
     }
 
     /// Stores the network coordinates of a member and of the local node.
-    fn place(&self, node: String, coordinate: Coordinate, own: Coordinate) {
+    fn store_coordinates(&self, node: String, coordinate: Coordinate, own: Coordinate) {
         let mut positions = self.positions.write();
         positions.insert(node, coordinate);
         positions.insert(self.config.name.clone(), own);
@@ -173,14 +173,15 @@ impl Pool {
             if self.state() != PoolState::Alive {
                 return Err(Error::new("Serf can't Join after Leave or Shutdown"));
             }
-            self.core(|driver| driver.serf.ignore_old_events(true)).await?;
+            self.with_driver(|driver| driver.serf.ignore_old_events(true)).await?;
             let (mut joined, mut errors) = (0, Vec::new());
-            for text in addresses {
-                let (worked, failed) = join::join_one(&self.shared.streams, text, self.shared.address.port()).await;
-                joined += worked;
+            for target in addresses {
+                let (succeeded, failed) =
+                    join::join_one(&self.shared.streams, target, self.shared.address.port()).await;
+                joined += succeeded;
                 errors.extend(failed);
             }
-            self.core(move |driver| {
+            self.with_driver(move |driver| {
                 driver.serf.ignore_old_events(false);
                 if joined > 0 {
                     let now = driver.now();
@@ -189,7 +190,7 @@ impl Pool {
             })
             .await?;
             self.shared.tried_joining.store(true, Ordering::Release);
-            if joined == 0 && !errors.is_empty() { Err(Error::new(join::list(&errors))) } else { Ok(joined) }
+            if joined == 0 && !errors.is_empty() { Err(Error::new(join::format_errors(&errors))) } else { Ok(joined) }
         })
     }
 
@@ -200,15 +201,15 @@ impl Pool {
 
     /// Serves a connection that arrived through a gateway until it closes. The caller must have
     /// authenticated the peer.
-    pub fn serve(&self, stream: AnyStream, from: SocketAddr, carried: Carried) -> BoxFuture<'_, ()> {
+    pub fn serve(&self, stream: AnyStream, from: SocketAddr, traffic: TrafficKind) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let streams = &self.shared.streams;
-            match carried {
-                Carried::Stream => streams.take(stream, from, true).await,
-                Carried::Packets => {
-                    if let Err(error) = detour::take_packets(&streams.link, stream, from).await {
-                        let text = format_args!("packets from={from} ended: {}", os_text(&error));
-                        self.shared.config.log.debug(Layer::Memberlist, text);
+            match traffic {
+                TrafficKind::Stream => streams.serve_stream(stream, from, true).await,
+                TrafficKind::Packets => {
+                    if let Err(error) = gateway_transport::receive_packets(&streams.link, stream, from).await {
+                        let message = format_args!("packets from={from} ended: {}", os_message(&error));
+                        self.shared.config.log.debug(Layer::Memberlist, message);
                     }
                 }
             }
@@ -229,18 +230,18 @@ impl Pool {
                 PoolState::Shutdown => return Err(Error::new("Leave called after Shutdown")),
             }
             let (config, log) = (&self.shared.config, self.shared.config.log);
-            let told = self.core(Driver::begin_leave).await?;
-            let company = told.is_some();
-            if let Some(told) = told
-                && timeout(config.broadcast_timeout, told).await.is_err()
+            let sent = self.with_driver(Driver::begin_leave).await?;
+            let has_peers = sent.is_some();
+            if let Some(sent) = sent
+                && timeout(config.broadcast_timeout, sent).await.is_err()
             {
                 log.warn(Layer::Serf, format_args!("timeout while waiting for graceful leave"));
             }
-            let left = self.core(Driver::leave).await?;
+            let left = self.with_driver(Driver::leave).await?;
             if timeout(config.broadcast_timeout, left).await.is_err() {
                 log.warn(Layer::Serf, format_args!("timeout waiting for leave broadcast"));
             }
-            if company {
+            if has_peers {
                 sleep(config.leave_propagate_delay).await;
             }
             self.shared.state.send_if_modified(|state| {
@@ -276,8 +277,8 @@ impl Pool {
     pub fn force_leave<'a>(&'a self, name: &'a str, prune: bool) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let name = name.to_owned();
-            let told = self.core(move |driver| driver.force_leave(name, prune)).await?;
-            self.wait_until_told(told, "timed out broadcasting node removal").await
+            let sent = self.with_driver(move |driver| driver.force_leave(name, prune)).await?;
+            self.wait_for_broadcast(sent, "timed out broadcasting node removal").await
         })
     }
 
@@ -287,8 +288,8 @@ impl Pool {
     /// Returns an error if the encoded tags exceed 512 bytes or the broadcast times out.
     pub fn set_tags(&self, tags: Tags) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let told = self.core(move |driver| driver.set_tags(tags)).await?.map_err(Error::new)?;
-            self.wait_until_told(told, "timeout waiting for update broadcast").await
+            let sent = self.with_driver(move |driver| driver.set_tags(tags)).await?.map_err(Error::new)?;
+            self.wait_for_broadcast(sent, "timeout waiting for update broadcast").await
         })
     }
 
@@ -297,7 +298,7 @@ impl Pool {
     /// # Errors
     /// Returns an error if the pool is shut down.
     pub fn set_cluster_id(&self, id: String) -> BoxFuture<'_, Result<()>> {
-        Box::pin(self.core(move |driver| {
+        Box::pin(self.with_driver(move |driver| {
             driver.serf.set_cluster_id(&id);
             driver.flush();
         }))
@@ -310,7 +311,7 @@ impl Pool {
     pub fn user_event<'a>(&'a self, name: &'a str, payload: Bytes, coalesce: bool) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let name = name.to_owned();
-            self.core(move |driver| driver.serf.user_event(&name, payload, coalesce)).await?.map_err(Error::new)
+            self.with_driver(move |driver| driver.serf.user_event(&name, payload, coalesce)).await?.map_err(Error::new)
         })
     }
 
@@ -319,20 +320,20 @@ impl Pool {
     /// # Errors
     /// Returns an error if the query is too large.
     pub fn query(&self, request: QueryRequest) -> BoxFuture<'_, Result<QueryResponses>> {
-        Box::pin(async move { self.core(move |driver| driver.query(request)).await?.map_err(Error::new) })
+        Box::pin(async move { self.with_driver(move |driver| driver.query(request)).await?.map_err(Error::new) })
     }
 
     /// Waits until a broadcast has been sent. Returns `error` on timeout.
-    async fn wait_until_told(&self, told: Option<oneshot::Receiver<()>>, error: &str) -> Result<()> {
-        let Some(told) = told else { return Ok(()) };
-        match timeout(self.shared.config.broadcast_timeout, told).await {
+    async fn wait_for_broadcast(&self, sent: Option<oneshot::Receiver<()>>, error: &str) -> Result<()> {
+        let Some(sent) = sent else { return Ok(()) };
+        match timeout(self.shared.config.broadcast_timeout, sent).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::new(error)),
         }
     }
 
     /// Runs `job` on the driver task.
-    async fn core<T: Send + 'static>(&self, job: impl FnOnce(&mut Driver) -> T + Send + 'static) -> Result<T> {
+    async fn with_driver<T: Send + 'static>(&self, job: impl FnOnce(&mut Driver) -> T + Send + 'static) -> Result<T> {
         self.shared.streams.link.run(job).await
     }
 
@@ -373,7 +374,7 @@ impl Pool {
     pub fn stats(&self) -> BTreeMap<String, String> {
         let members = self.members();
         let count = |status| members.iter().filter(|member| member.status == status).count().to_string();
-        let mut stats = self.shared.figures.rows();
+        let mut stats = self.shared.stats.rows();
         stats.insert("members".into(), members.len().to_string());
         stats.insert("failed".into(), count(MemberStatus::Failed));
         stats.insert("left".into(), count(MemberStatus::Left));
@@ -389,7 +390,7 @@ impl Pool {
 impl Driver {
     fn begin_leave(&mut self) -> Option<oneshot::Receiver<()>> {
         self.shared.state.send_replace(PoolState::Leaving);
-        self.job(Job::Record(Record::Leave));
+        self.queue_disk_job(Job::Record(Record::Leave));
         let now = self.now();
         let ticket = self.serf.begin_leave(now)?;
         Some(self.wait_for(ticket))
@@ -413,7 +414,7 @@ impl Driver {
         self.serf.set_tags(tags)?;
         let now = self.now();
         let broadcast = self.swim.update_meta(now, &mut self.serf);
-        if !self.serf.has_company() {
+        if !self.serf.has_peers() {
             return Ok(None);
         }
         let (done, waiting) = oneshot::channel();
@@ -424,8 +425,8 @@ impl Driver {
     fn query(&mut self, request: QueryRequest) -> std::result::Result<QueryResponses, String> {
         let now = self.now();
         let (key, time) = self.serf.query(now, request)?;
-        let room = MIN_REPLIES.max(REPLIES_PER_MEMBER * self.swim.member_count());
-        let (sender, replies) = mpsc::channel(room);
+        let capacity = MIN_REPLIES.max(REPLIES_PER_MEMBER * self.swim.member_count());
+        let (sender, replies) = mpsc::channel(capacity);
         self.replies.insert(key, sender);
         Ok(QueryResponses { replies, deadline: self.start + now + time, members: self.swim.live_count() })
     }

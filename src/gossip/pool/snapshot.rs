@@ -13,7 +13,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tribune_telemetry::metrics;
-use tribune_types::error::os_text;
+use tribune_types::error::os_message;
 
 /// Files up to this size in bytes are never compacted.
 const MIN_COMPACT_SIZE: u64 = 128 * 1024;
@@ -24,7 +24,7 @@ const COMPACT_FACTOR: u64 = 2;
 /// Minimum time between attempts to recover from a write error by compacting.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of bytes read at startup, far more than a compacted file needs.
-const MAX_FILE: u64 = 256 << 20;
+const MAX_FILE_BYTES: u64 = 256 << 20;
 
 /// One line of the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub enum Record {
 
 impl Record {
     /// Returns the records to append for an event.
-    pub fn of(event: &Event) -> Vec<Record> {
+    pub fn from_event(event: &Event) -> Vec<Record> {
         let gone = |members: &[_]| {
             members.iter().map(|member: &std::sync::Arc<Member>| Record::NotAlive(member.name.clone())).collect()
         };
@@ -80,14 +80,14 @@ impl State {
     /// unrecognized lines.
     pub fn replay(text: &str, rejoin_after_leave: bool) -> (State, Vec<String>) {
         let mut state = State::default();
-        let mut strange = Vec::new();
+        let mut unrecognized = Vec::new();
         let complete = text.rfind('\n').map_or("", |end| &text[..end]);
         for line in complete.lines() {
             if !state.read(line, rejoin_after_leave) {
-                strange.push(line.to_owned());
+                unrecognized.push(line.to_owned());
             }
         }
-        (state, strange)
+        (state, unrecognized)
     }
 
     fn read(&mut self, line: &str, rejoin_after_leave: bool) -> bool {
@@ -121,7 +121,7 @@ impl State {
 
     /// Applies a record and appends its line to `lines`. Clock values that are not newer are
     /// skipped.
-    fn take(&mut self, record: &Record, lines: &mut String) {
+    fn apply(&mut self, record: &Record, lines: &mut String) {
         if let Record::Alive(name, _) | Record::NotAlive(name) = record
             && name.contains(['\n', '\r'])
         {
@@ -183,9 +183,9 @@ impl Snapshot {
         }
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
         let mut bytes = Vec::new();
-        (&mut file).take(MAX_FILE).read_to_end(&mut bytes)?;
-        let (state, strange) = State::replay(&String::from_utf8_lossy(&bytes), rejoin_after_leave);
-        for line in strange {
+        (&mut file).take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+        let (state, unrecognized) = State::replay(&String::from_utf8_lossy(&bytes), rejoin_after_leave);
+        for line in unrecognized {
             log.warn(Layer::Serf, format_args!("Unrecognized snapshot line: {line}"));
         }
         // Remove an incomplete last line, which would corrupt the next record.
@@ -212,7 +212,7 @@ impl Snapshot {
             if self.leaving && !record.survives_leave() {
                 continue;
             }
-            self.state.take(record, &mut lines);
+            self.state.apply(record, &mut lines);
             if *record == Record::Leave {
                 self.leaving = true;
                 sync = true;
@@ -227,7 +227,7 @@ impl Snapshot {
         let written = self.write(lines.as_bytes(), sync);
         metrics::measure_since("serf.snapshot.appendLine", started);
         if let Err(error) = written {
-            self.log.error(Layer::Serf, format_args!("Failed to update snapshot: {}", os_text(&error)));
+            self.log.error(Layer::Serf, format_args!("Failed to update snapshot: {}", os_message(&error)));
             self.recover();
         }
     }
@@ -250,12 +250,12 @@ impl Snapshot {
         self.log.info(Layer::Serf, format_args!("Attempting compaction to recover from error..."));
         match self.compact() {
             Ok(()) => {
-                let text = format_args!("Finished compaction, successfully recovered from error state");
-                self.log.info(Layer::Serf, text);
+                let message = format_args!("Finished compaction, successfully recovered from error state");
+                self.log.info(Layer::Serf, message);
             }
             Err(error) => {
-                let text = format_args!("Compaction failed, will reattempt after {RECOVERY_INTERVAL:?}: {error}");
-                self.log.error(Layer::Serf, text);
+                let message = format_args!("Compaction failed, will reattempt after {RECOVERY_INTERVAL:?}: {error}");
+                self.log.error(Layer::Serf, message);
             }
         }
     }

@@ -3,22 +3,22 @@
 use std::io;
 use std::net::SocketAddr;
 use tribune_env::net::{TcpListener, UdpSocket};
-use tribune_types::error::os_text;
+use tribune_types::error::os_message;
 
 /// Number of attempts to find a port that is free for both UDP and TCP.
-const TRIES: usize = 10;
+const MAX_BIND_ATTEMPTS: usize = 10;
 
 /// Opens both sockets on one port.
 ///
 /// # Errors
 /// Returns an error if the address cannot be bound.
 pub(super) fn open(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), String> {
-    let mut tries = if bind.port() == 0 { TRIES } else { 1 };
+    let mut tries = if bind.port() == 0 { MAX_BIND_ATTEMPTS } else { 1 };
     loop {
         tries -= 1;
         match open_once(bind) {
             Err(_) if tries > 0 => {}
-            Err(text) => return Err(format!("failed to obtain an address: {text}")),
+            Err(cause) => return Err(format!("failed to obtain an address: {cause}")),
             Ok(opened) => return Ok(opened),
         }
     }
@@ -27,8 +27,8 @@ pub(super) fn open(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAd
 fn open_once(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), String> {
     let failed = |protocol: &str, error: io::Error| {
         let (upper, ip, port) = (protocol.to_uppercase(), bind.ip(), bind.port());
-        let text = os_text(&error);
-        format!("Failed to start {upper} listener on \"{ip}\" port {port}: listen {protocol} {bind}: bind: {text}")
+        let cause = os_message(&error);
+        format!("Failed to start {upper} listener on \"{ip}\" port {port}: listen {protocol} {bind}: bind: {cause}")
     };
     let listener = TcpListener::bind(bind).map_err(|error| failed("tcp", error))?;
     let bound = listener.local_addr().map_err(|error| failed("tcp", error))?;

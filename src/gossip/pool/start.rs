@@ -1,11 +1,11 @@
 //! Pool startup: opens the sockets and snapshot, spawns the tasks and rejoins known members.
 
-use super::detour::Carriers;
-use super::disk::Disk;
-use super::driver::{Driver, Link, MAX_COMMANDS};
-use super::figures::Figures;
+use super::disk::DiskWorker;
+use super::driver::{Driver, DriverHandle, MAX_COMMANDS};
+use super::gateway_transport::PacketConnections;
 use super::join::join_one;
 use super::snapshot::{Snapshot, State};
+use super::stats::Stats;
 use super::stream::Streams;
 use super::{Pool, PoolConfig, PoolState, Shared, Tasks, address, sockets};
 use crate::keyring::Keyring;
@@ -43,9 +43,10 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
     };
     let snapshot = open_snapshot(&config).await?;
     let last = snapshot.as_ref().map(|snapshot| snapshot.state().clone()).unwrap_or_default();
-    let refused =
-        |text: String| Error::new(format!("Failed to create memberlist: Could not set up network transport: {text}"));
-    let (listener, socket, bound) = sockets::open(config.bind).map_err(refused)?;
+    let transport_error = |message: String| {
+        Error::new(format!("Failed to create memberlist: Could not set up network transport: {message}"))
+    };
+    let (listener, socket, bound) = sockets::open(config.bind).map_err(transport_error)?;
     let address = sockets::advertised(config.advertise, bound).map_err(Error::new)?;
     let start = Instant::now();
     let settings = serf_settings(&config, address);
@@ -55,12 +56,13 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
 
     let (commands_in, commands) = mpsc::channel(MAX_COMMANDS);
     let (jobs_in, jobs) = mpsc::channel(MAX_JOBS);
-    let link = Link(commands_in);
+    let link = DriverHandle(commands_in);
     let log = config.log;
     let (deadline, layers) = (config.timing.stream_timeout, swim.layers().clone());
-    let detour = config.detour.clone();
-    let carriers = detour.clone().map(|detour| Carriers::new(detour, log));
-    let streams = Streams { link: link.clone(), layers, deadline, bound, log, detour, room: Arc::default() };
+    let gateway_transport = config.gateway_transport.clone();
+    let packet_connections = gateway_transport.clone().map(|transport| PacketConnections::new(transport, log));
+    let streams =
+        Streams { link: link.clone(), layers, deadline, bound, log, gateway_transport, budget: Arc::default() };
     let keyring_file = config.keyring_file.clone();
     let shared = Arc::new(Shared {
         address,
@@ -72,7 +74,7 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
         state: watch::Sender::new(PoolState::Alive),
         listeners: parking_lot::Mutex::default(),
         positions: parking_lot::RwLock::default(),
-        figures: Figures::default(),
+        stats: Stats::default(),
         key_operations: tokio::sync::RwLock::default(),
         tried_joining: false.into(),
         tasks: parking_lot::Mutex::default(),
@@ -92,14 +94,14 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
         updates: Vec::new(),
         leaving: None,
         unsent: VecDeque::new(),
-        carriers,
+        packet_connections,
         recorded_clock: last.clocks.member,
         lagging: false,
         listener: accepting.abort_handle(),
     };
     // Record the local node's join in the snapshot. There are no subscribers yet.
     driver.flush();
-    let disk = Disk { jobs, snapshot, keyring, keyring_file, link, log };
+    let disk = DiskWorker { jobs, snapshot, keyring, keyring_file, link, log };
     *shared.tasks.lock() =
         Tasks { running: vec![tokio::spawn(driver.run(commands)), tokio::spawn(disk.run()), accepting] };
     rejoin(&shared, &last);
@@ -110,11 +112,11 @@ async fn open_snapshot(config: &PoolConfig) -> Result<Option<Snapshot>> {
     let Some(path) = config.snapshot_path.clone() else { return Ok(None) };
     let (rejoin, log) = (config.rejoin_after_leave, config.log);
     let opened = spawn_blocking(move || Snapshot::open(&path, rejoin, log)).await.map_err(|error| error.to_string());
-    let failed = |text: String| Error::new(format!("Failed to setup snapshot: failed to open snapshot: {text}"));
+    let failed = |message: String| Error::new(format!("Failed to setup snapshot: failed to open snapshot: {message}"));
     match opened {
         Ok(Ok(snapshot)) => Ok(Some(snapshot)),
         Ok(Err(error)) => Err(failed(error.to_string())),
-        Err(text) => Err(failed(text)),
+        Err(message) => Err(failed(message)),
     }
 }
 
@@ -169,7 +171,7 @@ fn rejoin(shared: &Arc<Shared>, last: &State) {
     known.shuffle(&mut tribune_env::rng());
     let (shared, mut state) = (Arc::clone(shared), shared.state.subscribe());
     let names: Vec<String> = last.alive.keys().cloned().collect();
-    let pause = shared.config.timing.probe_interval * REJOIN_PROBES;
+    let interval = shared.config.timing.probe_interval * REJOIN_PROBES;
     let search = async move {
         let (streams, port) = (&shared.streams, shared.address.port());
         let alone = || shared.members.load().iter().filter(|member| member.is_alive()).count() < 2;
@@ -177,28 +179,33 @@ fn rejoin(shared: &Arc<Shared>, last: &State) {
             let mut changes = shared.changes.subscribe();
             if timeout(shared.config.rejoin_delay, changes.wait_for(|_| !alone())).await.is_ok() {
                 // This only fails when the pool is shutting down.
-                let _ = streams.link.run(move |driver| driver.forget_unknown(names)).await;
+                let _ = streams.link.run(move |driver| driver.prune_snapshot(names)).await;
             }
         }
         // The first round runs in any case: it reunites a pool that was split, and reports a move between clusters.
         let mut first = true;
         while first || alone() {
-            for (attempt, text) in known.iter().enumerate() {
+            for (attempt, target) in known.iter().enumerate() {
                 if attempt >= REJOIN_ATTEMPTS_WHEN_JOINED && !alone() {
                     return;
                 }
-                let say = if first { Logger::info } else { Logger::debug };
-                say(streams.log, Layer::Serf, format_args!("Attempting re-join to previously known node: {text}"));
-                if join_one(streams, text, port).await.0 > 0 {
-                    streams.log.info(Layer::Serf, format_args!("Re-joined to previously known node: {text}"));
+                let log_attempt = if first { Logger::info } else { Logger::debug };
+                log_attempt(
+                    streams.log,
+                    Layer::Serf,
+                    format_args!("Attempting re-join to previously known node: {target}"),
+                );
+                if join_one(streams, target, port).await.0 > 0 {
+                    streams.log.info(Layer::Serf, format_args!("Re-joined to previously known node: {target}"));
                     return;
                 }
             }
             if std::mem::take(&mut first) && alone() {
-                let text = format_args!("Failed to re-join any previously known node, trying again every {pause:?}");
-                streams.log.warn(Layer::Serf, text);
+                let message =
+                    format_args!("Failed to re-join any previously known node, trying again every {interval:?}");
+                streams.log.warn(Layer::Serf, message);
             }
-            sleep(pause).await;
+            sleep(interval).await;
         }
     };
     tokio::spawn(async move {

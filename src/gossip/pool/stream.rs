@@ -1,7 +1,7 @@
 //! Incoming and outgoing TCP streams of a pool (`spec/gossip.md` 2.9).
 
-use super::detour::{AnyStream, Carried, Detour};
-use super::driver::Link;
+use super::driver::DriverHandle;
+use super::gateway_transport::{AnyStream, GatewayTransport, TrafficKind};
 use crate::serf::{Layer, Logger};
 use crate::swim::{Dial, Exchange, MAX_PUSH_PULLS};
 use crate::wire::{Error as WireError, Layers, StreamMessage};
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tribune_env::net::{TcpListener, TcpStream};
 use tribune_telemetry::limits;
 use tribune_types::address_slots::AddressSlots;
-use tribune_types::error::os_text;
+use tribune_types::error::os_message;
 
 /// Maximum number of concurrent incoming streams, with headroom for pings beyond the push/pulls.
 const MAX_STREAMS: usize = 2 * MAX_PUSH_PULLS;
@@ -25,35 +25,35 @@ const MAX_STREAMS_PER_SOURCE: usize = 64;
 /// Memory budget in bytes for all incoming streams together.
 const MAX_BYTES: usize = 256 << 20;
 /// Read buffer size in bytes.
-const CHUNK: usize = 16 * 1024;
+const CHUNK_BYTES: usize = 16 * 1024;
 /// Backoff after an accept error, which usually means that file descriptors or memory ran out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// How long to wait for the peer to read the reply and close.
-const LINGER: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Accepts and dials gossip streams.
 #[derive(Clone)]
 pub(super) struct Streams {
-    pub link: Link,
+    pub link: DriverHandle,
     pub layers: Layers,
     pub deadline: Duration,
     pub bound: SocketAddr,
     pub log: Logger,
-    pub detour: Option<Arc<dyn Detour>>,
-    pub room: Arc<Room>,
+    pub gateway_transport: Option<Arc<dyn GatewayTransport>>,
+    pub budget: Arc<StreamBudget>,
 }
 
 /// Concurrency and memory limits for incoming streams.
-pub(super) struct Room {
+pub(super) struct StreamBudget {
     streams: Arc<Semaphore>,
     exchanges: Semaphore,
     slots: AddressSlots,
     bytes: Arc<AtomicUsize>,
 }
 
-impl Default for Room {
+impl Default for StreamBudget {
     fn default() -> Self {
-        Room {
+        StreamBudget {
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
             exchanges: Semaphore::new(MAX_PUSH_PULLS),
             slots: AddressSlots::default(),
@@ -69,66 +69,74 @@ impl Streams {
             let (stream, from) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    let text = os_text(&error);
-                    self.log.error(Layer::Memberlist, format_args!("Error accepting TCP connection: {text}"));
-                    sleep(ACCEPT_PAUSE).await;
+                    let message = os_message(&error);
+                    self.log.error(Layer::Memberlist, format_args!("Error accepting TCP connection: {message}"));
+                    sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
             let this = self.clone();
             let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-            tokio::spawn(async move { this.take(Box::new(stream), from, false).await });
+            tokio::spawn(async move { this.serve_stream(Box::new(stream), from, false).await });
         }
     }
 
     /// Serves an incoming stream if the limits allow it. `authenticated` means that the sender has
     /// proven that it belongs to the pool.
-    pub async fn take(&self, stream: AnyStream, from: SocketAddr, known: bool) {
-        let permit = Arc::clone(&self.room.streams).try_acquire_owned().ok();
-        let Some(_place) = permit.zip(self.room.slots.take(from.ip(), MAX_STREAMS_PER_SOURCE)) else {
+    pub async fn serve_stream(&self, stream: AnyStream, from: SocketAddr, authenticated: bool) {
+        let permit = Arc::clone(&self.budget.streams).try_acquire_owned().ok();
+        let Some(_permits) = permit.zip(self.budget.slots.take(from.ip(), MAX_STREAMS_PER_SOURCE)) else {
             limits::GOSSIP_STREAMS.exceeded();
             return self.log.warn(Layer::Memberlist, format_args!("Too many streams, rejecting from={from}"));
         };
-        let mut held = Held { all: self.room.bytes.clone(), bytes: 0 };
+        let mut reservation = ByteReservation { total: self.budget.bytes.clone(), bytes: 0 };
         // The SWIM layer has already logged any protocol error.
-        if timeout(self.deadline, self.answer(stream, from, known, &mut held)).await.is_err() {
+        if timeout(self.deadline, self.handle_stream(stream, from, authenticated, &mut reservation)).await.is_err() {
             limits::GOSSIP_STREAM_TIME.exceeded();
         }
     }
 
-    async fn answer(&self, mut stream: AnyStream, from: SocketAddr, known: bool, held: &mut Held) {
-        let message = match read(&mut stream, &self.layers, Some(held)).await {
+    async fn handle_stream(
+        &self,
+        mut stream: AnyStream,
+        from: SocketAddr,
+        authenticated: bool,
+        reservation: &mut ByteReservation,
+    ) {
+        let message = match read(&mut stream, &self.layers, Some(reservation)).await {
             Ok(message) => Ok(message),
-            Err(Broken::Message(error)) => Err(error),
-            Err(Broken::Stream(text)) => {
-                let text = format_args!("failed to receive: {text} from={from}");
-                return self.log.debug(Layer::Memberlist, text);
+            Err(ReadError::Message(error)) => Err(error),
+            Err(ReadError::Stream(message)) => {
+                let message = format_args!("failed to receive: {message} from={from}");
+                return self.log.debug(Layer::Memberlist, message);
             }
         };
-        let _turn = match &message {
-            Ok(StreamMessage::PushPull(_)) => match self.room.exchanges.try_acquire() {
+        let _guard = match &message {
+            Ok(StreamMessage::PushPull(_)) => match self.budget.exchanges.try_acquire() {
                 Ok(turn) => Some(turn),
                 Err(_) => {
-                    let text = format_args!("Too many pending push/pull requests from={from}");
-                    return self.log.error(Layer::Memberlist, text);
+                    let message = format_args!("Too many pending push/pull requests from={from}");
+                    return self.log.error(Layer::Memberlist, message);
                 }
             },
             _ => None,
         };
-        let Ok(answer) = self.link.run(move |driver| driver.accept_stream(from, message, known)).await else { return };
-        let answered = answer.reply.is_some();
-        if let Some(reply) = answer.reply {
+        let Ok(outcome) = self.link.run(move |driver| driver.accept_stream(from, message, authenticated)).await else {
+            return;
+        };
+        let replied = outcome.reply.is_some();
+        if let Some(reply) = outcome.reply {
             let sealed = self.layers.seal_stream(&reply, false);
             if let Err(error) = write_last(&mut stream, &sealed).await {
-                let text = format_args!("Failed to send local state: {} from={from}", os_text(&error));
-                return self.log.error(Layer::Memberlist, text);
+                let message = format_args!("Failed to send local state: {} from={from}", os_message(&error));
+                return self.log.error(Layer::Memberlist, message);
             }
         }
-        if let Some(state) = answer.merge {
+        if let Some(state) = outcome.merge {
             // The SWIM layer logs a rejection. Nothing is merged if the pool is shutting down.
             let _ = self.link.run(move |driver| driver.merge(from, *state)).await;
         }
-        if answered {
+        if replied {
             linger(&mut stream).await;
         }
     }
@@ -138,21 +146,21 @@ impl Streams {
     pub async fn dial(&self, dial: Dial) -> Result<(), String> {
         let Dial { to, name, exchange, .. } = dial;
         let deadline = Instant::now() + self.deadline;
-        let reply = match timeout_at(deadline, self.reach(to, name.as_deref())).await {
+        let reply = match timeout_at(deadline, self.connect_to_member(to, name.as_deref())).await {
             Ok(Ok(stream)) => match timeout_at(deadline, self.exchange(stream, to, &exchange)).await {
                 Ok(reply) => reply,
                 Err(_) => Err(format!("read tcp {to}: i/o timeout")),
             },
-            Ok(Err(text)) => Err(text),
+            Ok(Err(message)) => Err(message),
             Err(_) => Err(format!("dial tcp {to}: i/o timeout")),
         };
         let reply = match reply {
             Ok(Some(message)) => Ok(message),
             Ok(None) => return Ok(()),
-            Err(text) if exchange.has_reply() => Err(text),
-            Err(text) => return Err(text),
+            Err(message) if exchange.has_reply() => Err(message),
+            Err(message) => return Err(message),
         };
-        self.link.run(move |driver| driver.stream_reply(to, &exchange, reply)).await.map_err(|error| error.text)?
+        self.link.run(move |driver| driver.stream_reply(to, &exchange, reply)).await.map_err(|error| error.message)?
     }
 
     /// Returns whether the host at `at` refuses connections, which proves that no member listens
@@ -163,15 +171,15 @@ impl Streams {
     }
 
     /// Connects to a member, directly or through the gateway transport.
-    async fn reach(&self, to: SocketAddr, name: Option<&str>) -> Result<AnyStream, String> {
-        if let (Some(detour), Some(name)) = (&self.detour, name)
-            && detour.leads_to(name)
+    async fn connect_to_member(&self, to: SocketAddr, name: Option<&str>) -> Result<AnyStream, String> {
+        if let (Some(transport), Some(name)) = (&self.gateway_transport, name)
+            && transport.leads_to(name)
         {
-            return detour.connect(name, Carried::Stream).await;
+            return transport.connect(name, TrafficKind::Stream).await;
         }
         match self.connect(to).await {
             Ok(stream) => Ok(Box::new(stream)),
-            Err(error) => Err(format!("dial tcp {to}: connect: {}", os_text(&error))),
+            Err(error) => Err(format!("dial tcp {to}: connect: {}", os_message(&error))),
         }
     }
 
@@ -191,51 +199,51 @@ impl Streams {
     ) -> Result<Option<StreamMessage>, String> {
         let request = {
             let exchange = exchange.clone();
-            self.link.run(move |driver| driver.stream_request(&exchange)).await.map_err(|error| error.text)?
+            self.link.run(move |driver| driver.stream_request(&exchange)).await.map_err(|error| error.message)?
         };
         let sealed = self.layers.seal_stream(&request, true);
         let written = async {
             stream.write_all(&sealed).await?;
             stream.flush().await
         };
-        written.await.map_err(|error| format!("write tcp {to}: {}", os_text(&error)))?;
+        written.await.map_err(|error| format!("write tcp {to}: {}", os_message(&error)))?;
         if !exchange.has_reply() {
-            stream.shutdown().await.map_err(|error| format!("write tcp {to}: {}", os_text(&error)))?;
+            stream.shutdown().await.map_err(|error| format!("write tcp {to}: {}", os_message(&error)))?;
             return Ok(None);
         }
         match read(&mut stream, &self.layers, None).await {
             Ok(message) => Ok(Some(message)),
-            Err(Broken::Message(error)) => Err(error.to_string()),
-            Err(Broken::Stream(text)) => Err(text),
+            Err(ReadError::Message(error)) => Err(error.to_string()),
+            Err(ReadError::Stream(message)) => Err(message),
         }
     }
 }
 
-enum Broken {
+enum ReadError {
     Message(WireError),
     Stream(String),
 }
 
 /// An incoming stream's share of the memory budget, released on drop.
-struct Held {
-    all: Arc<AtomicUsize>,
+struct ByteReservation {
+    total: Arc<AtomicUsize>,
     bytes: usize,
 }
 
-impl Held {
-    fn hold(&mut self, more: usize) -> Result<(), Broken> {
+impl ByteReservation {
+    fn reserve(&mut self, more: usize) -> Result<(), ReadError> {
         self.bytes += more;
-        if self.all.fetch_add(more, Relaxed) + more > MAX_BYTES {
+        if self.total.fetch_add(more, Relaxed) + more > MAX_BYTES {
             limits::GOSSIP_STREAM_BYTES.exceeded();
-            return Err(Broken::Stream("memory budget for incoming streams exceeded".into()));
+            return Err(ReadError::Stream("memory budget for incoming streams exceeded".into()));
         }
         Ok(())
     }
 }
 
-impl Drop for Held {
+impl Drop for ByteReservation {
     fn drop(&mut self) {
-        self.all.fetch_sub(self.bytes, Relaxed);
+        self.total.fetch_sub(self.bytes, Relaxed);
     }
 }
 
@@ -243,22 +251,22 @@ impl Drop for Held {
 async fn read(
     stream: &mut AnyStream,
     layers: &Layers,
-    mut accepted: Option<&mut Held>,
-) -> Result<StreamMessage, Broken> {
+    mut accepted: Option<&mut ByteReservation>,
+) -> Result<StreamMessage, ReadError> {
     let mut reader = layers.stream_reader(accepted.is_none());
-    let mut chunk = vec![0; CHUNK];
+    let mut chunk = vec![0; CHUNK_BYTES];
     loop {
-        let len = stream.read(&mut chunk).await.map_err(|error| Broken::Stream(os_text(&error)))?;
+        let len = stream.read(&mut chunk).await.map_err(|error| ReadError::Stream(os_message(&error)))?;
         if len == 0 {
-            return Err(Broken::Stream("EOF".into()));
+            return Err(ReadError::Stream("EOF".into()));
         }
-        if let Some(held) = &mut accepted {
-            held.hold(len)?;
+        if let Some(reservation) = &mut accepted {
+            reservation.reserve(len)?;
         }
-        if let Some(message) = reader.read(&chunk[..len]).map_err(Broken::Message)? {
-            if let (Some(held), StreamMessage::PushPull(state)) = (accepted, &message) {
+        if let Some(message) = reader.read(&chunk[..len]).map_err(ReadError::Message)? {
+            if let (Some(reservation), StreamMessage::PushPull(state)) = (accepted, &message) {
                 // A compressed message takes more memory than the bytes received.
-                held.hold((state.rows_len() + state.user.len()).saturating_sub(held.bytes))?;
+                reservation.reserve((state.rows_len() + state.user.len()).saturating_sub(reservation.bytes))?;
             }
             return Ok(message);
         }
@@ -273,7 +281,7 @@ async fn write_last(stream: &mut AnyStream, bytes: &[u8]) -> io::Result<()> {
 /// Waits briefly for the peer to close. Closing with unread input would reset the connection and
 /// discard the reply.
 async fn linger(stream: &mut AnyStream) {
-    let end = Instant::now() + LINGER;
+    let end = Instant::now() + LINGER_TIMEOUT;
     let mut rest = [0; 1024];
     while let Ok(Ok(1..)) = timeout_at(end, stream.read(&mut rest)).await {}
 }

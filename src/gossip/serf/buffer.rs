@@ -22,7 +22,7 @@ pub struct Window {
 }
 
 impl Window {
-    fn place(self, clock: u64, ltime: u64) -> Option<usize> {
+    fn slot_index(self, clock: u64, ltime: u64) -> Option<usize> {
         let too_old = clock > SIZE as u64 && ltime < clock - SIZE as u64;
         (ltime >= self.min_time && !too_old).then_some((ltime % SIZE as u64) as usize)
     }
@@ -45,12 +45,12 @@ impl EventBuffer {
 
     /// Records an event. Returns `false` if it is a duplicate, too old, or the buffer is full.
     pub fn insert(&mut self, clock: u64, ltime: u64, event: SlotEvent) -> bool {
-        let Some(place) = self.window.place(clock, ltime) else { return false };
+        let Some(index) = self.window.slot_index(clock, ltime) else { return false };
         if self.slots.is_empty() {
             self.slots.resize(SIZE, None);
         }
         let size = |event: &SlotEvent| event.name.len() + event.payload.len();
-        let same = self.slots[place].as_ref().filter(|slot| slot.ltime == ltime);
+        let same = self.slots[index].as_ref().filter(|slot| slot.ltime == ltime);
         if same.is_some_and(|slot| slot.events.contains(&event)) {
             return false;
         }
@@ -60,7 +60,7 @@ impl EventBuffer {
             return false;
         }
         self.bytes += size(&event);
-        match &mut self.slots[place] {
+        match &mut self.slots[index] {
             Some(slot) if slot.ltime == ltime => Arc::make_mut(slot).events.push(event),
             slot => {
                 let old = slot.replace(Arc::new(EventSlot { ltime, events: vec![event] }));
@@ -73,7 +73,7 @@ impl EventBuffer {
     /// Returns the buffer in its push/pull representation.
     pub fn ring(&self) -> EventRing {
         let filled =
-            self.slots.iter().enumerate().filter_map(|(place, slot)| Some((place, Arc::clone(slot.as_ref()?))));
+            self.slots.iter().enumerate().filter_map(|(index, slot)| Some((index, Arc::clone(slot.as_ref()?))));
         EventRing { len: SIZE, slots: filled.collect() }
     }
 }
@@ -93,11 +93,11 @@ impl QueryBuffer {
 
     /// Records a query. Returns `false` if it is a duplicate or too old.
     pub fn insert(&mut self, clock: u64, ltime: u64, id: u32) -> bool {
-        let Some(place) = self.window.place(clock, ltime) else { return false };
+        let Some(index) = self.window.slot_index(clock, ltime) else { return false };
         if self.slots.is_empty() {
             self.slots.resize(SIZE, (0, Vec::new()));
         }
-        let (time, ids) = &mut self.slots[place];
+        let (time, ids) = &mut self.slots[index];
         if *time != ltime {
             *time = ltime;
             ids.clear();
@@ -136,12 +136,12 @@ mod tests {
         }
         let ring = buffer.ring();
         assert_eq!(ring.len, SIZE);
-        let times: Vec<_> = ring.slots.iter().map(|(place, slot)| (*place, slot.ltime, slot.events.len())).collect();
+        let times: Vec<_> = ring.slots.iter().map(|(index, slot)| (*index, slot.ltime, slot.events.len())).collect();
         assert_eq!(times, [(1, 513, 1), (2, 2, 2)]);
     }
 
     #[test]
-    fn what_is_older_than_the_start_is_ignored() {
+    fn entries_before_min_time_are_ignored() {
         let mut events = EventBuffer::starting_at(5);
         assert!(!events.insert(6, 4, event("old")));
         assert!(events.insert(6, 5, event("new")));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_is_known_by_its_time_and_number() {
+    fn queries_are_deduplicated_by_time_and_id() {
         let mut buffer = QueryBuffer::default();
         for (clock, ltime, id, new) in [
             (2, 1, 7, true),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn one_lamport_time_holds_a_bounded_number() {
+    fn entries_per_lamport_time_are_limited() {
         let mut buffer = QueryBuffer::default();
         assert_eq!((0..5000).filter(|id| buffer.insert(2, 1, *id)).count(), MAX_PER_SLOT);
     }

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_moves_past_what_it_sees_and_never_back() {
+    fn witness_advances_clock_monotonically() {
         let mut clock = LamportClock::started();
         assert_eq!(clock.take(), 1);
         assert_eq!(clock.time(), 2);

@@ -130,7 +130,7 @@ impl Serf {
     /// The two then describe one machine before and after a rebuild, not two clusters. A probe decides which is current.
     fn is_rebuilt(&self, claimed: &Member) -> bool {
         self.members().any(|known| {
-            known.status.is_here()
+            known.status.is_active()
                 && known.socket() == claimed.socket()
                 && known.tag("dc") == claimed.tag("dc")
                 && known.cluster_id() != claimed.cluster_id()
@@ -198,7 +198,7 @@ impl Serf {
 
     /// Updates the list of live servers after a member joined, changed or failed. A client adopts the ID of its servers.
     pub(super) fn track_cluster(&mut self, member: &Arc<Member>) {
-        let is_live = member.status.is_here() && member.name != self.settings.name;
+        let is_live = member.status.is_active() && member.name != self.settings.name;
         let Some(id) = member.server_cluster_id().filter(|_| is_live) else {
             return self.untrack_cluster(&member.name);
         };

@@ -4,7 +4,7 @@
 use super::message::{self, MAX_MESSAGE, MessageKind, QueryResponse, RelayHeader};
 use super::{Layer, Output, Serf, identity, members};
 use crate::coordinate;
-use crate::swim::{self, Delegate, Node, Place, Rejection, Time};
+use crate::swim::{self, Delegate, Destination, Node, Rejection, Time};
 use bytes::Bytes;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ impl Serf {
     }
 
     /// Forwards a relay message to its destination.
-    fn pass_on(&mut self, body: &[u8]) {
+    fn forward_relay(&mut self, body: &[u8]) {
         let Ok((header, len)) = tribune_types::msgpack::from_prefix::<RelayHeader>(body) else {
             self.settings.log.error(Layer::Serf, format_args!("Error decoding relay header"));
             return;
@@ -31,7 +31,7 @@ impl Serf {
         let inner = &body[len..];
         match to {
             Some(to) if !inner.is_empty() => {
-                let to = Place::named(to, &header.dest_name);
+                let to = Destination::named(to, &header.dest_name);
                 self.outputs.push_back(Output::Send { to, message: Bytes::copy_from_slice(inner) });
             }
             _ => self.settings.log.error(Layer::Serf, format_args!("Error forwarding message to {}", header.dest_name)),
@@ -50,32 +50,32 @@ impl Delegate for Serf {
     fn user_message(&mut self, now: Time, message: &[u8]) {
         let Some((&kind, body)) = message.split_first() else { return };
         if message.len() > MAX_MESSAGE {
-            let text = format_args!("Dropping a message of {} bytes and type {kind}", message.len());
-            self.settings.log.warn(Layer::Serf, text);
+            let log_line = format_args!("Dropping a message of {} bytes and type {kind}", message.len());
+            self.settings.log.warn(Layer::Serf, log_line);
             return;
         }
         self.sample("serf.msgs.received", message.len() as f64);
         let depth = self.queue_depth();
-        let (queue, again) = match kind {
+        let (queue, rebroadcast) = match kind {
             kind if kind == MessageKind::Leave as u8 => {
                 let Some(intent) = self.read("leave", body) else { return };
-                let again = self.leave_intent(now, &intent);
-                (&mut self.intent_queue, again)
+                let rebroadcast = self.leave_intent(now, &intent);
+                (&mut self.intent_queue, rebroadcast)
             }
             kind if kind == MessageKind::Join as u8 => {
                 let Some(intent) = self.read("join", body) else { return };
-                let again = self.join_intent(now, &intent);
-                (&mut self.intent_queue, again)
+                let rebroadcast = self.join_intent(now, &intent);
+                (&mut self.intent_queue, rebroadcast)
             }
             kind if kind == MessageKind::UserEvent as u8 => {
                 let Some(event) = self.read("user event", body) else { return };
-                let again = self.handle_user_event(event);
-                (&mut self.event_queue, again)
+                let rebroadcast = self.handle_user_event(event);
+                (&mut self.event_queue, rebroadcast)
             }
             kind if kind == MessageKind::Query as u8 => {
                 let Some(query) = self.read("query", body) else { return };
-                let again = self.handle_query(now, query);
-                (&mut self.query_queue, again)
+                let rebroadcast = self.handle_query(now, query);
+                (&mut self.query_queue, rebroadcast)
             }
             kind if kind == MessageKind::QueryResponse as u8 => {
                 if let Some(response) = self.read::<QueryResponse>("query response", body) {
@@ -83,13 +83,13 @@ impl Delegate for Serf {
                 }
                 return;
             }
-            kind if kind == MessageKind::Relay as u8 => return self.pass_on(body),
+            kind if kind == MessageKind::Relay as u8 => return self.forward_relay(body),
             other => {
                 self.settings.log.warn(Layer::Serf, format_args!("Received message of unknown type: {other}"));
                 return;
             }
         };
-        if again {
+        if rebroadcast {
             queue.queue(None, Bytes::copy_from_slice(message));
             if queue.len() > 2 * depth || queue.bytes() > MAX_QUEUE_BYTES {
                 // Prune now, because a flood could exhaust memory before the next periodic check.
@@ -120,11 +120,11 @@ impl Delegate for Serf {
     }
 
     fn local_state(&mut self, _join: bool) -> Bytes {
-        self.own_state()
+        self.encode_state()
     }
 
     fn merge_state(&mut self, now: Time, state: &[u8], join: bool) {
-        self.merge_other_state(now, state, join);
+        self.merge_remote_state(now, state, join);
     }
 
     fn joined(&mut self, now: Time, node: &Node) {
@@ -150,7 +150,7 @@ impl Delegate for Serf {
     fn admit(&self, node: &Node) -> Result<(), String> {
         let candidate = members::candidate(node);
         self.check_cluster(&candidate).map_err(|rejection| rejection.reason)?;
-        self.refuse_own_id(&candidate)?;
+        self.reject_local_id(&candidate)?;
         self.settings.merge_check.as_ref().map_or(Ok(()), |check| check(&[candidate]))
     }
 
@@ -159,7 +159,7 @@ impl Delegate for Serf {
         if let Some(check) = &self.settings.merge_check {
             check(&candidates)?;
         }
-        self.refuse_copies(&candidates)
+        self.reject_duplicate_ids(&candidates)
     }
 
     fn review(&mut self, now: Time, live: &mut dyn Iterator<Item = Node>) -> Result<(), Rejection> {
@@ -189,8 +189,8 @@ impl Delegate for Serf {
             return;
         }
         let Some(other) = coordinate::decode_payload(payload) else {
-            let text = format_args!("Failed to decode coordinate from ping of {}", node.name);
-            self.settings.log.error(Layer::Serf, text);
+            let log_line = format_args!("Failed to decode coordinate from ping of {}", node.name);
+            self.settings.log.error(Layer::Serf, log_line);
             return;
         };
         let before = client.coordinate().clone();
@@ -202,8 +202,8 @@ impl Delegate for Serf {
             }
             Err(error) => {
                 self.count("serf.coordinate.rejected");
-                let text = format_args!("Rejected coordinate from {}: {error}", node.name);
-                self.settings.log.debug(Layer::Serf, text);
+                let log_line = format_args!("Rejected coordinate from {}: {error}", node.name);
+                self.settings.log.debug(Layer::Serf, log_line);
             }
         }
     }

@@ -55,7 +55,7 @@ pub struct UserEvent {
 }
 
 /// Callback that sends the response to a query.
-pub(crate) type Answer = dyn Fn(Bytes) -> Result<()> + Send + Sync;
+pub(crate) type Responder = dyn Fn(Bytes) -> Result<()> + Send + Sync;
 
 /// A received query that this node can respond to.
 #[derive(Clone)]
@@ -74,7 +74,7 @@ pub struct IncomingQuery {
     pub source_address: SocketAddr,
     /// Time left to respond when the query arrived.
     pub timeout: Duration,
-    pub(crate) answer: Arc<Answer>,
+    pub(crate) responder: Arc<Responder>,
 }
 
 impl IncomingQuery {
@@ -84,7 +84,7 @@ impl IncomingQuery {
     /// Returns an error if a response was already sent, the deadline has passed, or the response is
     /// too large (`spec/gossip.md` 4.5).
     pub fn respond(&self, payload: impl Into<Bytes>) -> Result<(), Error> {
-        (self.answer)(payload.into())
+        (self.responder)(payload.into())
     }
 }
 

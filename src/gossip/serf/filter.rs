@@ -37,7 +37,7 @@ pub fn encode(nodes: &[String], tags: &BTreeMap<String, String>) -> Option<Vec<B
 
 fn with_kind<T: Serialize + ?Sized>(kind: u8, filter: &T) -> Bytes {
     let mut out = vec![kind];
-    msgpack::to_end_of(&mut out, filter).expect("filters are plain structs");
+    msgpack::append(&mut out, filter).expect("filters are plain structs");
     out.into()
 }
 
@@ -57,16 +57,16 @@ fn matches_one(filter: &[u8], name: &str, tags: &Tags) -> Result<bool, String> {
         NODES => {
             let names: Vec<String> =
                 message::decode(body).map_err(|error| format!("failed to decode filterNodeType: {error}"))?;
-            Ok(names.iter().any(|wanted| wanted == name))
+            Ok(names.iter().any(|listed| listed == name))
         }
         TAG => {
-            let wanted: TagFilter =
+            let tag_filter: TagFilter =
                 message::decode(body).map_err(|error| format!("failed to decode filterTagType: {error}"))?;
-            let regex = RegexBuilder::new(&wanted.expr)
+            let regex = RegexBuilder::new(&tag_filter.expr)
                 .size_limit(REGEX_SIZE)
                 .build()
-                .map_err(|error| format!("failed to compile filter regex ({}): {error}", wanted.expr))?;
-            Ok(regex.is_match(tags.get(&wanted.tag).map_or("", String::as_str)))
+                .map_err(|error| format!("failed to compile filter regex ({}): {error}", tag_filter.expr))?;
+            Ok(regex.is_match(tags.get(&tag_filter.tag).map_or("", String::as_str)))
         }
         other => Err(format!("query has unrecognized filter type: {other}")),
     }
@@ -80,7 +80,7 @@ mod tests {
     fn all_filters_must_match() {
         let own = Tags::from([("role".into(), "consul".into())]);
         let tags = |tag: &str, expr: &str| BTreeMap::from([(tag.to_owned(), expr.to_owned())]);
-        for (nodes, tags, wanted) in [
+        for (nodes, tags, expected) in [
             (vec![], BTreeMap::new(), Ok(true)),
             (vec!["srv1", "srv2"], BTreeMap::new(), Ok(true)),
             (vec!["srv2"], BTreeMap::new(), Ok(false)),
@@ -93,12 +93,12 @@ mod tests {
         ] {
             let nodes: Vec<String> = nodes.into_iter().map(str::to_owned).collect();
             let filters = encode(&nodes, &tags).unwrap_or_default();
-            assert_eq!(matches(&filters, "srv1", &own).map_err(|_| ()), wanted, "{nodes:?} {tags:?}");
+            assert_eq!(matches(&filters, "srv1", &own).map_err(|_| ()), expected, "{nodes:?} {tags:?}");
         }
     }
 
     #[test]
-    fn filters_have_the_bytes_of_the_reference() {
+    fn filter_encoding_matches_consul() {
         let tags = BTreeMap::from([("role".to_owned(), "^consul$".to_owned())]);
         let filters = encode(&["srv1".to_owned()], &tags).unwrap();
         assert_eq!(filters[0][..], *b"\x00\x91\xa4srv1");
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_understood_matches_nobody() {
+    fn malformed_filters_are_errors() {
         for filter in [&b""[..], b"\x02\xa4srv1", b"\x00\xff", b"\x01\x91"] {
             assert!(matches(&[Bytes::copy_from_slice(filter)], "srv1", &Tags::new()).is_err(), "{filter:?}");
         }

@@ -37,7 +37,7 @@ fn conflict(member: &Member, with: &str) -> String {
 
 impl Serf {
     /// Rejects a member that announces the local node's ID.
-    pub(super) fn refuse_own_id(&self, member: &Member) -> Result<(), String> {
+    pub(super) fn reject_local_id(&self, member: &Member) -> Result<(), String> {
         let Some(own) = self.member(&self.settings.name) else { return Ok(()) };
         let copy = identity(own).is_some() && identity(own) == identity(member) && !is_renamed(own, member);
         if copy { Err(conflict(member, "this agent's ID")) } else { Ok(()) }
@@ -46,10 +46,10 @@ impl Serf {
     /// Rejects a joining push/pull from a single new node whose ID belongs to a live member. In a
     /// larger member list a duplicate ID is only logged, so that the other members can still be
     /// merged.
-    pub(super) fn refuse_copies(&self, candidates: &[Member]) -> Result<(), String> {
+    pub(super) fn reject_duplicate_ids(&self, candidates: &[Member]) -> Result<(), String> {
         let gone = |member: &&Member| matches!(member.status, MemberStatus::Left | MemberStatus::Failed);
         let living: Vec<&Member> = candidates.iter().filter(|member| !gone(member)).collect();
-        living.iter().try_for_each(|member| self.refuse_own_id(member))?;
+        living.iter().try_for_each(|member| self.reject_local_id(member))?;
         let known = self.members().map(|member| &**member).filter(|member| !gone(member));
         let mut owners: HashMap<_, &Member> =
             known.filter_map(|member| identity(member).map(|identity| (identity, member))).collect();
@@ -59,11 +59,11 @@ impl Serf {
             if is_renamed(owner, member) {
                 continue;
             }
-            let text = conflict(member, &format!("member '{}'", owner.name));
+            let message = conflict(member, &format!("member '{}'", owner.name));
             if living.len() == 1 {
-                return Err(text);
+                return Err(message);
             }
-            self.settings.log.warn(Layer::Serf, format_args!("{text}"));
+            self.settings.log.warn(Layer::Serf, format_args!("{message}"));
         }
         Ok(())
     }

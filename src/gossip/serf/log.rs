@@ -60,7 +60,7 @@ levels! {
 
 impl Logger {
     /// Logs a message from the SWIM layer, which may already have the `memberlist: ` prefix.
-    pub fn say(self, level: tracing::Level, text: &str) {
+    pub fn log_swim(self, level: tracing::Level, text: &str) {
         let text = text.strip_prefix("memberlist: ").unwrap_or(text);
         let text = format_args!("{text}");
         match level {

@@ -40,7 +40,7 @@ impl MemberStatus {
     }
 
     /// Returns whether the member is alive or leaving.
-    pub const fn is_here(self) -> bool {
+    pub const fn is_active(self) -> bool {
         matches!(self, MemberStatus::Alive | MemberStatus::Leaving)
     }
 }

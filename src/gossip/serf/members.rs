@@ -81,8 +81,8 @@ impl Serf {
             self.count("serf.member.flap");
         }
         self.count("serf.member.join");
-        let text = format_args!("EventMemberJoin: {} {}", member.name, member.address);
-        self.settings.log.info(Layer::Serf, text);
+        let message = format_args!("EventMemberJoin: {} {}", member.name, member.address);
+        self.settings.log.info(Layer::Serf, message);
         let member = Arc::new(member);
         let record = Record { member: Arc::clone(&member), status_ltime, left_at: None };
         self.members.insert(member.name.clone(), record);
@@ -106,7 +106,7 @@ impl Serf {
             }
         };
         record.left_at = Some(now);
-        let member = record.become_status(status);
+        let member = record.set_status(status);
         self.changed = true;
         let (name, metric, event) = if status == MemberStatus::Left {
             ("EventMemberLeave", "serf.member.left", Event::Leave(vec![Arc::clone(&member)]))
@@ -148,14 +148,14 @@ impl Serf {
         record.status_ltime = intent.ltime;
         match record.member.status {
             MemberStatus::Alive => {
-                record.become_status(MemberStatus::Leaving);
+                record.set_status(MemberStatus::Leaving);
                 self.changed = true;
             }
             MemberStatus::Failed => {
-                let member = record.become_status(MemberStatus::Left);
+                let member = record.set_status(MemberStatus::Left);
                 self.changed = true;
-                let text = format_args!("EventMemberLeave (forced): {} {}", member.name, member.address);
-                self.settings.log.info(Layer::Serf, text);
+                let message = format_args!("EventMemberLeave (forced): {} {}", member.name, member.address);
+                self.settings.log.info(Layer::Serf, message);
                 self.event(Event::Leave(vec![member]));
             }
             MemberStatus::Leaving | MemberStatus::Left => {}
@@ -178,7 +178,7 @@ impl Serf {
         }
         record.status_ltime = intent.ltime;
         if record.member.status == MemberStatus::Leaving {
-            record.become_status(MemberStatus::Alive);
+            record.set_status(MemberStatus::Alive);
             self.changed = true;
         }
         true
@@ -218,7 +218,7 @@ impl Serf {
     fn broadcast_leave(&mut self, now: Time, node: String, prune: bool) -> Option<Ticket> {
         let intent = LeaveIntent { ltime: self.member_clock.take(), node, prune };
         self.leave_intent(now, &intent);
-        if !self.has_company() {
+        if !self.has_peers() {
             return None;
         }
         let broadcast = self.intent_queue.queue(None, message::encode(MessageKind::Leave, &intent));
@@ -247,14 +247,14 @@ impl Serf {
         }
     }
 
-    fn erase(&mut self, name: &str, text: &str) {
+    fn erase(&mut self, name: &str, event_name: &str) {
         if name == self.settings.name {
             return;
         }
         let Some(record) = self.members.remove(name) else { return };
-        self.settings.log.info(Layer::Serf, format_args!("{text}: {name} {}", record.member.address));
+        self.settings.log.info(Layer::Serf, format_args!("{event_name}: {name} {}", record.member.address));
         if let Some(coordinates) = &mut self.coordinates {
-            coordinates.forget(name);
+            coordinates.remove_node(name);
         }
         self.changed = true;
         self.untrack_cluster(name);
@@ -270,7 +270,7 @@ impl Serf {
                 MemberStatus::Left => settings.tombstone_timeout,
                 _ => return false,
             };
-            let timeout = wanted_timeout(&record.member).unwrap_or(default);
+            let timeout = advertised_reconnect_timeout(&record.member).unwrap_or(default);
             record.left_at.is_some_and(|at| now.saturating_sub(at) > timeout)
         };
         let old: Vec<String> = self.members.values().filter(expired).map(|record| record.member.name.clone()).collect();
@@ -296,21 +296,21 @@ impl Serf {
             self.settings.log.debug(Layer::Serf, format_args!("forgoing reconnect for random throttling"));
             return;
         }
-        let text = format_args!("attempting reconnect to {} {}", member.name, member.socket());
-        self.settings.log.info(Layer::Serf, text);
+        let message = format_args!("attempting reconnect to {} {}", member.name, member.socket());
+        self.settings.log.info(Layer::Serf, message);
         self.outputs.push_back(Output::Reconnect(format!("{}/{}", member.name, member.socket())));
     }
 }
 
 impl Record {
-    fn become_status(&mut self, status: MemberStatus) -> Arc<Member> {
+    fn set_status(&mut self, status: MemberStatus) -> Arc<Member> {
         Arc::make_mut(&mut self.member).status = status;
         Arc::clone(&self.member)
     }
 }
 
 /// Returns the reconnect timeout that a member advertises, if any.
-fn wanted_timeout(member: &Member) -> Option<Duration> {
-    let wanted: GoDuration = member.tags.get(RECONNECT_TAG)?.parse().ok()?;
-    (wanted.0 > 0).then(|| wanted.to_std())
+fn advertised_reconnect_timeout(member: &Member) -> Option<Duration> {
+    let timeout: GoDuration = member.tags.get(RECONNECT_TAG)?.parse().ok()?;
+    (timeout.0 > 0).then(|| timeout.to_std())
 }

@@ -321,7 +321,7 @@ impl MemberRecord {
 /// Encodes a message with its type byte.
 pub fn encode<T: Serialize>(kind: MessageKind, body: &T) -> Bytes {
     let mut out = vec![kind as u8];
-    msgpack::to_end_of(&mut out, body).expect("messages are plain structs");
+    msgpack::append(&mut out, body).expect("messages are plain structs");
     out.into()
 }
 
@@ -334,7 +334,7 @@ pub fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, msgpack::Erro
 pub fn encode_relay(to: SocketAddr, name: &str, message: &[u8]) -> Bytes {
     let dest_addr = UdpAddress { ip: ip_bytes(to.ip()), port: to.port(), zone: String::new() };
     let mut out = vec![MessageKind::Relay as u8];
-    msgpack::to_end_of(&mut out, &RelayHeader { dest_addr, dest_name: name.to_owned() }).expect("a plain struct");
+    msgpack::append(&mut out, &RelayHeader { dest_addr, dest_name: name.to_owned() }).expect("a plain struct");
     out.extend_from_slice(message);
     out.into()
 }
@@ -373,8 +373,8 @@ impl Serialize for EventRing {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut slots = self.slots.iter().peekable();
         let mut seq = serializer.serialize_seq(Some(self.len))?;
-        for place in 0..self.len {
-            let filled = slots.next_if(|(index, _)| *index == place);
+        for position in 0..self.len {
+            let filled = slots.next_if(|(index, _)| *index == position);
             seq.serialize_element(&filled.map(|(_, slot)| slot.as_ref()))?;
         }
         seq.end()

@@ -30,18 +30,18 @@ pub use cluster::CLUSTER_CONFLICT_REMEDY;
 pub use event::{Event, IncomingQuery, UserEvent};
 pub use log::{Layer, Logger};
 pub use member::{Member, MemberStatus, Tags};
-pub use queries::{Answering, QueryReply, QueryRequest};
+pub use queries::{QueryReply, QueryRequest, ReceivedQuery};
 pub use settings::{MergeCheck, Settings};
 
 use crate::coordinate;
-use crate::swim::{BroadcastId, Broadcasts, Place, Time};
+use crate::swim::{BroadcastId, Broadcasts, Destination, Time};
 use buffer::{EventBuffer, QueryBuffer};
 use bytes::Bytes;
 use cluster::Clusters;
 use keys::KeyOperation;
 use members::{Intent, Record};
 use message::QueryKey;
-use queries::Asked;
+use queries::PendingQuery;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -60,16 +60,16 @@ pub enum Output {
     /// Send a user message directly to an address.
     Send {
         /// The destination.
-        to: Place,
+        to: Destination,
         /// The message, without the SWIM type byte.
         message: Bytes,
     },
     /// Deliver an event to subscribers.
     Event(Event),
     /// Deliver a query to subscribers so that they can respond.
-    Query(Answering),
+    Query(ReceivedQuery),
     /// Apply a keyring operation, then respond.
-    Keys(KeyOperation, Answering),
+    Keys(KeyOperation, ReceivedQuery),
     /// An ack or response to a local query.
     Reply(QueryKey, QueryReply),
     /// A local query reached its deadline.
@@ -132,7 +132,7 @@ pub struct Serf {
 
     events: EventBuffer,
     queries: QueryBuffer,
-    asked: BTreeMap<QueryKey, Asked>,
+    pending_queries: BTreeMap<QueryKey, PendingQuery>,
     ignore_old_events: usize,
     /// When each name conflict was last logged.
     conflicts: HashMap<(String, SocketAddr), Time>,
@@ -178,7 +178,7 @@ impl Serf {
             clusters: Clusters::default(),
             events: EventBuffer::starting_at(start(clocks.event)),
             queries: QueryBuffer::starting_at(start(clocks.query)),
-            asked: BTreeMap::new(),
+            pending_queries: BTreeMap::new(),
             ignore_old_events: 0,
             conflicts: HashMap::new(),
             intent_queue: Broadcasts::new(),
@@ -232,7 +232,7 @@ impl Serf {
     }
 
     /// Returns whether any other member is alive.
-    pub fn has_company(&self) -> bool {
+    pub fn has_peers(&self) -> bool {
         self.members().any(|member| member.is_alive() && member.name != self.settings.name)
     }
 
@@ -256,7 +256,7 @@ impl Serf {
     /// Returns when [`Serf::tick`] must next be called.
     pub fn next_tick(&self) -> Time {
         let timers = [self.next_reap, self.next_reconnect, self.next_queue_check];
-        let queries = self.asked.values().map(|asked| asked.deadline);
+        let queries = self.pending_queries.values().map(|pending| pending.deadline);
         let prunes = self.prunes.iter().map(|(at, _)| *at);
         timers.into_iter().chain(queries).chain(prunes).min().expect("there are always timers")
     }
@@ -315,8 +315,8 @@ impl Serf {
             let labels = [("network", self.settings.network)];
             metrics::sample_labels(&format!("serf.queue.{name}"), depth as f64, &labels);
             if depth > max {
-                let text = format_args!("{name} queue depth ({depth}) exceeds limit ({max}), dropping messages!");
-                self.settings.log.warn(Layer::Serf, text);
+                let message = format_args!("{name} queue depth ({depth}) exceeds limit ({max}), dropping messages!");
+                self.settings.log.warn(Layer::Serf, message);
                 limits::GOSSIP_QUEUE.exceeded();
                 queue.prune(max, usize::MAX);
             }

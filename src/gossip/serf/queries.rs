@@ -4,7 +4,7 @@
 use super::keys::KeyOperation;
 use super::message::{self, MemberRecord, MessageKind, Query, QueryKey, QueryResponse, flags};
 use super::{Layer, Member, Output, Serf, filter};
-use crate::swim::{Node, Place, Time};
+use crate::swim::{Destination, Node, Time};
 use bytes::Bytes;
 use rand::RngExt;
 use std::collections::{BTreeMap, HashSet};
@@ -68,18 +68,18 @@ pub enum QueryReply {
 
 /// A local query that is waiting for responses.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct PendingQuery {
     pub deadline: Time,
     wants_acks: bool,
     acked: HashSet<String>,
-    answered: HashSet<String>,
+    responded: HashSet<String>,
     /// For a name conflict query: the number of responses, and how many favor the local node.
     conflict: Option<(usize, usize)>,
 }
 
 /// A received query with the information needed to respond to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answering {
+pub struct ReceivedQuery {
     /// Lamport time and ID.
     pub key: QueryKey,
     /// Query name.
@@ -98,7 +98,7 @@ pub struct Answering {
     pub from: String,
 }
 
-impl Answering {
+impl ReceivedQuery {
     /// Encodes a response to this query.
     ///
     /// # Errors
@@ -127,43 +127,44 @@ impl Serf {
     ///
     /// # Errors
     /// Returns an error if the query is too large.
-    pub fn query(&mut self, now: Time, ask: QueryRequest) -> Result<(QueryKey, Duration), String> {
-        self.start_query(now, ask, None)
+    pub fn query(&mut self, now: Time, request: QueryRequest) -> Result<(QueryKey, Duration), String> {
+        self.start_query(now, request, None)
     }
 
     /// Stops collecting responses to a query.
     pub fn end_query(&mut self, key: QueryKey) {
-        self.asked.remove(&key);
+        self.pending_queries.remove(&key);
     }
 
     fn start_query(
         &mut self,
         now: Time,
-        ask: QueryRequest,
+        request: QueryRequest,
         conflict: Option<(usize, usize)>,
     ) -> Result<(QueryKey, Duration), String> {
-        let timeout = if ask.timeout.is_zero() { self.default_query_timeout() } else { ask.timeout };
+        let timeout = if request.timeout.is_zero() { self.default_query_timeout() } else { request.timeout };
         let query = Query {
             ltime: self.query_clock.time(),
             id: self.rng.random_range(0..1 << 31),
             addr: message::ip_bytes(self.settings.address.ip()),
             port: self.settings.address.port(),
             source_node: self.settings.name.clone(),
-            filters: filter::encode(&ask.filter_nodes, &ask.filter_tags),
-            flags: if ask.request_ack { flags::ACK } else { 0 },
-            relay_factor: ask.relay_factor,
+            filters: filter::encode(&request.filter_nodes, &request.filter_tags),
+            flags: if request.request_ack { flags::ACK } else { 0 },
+            relay_factor: request.relay_factor,
             timeout: i64::try_from(timeout.as_nanos()).unwrap_or(i64::MAX),
-            name: ask.name,
-            payload: ask.payload,
+            name: request.name,
+            payload: request.payload,
         };
         let encoded = message::encode(MessageKind::Query, &query);
         if encoded.len() > MAX_QUERY {
             return Err(format!("query exceeds limit of {MAX_QUERY} bytes"));
         }
         let key = (query.ltime, query.id);
-        let (acked, answered) = (HashSet::new(), HashSet::new());
+        let (acked, responded) = (HashSet::new(), HashSet::new());
         let deadline = now.saturating_add(timeout);
-        self.asked.insert(key, Asked { deadline, wants_acks: ask.request_ack, acked, answered, conflict });
+        self.pending_queries
+            .insert(key, PendingQuery { deadline, wants_acks: request.request_ack, acked, responded, conflict });
         self.handle_query(now, query);
         self.query_queue.queue(None, encoded);
         Ok((key, timeout))
@@ -176,18 +177,18 @@ impl Serf {
             return false;
         }
         self.count("serf.queries");
-        let again = query.flags & flags::NO_BROADCAST == 0;
+        let rebroadcast = query.flags & flags::NO_BROADCAST == 0;
         let filters = query.filters.as_deref().unwrap_or_default();
         match filter::matches(filters, &self.settings.name, &self.settings.tags) {
             Ok(true) => {}
-            Ok(false) => return again,
+            Ok(false) => return rebroadcast,
             Err(error) => {
                 self.settings.log.warn(Layer::Serf, format_args!("{error}"));
-                return again;
+                return rebroadcast;
             }
         }
-        let Some(ip) = message::ip_from(&query.addr) else { return again };
-        let answering = Answering {
+        let Some(ip) = message::ip_from(&query.addr) else { return rebroadcast };
+        let received = ReceivedQuery {
             key: (query.ltime, query.id),
             name: query.name,
             payload: query.payload,
@@ -198,25 +199,25 @@ impl Serf {
             from: self.settings.name.clone(),
         };
         if query.flags & flags::ACK != 0 {
-            let (ltime, id) = answering.key;
+            let (ltime, id) = received.key;
             let from = self.settings.name.clone();
             let ack = QueryResponse { ltime, id, from, flags: flags::ACK, payload: Bytes::new() };
             let encoded = message::encode(MessageKind::QueryResponse, &ack);
-            self.send_answer(&answering, encoded);
+            self.send_response(&received, encoded);
         }
-        self.deliver(now, answering);
-        again
+        self.deliver(now, received);
+        rebroadcast
     }
 
     /// Handles an internal query, or passes any other query to subscribers.
-    fn deliver(&mut self, _now: Time, query: Answering) {
+    fn deliver(&mut self, _now: Time, query: ReceivedQuery) {
         let Some(internal) = query.name.strip_prefix(INTERNAL_PREFIX) else {
             self.outputs.push_back(Output::Query(query));
             return;
         };
         match internal {
             "ping" => {}
-            "conflict" => self.tell_about(&query),
+            "conflict" => self.respond_to_conflict_query(&query),
             other => match KeyOperation::parse(other, &query.payload) {
                 Some(operation) => self.outputs.push_back(Output::Keys(operation, query)),
                 None => self.settings.log.warn(Layer::Serf, format_args!("Unhandled internal query '{other}'")),
@@ -225,28 +226,29 @@ impl Serf {
     }
 
     /// Sends an encoded response, and relays it through other members if the query requests that.
-    pub fn send_answer(&mut self, query: &Answering, encoded: Bytes) {
+    pub fn send_response(&mut self, query: &ReceivedQuery, encoded: Bytes) {
         self.relay(query, &encoded);
-        self.outputs.push_back(Output::Send { to: Place::named(query.to, &query.source), message: encoded });
+        self.outputs.push_back(Output::Send { to: Destination::named(query.to, &query.source), message: encoded });
     }
 
-    fn relay(&mut self, query: &Answering, encoded: &Bytes) {
-        let copies = usize::from(query.relay_factor);
-        if copies == 0 || self.members.len() < copies + 1 {
+    fn relay(&mut self, query: &ReceivedQuery, encoded: &Bytes) {
+        let relay_count = usize::from(query.relay_factor);
+        if relay_count == 0 || self.members.len() < relay_count + 1 {
             return;
         }
         let message = message::encode_relay(query.to, &query.source, encoded);
         if message.len() > MAX_RESPONSE {
-            let text = format_args!("failed to relay response: relayed response exceeds limit of {MAX_RESPONSE} bytes");
-            self.settings.log.error(Layer::Serf, text);
+            let log_line =
+                format_args!("failed to relay response: relayed response exceeds limit of {MAX_RESPONSE} bytes");
+            self.settings.log.error(Layer::Serf, log_line);
             return;
         }
-        let able = |member: &&Arc<Member>| {
+        let can_relay = |member: &&Arc<Member>| {
             member.is_alive() && member.protocol[1] >= RELAY_PROTOCOL && member.name != self.settings.name
         };
-        let place = |member: &Arc<Member>| Place::named(member.socket(), &member.name);
-        let candidates: Vec<Place> = self.members().filter(able).map(place).collect();
-        let chosen = rand::seq::index::sample(&mut self.rng, candidates.len(), copies.min(candidates.len()));
+        let destination = |member: &Arc<Member>| Destination::named(member.socket(), &member.name);
+        let candidates: Vec<Destination> = self.members().filter(can_relay).map(destination).collect();
+        let chosen = rand::seq::index::sample(&mut self.rng, candidates.len(), relay_count.min(candidates.len()));
         for index in chosen {
             self.outputs.push_back(Output::Send { to: candidates[index].clone(), message: message.clone() });
         }
@@ -255,23 +257,23 @@ impl Serf {
     /// Handles an ack or response to a local query.
     pub(super) fn handle_response(&mut self, now: Time, response: QueryResponse) {
         let key = (response.ltime, response.id);
-        let Some(asked) = self.asked.get_mut(&key).filter(|asked| now <= asked.deadline) else {
-            let text = format_args!(
+        let Some(pending) = self.pending_queries.get_mut(&key).filter(|pending| now <= pending.deadline) else {
+            let log_line = format_args!(
                 "reply for non-running query (LTime: {}, ID: {}) From: {}",
                 response.ltime, response.id, response.from
             );
-            self.settings.log.debug(Layer::Serf, text);
+            self.settings.log.debug(Layer::Serf, log_line);
             return;
         };
         let ack = response.flags & flags::ACK != 0;
-        let heard = if ack { &mut asked.acked } else { &mut asked.answered };
-        if ack && !asked.wants_acks || !heard.insert(response.from.clone()) {
+        let senders = if ack { &mut pending.acked } else { &mut pending.responded };
+        if ack && !pending.wants_acks || !senders.insert(response.from.clone()) {
             let duplicate = if ack { "serf.query_duplicate_acks" } else { "serf.query_duplicate_responses" };
             self.count(duplicate);
             return;
         }
-        if let Some((answers, for_us)) = asked.conflict.as_mut().filter(|_| !ack) {
-            *answers += 1;
+        if let Some((responses, for_us)) = pending.conflict.as_mut().filter(|_| !ack) {
+            *responses += 1;
             let (kind, record) = response.payload.split_first().map_or((0, &[][..]), |(kind, body)| (*kind, body));
             let record =
                 message::decode::<MemberRecord>(record).ok().filter(|_| kind == MessageKind::ConflictResponse as u8);
@@ -287,18 +289,18 @@ impl Serf {
 
     pub(super) fn end_queries(&mut self, now: Time) {
         let over: Vec<QueryKey> =
-            self.asked.iter().filter(|(_, asked)| asked.deadline <= now).map(|(key, _)| *key).collect();
+            self.pending_queries.iter().filter(|(_, pending)| pending.deadline <= now).map(|(key, _)| *key).collect();
         for key in over {
-            let asked = self.asked.remove(&key).expect("the key was just listed");
-            match asked.conflict {
-                Some((answers, for_us)) => self.judge_conflict(answers, for_us),
+            let pending = self.pending_queries.remove(&key).expect("the key was just listed");
+            match pending.conflict {
+                Some((responses, for_us)) => self.resolve_conflict(responses, for_us),
                 None => self.outputs.push_back(Output::QueryEnded(key)),
             }
         }
     }
 
     /// Responds to a name conflict query with the local view of that member.
-    fn tell_about(&mut self, query: &Answering) {
+    fn respond_to_conflict_query(&mut self, query: &ReceivedQuery) {
         let name = String::from_utf8_lossy(&query.payload);
         if name == self.settings.name {
             return;
@@ -306,10 +308,10 @@ impl Serf {
         self.settings.log.debug(Layer::Serf, format_args!("Got conflict resolution query for '{name}'"));
         let record = self.member(&name).map(|member| MemberRecord::from(member.as_ref()));
         match query.encode(message::encode(MessageKind::ConflictResponse, &record)) {
-            Ok(encoded) => self.send_answer(query, encoded),
+            Ok(encoded) => self.send_response(query, encoded),
             Err(error) => {
-                let text = format_args!("Failed to respond to conflict query: {error}");
-                self.settings.log.error(Layer::Serf, text);
+                let log_line = format_args!("Failed to respond to conflict query: {error}");
+                self.settings.log.error(Layer::Serf, log_line);
             }
         }
     }
@@ -318,55 +320,55 @@ impl Serf {
     /// queries the pool.
     pub(super) fn name_conflict(&mut self, now: Time, existing: &Node, other: &Node) {
         let log = self.settings.log;
-        let news = self.is_news(now, other);
+        let should_log = self.should_log_conflict(now, other);
         if *existing.name != *self.settings.name {
-            if news {
-                let text = format_args!(
+            if should_log {
+                let log_line = format_args!(
                     "Name conflict for '{}' both {} and {} are claiming",
                     existing.name, existing.address, other.address
                 );
-                log.warn(Layer::Serf, text);
+                log.warn(Layer::Serf, log_line);
             }
             return;
         }
         let enabled = self.settings.resolve_conflicts;
-        if news {
-            let text = format_args!(
+        if should_log {
+            let log_line = format_args!(
                 "Node name conflicts with another node at {}. Names must be unique! (Resolution enabled: {enabled})",
                 other.address
             );
-            log.error(Layer::Serf, text);
+            log.error(Layer::Serf, log_line);
         }
-        if !enabled || self.asked.values().any(|asked| asked.conflict.is_some()) {
+        if !enabled || self.pending_queries.values().any(|pending| pending.conflict.is_some()) {
             return;
         }
         let payload = Bytes::copy_from_slice(self.settings.name.as_bytes());
         let name = format!("{INTERNAL_PREFIX}conflict");
-        let ask = QueryRequest { name, payload, ..QueryRequest::default() };
-        if let Err(error) = self.start_query(now, ask, Some((0, 0))) {
+        let request = QueryRequest { name, payload, ..QueryRequest::default() };
+        if let Err(error) = self.start_query(now, request, Some((0, 0))) {
             log.error(Layer::Serf, format_args!("Failed to start name resolution query: {error}"));
         }
     }
 
     /// Returns whether to log this conflict. It is throttled because every message about the
     /// claimant triggers it.
-    pub(super) fn is_news(&mut self, now: Time, claimant: &Node) -> bool {
-        self.conflicts.retain(|_, told| now.saturating_sub(*told) < CONFLICT_LOG_INTERVAL);
+    pub(super) fn should_log_conflict(&mut self, now: Time, claimant: &Node) -> bool {
+        self.conflicts.retain(|_, logged_at| now.saturating_sub(*logged_at) < CONFLICT_LOG_INTERVAL);
         let claim = (claimant.name.to_string(), claimant.address);
-        let news = self.conflicts.len() < MAX_CONFLICTS && !self.conflicts.contains_key(&claim);
-        if news {
+        let should_log = self.conflicts.len() < MAX_CONFLICTS && !self.conflicts.contains_key(&claim);
+        if should_log {
             self.conflicts.insert(claim, now);
         }
-        news
+        should_log
     }
 
-    fn judge_conflict(&mut self, answers: usize, for_us: usize) {
-        if for_us > answers / 2 {
-            let text = format_args!("majority in name conflict resolution [{for_us} / {answers}]");
-            self.settings.log.info(Layer::Serf, text);
+    fn resolve_conflict(&mut self, responses: usize, for_us: usize) {
+        if for_us > responses / 2 {
+            let log_line = format_args!("majority in name conflict resolution [{for_us} / {responses}]");
+            self.settings.log.info(Layer::Serf, log_line);
         } else {
-            let text = format_args!("minority in name conflict resolution, quiting [{for_us} / {answers}]");
-            self.settings.log.warn(Layer::Serf, text);
+            let log_line = format_args!("minority in name conflict resolution, quiting [{for_us} / {responses}]");
+            self.settings.log.warn(Layer::Serf, log_line);
             self.outputs.push_back(Output::ConflictLost);
         }
     }

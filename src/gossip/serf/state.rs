@@ -7,7 +7,7 @@ use bytes::Bytes;
 use std::collections::HashSet;
 
 impl Serf {
-    pub(super) fn own_state(&self) -> Bytes {
+    pub(super) fn encode_state(&self) -> Bytes {
         let left = self.members().filter(|member| member.status == MemberStatus::Left);
         let state = PushPull {
             ltime: self.member_clock.time(),
@@ -20,7 +20,7 @@ impl Serf {
         message::encode(MessageKind::PushPull, &state)
     }
 
-    pub(super) fn merge_other_state(&mut self, now: Time, state: &[u8], join: bool) {
+    pub(super) fn merge_remote_state(&mut self, now: Time, state: &[u8], join: bool) {
         let Some((kind, body)) = state.split_first() else {
             self.settings.log.error(Layer::Serf, format_args!("Remote state is zero bytes"));
             return;

@@ -16,7 +16,7 @@ const MAGIC: u8 = 0xff;
 /// Returns an error if the result exceeds [`MAX_ENCODED`] bytes.
 pub fn encode(tags: &Tags) -> Result<Bytes, String> {
     let mut out = vec![MAGIC];
-    msgpack::to_end_of(&mut out, tags).map_err(|error| error.to_string())?;
+    msgpack::append(&mut out, tags).map_err(|error| error.to_string())?;
     if out.len() > MAX_ENCODED {
         return Err(format!("Encoded length of tags exceeds limit of {MAX_ENCODED} bytes"));
     }
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tags_survive_the_wire() {
+    fn tags_round_trip() {
         let tags = Tags::from([("role".into(), "db".into()), ("version".into(), "2".into())]);
         let encoded = encode(&tags).unwrap();
         assert_eq!(encoded[..2], [0xff, 0x82]);
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_of_other_kinds_is_a_role_or_nothing() {
+    fn legacy_metadata_is_a_role_and_malformed_metadata_is_empty() {
         let role = |value: &str| Tags::from([("role".to_owned(), value.to_owned())]);
         for (meta, tags) in [
             (&b"webserver"[..], role("webserver")),
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_512_bytes_are_refused() {
+    fn tags_over_512_bytes_are_rejected() {
         let tags = |len| Tags::from([("t".to_owned(), "x".repeat(len))]);
         assert_eq!(encode(&tags(505)).unwrap().len(), 512);
         assert_eq!(encode(&tags(506)).unwrap_err(), "Encoded length of tags exceeds limit of 512 bytes");

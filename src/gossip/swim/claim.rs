@@ -10,28 +10,28 @@ use tracing::Level;
 #[derive(Debug)]
 pub(super) struct Claim {
     node: Node,
-    looked: Time,
+    checked_at: Time,
 }
 
 impl Swim {
     /// Requests a check of whether anything still listens at the known address of a claimed name.
     /// Claims repeat, so this happens at most once per probe interval.
-    pub(super) fn look_up(&mut self, now: Time, known: &Node, claimed: &Node) {
-        let pause = self.config.timing.probe_interval;
-        let claim = Claim { node: claimed.clone(), looked: now };
+    pub(super) fn request_address_check(&mut self, now: Time, known: &Node, claimed: &Node) {
+        let interval = self.config.timing.probe_interval;
+        let claim = Claim { node: claimed.clone(), checked_at: now };
         if let Some(before) = self.claims.get_mut(&known.name)
-            && now < before.looked + pause
+            && now < before.checked_at + interval
         {
             before.node = claim.node;
             return;
         }
         self.claims.insert(known.name.clone(), claim);
-        self.outputs.push(Output::LookUp { name: known.name.clone(), at: known.address });
+        self.outputs.push(Output::CheckAddress { name: known.name.clone(), at: known.address });
     }
 
     /// Reports that nothing listens at a member's address, and gives its name to the pending
     /// claimant.
-    pub fn vacant(&mut self, now: Time, name: &Arc<str>, at: SocketAddr, d: &mut dyn Delegate) {
+    pub fn address_vacant(&mut self, now: Time, name: &Arc<str>, at: SocketAddr, d: &mut dyn Delegate) {
         let Some(claim) = self.claims.remove(name) else { return };
         let Some(known) = self.members.get(name).filter(|known| known.address == at) else { return };
         let gone = known.state.is_gone();
@@ -43,6 +43,6 @@ impl Swim {
             });
             d.left(now, node.expect("known above"));
         }
-        self.believe(now, Node { name: name.clone(), since: now, ..claim.node }, d);
+        self.accept_alive(now, Node { name: name.clone(), since: now, ..claim.node }, d);
     }
 }

@@ -1,7 +1,9 @@
 //! Stream exchanges: push/pull, TCP fallback pings and user messages (`spec/gossip.md` 2.9, 3.10).
 
-use super::noise::Problem;
-use super::{Answer, Config, Delegate, Dial, Exchange, Node, Output, Rejection, State, Swim, Time, Versions, figures};
+use super::log_throttle::Problem;
+use super::{
+    Config, Delegate, Dial, Exchange, Node, Output, Rejection, State, StreamOutcome, Swim, Time, Versions, metrics,
+};
 use crate::wire::{self, AddressBytes, Alive, Dead, Failure, Member, Message, Ping, PushPull, StreamMessage, Suspect};
 use bytes::Bytes;
 use std::net::SocketAddr;
@@ -13,7 +15,7 @@ impl Swim {
     /// Starts a push/pull with a random alive member.
     pub(super) fn dial_push_pull(&mut self, now: Time) {
         let own = self.name.clone();
-        let drawn = self.members.draw(1, &mut self.rng, |node| node.state == State::Alive && *node.name != *own);
+        let drawn = self.members.sample(1, &mut self.rng, |node| node.state == State::Alive && *node.name != *own);
         let Some(node) = drawn.first() else { return };
         let exchange = Exchange::PushPull { join: false };
         let deadline = now + self.config.timing.stream_timeout;
@@ -22,7 +24,7 @@ impl Swim {
 
     /// Returns the unsealed request to write on an outgoing stream.
     pub fn stream_request(&mut self, exchange: &Exchange, d: &mut dyn Delegate) -> Vec<u8> {
-        figures::TCP_CONNECT.add(1);
+        metrics::TCP_CONNECT.add(1);
         let request = match exchange {
             Exchange::PushPull { join } => self.full_state(*join, d),
             Exchange::Preflight => wire::push_pull(false, std::iter::empty(), &[]),
@@ -39,7 +41,7 @@ impl Swim {
             }
             Exchange::User(message) => wire::user_stream(message),
         };
-        figures::TCP_SENT.add(request.len() as u64);
+        metrics::TCP_SENT.add(request.len() as u64);
         request
     }
 
@@ -63,23 +65,23 @@ impl Swim {
             (Exchange::Preflight, Ok(StreamMessage::PushPull(state))) => {
                 self.review(now, &state, d).map_err(|rejection| self.notify_rejected(now, rejection))
             }
-            (Exchange::Ping { seq, .. }, Ok(StreamMessage::Ack { seq: answered })) if *seq == answered => {
+            (Exchange::Ping { seq, .. }, Ok(StreamMessage::Ack { seq: acked })) if *seq == acked => {
                 self.stream_ack(*seq);
                 Ok(())
             }
-            (Exchange::Ping { seq, .. }, Ok(StreamMessage::Ack { seq: answered })) => {
-                Err(format!("sequence number from ack ({answered}) doesn't match ping ({seq})"))
+            (Exchange::Ping { seq, .. }, Ok(StreamMessage::Ack { seq: acked })) => {
+                Err(format!("sequence number from ack ({acked}) doesn't match ping ({seq})"))
             }
             (_, Ok(_)) => Err("reply type does not match the request".into()),
         };
         if let Err(error) = &result {
-            let (level, text) = match exchange {
+            let (level, message) = match exchange {
                 Exchange::PushPull { join: true } | Exchange::Preflight => return result,
                 Exchange::PushPull { .. } => (Level::ERROR, format!("Push/Pull with {to} failed: {error}")),
                 Exchange::Ping { node, .. } => (Level::WARN, format!("Failed fallback TCP ping of {node}: {error}")),
                 Exchange::User(_) => (Level::ERROR, format!("Failed to send a user message to {to}: {error}")),
             };
-            self.complain(now, level, (Problem::Exchange, to), || text);
+            self.log_throttled(now, level, (Problem::Exchange, to), || message);
         }
         result
     }
@@ -91,58 +93,58 @@ impl Swim {
         from: SocketAddr,
         message: Result<StreamMessage, wire::Error>,
         d: &mut dyn Delegate,
-    ) -> Answer {
-        figures::TCP_ACCEPT.add(1);
-        if self.is_stranger(now, from, "stream") {
-            return Answer::default();
+    ) -> StreamOutcome {
+        metrics::TCP_ACCEPT.add(1);
+        if self.is_disallowed(now, from, "stream") {
+            return StreamOutcome::default();
         }
-        self.accept_stream_of_known(now, from, message, d)
+        self.accept_authenticated_stream(now, from, message, d)
     }
 
     /// Handles an incoming stream from an authenticated gateway connection, skipping the allowed
     /// networks check.
-    pub fn accept_stream_of_known(
+    pub fn accept_authenticated_stream(
         &mut self,
         now: Time,
         from: SocketAddr,
         message: Result<StreamMessage, wire::Error>,
         d: &mut dyn Delegate,
-    ) -> Answer {
-        let answer = match message {
+    ) -> StreamOutcome {
+        let outcome = match message {
             Ok(StreamMessage::PushPull(state)) => match self.review(now, &state, d) {
-                Ok(()) => Answer { reply: Some(self.full_state(state.join, d)), merge: Some(Box::new(state)) },
+                Ok(()) => StreamOutcome { reply: Some(self.full_state(state.join, d)), merge: Some(Box::new(state)) },
                 // A Consul agent would merge our state, whatever we think of its own.
                 Err(Rejection { reason, .. }) => {
-                    self.complain(now, Level::ERROR, (Problem::Merge, from.ip()), || {
+                    self.log_throttled(now, Level::ERROR, (Problem::Merge, from.ip()), || {
                         format!("Failed push/pull merge: {reason} from={from}")
                     });
-                    Answer { reply: Some(Message::Failure(Failure { error: &reason }).encode()), merge: None }
+                    StreamOutcome { reply: Some(Message::Failure(Failure { error: &reason }).encode()), merge: None }
                 }
             },
             Ok(StreamMessage::Ping { seq, node }) if node.is_empty() || *node == *self.name => {
-                Answer { reply: Some(Message::Ack(wire::Ack { seq, payload: &[] }).encode()), merge: None }
+                StreamOutcome { reply: Some(Message::Ack(wire::Ack { seq, payload: &[] }).encode()), merge: None }
             }
             Ok(StreamMessage::Ping { node, .. }) => {
-                self.complain(now, Level::WARN, (Problem::WrongNode, from.ip()), || {
+                self.log_throttled(now, Level::WARN, (Problem::WrongNode, from.ip()), || {
                     format!("Got ping for unexpected node {node} from={from}")
                 });
-                Answer::default()
+                StreamOutcome::default()
             }
             Ok(StreamMessage::User(message)) => {
                 d.user_message(now, &message);
-                Answer::default()
+                StreamOutcome::default()
             }
             Ok(StreamMessage::Ack { .. } | StreamMessage::Failure(_)) => {
                 self.bad_stream(now, from, &wire::Error::Malformed("unsolicited reply"));
-                Answer::default()
+                StreamOutcome::default()
             }
             Err(error) => self.bad_stream(now, from, &error),
         };
-        figures::TCP_SENT.add(answer.reply.as_ref().map_or(0, |reply| reply.len() as u64));
-        answer
+        metrics::TCP_SENT.add(outcome.reply.as_ref().map_or(0, |reply| reply.len() as u64));
+        outcome
     }
 
-    fn bad_stream(&mut self, now: Time, from: SocketAddr, error: &wire::Error) -> Answer {
+    fn bad_stream(&mut self, now: Time, from: SocketAddr, error: &wire::Error) -> StreamOutcome {
         if matches!(error, wire::Error::TooLong { .. }) {
             limits::GOSSIP_STREAM_BYTES.exceeded();
         }
@@ -151,13 +153,15 @@ impl Swim {
             wire::Error::WrongKey => Problem::WrongKey,
             _ => Problem::Stream,
         };
-        self.complain(now, Level::ERROR, (problem, from.ip()), || format!("failed to receive: {error} from={from}"));
+        self.log_throttled(now, Level::ERROR, (problem, from.ip()), || {
+            format!("failed to receive: {error} from={from}")
+        });
         let reply = match error {
             // No error is sent back for an incomplete or unrecognized message.
             wire::Error::Short | wire::Error::UnknownType(_) | wire::Error::Label => None,
             error => Some(Message::Failure(Failure { error: &error.to_string() }).encode()),
         };
-        Answer { reply, merge: None }
+        StreamOutcome { reply, merge: None }
     }
 
     fn review(&self, now: Time, state: &PushPull, d: &mut dyn Delegate) -> Result<(), Rejection> {
@@ -179,7 +183,7 @@ impl Swim {
     fn full_state(&mut self, join: bool, d: &mut dyn Delegate) -> Vec<u8> {
         let user = d.local_state(join);
         let state = wire::push_pull(join, self.members.iter(), &user);
-        figures::STATE_SIZE.set(state.len() as f64);
+        metrics::STATE_SIZE.set(state.len() as f64);
         state
     }
 
@@ -187,7 +191,7 @@ impl Swim {
     pub fn merge(&mut self, now: Time, from: SocketAddr, state: PushPull, d: &mut dyn Delegate) -> Result<(), String> {
         let result = self.merge_state(now, &state, state.join, d);
         if let Err(error) = &result {
-            self.complain(now, Level::ERROR, (Problem::Merge, from.ip()), || {
+            self.log_throttled(now, Level::ERROR, (Problem::Merge, from.ip()), || {
                 format!("Failed push/pull merge: {error} from={from}")
             });
         }
@@ -207,7 +211,7 @@ impl Swim {
         if !state.user.is_empty() {
             d.merge_state(now, &state.user, join);
         }
-        figures::PUSH_PULL.since(start);
+        metrics::PUSH_PULL.since(start);
         Ok(())
     }
 

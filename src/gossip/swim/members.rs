@@ -83,7 +83,7 @@ impl Members {
     }
 
     /// Samples up to `count` distinct members that satisfy `fits`.
-    pub fn draw(&self, count: usize, rng: &mut StdRng, fits: impl Fn(&Node) -> bool) -> Vec<&Node> {
+    pub fn sample(&self, count: usize, rng: &mut StdRng, fits: impl Fn(&Node) -> bool) -> Vec<&Node> {
         let n = self.nodes.len();
         let mut drawn: Vec<&Node> = Vec::with_capacity(count.min(n));
         if n <= 3 * count {
@@ -111,14 +111,14 @@ impl Members {
     }
 
     /// Returns whether any member other than `own` is alive.
-    pub fn has_company(&self, own: &str) -> bool {
+    pub fn has_peers(&self, own: &str) -> bool {
         let own_live = self.get(own).is_some_and(|node| !node.state.is_gone());
         self.live > usize::from(own_live)
     }
 }
 
 /// Returns whether a member is a gossip target: it is alive, suspect, or only recently dead.
-pub(super) fn hears_gossip(node: &Node, now: Time, gossip_to_the_dead: Time) -> bool {
+pub(super) fn is_gossip_target(node: &Node, now: Time, gossip_to_the_dead: Time) -> bool {
     match node.state {
         State::Alive | State::Suspect => true,
         State::Dead => now.saturating_sub(node.since) <= gossip_to_the_dead,

@@ -24,10 +24,10 @@ mod claim;
 mod config;
 mod delegate;
 mod exchange;
-mod figures;
+mod log_throttle;
 mod members;
+mod metrics;
 mod node;
-mod noise;
 mod packet;
 mod probe;
 mod queue;
@@ -39,15 +39,15 @@ mod timers;
 
 pub use config::{Config, Timing, VERSIONS, Versions};
 pub use delegate::{Delegate, Rejection};
-pub use node::{Node, Place, State};
+pub use node::{Destination, Node, State};
 pub use queue::{BroadcastId, Broadcasts};
 pub use suspicion::suspicion_timeout;
 
 use crate::wire::{Dead, Layers, PushPull};
 use bytes::Bytes;
 use claim::Claim;
+use log_throttle::{LogThrottle, Problem};
 use members::Members;
-use noise::{Noise, Problem};
 use probe::{Probe, Relay};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -72,7 +72,7 @@ pub enum Output {
     /// Send a datagram.
     Packet {
         /// The destination.
-        to: Place,
+        to: Destination,
         /// The complete, sealed packet.
         bytes: Bytes,
     },
@@ -80,7 +80,7 @@ pub enum Output {
     Dial(Dial),
     /// Check whether anything listens at an address. If connections are refused, call
     /// [`Swim::address_vacant`].
-    LookUp {
+    CheckAddress {
         /// The member known at that address.
         name: Arc<str>,
         /// The address to check.
@@ -91,7 +91,7 @@ pub enum Output {
         /// The log level.
         level: Level,
         /// The message, with Consul's `memberlist: ` prefix.
-        text: String,
+        line: String,
     },
 }
 
@@ -138,7 +138,7 @@ impl Exchange {
 
 /// The driver's next steps for an incoming stream.
 #[derive(Debug, Default)]
-pub struct Answer {
+pub struct StreamOutcome {
     /// The reply to seal and write before closing.
     pub reply: Option<Vec<u8>>,
     /// The remote state to pass to [`Swim::merge`] after writing the reply.
@@ -169,7 +169,7 @@ pub struct Swim {
     probe_waiting: bool,
     relays: HashMap<u32, Relay>,
     /// When an outdated dead message was last corrected.
-    set_right_at: Time,
+    last_correction: Time,
     /// Whether the local node has announced its leave.
     left: bool,
     leave_broadcast: Option<BroadcastId>,
@@ -178,7 +178,7 @@ pub struct Swim {
     /// for it.
     next_gossip: Time,
     outputs: Vec<Output>,
-    noise: Noise,
+    log_throttle: LogThrottle,
     rng: StdRng,
 }
 
@@ -207,13 +207,13 @@ impl Swim {
             probe: None,
             probe_waiting: false,
             relays: HashMap::default(),
-            set_right_at: Time::ZERO,
+            last_correction: Time::ZERO,
             left: false,
             leave_broadcast: None,
             timers: Timers::default(),
             next_gossip: Time::MAX,
             outputs: Vec::new(),
-            noise: Noise::default(),
+            log_throttle: LogThrottle::default(),
             rng: StdRng::seed_from_u64(seed),
             config,
         };
@@ -249,17 +249,17 @@ impl Swim {
     /// Runs the timers that are due.
     pub fn tick(&mut self, now: Time, d: &mut dyn Delegate) {
         if now >= self.next_gossip {
-            self.next_gossip = following(self.next_gossip, now, self.config.timing.gossip_interval);
+            self.next_gossip = next_deadline(self.next_gossip, now, self.config.timing.gossip_interval);
             self.gossip(now, d);
         }
         while let Some((due, timer)) = self.timers.pop(now) {
             match timer {
                 Timer::Probe => {
-                    self.again(due, now, self.config.timing.probe_interval, Timer::Probe);
+                    self.reschedule(due, now, self.config.timing.probe_interval, Timer::Probe);
                     self.probe_tick(now, d);
                 }
                 Timer::PushPull => {
-                    self.again(due, now, self.push_pull_interval(), Timer::PushPull);
+                    self.reschedule(due, now, self.push_pull_interval(), Timer::PushPull);
                     self.dial_push_pull(now);
                 }
                 Timer::ProbeLate(seq) => self.probe_late(now, seq, d),
@@ -270,14 +270,14 @@ impl Swim {
         }
     }
 
-    fn again(&mut self, due: Time, now: Time, interval: Duration, timer: Timer) {
-        self.timers.set(following(due, now, interval), timer);
+    fn reschedule(&mut self, due: Time, now: Time, interval: Duration, timer: Timer) {
+        self.timers.set(next_deadline(due, now, interval), timer);
     }
 
     /// Returns when [`Swim::tick`] must next be called, barring other input.
     pub fn next_tick(&self, d: &dyn Delegate) -> Time {
-        let has_news = self.members.len() > 1 && !(self.broadcasts.is_empty() && d.is_silent());
-        let gossip = if has_news { self.next_gossip } else { Time::MAX };
+        let has_broadcasts = self.members.len() > 1 && !(self.broadcasts.is_empty() && d.is_silent());
+        let gossip = if has_broadcasts { self.next_gossip } else { Time::MAX };
         self.timers.next().min(gossip)
     }
 
@@ -315,7 +315,7 @@ impl Swim {
     /// Returns whether a broadcast still has retransmissions left and there are peers to receive
     /// it.
     pub fn is_queued(&self, id: BroadcastId) -> bool {
-        self.broadcasts.is_queued(id) && self.members.has_company(&self.name)
+        self.broadcasts.is_queued(id) && self.members.has_peers(&self.name)
     }
 
     /// Inserts a member without any protocol exchange, so that simulations can start with a
@@ -369,21 +369,21 @@ impl Swim {
     }
 
     fn log(&mut self, level: Level, text: impl std::fmt::Display) {
-        self.outputs.push(Output::Log { level, text: format!("memberlist: {text}") });
+        self.outputs.push(Output::Log { level, line: format!("memberlist: {text}") });
     }
 
     /// Logs a problem that peers can trigger at will, throttled per kind and source.
-    fn complain(&mut self, now: Time, level: Level, problem: (Problem, impl Hash), text: impl FnOnce() -> String) {
-        match self.noise.say(now, problem.0, problem.1) {
+    fn log_throttled(&mut self, now: Time, level: Level, problem: (Problem, impl Hash), text: impl FnOnce() -> String) {
+        match self.log_throttle.check(now, problem.0, problem.1) {
             None => {}
             Some(0) => self.log(level, text()),
-            Some(kept_back) => self.log(level, format_args!("{} ({kept_back} more like this)", text())),
+            Some(suppressed) => self.log(level, format_args!("{} ({suppressed} more like this)", text())),
         }
     }
 }
 
 /// Returns the next tick after the one due at `due`, skipping missed ticks.
-fn following(due: Time, now: Time, interval: Duration) -> Time {
+fn next_deadline(due: Time, now: Time, interval: Duration) -> Time {
     let next = due + interval;
     if next > now { next } else { now + interval }
 }

@@ -52,24 +52,24 @@ pub struct Node {
 
 /// The destination of a packet. Members behind a gateway are routed by name instead of by address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Destination {
     /// The gossip address.
     pub address: SocketAddr,
     /// Name of the member at that address, if known.
     pub name: Option<Arc<str>>,
 }
 
-impl Place {
+impl Destination {
     /// Creates a destination. An empty `name` means that it is unknown.
-    pub fn named(address: SocketAddr, name: &str) -> Place {
-        Place { address, name: (!name.is_empty()).then(|| name.into()) }
+    pub fn named(address: SocketAddr, name: &str) -> Destination {
+        Destination { address, name: (!name.is_empty()).then(|| name.into()) }
     }
 }
 
 impl Node {
     /// Returns the destination for packets to this node.
-    pub(super) fn place(&self) -> Place {
-        Place { address: self.address, name: Some(self.name.clone()) }
+    pub(super) fn destination(&self) -> Destination {
+        Destination { address: self.address, name: Some(self.name.clone()) }
     }
 
     /// Returns the highest protocol version that the node supports.

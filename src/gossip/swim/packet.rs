@@ -1,9 +1,9 @@
 //! Receives and sends packets, piggybacking gossip on outgoing messages (`spec/gossip.md` 2.8, 3.4,
 //! 3.5).
 
-use super::members::hears_gossip;
-use super::noise::Problem;
-use super::{Delegate, Output, Place, Swim, Time, figures};
+use super::log_throttle::Problem;
+use super::members::is_gossip_target;
+use super::{Delegate, Destination, Output, Swim, Time, metrics};
 use crate::wire::{self, MAX_NESTING, MAX_PACKET_CONTENT, Message, kind};
 use bytes::Bytes;
 use std::net::SocketAddr;
@@ -11,9 +11,9 @@ use tracing::Level;
 use tribune_telemetry::limits;
 
 /// Overhead in bytes of each part of a compound message.
-const PART: usize = 2;
+const PART_OVERHEAD: usize = 2;
 /// Overhead in bytes of a compound message: its type byte and part count.
-const COMPOUND: usize = 2;
+const COMPOUND_OVERHEAD: usize = 2;
 
 /// The remaining decompression and nesting budget for one packet.
 struct Bounds {
@@ -24,26 +24,26 @@ struct Bounds {
 impl Swim {
     /// Handles an incoming datagram.
     pub fn packet(&mut self, now: Time, from: SocketAddr, datagram: &[u8], d: &mut dyn Delegate) {
-        figures::UDP_RECEIVED.add(datagram.len() as u64);
-        if !self.is_stranger(now, from, "packet") {
-            self.packet_of_known(now, from, datagram, d);
+        metrics::UDP_RECEIVED.add(datagram.len() as u64);
+        if !self.is_disallowed(now, from, "packet") {
+            self.authenticated_packet(now, from, datagram, d);
         }
     }
 
     /// Returns whether `from` is outside the allowed networks, and logs it if so.
-    pub(super) fn is_stranger(&mut self, now: Time, from: SocketAddr, what: &str) -> bool {
-        let is_stranger = !self.config.allows(from.ip());
-        if is_stranger {
-            self.complain(now, Level::WARN, (Problem::Network, from.ip()), || {
+    pub(super) fn is_disallowed(&mut self, now: Time, from: SocketAddr, what: &str) -> bool {
+        let is_disallowed = !self.config.allows(from.ip());
+        if is_disallowed {
+            self.log_throttled(now, Level::WARN, (Problem::Network, from.ip()), || {
                 format!("Dropping {what} from={from}: not in an allowed network")
             });
         }
-        is_stranger
+        is_disallowed
     }
 
     /// Handles a packet without the allowed networks check, as for an authenticated gateway
     /// connection.
-    pub fn packet_of_known(&mut self, now: Time, from: SocketAddr, datagram: &[u8], d: &mut dyn Delegate) {
+    pub fn authenticated_packet(&mut self, now: Time, from: SocketAddr, datagram: &[u8], d: &mut dyn Delegate) {
         let message = match self.layers.open_packet(datagram) {
             Ok(message) => message,
             Err(error) => return self.bad_packet(now, from, &error),
@@ -60,12 +60,12 @@ impl Swim {
             wire::Error::Nested => limits::GOSSIP_NESTING.exceeded(),
             _ => {}
         }
-        let (problem, text) = match error {
+        let (problem, reason) = match error {
             wire::Error::Plaintext => (Problem::Plaintext, "it is not encrypted, but this pool is".to_owned()),
             wire::Error::WrongKey => (Problem::WrongKey, error.to_string()),
             _ => (Problem::Packet, error.to_string()),
         };
-        self.complain(now, Level::ERROR, (problem, from), || format!("Dropping packet from={from}: {text}"));
+        self.log_throttled(now, Level::ERROR, (problem, from), || format!("Dropping packet from={from}: {reason}"));
     }
 
     /// Handles one message, unpacking compound and compressed messages within `bounds`.
@@ -115,15 +115,15 @@ impl Swim {
     }
 
     /// Sends a message with as much piggybacked gossip as fits.
-    pub(super) fn send(&mut self, now: Time, to: Place, message: Vec<u8>, d: &mut dyn Delegate) {
-        let room = self.room().saturating_sub(message.len());
+    pub(super) fn send(&mut self, now: Time, to: Destination, message: Vec<u8>, d: &mut dyn Delegate) {
+        let capacity = self.packet_capacity().saturating_sub(message.len());
         let mut parts = vec![Bytes::from(message)];
-        self.pull_gossip(now, room, &mut parts, d);
+        self.pull_gossip(now, capacity, &mut parts, d);
         self.send_parts(&to, &parts, false);
     }
 
     /// Sends messages in as few packets as possible, without gossip.
-    pub(super) fn send_parts<T: AsRef<[u8]>>(&mut self, to: &Place, parts: &[T], checksum: bool) {
+    pub(super) fn send_parts<T: AsRef<[u8]>>(&mut self, to: &Destination, parts: &[T], checksum: bool) {
         match parts {
             [] => {}
             [message] => self.send_sealed(to, message.as_ref(), checksum),
@@ -136,13 +136,13 @@ impl Swim {
     }
 
     /// Sends a user message immediately in its own packet.
-    pub fn send_user(&mut self, to: &Place, message: &[u8]) {
+    pub fn send_user(&mut self, to: &Destination, message: &[u8]) {
         self.send_sealed(to, &Message::User(message).encode(), false);
     }
 
-    fn send_sealed(&mut self, to: &Place, message: &[u8], checksum: bool) {
+    fn send_sealed(&mut self, to: &Destination, message: &[u8], checksum: bool) {
         let bytes = self.layers.seal_packet(message, checksum);
-        figures::UDP_SENT.add(bytes.len() as u64);
+        metrics::UDP_SENT.add(bytes.len() as u64);
         self.outputs.push(Output::Packet { to: to.clone(), bytes: bytes.into() });
     }
 
@@ -150,33 +150,33 @@ impl Swim {
     pub(super) fn gossip(&mut self, now: Time, d: &mut dyn Delegate) {
         let start = tokio::time::Instant::now();
         let (own, dead) = (self.name.clone(), self.config.timing.gossip_to_the_dead);
-        let fits = |node: &super::Node| *node.name != *own && hears_gossip(node, now, dead);
-        let drawn = self.members.draw(self.config.timing.gossip_nodes, &mut self.rng, fits);
-        let targets: Vec<_> = drawn.into_iter().map(|node| (node.place(), node.takes_checksum())).collect();
+        let fits = |node: &super::Node| *node.name != *own && is_gossip_target(node, now, dead);
+        let drawn = self.members.sample(self.config.timing.gossip_nodes, &mut self.rng, fits);
+        let targets: Vec<_> = drawn.into_iter().map(|node| (node.destination(), node.takes_checksum())).collect();
         for (to, checksum) in targets {
             let mut parts = Vec::new();
-            self.pull_gossip(now, self.room(), &mut parts, d);
+            self.pull_gossip(now, self.packet_capacity(), &mut parts, d);
             if parts.is_empty() {
                 break;
             }
             self.send_parts(&to, &parts, checksum);
         }
-        figures::GOSSIP.since(start);
+        metrics::GOSSIP.since(start);
     }
 
     /// Returns the bytes available for the parts of a compound message.
-    fn room(&self) -> usize {
-        self.config.packet_size.saturating_sub(COMPOUND + self.layers.packet_overhead())
+    fn packet_capacity(&self) -> usize {
+        self.config.packet_size.saturating_sub(COMPOUND_OVERHEAD + self.layers.packet_overhead())
     }
 
     /// Takes pending broadcasts that fit in `capacity`: SWIM's first, then the delegate's.
-    fn pull_gossip(&mut self, now: Time, room: usize, parts: &mut Vec<Bytes>, d: &mut dyn Delegate) {
+    fn pull_gossip(&mut self, now: Time, capacity: usize, parts: &mut Vec<Bytes>, d: &mut dyn Delegate) {
         let limit = self.retransmit_limit();
-        let used = self.broadcasts.pull_into(PART, room, limit, parts);
-        let room = room.saturating_sub(used);
+        let used = self.broadcasts.pull_into(PART_OVERHEAD, capacity, limit, parts);
+        let capacity = capacity.saturating_sub(used);
         // A user message also needs a type byte.
-        if room > PART + 1 {
-            let user = d.broadcasts(now, PART + 1, room);
+        if capacity > PART_OVERHEAD + 1 {
+            let user = d.broadcasts(now, PART_OVERHEAD + 1, capacity);
             parts.extend(user.iter().map(|message| Bytes::from(Message::User(message).encode())));
         }
     }

@@ -1,8 +1,8 @@
 //! Failure detection: direct probes, indirect probes and TCP fallback pings (`spec/gossip.md` 3.3).
 
-use super::noise::Problem;
+use super::log_throttle::Problem;
 use super::timers::Timer;
-use super::{Delegate, Dial, Exchange, Node, Output, Place, State, Swim, Time, figures};
+use super::{Delegate, Destination, Dial, Exchange, Node, Output, State, Swim, Time, metrics};
 use crate::wire::{self, Ack, AddressBytes, Dead, IndirectPing, Message, Nack, Ping, Suspect};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,13 +28,13 @@ pub(super) struct Probe {
     direct: bool,
     expected_nacks: u32,
     nacks: u32,
-    stream_answered: bool,
+    stream_acked: bool,
 }
 
 /// A ping sent on behalf of another member.
 #[derive(Debug)]
 pub(super) struct Relay {
-    to: Place,
+    to: Destination,
     seq: u32,
     nack: bool,
 }
@@ -55,7 +55,7 @@ impl Swim {
         let seq = self.next_seq();
         let scale = self.health + 1;
         if scale > 1 {
-            figures::DEGRADED_PROBE.add(1);
+            metrics::DEGRADED_PROBE.add(1);
         }
         let end = now + self.config.timing.probe_interval * scale;
         self.timers.set(now + self.config.timing.probe_timeout, Timer::ProbeLate(seq));
@@ -69,7 +69,7 @@ impl Swim {
             direct: true,
             expected_nacks: 0,
             nacks: 0,
-            stream_answered: false,
+            stream_acked: false,
         });
         let source = AddressBytes::new(self.config.advertise.ip());
         let ping = Message::Ping(Ping {
@@ -81,12 +81,12 @@ impl Swim {
         })
         .encode();
         if node.state == State::Alive {
-            self.send(now, node.place(), ping, d);
+            self.send(now, node.destination(), ping, d);
         } else {
             // Notify the suspect immediately so that it can refute.
             let (incarnation, name) = (node.incarnation, &node.name);
             let suspect = Message::Suspect(Suspect { incarnation, node: name, from: &self.name }).encode();
-            self.send_parts(&node.place(), &[ping, suspect], node.takes_checksum());
+            self.send_parts(&node.destination(), &[ping, suspect], node.takes_checksum());
         }
     }
 
@@ -99,8 +99,9 @@ impl Swim {
         let (address, protocol_max) = (target.address, target.protocol_max());
         let own = self.name.clone();
         let fits = |node: &Node| node.state == State::Alive && *node.name != *name && *node.name != *own;
-        let helpers: Vec<_> = self.members.draw(self.config.timing.indirect_checks, &mut self.rng, fits);
-        let helpers: Vec<_> = helpers.into_iter().map(|node| (node.place(), node.protocol_max() >= NACK)).collect();
+        let helpers: Vec<_> = self.members.sample(self.config.timing.indirect_checks, &mut self.rng, fits);
+        let helpers: Vec<_> =
+            helpers.into_iter().map(|node| (node.destination(), node.protocol_max() >= NACK)).collect();
         let expected = helpers.iter().filter(|(_, nack)| *nack).count() as u32;
         if let Some(probe) = &mut self.probe {
             probe.expected_nacks = expected;
@@ -128,9 +129,9 @@ impl Swim {
     /// Handles a probe's deadline.
     pub(super) fn probe_over(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
         let Some(probe) = self.probe.take_if(|probe| probe.seq == seq) else { return };
-        if probe.stream_answered {
+        if probe.stream_acked {
             let problem = (Problem::Exchange, &probe.name);
-            self.complain(now, Level::WARN, problem, || {
+            self.log_throttled(now, Level::WARN, problem, || {
                 format!(
                     "Was able to connect to {} over TCP but UDP probes failed, network may be misconfigured",
                     probe.name
@@ -152,7 +153,7 @@ impl Swim {
     /// Finishes a probe and adjusts the local health score by `delta`.
     fn end_probe(&mut self, now: Time, probe: &Probe, delta: i32, d: &mut dyn Delegate) {
         self.change_health(delta);
-        figures::PROBE.add((now - probe.start).as_secs_f64() * 1e3);
+        metrics::PROBE.add((now - probe.start).as_secs_f64() * 1e3);
         if std::mem::take(&mut self.probe_waiting) {
             self.probe_tick(now, d);
         }
@@ -161,8 +162,8 @@ impl Swim {
     /// Handles an ack to a direct, indirect or relayed ping.
     pub(super) fn ack(&mut self, now: Time, ack: &Ack, d: &mut dyn Delegate) {
         if let Some(relay) = self.relays.remove(&ack.seq) {
-            let answer = Message::Ack(Ack { seq: relay.seq, payload: &[] }).encode();
-            self.send(now, relay.to, answer, d);
+            let reply = Message::Ack(Ack { seq: relay.seq, payload: &[] }).encode();
+            self.send(now, relay.to, reply, d);
             return;
         }
         let Some(probe) = self.probe.take_if(|probe| probe.seq == ack.seq) else { return };
@@ -185,60 +186,60 @@ impl Swim {
     /// Handles the ack to a TCP fallback ping.
     pub(super) fn stream_ack(&mut self, seq: u32) {
         if let Some(probe) = self.probe.as_mut().filter(|probe| probe.seq == seq) {
-            probe.stream_answered = true;
+            probe.stream_acked = true;
         }
     }
 
     /// Responds to a ping with an ack.
     pub(super) fn ping(&mut self, now: Time, from: SocketAddr, ping: &Ping, d: &mut dyn Delegate) {
         if !ping.node.is_empty() && ping.node != &*self.name {
-            self.complain(now, Level::WARN, (Problem::WrongNode, from.ip()), || {
+            self.log_throttled(now, Level::WARN, (Problem::WrongNode, from.ip()), || {
                 format!("Got ping for unexpected node '{}' from={from}", ping.node)
             });
             return;
         }
         let payload = d.ack_payload();
-        let answer = Message::Ack(Ack { seq: ping.seq, payload: &payload }).encode();
-        let to = answer_place(from, ping.source_address, ping.source_port, ping.source_node);
+        let reply = Message::Ack(Ack { seq: ping.seq, payload: &payload }).encode();
+        let to = reply_destination(from, ping.source_address, ping.source_port, ping.source_node);
         match self.members.get(ping.source_node).filter(|node| node.state == State::Dead) {
             // Dead members are not probed, so its return would go unnoticed. Notify it that it is
             // considered dead so that it refutes.
             Some(back) => {
                 let (incarnation, node) = (back.incarnation, &*back.name);
                 let dead = Message::Dead(Dead { incarnation, node, from: &self.name }).encode();
-                self.send_parts(&to, &[answer, dead], false);
+                self.send_parts(&to, &[reply, dead], false);
             }
-            None => self.send(now, to, answer, d),
+            None => self.send(now, to, reply, d),
         }
     }
 
     /// Handles a request to ping another member.
-    pub(super) fn indirect_ping(&mut self, now: Time, from: SocketAddr, asked: &IndirectPing, d: &mut dyn Delegate) {
-        let Some(target) = wire::ip_of(asked.target) else { return };
+    pub(super) fn indirect_ping(&mut self, now: Time, from: SocketAddr, request: &IndirectPing, d: &mut dyn Delegate) {
+        let Some(target) = wire::ip_of(request.target) else { return };
         if self.relays.len() >= MAX_RELAYS {
             return;
         }
-        let port = if asked.port == 0 { self.config.advertise.port() } else { asked.port };
+        let port = if request.port == 0 { self.config.advertise.port() } else { request.port };
         let seq = self.next_seq();
-        let to = answer_place(from, asked.source_address, asked.source_port, asked.source_node);
-        self.relays.insert(seq, Relay { to, seq: asked.seq, nack: asked.nack });
+        let to = reply_destination(from, request.source_address, request.source_port, request.source_node);
+        self.relays.insert(seq, Relay { to, seq: request.seq, nack: request.nack });
         self.timers.set(now + self.config.timing.probe_timeout, Timer::Relay(seq));
         let source = AddressBytes::new(self.config.advertise.ip());
         let ping = Message::Ping(Ping {
             seq,
-            node: asked.node,
+            node: request.node,
             source_address: source.as_slice(),
             source_port: self.config.advertise.port(),
             source_node: &self.name,
         });
-        self.send(now, Place::named(SocketAddr::new(target, port), asked.node), ping.encode(), d);
+        self.send(now, Destination::named(SocketAddr::new(target, port), request.node), ping.encode(), d);
     }
 
     /// Handles the timeout of a relayed ping, sending a nack if one was requested.
     pub(super) fn relay_over(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
         if let Some(relay) = self.relays.remove(&seq).filter(|relay| relay.nack) {
-            let answer = Message::Nack(Nack { seq: relay.seq }).encode();
-            self.send(now, relay.to, answer, d);
+            let reply = Message::Nack(Nack { seq: relay.seq }).encode();
+            self.send(now, relay.to, reply, d);
         }
     }
 
@@ -250,10 +251,10 @@ impl Swim {
 
 /// Returns where to send an ack: the source address in the ping if it has one, otherwise the
 /// packet's sender.
-fn answer_place(from: SocketAddr, address: &[u8], port: u16, name: &str) -> Place {
+fn reply_destination(from: SocketAddr, address: &[u8], port: u16, name: &str) -> Destination {
     let address = match wire::ip_of(address) {
         Some(ip) if port != 0 => SocketAddr::new(ip, port),
         _ => from,
     };
-    Place::named(address, name)
+    Destination::named(address, name)
 }

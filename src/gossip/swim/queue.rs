@@ -51,20 +51,20 @@ impl Broadcasts {
 
     /// Takes messages that fit in `capacity` bytes, counting `overhead` extra bytes for each. A
     /// message is removed after it has been taken `limit` times.
-    pub fn pull(&mut self, overhead: usize, room: usize, limit: u32) -> Vec<Bytes> {
+    pub fn pull(&mut self, overhead: usize, capacity: usize, limit: u32) -> Vec<Bytes> {
         let mut out = Vec::new();
-        self.pull_into(overhead, room, limit, &mut out);
+        self.pull_into(overhead, capacity, limit, &mut out);
         out
     }
 
     /// Like [`Broadcasts::pull`], but appends to `out`. Returns the bytes used, including overhead.
-    pub fn pull_into(&mut self, overhead: usize, room: usize, limit: u32, out: &mut Vec<Bytes>) -> usize {
+    pub fn pull_into(&mut self, overhead: usize, capacity: usize, limit: u32, out: &mut Vec<Bytes>) -> usize {
         let Some((last, _)) = self.queue.last_key_value() else { return 0 };
         let (last_tier, mut used) = (last.0, 0);
-        let mut again: Vec<(Key, Entry)> = Vec::new();
+        let mut requeue: Vec<(Key, Entry)> = Vec::new();
         let mut tier = self.queue.first_key_value().map_or(0, |(key, _)| key.0);
-        while tier <= last_tier && used + overhead < room {
-            let free = room - used - overhead;
+        while tier <= last_tier && used + overhead < capacity {
+            let free = capacity - used - overhead;
             let fitting = (tier, Reverse(free), Reverse(u64::MAX));
             let Some((&key, _)) = self.queue.range(fitting..).next() else { break };
             if key.0 != tier {
@@ -75,12 +75,12 @@ impl Broadcasts {
             used += overhead + entry.message.len();
             out.push(entry.message.clone());
             if key.0 + 1 < limit {
-                again.push(((key.0 + 1, key.1, key.2), entry));
+                requeue.push(((key.0 + 1, key.1, key.2), entry));
             } else if let Some(name) = &entry.name {
                 self.names.remove(name);
             }
         }
-        for (key, entry) in again {
+        for (key, entry) in requeue {
             self.put(key, entry);
         }
         used

@@ -1,10 +1,10 @@
 //! SWIM state transitions: handles alive, suspect and dead messages, and refutes those about the
 //! local node (`spec/gossip.md` 3.6-3.9).
 
-use super::noise::Problem;
+use super::log_throttle::Problem;
 use super::suspicion::Suspicion;
 use super::timers::Timer;
-use super::{BroadcastId, Delegate, Node, State, Swim, Time, figures};
+use super::{BroadcastId, Delegate, Node, State, Swim, Time, metrics};
 use crate::wire::{self, AddressBytes, Alive, Dead, Message, Suspect};
 use bytes::Bytes;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ const MAX_MEMBERS: usize = 65_536;
 enum Verdict {
     Ignore,
     Refute,
-    Believe,
+    Accept,
 }
 
 impl Swim {
@@ -49,7 +49,7 @@ impl Swim {
             since: now,
         };
         if !own && let Err(reason) = d.admit(&claimed) {
-            self.complain(now, Level::WARN, (Problem::Unwanted, alive.node), || {
+            self.log_throttled(now, Level::WARN, (Problem::Unwanted, alive.node), || {
                 format!("ignoring alive message for '{}': {reason}", alive.node)
             });
             let known = self.members.get(alive.node);
@@ -62,7 +62,7 @@ impl Swim {
             }
             return;
         }
-        match self.judge(now, own, &claimed, d) {
+        match self.classify_alive(now, own, &claimed, d) {
             Verdict::Ignore => {}
             Verdict::Refute => {
                 self.log(
@@ -71,17 +71,17 @@ impl Swim {
                 );
                 self.refute(claimed.incarnation);
             }
-            Verdict::Believe => {
-                self.believe(now, claimed, d);
+            Verdict::Accept => {
+                self.accept_alive(now, claimed, d);
             }
         }
     }
 
-    fn judge(&mut self, now: Time, own: bool, claimed: &Node, d: &mut dyn Delegate) -> Verdict {
+    fn classify_alive(&mut self, now: Time, own: bool, claimed: &Node, d: &mut dyn Delegate) -> Verdict {
         let known = self.members.get(&claimed.name);
         let moved = known.is_none_or(|known| known.address != claimed.address);
         if moved && !own && !self.config.allows(claimed.address.ip()) {
-            self.complain(now, Level::WARN, (Problem::Network, claimed.address.ip()), || {
+            self.log_throttled(now, Level::WARN, (Problem::Network, claimed.address.ip()), || {
                 format!(
                     "Rejected node {} ({}): its address is not in an allowed network",
                     claimed.name, claimed.address
@@ -92,15 +92,15 @@ impl Swim {
         let Some(known) = self.members.get(&claimed.name) else {
             if self.members.len() >= MAX_MEMBERS {
                 limits::GOSSIP_MEMBERS.exceeded();
-                self.complain(now, Level::ERROR, (Problem::Unwanted, MAX_MEMBERS), || {
+                self.log_throttled(now, Level::ERROR, (Problem::Unwanted, MAX_MEMBERS), || {
                     format!("Rejected node {}: the pool has {MAX_MEMBERS} members already", claimed.name)
                 });
                 return Verdict::Ignore;
             }
-            return if claimed.incarnation == 0 { Verdict::Ignore } else { Verdict::Believe };
+            return if claimed.incarnation == 0 { Verdict::Ignore } else { Verdict::Accept };
         };
         if !own && known.state.is_gone() && d.supersedes(known, claimed) {
-            return Verdict::Believe;
+            return Verdict::Accept;
         }
         if moved {
             let reclaim = self.config.timing.dead_node_reclaim;
@@ -111,16 +111,16 @@ impl Swim {
                 State::Left => true,
             };
             if free {
-                return Verdict::Believe;
+                return Verdict::Accept;
             }
             let known = known.clone();
-            self.complain(now, Level::ERROR, (Problem::Conflict, &claimed.name), || {
+            self.log_throttled(now, Level::ERROR, (Problem::Conflict, &claimed.name), || {
                 let (name, ours, theirs) = (&claimed.name, known.address, claimed.address);
                 format!("Conflicting address for {name}. Mine: {ours} Theirs: {theirs} Old state: {:?}", known.state)
             });
             d.conflict(now, &known, claimed);
             if !own {
-                self.look_up(now, &known, claimed);
+                self.request_address_check(now, &known, claimed);
                 if d.same_identity(&known, claimed) {
                     self.moved.insert(known.name.clone(), Node { name: known.name, ..claimed.clone() });
                 }
@@ -128,7 +128,7 @@ impl Swim {
             return Verdict::Ignore;
         }
         if !own {
-            return if claimed.incarnation <= known.incarnation { Verdict::Ignore } else { Verdict::Believe };
+            return if claimed.incarnation <= known.incarnation { Verdict::Ignore } else { Verdict::Accept };
         }
         let same = known.meta == claimed.meta && known.versions == claimed.versions;
         if claimed.incarnation < known.incarnation || (claimed.incarnation == known.incarnation && same) {
@@ -138,12 +138,12 @@ impl Swim {
     }
 
     /// Accepts an alive claim, rebroadcasts it and notifies the delegate.
-    pub(super) fn believe(&mut self, now: Time, claimed: Node, d: &mut dyn Delegate) -> BroadcastId {
+    pub(super) fn accept_alive(&mut self, now: Time, claimed: Node, d: &mut dyn Delegate) -> BroadcastId {
         self.suspicions.remove(&claimed.name);
         self.moved.remove(&claimed.name);
         self.claims.remove(&claimed.name);
         let broadcast = self.announce(&claimed);
-        figures::ALIVE.add(1);
+        metrics::ALIVE.add(1);
         let name = claimed.name.clone();
         let mut was_gone = true;
         let mut meta_changed = false;
@@ -169,7 +169,7 @@ impl Swim {
 
     /// Queues an alive broadcast for a node.
     fn announce(&mut self, node: &Node) -> BroadcastId {
-        self.broadcasts.queue(Some(&node.name), news_of(node).into())
+        self.broadcasts.queue(Some(&node.name), encode_alive(node).into())
     }
 
     /// Announces the local node with the next incarnation.
@@ -184,7 +184,7 @@ impl Swim {
             state: State::Alive,
             since: now,
         };
-        self.believe(now, claimed, d)
+        self.accept_alive(now, claimed, d)
     }
 
     /// Refutes a message about the local node by announcing an incarnation above `accused`.
@@ -208,7 +208,7 @@ impl Swim {
         if let Some(suspicion) = self.suspicions.get_mut(&*name) {
             if suspicion.confirm(suspect.from) {
                 let deadline = suspicion.deadline();
-                self.pass_on(&name, Message::Suspect(suspect.clone()));
+                self.rebroadcast(&name, Message::Suspect(suspect.clone()));
                 self.timers.set(deadline.max(now), Timer::Suspicion(name));
             }
             return;
@@ -221,8 +221,8 @@ impl Swim {
             self.refute(suspect.incarnation);
             return;
         }
-        self.pass_on(&name, Message::Suspect(suspect.clone()));
-        figures::SUSPECT.add(1);
+        self.rebroadcast(&name, Message::Suspect(suspect.clone()));
+        metrics::SUSPECT.add(1);
         self.members.change(&name, |node| {
             node.incarnation = suspect.incarnation;
             node.state = State::Suspect;
@@ -261,7 +261,7 @@ impl Swim {
             return;
         }
         if suspicion.is_degraded() {
-            figures::DEGRADED_TIMEOUT.add(1);
+            metrics::DEGRADED_TIMEOUT.add(1);
         }
         let (incarnation, shared) = (node.incarnation, suspicion.confirmations());
         self.log(
@@ -275,7 +275,7 @@ impl Swim {
     pub(super) fn dead(&mut self, now: Time, dead: &Dead, d: &mut dyn Delegate) {
         let Some(known) = self.members.get(dead.node) else { return };
         if dead.incarnation < known.incarnation {
-            self.set_right(now, dead);
+            self.correct_stale_dead(now, dead);
             return;
         }
         let (name, gone) = (known.name.clone(), known.state.is_gone());
@@ -288,11 +288,11 @@ impl Swim {
             self.refute(dead.incarnation);
             return;
         }
-        let broadcast = self.pass_on(&name, Message::Dead(dead.clone()));
+        let broadcast = self.rebroadcast(&name, Message::Dead(dead.clone()));
         if name == self.name {
             self.leave_broadcast = Some(broadcast);
         }
-        figures::DEAD.add(1);
+        metrics::DEAD.add(1);
         let node = self.members.change(&name, |node| {
             node.incarnation = dead.incarnation;
             node.state = if dead.node == dead.from { State::Left } else { State::Dead };
@@ -302,7 +302,7 @@ impl Swim {
         // The member already announced its new address and will not repeat that to nodes it has
         // contacted.
         if let Some(claimed) = self.moved.remove(&name) {
-            self.believe(now, Node { since: now, ..claimed }, d);
+            self.accept_alive(now, Node { since: now, ..claimed }, d);
         }
     }
 
@@ -313,19 +313,19 @@ impl Swim {
     /// this before the next push/pull, up to a minute later. No correction is needed while a
     /// broadcast about the node is queued. Corrections are limited to one per gossip interval, so
     /// that forged messages cannot make this node flood a member.
-    fn set_right(&mut self, now: Time, dead: &Dead) {
+    fn correct_stale_dead(&mut self, now: Time, dead: &Dead) {
         let Some(accused) = self.members.get(dead.node).filter(|node| node.state == State::Alive) else { return };
         let Some(accuser) = self.members.get(dead.from).filter(|node| !node.state.is_gone()) else { return };
-        let is_answered = now < self.set_right_at + self.config.timing.gossip_interval;
-        if is_answered || accuser.name == self.name || self.broadcasts.is_named(dead.node) {
+        let is_throttled = now < self.last_correction + self.config.timing.gossip_interval;
+        if is_throttled || accuser.name == self.name || self.broadcasts.is_named(dead.node) {
             return;
         }
-        let (to, news) = (accuser.place(), news_of(accused));
-        self.set_right_at = now;
-        self.send_parts(&to, &[news], false);
+        let (to, alive) = (accuser.destination(), encode_alive(accused));
+        self.last_correction = now;
+        self.send_parts(&to, &[alive], false);
     }
 
-    fn pass_on(&mut self, name: &Arc<str>, message: Message) -> BroadcastId {
+    fn rebroadcast(&mut self, name: &Arc<str>, message: Message) -> BroadcastId {
         self.broadcasts.queue(Some(name), message.encode().into())
     }
 
@@ -334,13 +334,13 @@ impl Swim {
         let health = self.health.saturating_add_signed(delta).min(worst);
         if health != self.health {
             self.health = health;
-            figures::HEALTH.set(health.into());
+            metrics::HEALTH.set(health.into());
         }
     }
 }
 
 /// Encodes an alive message for a node.
-fn news_of(node: &Node) -> Vec<u8> {
+fn encode_alive(node: &Node) -> Vec<u8> {
     let address = AddressBytes::new(node.address.ip());
     let alive = Alive {
         incarnation: node.incarnation,

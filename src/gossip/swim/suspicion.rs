@@ -12,7 +12,7 @@ pub(super) struct Suspicion {
     min: Duration,
     max: Duration,
     /// Confirmations that bring the timeout down to `min`.
-    wanted: usize,
+    expected_confirmations: usize,
     /// The members that reported the suspicion. The first is the originator and does not count as a
     /// confirmation.
     accusers: Vec<Arc<str>>,
@@ -24,13 +24,13 @@ impl Suspicion {
     /// Starts a suspicion in a pool of `n` members.
     pub fn new(timing: &Timing, n: usize, now: Time, from: &str) -> Self {
         let min = suspicion_timeout(timing.suspicion_mult, n, timing.probe_interval);
-        let wanted = (timing.suspicion_mult as usize).saturating_sub(2);
-        let wanted = if n < wanted + 2 { 0 } else { wanted };
+        let expected_confirmations = (timing.suspicion_mult as usize).saturating_sub(2);
+        let expected_confirmations = if n < expected_confirmations + 2 { 0 } else { expected_confirmations };
         Suspicion {
             start: now,
             min,
             max: min * timing.suspicion_max_timeout_mult,
-            wanted,
+            expected_confirmations,
             accusers: vec![from.into()],
             since: now,
         }
@@ -38,16 +38,17 @@ impl Suspicion {
 
     /// Records a confirmation. Returns whether it is new.
     pub fn confirm(&mut self, from: &str) -> bool {
-        let news = self.confirmations() < self.wanted && self.accusers.iter().all(|accuser| **accuser != *from);
-        if news {
+        let is_new = self.confirmations() < self.expected_confirmations
+            && self.accusers.iter().all(|accuser| **accuser != *from);
+        if is_new {
             self.accusers.push(from.into());
         }
-        news
+        is_new
     }
 
     /// Returns when the member will be declared dead, given the confirmations so far.
     pub fn deadline(&self) -> Time {
-        self.start + timeout(self.confirmations(), self.wanted, self.min, self.max)
+        self.start + timeout(self.confirmations(), self.expected_confirmations, self.min, self.max)
     }
 
     /// Returns the number of confirmations, excluding the originator.
@@ -57,16 +58,16 @@ impl Suspicion {
 
     /// Returns whether there are fewer confirmations than expected.
     pub fn is_degraded(&self) -> bool {
-        self.confirmations() < self.wanted
+        self.confirmations() < self.expected_confirmations
     }
 }
 
 /// Returns the suspicion timeout after `confirmations` out of `expected_confirmations`.
-pub(super) fn timeout(confirmations: usize, wanted: usize, min: Duration, max: Duration) -> Duration {
-    if wanted < 1 {
+pub(super) fn timeout(confirmations: usize, expected_confirmations: usize, min: Duration, max: Duration) -> Duration {
+    if expected_confirmations < 1 {
         return min;
     }
-    let share = (confirmations as f64 + 1.0).ln() / (wanted as f64 + 1.0).ln();
+    let share = (confirmations as f64 + 1.0).ln() / (expected_confirmations as f64 + 1.0).ln();
     let seconds = max.as_secs_f64() - share * (max.as_secs_f64() - min.as_secs_f64());
     Duration::from_millis((1000.0 * seconds).floor().max(0.0) as u64).max(min)
 }

@@ -71,11 +71,11 @@ impl Cipher {
             let missing = PADDING - plain.len() % PADDING;
             out.resize(out.len() + missing, missing as u8);
         }
-        let (nonce, text) = (GenericArray::from(nonce), &mut out[begin..]);
+        let (nonce, buffer) = (GenericArray::from(nonce), &mut out[begin..]);
         let tag = match &*self.algorithm {
-            Algorithm::Aes128(aes) => aes.encrypt_in_place_detached(&nonce, associated, text),
-            Algorithm::Aes192(aes) => aes.encrypt_in_place_detached(&nonce, associated, text),
-            Algorithm::Aes256(aes) => aes.encrypt_in_place_detached(&nonce, associated, text),
+            Algorithm::Aes128(aes) => aes.encrypt_in_place_detached(&nonce, associated, buffer),
+            Algorithm::Aes192(aes) => aes.encrypt_in_place_detached(&nonce, associated, buffer),
+            Algorithm::Aes256(aes) => aes.encrypt_in_place_detached(&nonce, associated, buffer),
         };
         out.extend(tag.expect("messages are far below the limit of the cipher"));
     }
@@ -83,15 +83,15 @@ impl Cipher {
     /// Decrypts a block. Returns `None` if authentication fails.
     fn open(&self, block: &[u8], associated: &[u8]) -> Option<Vec<u8>> {
         let nonce = GenericArray::from_slice(&block[1..HEAD]);
-        let (text, tag) = block[HEAD..].split_at(block.len() - OVERHEAD);
-        let (mut text, tag) = (text.to_vec(), GenericArray::from_slice(tag));
+        let (buffer, tag) = block[HEAD..].split_at(block.len() - OVERHEAD);
+        let (mut buffer, tag) = (buffer.to_vec(), GenericArray::from_slice(tag));
         match &*self.algorithm {
-            Algorithm::Aes128(aes) => aes.decrypt_in_place_detached(nonce, associated, &mut text, tag),
-            Algorithm::Aes192(aes) => aes.decrypt_in_place_detached(nonce, associated, &mut text, tag),
-            Algorithm::Aes256(aes) => aes.decrypt_in_place_detached(nonce, associated, &mut text, tag),
+            Algorithm::Aes128(aes) => aes.decrypt_in_place_detached(nonce, associated, &mut buffer, tag),
+            Algorithm::Aes192(aes) => aes.decrypt_in_place_detached(nonce, associated, &mut buffer, tag),
+            Algorithm::Aes256(aes) => aes.decrypt_in_place_detached(nonce, associated, &mut buffer, tag),
         }
         .ok()?;
-        Some(text)
+        Some(buffer)
     }
 }
 
@@ -106,13 +106,13 @@ pub fn open(ciphers: &[std::sync::Arc<Cipher>], block: &[u8], associated: &[u8])
     if block.len() < shortest {
         return Err(Error::Malformed("payload is too small to decrypt"));
     }
-    let mut text = ciphers.iter().find_map(|cipher| cipher.open(block, associated)).ok_or(Error::WrongKey)?;
+    let mut buffer = ciphers.iter().find_map(|cipher| cipher.open(block, associated)).ok_or(Error::WrongKey)?;
     if version == 0 {
-        let padding = text.last().copied().map_or(0, usize::from);
-        if !(1..=PADDING).contains(&padding) || padding > text.len() {
+        let padding = buffer.last().copied().map_or(0, usize::from);
+        if !(1..=PADDING).contains(&padding) || padding > buffer.len() {
             return Err(Error::Malformed("invalid padding"));
         }
-        text.truncate(text.len() - padding);
+        buffer.truncate(buffer.len() - padding);
     }
-    Ok(text)
+    Ok(buffer)
 }

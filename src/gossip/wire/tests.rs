@@ -60,13 +60,13 @@ fn shape(message: &[u8]) -> String {
 }
 
 /// Returns the [`shape`] of a vector's decoded form, without the layers that [`Layers`] removes.
-fn wanted_shape(decoded: &Value) -> String {
-    let inner = || wanted_shape(&decoded["inner"]);
+fn expected_shape(decoded: &Value) -> String {
+    let inner = || expected_shape(&decoded["inner"]);
     match decoded["name"].as_str() {
         None | Some("hasCrc") => inner(),
         Some("compress") => format!("compress>{}", inner()),
         Some("compound") => {
-            let parts: Vec<_> = decoded["parts"].as_array().expect("parts").iter().map(wanted_shape).collect();
+            let parts: Vec<_> = decoded["parts"].as_array().expect("parts").iter().map(expected_shape).collect();
             format!("compound[{}]", parts.join(","))
         }
         Some(name) => name.into(),
@@ -169,7 +169,7 @@ fn every_recorded_packet_is_decoded_and_encoded_again() {
         let datagram = unhex(text(vector, "hex"));
         let message = layers_for(vector).open_packet(&datagram).expect("a packet");
         let decoded = below_layers(&vector["decoded"]);
-        assert_eq!(shape(&message), wanted_shape(decoded), "{}", text(vector, "name"));
+        assert_eq!(shape(&message), expected_shape(decoded), "{}", text(vector, "name"));
         check_fields(&message, decoded);
         count += 1;
     }
@@ -206,9 +206,9 @@ fn check_stream(message: &StreamMessage, decoded: &Value) {
         StreamMessage::PushPull(state) => {
             assert_eq!(text(decoded, "name"), "pushPull");
             let nodes: Vec<Node> = state.members().map(|row| node_of(&row)).collect();
-            let wanted: Vec<&str> =
+            let expected: Vec<&str> =
                 decoded["nodes"].as_array().expect("nodes").iter().map(|node| text(node, "Name")).collect();
-            assert_eq!(nodes.iter().map(|node| &*node.name).collect::<Vec<_>>(), wanted);
+            assert_eq!(nodes.iter().map(|node| &*node.name).collect::<Vec<_>>(), expected);
             // Re-encoding the state and reading it back must give the same message.
             let again = push_pull(state.join, nodes.iter(), &state.user);
             let again = read_stream(&Layers::plain(), &again, 50).expect("ours").expect("whole");
@@ -240,16 +240,16 @@ fn recorded_encryption_is_opened_and_reproduced() {
             let message = read_stream(&layers, &bytes, 3).expect(name).expect("whole");
             assert!(matches!(message, StreamMessage::Ping { seq: 42, .. }), "{name}: {message:?}");
         }
-        let stranger = Layers { label: "red".into(), ..layers.clone() };
-        assert_eq!(stranger.open_packet(&bytes), Err(Error::Label), "{name}");
+        let other_pool = Layers { label: "red".into(), ..layers.clone() };
+        assert_eq!(other_pool.open_packet(&bytes), Err(Error::Label), "{name}");
     }
     for vector in vectors("encryption").iter().filter(|vector| vector.get("nonce_hex").is_some()) {
         let cipher = Cipher::new(&unhex(text(vector, "key_hex"))).expect("a key");
         let nonce = unhex(text(vector, "nonce_hex")).try_into().expect("12 bytes");
-        let wanted = unhex(text(vector, "hex"));
+        let expected = unhex(text(vector, "hex"));
         let mut sealed = Vec::new();
-        cipher.seal_with(wanted[0], nonce, &unhex(text(vector, "plain_hex")), &[], &mut sealed);
-        assert_eq!(sealed, wanted);
+        cipher.seal_with(expected[0], nonce, &unhex(text(vector, "plain_hex")), &[], &mut sealed);
+        assert_eq!(sealed, expected);
     }
 }
 
@@ -290,7 +290,7 @@ fn some_layers() -> Vec<Layers> {
 }
 
 #[test]
-fn what_is_sealed_is_opened() {
+fn sealed_messages_round_trip() {
     let message = Message::User(&[42; 700]).encode();
     for layers in some_layers() {
         for checksum in [false, true] {
@@ -313,7 +313,7 @@ fn what_is_sealed_is_opened() {
 }
 
 #[test]
-fn strangers_are_told_apart() {
+fn encryption_mismatches_have_distinct_errors() {
     let keyed =
         |key: u8| Layers { keyring: Some(Arc::new(Keyring::new(&[[key; 16]]).expect("a key"))), ..Layers::plain() };
     let ping = Message::Ping(Ping { seq: 1, node: "n", ..Ping::default() }).encode();
@@ -326,17 +326,17 @@ fn strangers_are_told_apart() {
     assert_eq!(ours.open_packet(&silent.seal_packet(&ping, false)), Err(Error::Plaintext));
     assert_eq!(lax.open_packet(&open.seal_packet(&ping, false)).expect("tolerated"), ping);
 
-    let refusal = |to: &Layers, from: &Layers| {
+    let stream_error = |to: &Layers, from: &Layers| {
         read_stream(to, &from.seal_stream(&ping, true), 4).expect_err("rejected").to_string()
     };
-    assert_eq!(refusal(&ours, &theirs), "No installed keys could decrypt the message");
-    assert_eq!(refusal(&ours, &open), "Encryption is configured but remote state is not encrypted");
-    assert_eq!(refusal(&open, &ours), "Remote state is encrypted and encryption is not configured");
+    assert_eq!(stream_error(&ours, &theirs), "No installed keys could decrypt the message");
+    assert_eq!(stream_error(&ours, &open), "Encryption is configured but remote state is not encrypted");
+    assert_eq!(stream_error(&open, &ours), "Remote state is encrypted and encryption is not configured");
     assert!(read_stream(&lax, &open.seal_stream(&ping, true), 4).expect("tolerated").is_some());
 }
 
 #[test]
-fn malformed_messages_are_refused_with_a_reason() {
+fn malformed_messages_are_rejected_with_a_reason() {
     let cases: [(&str, Error); 9] = [
         ("", Error::Short),
         ("63", Error::UnknownType(0x63)),
@@ -356,12 +356,12 @@ fn malformed_messages_are_refused_with_a_reason() {
     let odd = unhex(
         "0086d9044e6f6465d90473727631a55365714e6fd103f1aa536f7572636541646472c4047f000001a54578747261930102a178aa536f75726365506f7274c0aa536f757263654e6f6465a0",
     );
-    let wanted = Ping { seq: 1009, node: "srv1", source_address: &[127, 0, 0, 1], ..Ping::default() };
-    assert_eq!(Message::decode(&odd), Ok(Message::Ping(wanted)));
+    let expected = Ping { seq: 1009, node: "srv1", source_address: &[127, 0, 0, 1], ..Ping::default() };
+    assert_eq!(Message::decode(&odd), Ok(Message::Ping(expected)));
 }
 
 #[test]
-fn a_compound_that_is_cut_short_keeps_its_first_parts() {
+fn truncated_compound_keeps_its_first_parts() {
     let whole = &compound(&[&b"abc"[..], b"defg", b""])[0];
     let parts = |bytes: &[u8]| compound_parts(&bytes[1..]).map(|parts| parts.map(<[u8]>::to_vec).collect::<Vec<_>>());
     assert_eq!(parts(whole).expect("whole"), [b"abc".to_vec(), b"defg".to_vec(), vec![]]);
@@ -371,7 +371,7 @@ fn a_compound_that_is_cut_short_keeps_its_first_parts() {
 }
 
 #[test]
-fn sizes_are_refused_before_anything_is_decoded() {
+fn oversized_input_is_rejected_before_decoding() {
     let bomb = compress(&vec![0; 8 << 20]);
     assert!(bomb.len() < 60_000, "a small packet");
     assert!(matches!(decompress(&bomb[1..], MAX_PACKET_CONTENT), Err(Error::TooLong { .. })));
@@ -387,9 +387,9 @@ fn sizes_are_refused_before_anything_is_decoded() {
         ("0683a44a6f696ec3a54e6f64657300ac5573657253746174654c656ece01400001", "user state"),
         ("0881aa557365724d73674c656ece7fffffff", "user state"),
     ];
-    for (hex, wanted) in headers {
+    for (hex, expected) in headers {
         let error = read_stream(&Layers::plain(), &unhex(hex), 9).expect_err("refused");
-        assert!(matches!(error, Error::TooLong { what, .. } if what == wanted), "{error:?}");
+        assert!(matches!(error, Error::TooLong { what, .. } if what == expected), "{error:?}");
     }
     let negative = unhex("0881aa557365724d73674c656eff");
     assert_eq!(read_stream(&Layers::plain(), &negative, 9), Err(Error::Malformed("negative length")));
@@ -427,7 +427,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn random_bytes_never_harm(bytes in proptest::collection::vec(any::<u8>(), 0..400), step in 1usize..60) {
+    fn random_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..400), step in 1usize..60) {
         for layers in some_layers() {
             if let Ok(message) = layers.open_packet(&bytes) {
                 walk(&message, MAX_NESTING);
@@ -437,7 +437,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_vectors_never_harm(
+    fn corrupted_vectors_do_not_panic(
         index in any::<prop::sample::Index>(), at in any::<prop::sample::Index>(), value in any::<u8>(), cut in any::<prop::sample::Index>(),
     ) {
         let vector = index.get(vectors("captured"));

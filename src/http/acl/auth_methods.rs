@@ -2,10 +2,10 @@
 
 use super::bodies::AUTH_METHOD;
 use super::{begin_read, decode, deleted, enabled, name, show};
-use crate::answer::Answer;
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
+use crate::response::ApiResponse;
 use tribune_rpc::method::{AclAuthMethodDelete, AclAuthMethodList, AclAuthMethodRead, AclAuthMethodSet};
 use tribune_types::acl::{
     AclAuthMethodDeleteRequest, AclAuthMethodGetRequest, AclAuthMethodListRequest, AclAuthMethodListResponse,
@@ -18,20 +18,20 @@ encodings! {
     ONE: AclAuthMethodResponse, reply => &reply.auth_method;
 }
 
-pub(super) async fn list(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let request = AclAuthMethodListRequest { datacenter: call.datacenter(), query: call.read_options() };
     let found = call.fetch::<AclAuthMethodList>(request, &METHODS).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     set(call, "").await
 }
 
 /// Creates or updates the auth method in the request body.
-async fn set(call: &mut Call<'_>, name: &str) -> Result<Answer> {
+async fn set(call: &mut Call<'_>, name: &str) -> Result<ApiResponse> {
     let mut auth_method: AuthMethod =
         decode(call, &FieldType::Object(&AUTH_METHOD), "AuthMethod decoding failed").await?;
     if !name.is_empty() {
@@ -46,7 +46,7 @@ async fn set(call: &mut Call<'_>, name: &str) -> Result<Answer> {
 }
 
 /// Reads, updates or deletes one auth method.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     let auth_method_name = name(call).into_owned();
     if call.method() == "PUT" {

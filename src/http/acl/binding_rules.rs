@@ -2,10 +2,10 @@
 
 use super::bodies::BINDING_RULE;
 use super::{begin_read, decode, deleted, enabled, show};
-use crate::answer::Answer;
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
+use crate::response::ApiResponse;
 use tribune_rpc::method::{AclBindingRuleDelete, AclBindingRuleList, AclBindingRuleRead, AclBindingRuleSet};
 use tribune_types::acl::{
     AclBindingRuleDeleteRequest, AclBindingRuleGetRequest, AclBindingRuleListRequest, AclBindingRuleListResponse,
@@ -18,7 +18,7 @@ encodings! {
     ONE: AclBindingRuleResponse, reply => &reply.binding_rule;
 }
 
-pub(super) async fn list(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let request = AclBindingRuleListRequest {
         datacenter: call.datacenter(),
@@ -26,16 +26,16 @@ pub(super) async fn list(call: &mut Call<'_>) -> Result<Answer> {
         query: call.read_options(),
     };
     let found = call.fetch::<AclBindingRuleList>(request, &RULES).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     set(call, "").await
 }
 
 /// Creates or updates the binding rule in the request body.
-async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
+async fn set(call: &mut Call<'_>, id: &str) -> Result<ApiResponse> {
     let mut binding_rule: BindingRule =
         decode(call, &FieldType::Object(&BINDING_RULE), "BindingRule decoding failed").await?;
     if !binding_rule.id.is_empty() && binding_rule.id != id {
@@ -48,7 +48,7 @@ async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
 }
 
 /// Reads, updates or deletes one binding rule.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     let missing = "Missing binding rule ID";
     match call.method() {

@@ -3,7 +3,7 @@
 use super::bodies::*;
 use super::tokens::Bootstrap;
 use crate::decode::shape::{FieldType, Shape};
-use crate::fuzzing::{Body, sent};
+use crate::fuzzing::{Body, assert_round_trip};
 use serde::de::DeserializeOwned;
 use tribune_acl::templates::Template;
 use tribune_types::acl::*;
@@ -15,23 +15,23 @@ fn object<T: DeserializeOwned + Default>(body: &[u8], shape: &'static Shape) -> 
 /// The name and decoder of each body.
 pub(crate) const BODIES: &[Body] = &[
     ("acl_bootstrap", |body| drop(object::<Bootstrap>(body, &BOOTSTRAP))),
-    ("acl_login", |body| sent(object::<AclLoginParams>(body, &LOGIN))),
+    ("acl_login", |body| assert_round_trip(object::<AclLoginParams>(body, &LOGIN))),
     ("acl_token", |body| {
         let token = object::<AclToken>(body, &TOKEN);
-        sent(token.map(|acl_token| AclTokenSetRequest { acl_token, ..AclTokenSetRequest::default() }));
+        assert_round_trip(token.map(|acl_token| AclTokenSetRequest { acl_token, ..AclTokenSetRequest::default() }));
     }),
     ("acl_policy", |body| {
         let mut policy = object::<AclPolicy>(body, &POLICY);
         policy.iter_mut().for_each(AclPolicy::set_hash);
-        sent(policy);
+        assert_round_trip(policy);
     }),
     ("acl_role", |body| {
         let mut role = object::<AclRole>(body, &ROLE);
         role.iter_mut().for_each(AclRole::set_hash);
-        sent(role);
+        assert_round_trip(role);
     }),
-    ("acl_auth_method", |body| sent(object::<AuthMethod>(body, &AUTH_METHOD))),
-    ("acl_binding_rule", |body| sent(object::<BindingRule>(body, &BINDING_RULE))),
+    ("acl_auth_method", |body| assert_round_trip(object::<AuthMethod>(body, &AUTH_METHOD))),
+    ("acl_binding_rule", |body| assert_round_trip(object::<BindingRule>(body, &BINDING_RULE))),
     ("acl_template", |body| {
         let Some(variables) = object::<TemplateVariables>(body, &VARIABLES) else { return };
         for name in ["builtin/service", "builtin/dns"] {
@@ -39,7 +39,7 @@ pub(crate) const BODIES: &[Body] = &[
         }
     }),
     ("acl_authorize", |body| {
-        let asked = super::parse::<Vec<AclAuthorizationRequest>>(body, &AUTHORIZATIONS);
-        sent(asked.ok());
+        let requested = super::parse::<Vec<AclAuthorizationRequest>>(body, &AUTHORIZATIONS);
+        assert_round_trip(requested.ok());
     }),
 ];

@@ -2,15 +2,15 @@
 
 use super::bodies::LOGIN;
 use super::{decode, enabled};
-use crate::answer::Answer;
 use crate::call::Call;
 use crate::decode::shape::FieldType;
+use crate::response::ApiResponse;
 use tribune_rpc::method::{AclLogin, AclLogout};
 use tribune_types::acl::{AclLoginParams, AclLoginRequest, AclLogoutRequest};
 use tribune_types::{Error, Result};
 
 /// Exchanges a bearer credential for a token. Any ACL token on the request is ignored.
-pub(super) async fn login(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn login(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     let auth: AclLoginParams = decode(call, &FieldType::Object(&LOGIN), "Failed to decode request body").await?;
     let request = AclLoginRequest { datacenter: call.datacenter(), auth: Some(auth), ..AclLoginRequest::default() };
@@ -18,7 +18,7 @@ pub(super) async fn login(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&token)
 }
 
-pub(super) async fn logout(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn logout(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     let token = call.token();
     if token.is_empty() {

@@ -14,11 +14,11 @@ mod templates;
 mod tests;
 mod tokens;
 
-use super::answer::Answer;
 use super::call::Call;
 use super::decode::shape::FieldType;
 use super::encodings::Encodings;
 use super::params::unescape;
+use super::response::ApiResponse;
 use super::routes::{META, NS, routes};
 use super::upload::BODY_LIMIT;
 use hyper::StatusCode;
@@ -80,26 +80,26 @@ fn begin_read(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// Reads an object. A missing one yields 404 without query metadata headers.
-async fn show<M>(call: &mut Call<'_>, args: M::Args, view: &Encodings<M::Reply>, thing: &str) -> Result<Answer>
+async fn show<M>(call: &mut Call<'_>, args: M::Args, view: &Encodings<M::Reply>, thing: &str) -> Result<ApiResponse>
 where
     M: ReadEndpoint,
     <M as Method>::Args: ReadRequest,
 {
     let found = call.fetch::<M>(args, view).await?;
     if !found.not_found {
-        return Ok(Answer::encoded(found.body));
+        return Ok(ApiResponse::encoded(found.body));
     }
     call.clear_meta();
     let text = format!("Requested {thing} does not exist: ACL not found");
-    Ok(Answer::text(StatusCode::NOT_FOUND, text))
+    Ok(ApiResponse::text(StatusCode::NOT_FOUND, text))
 }
 
 /// Responds with `true`, or 404 if there was nothing to delete.
-fn deleted<T>(call: &Call<'_>, result: Result<T>, thing: &str) -> Result<Answer> {
+fn deleted<T>(call: &Call<'_>, result: Result<T>, thing: &str) -> Result<ApiResponse> {
     match result {
         Ok(_) => call.json(&true),
         Err(error) if error.is(ErrorKind::AclNotFound) => {
-            Ok(Answer::text(StatusCode::NOT_FOUND, format!("Cannot find {thing} to delete")))
+            Ok(ApiResponse::text(StatusCode::NOT_FOUND, format!("Cannot find {thing} to delete")))
         }
         Err(error) => Err(error),
     }
@@ -127,7 +127,7 @@ fn name<'a>(call: &Call<'a>) -> std::borrow::Cow<'a, str> {
     unescape(call.rest)
 }
 
-async fn replication(call: &mut Call<'_>) -> Result<Answer> {
+async fn replication(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     let status = call.agent.call::<AclReplicationStatusRead>(request).await?;

@@ -2,10 +2,10 @@
 
 use super::bodies::POLICY;
 use super::{begin_read, decode, deleted, enabled, name, show};
-use crate::answer::Answer;
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
+use crate::response::ApiResponse;
 use tribune_rpc::method::{AclPolicyDelete, AclPolicyList, AclPolicyRead, AclPolicySet};
 use tribune_types::acl::{
     AclPolicy, AclPolicyDeleteRequest, AclPolicyGetRequest, AclPolicyListRequest, AclPolicyListResponse,
@@ -18,20 +18,20 @@ encodings! {
     ONE: AclPolicyResponse, reply => &reply.policy;
 }
 
-pub(super) async fn list(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let request = AclPolicyListRequest { datacenter: call.datacenter(), query: call.read_options() };
     let found = call.fetch::<AclPolicyList>(request, &POLICIES).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     set(call, "").await
 }
 
 /// Creates or updates the policy in the request body.
-async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
+async fn set(call: &mut Call<'_>, id: &str) -> Result<ApiResponse> {
     let mut policy: AclPolicy = decode(call, &FieldType::Object(&POLICY), "Policy decoding failed").await?;
     if id.is_empty() && !policy.id.is_empty() {
         return Err(Error::bad_request("Cannot specify the ID when creating a new policy"));
@@ -46,7 +46,7 @@ async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
 }
 
 /// Reads, updates or deletes one policy.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     let missing = "Missing policy ID";
     match call.method() {
@@ -65,14 +65,14 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
     }
 }
 
-pub(super) async fn by_name(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn by_name(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     call.argument("Missing policy Name")?;
     let policy_name = name(call).into_owned();
     read(call, AclPolicyGetRequest { policy_name, ..AclPolicyGetRequest::default() }).await
 }
 
-async fn read(call: &mut Call<'_>, which: AclPolicyGetRequest) -> Result<Answer> {
+async fn read(call: &mut Call<'_>, which: AclPolicyGetRequest) -> Result<ApiResponse> {
     let request = AclPolicyGetRequest { datacenter: call.datacenter(), query: call.read_options(), ..which };
     show::<AclPolicyRead>(call, request, &ONE, "policy").await
 }

@@ -2,10 +2,10 @@
 
 use super::bodies::ROLE;
 use super::{begin_read, decode, deleted, enabled, name, show};
-use crate::answer::Answer;
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
+use crate::response::ApiResponse;
 use tribune_rpc::method::{AclRoleDelete, AclRoleList, AclRoleRead, AclRoleSet};
 use tribune_types::acl::{
     AclRole, AclRoleDeleteRequest, AclRoleGetRequest, AclRoleListRequest, AclRoleListResponse, AclRoleResponse,
@@ -18,7 +18,7 @@ encodings! {
     ONE: AclRoleResponse, reply => &reply.role;
 }
 
-pub(super) async fn list(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let request = AclRoleListRequest {
         datacenter: call.datacenter(),
@@ -26,16 +26,16 @@ pub(super) async fn list(call: &mut Call<'_>) -> Result<Answer> {
         query: call.read_options(),
     };
     let found = call.fetch::<AclRoleList>(request, &ROLES).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     set(call, "").await
 }
 
 /// Creates or updates the role in the request body.
-async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
+async fn set(call: &mut Call<'_>, id: &str) -> Result<ApiResponse> {
     let mut role: AclRole = decode(call, &FieldType::Object(&ROLE), "Role decoding failed").await?;
     if !role.id.is_empty() && role.id != id {
         return Err(Error::bad_request("Role ID in URL and payload do not match"));
@@ -47,7 +47,7 @@ async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
 }
 
 /// Reads, updates or deletes one role.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     let missing = "Missing role ID";
     match call.method() {
@@ -66,14 +66,14 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
     }
 }
 
-pub(super) async fn by_name(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn by_name(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     call.argument("Missing role Name")?;
     let role_name = name(call).into_owned();
     read(call, AclRoleGetRequest { role_name, ..AclRoleGetRequest::default() }).await
 }
 
-async fn read(call: &mut Call<'_>, which: AclRoleGetRequest) -> Result<Answer> {
+async fn read(call: &mut Call<'_>, which: AclRoleGetRequest) -> Result<ApiResponse> {
     let request = AclRoleGetRequest { datacenter: call.datacenter(), query: call.read_options(), ..which };
     show::<AclRoleRead>(call, request, &ONE, "role").await
 }

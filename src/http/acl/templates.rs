@@ -3,9 +3,9 @@
 
 use super::bodies::VARIABLES;
 use super::{enabled, name};
-use crate::answer::Answer;
 use crate::call::Call;
 use crate::decode::shape::FieldType;
+use crate::response::ApiResponse;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use tribune_acl::templates::{TEMPLATES, Template};
@@ -40,13 +40,13 @@ async fn permitted(call: &Call<'_>) -> Result<()> {
     call.require(Resource::Acl, Access::Read, "").await
 }
 
-pub(super) async fn list(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     permitted(call).await?;
     let all: BTreeMap<_, _> = TEMPLATES.iter().map(|template| (template.name, View::of(template))).collect();
     call.json(&all)
 }
 
-pub(super) async fn read(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn read(call: &mut Call<'_>) -> Result<ApiResponse> {
     permitted(call).await?;
     call.argument("Missing templated policy Name")?;
     let name = name(call);
@@ -54,7 +54,7 @@ pub(super) async fn read(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&View::of(Template::named(&name).ok_or_else(unknown)?))
 }
 
-pub(super) async fn preview(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn preview(call: &mut Call<'_>) -> Result<ApiResponse> {
     permitted(call).await?;
     call.argument("Missing templated policy Name")?;
     let name = name(call).into_owned();

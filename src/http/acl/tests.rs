@@ -7,16 +7,16 @@ use serde::Serialize;
 use serde_json::Value;
 use tribune_types::acl::*;
 
-fn refused(kind: &FieldType, body: &str) -> String {
+fn decode_error(kind: &FieldType, body: &str) -> String {
     parse::<Value>(body.as_bytes(), kind).expect_err(body)
 }
 
-fn shown<T: Serialize>(value: &T) -> String {
+fn to_json<T: Serialize>(value: &T) -> String {
     String::from_utf8(to_bytes(value, Style::Compact).expect("JSON").to_vec()).expect("text")
 }
 
 #[test]
-fn bodies_are_refused_in_the_words_of_the_reference() {
+fn decode_errors_match_consul() {
     let (token, policy, role) = (FieldType::Object(&TOKEN), FieldType::Object(&POLICY), FieldType::Object(&ROLE));
     let (method, rule, login) =
         (FieldType::Object(&AUTH_METHOD), FieldType::Object(&BINDING_RULE), FieldType::Object(&LOGIN));
@@ -71,7 +71,7 @@ fn bodies_are_refused_in_the_words_of_the_reference() {
         ),
     ];
     for (kind, body, expected) in cases {
-        assert_eq!(&refused(kind, body), expected, "{body}");
+        assert_eq!(&decode_error(kind, body), expected, "{body}");
     }
 }
 
@@ -92,14 +92,14 @@ fn bodies_of_clients_are_read_with_all_their_fields() {
 }
 
 #[test]
-fn the_first_token_has_the_old_name_of_its_secret_in_front() {
+fn bootstrap_response_starts_with_legacy_id_field() {
     let token = AclToken { secret_id: "s".into(), accessor_id: "a".into(), ..AclToken::default() };
-    let text = shown(&tokens::Bootstrapped { id: &token.secret_id, token: &token });
+    let text = to_json(&tokens::Bootstrapped { id: &token.secret_id, token: &token });
     assert!(text.starts_with(r#"{"ID":"s","AccessorID":"a","SecretID":"s","#), "{text}");
 }
 
 #[test]
-fn an_expanded_token_has_what_it_leads_to_behind_it() {
+fn expanded_token_ends_with_policies_and_roles() {
     let reply = AclTokenResponse {
         token: Some(AclToken { accessor_id: "a".into(), ..AclToken::default() }.into()),
         expanded_policies: Some(vec![AclPolicy { id: "p".into(), ..AclPolicy::default() }.into()]),
@@ -108,7 +108,7 @@ fn an_expanded_token_has_what_it_leads_to_behind_it() {
         resolved_by_agent: "n1".into(),
         ..AclTokenResponse::default()
     };
-    let text = shown(&tokens::expanded(&reply));
+    let text = to_json(&tokens::expanded(&reply));
     let tail = r#","ExpandedRoles":null,"NamespaceDefaultPolicyIDs":null,"NamespaceDefaultRoleIDs":null,"AgentACLDefaultPolicy":"deny","AgentACLDownPolicy":"extend-cache","ResolvedByAgent":"n1"}"#;
     assert!(text.starts_with(r#"{"AccessorID":"a","#) && text.ends_with(tail), "{text}");
     assert!(text.contains(r#""ModifyIndex":0,"ExpandedPolicies":[{"ID":"p","#), "{text}");

@@ -2,10 +2,10 @@
 
 use super::bodies::{BOOTSTRAP, TOKEN};
 use super::{begin_read, decode, deleted, enabled};
-use crate::answer::Answer;
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
+use crate::response::ApiResponse;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tribune_rpc::method::{AclBootstrapTokens, AclTokenClone, AclTokenDelete, AclTokenList, AclTokenRead, AclTokenSet};
@@ -73,10 +73,10 @@ pub(super) struct Bootstrap {
     bootstrap_secret: String,
 }
 
-pub(super) async fn bootstrap(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn bootstrap(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     let body = call.bytes(crate::upload::BODY_LIMIT).await?;
-    let wanted: Bootstrap = if body.is_empty() {
+    let params: Bootstrap = if body.is_empty() {
         Bootstrap::default()
     } else {
         super::parse(&body, &FieldType::Object(&BOOTSTRAP))
@@ -84,14 +84,14 @@ pub(super) async fn bootstrap(call: &mut Call<'_>) -> Result<Answer> {
     };
     let request = AclBootstrapRequest {
         datacenter: call.datacenter(),
-        bootstrap_secret: wanted.bootstrap_secret,
+        bootstrap_secret: params.bootstrap_secret,
         ..AclBootstrapRequest::default()
     };
     let token = call.agent.call::<AclBootstrapTokens>(request).await?;
     call.json(&Bootstrapped { id: &token.secret_id, token: &token })
 }
 
-pub(super) async fn list(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let text = |name: &str| call.params.text(name).to_owned();
     let request = AclTokenListRequest {
@@ -105,16 +105,16 @@ pub(super) async fn list(call: &mut Call<'_>) -> Result<Answer> {
         query: call.read_options(),
     };
     let found = call.fetch::<AclTokenList>(request, &TOKENS).await?;
-    Ok(Answer::encoded(found.body))
+    Ok(ApiResponse::encoded(found.body))
 }
 
-pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     set(call, "", true).await
 }
 
 /// Creates or updates the token in the request body.
-async fn set(call: &mut Call<'_>, accessor: &str, create: bool) -> Result<Answer> {
+async fn set(call: &mut Call<'_>, accessor: &str, create: bool) -> Result<ApiResponse> {
     let mut token: AclToken = decode(call, &FieldType::Object(&TOKEN), "Token decoding failed").await?;
     if !accessor.is_empty() {
         if !token.accessor_id.is_empty() && token.accessor_id != accessor {
@@ -128,7 +128,7 @@ async fn set(call: &mut Call<'_>, accessor: &str, create: bool) -> Result<Answer
 }
 
 /// Reads, updates, clones or deletes one token.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
     enabled(call)?;
     let missing = "Missing token AccessorID";
     let accessor = call.rest;
@@ -161,14 +161,14 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
 }
 
 /// Reads a token. A missing one fails with `absent`, like a permission denial.
-async fn read(call: &mut Call<'_>, request: AclTokenGetRequest, absent: Error) -> Result<Answer> {
+async fn read(call: &mut Call<'_>, request: AclTokenGetRequest, absent: Error) -> Result<ApiResponse> {
     let view = if request.expanded { &EXPANDED } else { &ONE };
     let found = call.fetch::<AclTokenRead>(request, view).await?;
-    if found.not_found { Err(absent) } else { Ok(Answer::encoded(found.body)) }
+    if found.not_found { Err(absent) } else { Ok(ApiResponse::encoded(found.body)) }
 }
 
 /// Returns the caller's own token.
-pub(super) async fn own(call: &mut Call<'_>) -> Result<Answer> {
+pub(super) async fn own(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let secret = call.token();
     if secret.is_empty() {
@@ -184,7 +184,7 @@ pub(super) async fn own(call: &mut Call<'_>) -> Result<Answer> {
     read(call, request, Error::unknown_token()).await
 }
 
-async fn clone(call: &mut Call<'_>, accessor: &str) -> Result<Answer> {
+async fn clone(call: &mut Call<'_>, accessor: &str) -> Result<ApiResponse> {
     let body = call.bytes(crate::upload::BODY_LIMIT).await?;
     let mut token: AclToken = if body.is_empty() {
         AclToken::default()

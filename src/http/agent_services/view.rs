@@ -243,7 +243,7 @@ mod tests {
     use crate::json::{Style, to_bytes};
 
     #[test]
-    fn a_service_is_shown_as_the_reference_shows_it() {
+    fn service_json_matches_consul() {
         let mut service = NodeService { id: "web".into(), service: "web".into(), port: 80, ..NodeService::default() };
         let text = |service: &NodeService, hash| {
             let body = to_bytes(&ServiceView::new(service, "dc1", hash), Style::Compact).expect("JSON");
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_of_a_health_answer_has_a_verbose_definition_and_no_type() {
+    fn health_check_json_has_verbose_definition_and_no_type() {
         let check = HealthCheck { check_id: "c".into(), kind: "ttl".into(), ..HealthCheck::default() };
         let body = to_bytes(&CheckView(&check), Style::Compact).expect("JSON");
         let text = String::from_utf8(body.to_vec()).expect("text");

@@ -718,7 +718,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_the_wrong_type_and_unknown_fields_get_gos_words() {
+    fn type_and_unknown_field_errors_match_go() {
         let service = FieldType::Object(&SERVICE_REGISTER);
         let register = FieldType::Object(&CATALOG_REGISTER);
         let session = FieldType::Object(&SESSION_CREATE);

@@ -29,7 +29,7 @@ pub enum Json<'a> {
 
 impl Json<'_> {
     /// Returns Go's name for this kind of value in type errors.
-    pub fn word(&self) -> &'static str {
+    pub fn go_kind(&self) -> &'static str {
         match self {
             Json::Null => "null",
             Json::Bool(_) => "bool",
@@ -315,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn syntax_errors_have_gos_words() {
+    fn syntax_errors_match_go() {
         let cases: [(&[u8], &str); 24] = [
             (b"", "EOF"),
             (b" \n", "EOF"),

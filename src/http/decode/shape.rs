@@ -136,7 +136,7 @@ fn walk(json: Json<'_>, kind: &FieldType, path: &mut FieldPath) -> Result<Option
     if matches!(json, Json::Null) {
         return Ok(None);
     }
-    let word = json.word();
+    let found = json.go_kind();
     let value = match (kind, json) {
         (FieldType::Ignored, _) => return Ok(None),
         (FieldType::Any, json) => any(json, path)?,
@@ -166,7 +166,7 @@ fn walk(json: Json<'_>, kind: &FieldType, path: &mut FieldPath) -> Result<Option
         (FieldType::List(item, _), Json::List(items)) => return list(items, item, path).map(Some),
         (FieldType::Map(item, _), Json::Object(members)) => return map(members, item, path).map(Some),
         (FieldType::Object(shape), Json::Object(members)) => return object(members, shape, path).map(Some),
-        (kind, _) => return path.mismatch(word, go_type(kind)),
+        (kind, _) => return path.mismatch(found, go_type(kind)),
     };
     Ok(Some(value))
 }

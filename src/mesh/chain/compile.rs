@@ -134,7 +134,7 @@ pub(crate) fn compile_within(entries: &dyn Entries, request: &Request, budget: &
         nodes: BTreeMap::new(),
         targets: BTreeMap::new(),
         is_routed: false,
-        changed: Changed::default(),
+        changed: AppliedOverrides::default(),
     };
     let start = compiler.start()?;
     compiler.finish(start)
@@ -142,16 +142,16 @@ pub(crate) fn compile_within(entries: &dyn Entries, request: &Request, budget: &
 
 /// Identifies a chain target: a service subset in a datacenter or peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Place {
+struct TargetKey {
     service: String,
     subset: String,
     datacenter: String,
     peer: String,
 }
 
-impl Place {
+impl TargetKey {
     fn id(&self) -> String {
-        let Place { service, subset, datacenter, peer } = self;
+        let TargetKey { service, subset, datacenter, peer } = self;
         match (peer.as_str(), subset.as_str()) {
             ("", "") => format!("{service}.{DEFAULT}.{DEFAULT}.{datacenter}"),
             ("", subset) => format!("{subset}.{service}.{DEFAULT}.{DEFAULT}.{datacenter}"),
@@ -161,7 +161,7 @@ impl Place {
 
     /// Returns the SNI name of the target.
     fn sni(&self, trust_domain: &str) -> String {
-        let Place { service, subset, datacenter, .. } = self;
+        let TargetKey { service, subset, datacenter, .. } = self;
         let subset = if subset.is_empty() { String::new() } else { format!("{subset}.") };
         format!("{subset}{service}.{DEFAULT}.{datacenter}.internal.{trust_domain}")
     }
@@ -169,7 +169,7 @@ impl Place {
 
 /// The overrides of the request that changed the result.
 #[derive(Default)]
-struct Changed {
+struct AppliedOverrides {
     mesh_gateway: bool,
     protocol: bool,
     connect_timeout: bool,
@@ -190,17 +190,17 @@ struct Compiler<'a> {
     targets: BTreeMap<String, Target>,
     /// Whether the chain has a router or a splitter.
     is_routed: bool,
-    changed: Changed,
+    changed: AppliedOverrides,
 }
 
-fn refuse<T>(text: String) -> Result<T, String> {
-    Err(text)
+fn fail<T>(message: String) -> Result<T, String> {
+    Err(message)
 }
 
 impl Compiler<'_> {
-    fn place(&self, service: &str, subset: &str) -> Place {
+    fn target_key(&self, service: &str, subset: &str) -> TargetKey {
         let datacenter = self.request.datacenter.clone();
-        Place { service: service.into(), subset: subset.into(), datacenter, peer: String::new() }
+        TargetKey { service: service.into(), subset: subset.into(), datacenter, peer: String::new() }
     }
 
     /// Looks up a router or splitter. Returns `None` if the override protocol disables them.
@@ -219,38 +219,38 @@ impl Compiler<'_> {
         let service = self.request.service.clone();
         let router = self.routing(Kind::ServiceRouter, &service);
         let Some(router) = router.as_deref().and_then(ServiceRouter::of) else {
-            return self.splitter_or_resolver(self.place(&service, ""));
+            return self.splitter_or_resolver(self.target_key(&service, ""));
         };
-        self.note_protocol(&router.name)?;
+        self.record_protocol(&router.name)?;
         let mut node =
             Node { kind: "router".into(), name: format!("{}.{DEFAULT}.{DEFAULT}", router.name), ..Node::default() };
         let no_destination = RouteDestination::default();
         for route in &router.routes {
             let destination = route.destination.as_ref().unwrap_or(&no_destination);
             let named = if destination.service.is_empty() { &service } else { &destination.service };
-            let place = self.place(named, &destination.service_subset);
+            let target_key = self.target_key(named, &destination.service_subset);
             let next_node = match destination.service_subset.as_str() {
-                "" => self.splitter_or_resolver(place)?,
-                _ => self.resolver(place, false)?,
+                "" => self.splitter_or_resolver(target_key)?,
+                _ => self.resolver(target_key, false)?,
             };
             self.budget.charge_nodes(size_of::<ChainRoute>() + next_node.len())?;
             node.routes.push(ChainRoute { definition: Some(self.budget.copy(route)?), next_node });
         }
-        let next_node = self.splitter_or_resolver(self.place(&router.name, ""))?;
-        node.routes.push(ChainRoute { definition: Some(rest_route(&router.name)), next_node });
+        let next_node = self.splitter_or_resolver(self.target_key(&router.name, ""))?;
+        node.routes.push(ChainRoute { definition: Some(default_route(&router.name)), next_node });
         let key = node.key();
         self.nodes.insert(key.clone(), node);
         Ok(key)
     }
 
     /// Records the protocol of a service. All services in a chain must use the same one.
-    fn note_protocol(&mut self, service: &str) -> Result<(), String> {
+    fn record_protocol(&mut self, service: &str) -> Result<(), String> {
         let protocol = protocol_of(self.entries, self.proxies, service);
         self.budget.charge_nodes(protocol.len())?;
         if self.protocol.is_empty() {
             self.protocol = protocol;
         } else if self.protocol != protocol {
-            return refuse(format!(
+            return fail(format!(
                 "discovery chain {} uses inconsistent protocols; service {} has {} which is not {}",
                 go_quote(&self.request.service),
                 go_quote(service),
@@ -261,10 +261,10 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    fn splitter_or_resolver(&mut self, place: Place) -> Result<String, String> {
-        match self.splitter(&place.service, 0)? {
+    fn splitter_or_resolver(&mut self, target_key: TargetKey) -> Result<String, String> {
+        match self.splitter(&target_key.service, 0)? {
             Some(key) => Ok(key),
-            None => self.resolver(place, false),
+            None => self.resolver(target_key, false),
         }
     }
 
@@ -280,9 +280,7 @@ impl Compiler<'_> {
         let Some(splitter) = splitter.as_deref().and_then(ServiceSplitter::of) else { return Ok(None) };
         if depth == MAX_DEPTH {
             let chain = go_quote(&self.request.service);
-            return refuse(format!(
-                "discovery chain {chain} has more than {MAX_DEPTH} nested splitters"
-            ));
+            return fail(format!("discovery chain {chain} has more than {MAX_DEPTH} nested splitters"));
         }
         // Insert the node before recursing, so that a cycle terminates.
         self.budget.charge_nodes(size_of::<Node>() + 3 * key.len())?;
@@ -298,7 +296,7 @@ impl Compiler<'_> {
             let next_node = match nested {
                 Some(key) => key,
                 None => {
-                    let next = self.resolver(self.place(named, &split.service_subset), false)?;
+                    let next = self.resolver(self.target_key(named, &split.service_subset), false)?;
                     // A splitter has a single load balancer: the first hash-based one wins.
                     if node.load_balancer.is_none() {
                         let balancer = self.nodes.get(&next).and_then(|node| node.load_balancer.as_ref());
@@ -324,52 +322,54 @@ impl Compiler<'_> {
 
     /// Builds a resolver node and returns its key. With `for_failover`, it adds only the target and
     /// returns the target's ID.
-    fn resolver(&mut self, mut place: Place, aside: bool) -> Result<String, String> {
+    fn resolver(&mut self, mut target_key: TargetKey, for_failover: bool) -> Result<String, String> {
         let mut seen: Vec<String> = Vec::new();
-        let unsaid = ServiceResolver::default();
+        let fallback = ServiceResolver::default();
         // Entries are borrowed, not cloned: one may be looked up once for each of its many targets.
         let (stored, id) = loop {
-            let id = place.id();
+            let id = target_key.id();
             self.budget.charge_nodes(size_of::<String>() + id.len())?;
             let key = format!("resolver:{id}");
             if self.nodes.contains_key(&key) {
-                return Ok(if aside { id } else { key });
+                return Ok(if for_failover { id } else { key });
             }
-            if place.peer.is_empty() {
-                self.note_protocol(&place.service)?;
+            if target_key.peer.is_empty() {
+                self.record_protocol(&target_key.service)?;
             }
-            let stored = self.entries.named(Kind::ServiceResolver, &place.service);
-            let entry = stored.as_deref().and_then(ServiceResolver::of).unwrap_or(&unsaid);
-            let is_again = seen.contains(&id);
+            let stored = self.entries.named(Kind::ServiceResolver, &target_key.service);
+            let entry = stored.as_deref().and_then(ServiceResolver::of).unwrap_or(&fallback);
+            let is_cycle = seen.contains(&id);
             seen.push(id.clone());
-            if is_again {
-                return refuse(format!("detected circular resolver redirect: [{}]", seen.join(" -> ")));
+            if is_cycle {
+                return fail(format!("detected circular resolver redirect: [{}]", seen.join(" -> ")));
             }
             if let Some(redirect) = &entry.redirect {
-                let next = self
-                    .moved(&place, [&redirect.service, &redirect.service_subset, &redirect.datacenter, &redirect.peer]);
+                let next = self.rewrite_target(
+                    &target_key,
+                    [&redirect.service, &redirect.service_subset, &redirect.datacenter, &redirect.peer],
+                );
                 if next.id() != id {
-                    place = next;
+                    target_key = next;
                     continue;
                 }
             }
-            if place.subset.is_empty() && !entry.default_subset.is_empty() {
-                place = self.moved(&place, ["", &entry.default_subset, "", ""]);
+            if target_key.subset.is_empty() && !entry.default_subset.is_empty() {
+                target_key = self.rewrite_target(&target_key, ["", &entry.default_subset, "", ""]);
                 continue;
             }
             break (stored, id);
         };
-        let entry = stored.as_deref().and_then(ServiceResolver::of).unwrap_or(&unsaid);
-        if !entry.has_subset(&place.subset) {
-            let (service, subset) = (go_quote(&place.service), go_quote(&place.subset));
-            return refuse(format!("service {service} does not have a subset named {subset}"));
+        let entry = stored.as_deref().and_then(ServiceResolver::of).unwrap_or(&fallback);
+        if !entry.has_subset(&target_key.subset) {
+            let (service, subset) = (go_quote(&target_key.service), go_quote(&target_key.subset));
+            return fail(format!("service {service} does not have a subset named {subset}"));
         }
         // The ID is the key of the target, and its parts are repeated in four fields.
         self.budget.charge_nodes(size_of::<Target>() + 5 * id.len())?;
-        let target = self.target(&place, entry)?;
+        let target = self.target(&target_key, entry)?;
         let connect_timeout = target.connect_timeout;
         self.targets.insert(id.clone(), target);
-        if aside {
+        if for_failover {
             return Ok(id);
         }
         self.budget.charge_nodes(size_of::<Node>() + 3 * id.len())?;
@@ -378,7 +378,7 @@ impl Compiler<'_> {
             name: id.clone(),
             resolver: Some(Resolved {
                 connect_timeout,
-                default: entry.is_idle(),
+                default: entry.is_default(),
                 request_timeout: Nanos(entry.request_timeout),
                 target: id,
                 failover: None,
@@ -388,9 +388,9 @@ impl Compiler<'_> {
         };
         let key = node.key();
         self.nodes.insert(key.clone(), node.clone());
-        let failover = entry.failover.get(&place.subset).or_else(|| entry.failover.get("*"));
+        let failover = entry.failover.get(&target_key.subset).or_else(|| entry.failover.get("*"));
         if let Some(failover) = failover {
-            let targets = self.failover_targets(&place, failover)?;
+            let targets = self.failover_targets(&target_key, failover)?;
             if let Some(resolver) = node.resolver.as_mut().filter(|_| !targets.is_empty()) {
                 let policy = failover.policy.as_ref().or_else(|| self.proxies?.failover_policy.as_ref());
                 let policy = policy.map(|policy| self.budget.copy(policy)).transpose()?;
@@ -402,28 +402,28 @@ impl Compiler<'_> {
     }
 
     /// Returns `from` with the non-empty ones of service, subset, datacenter and peer replaced.
-    fn moved(&self, from: &Place, [service, subset, datacenter, peer]: [&str; 4]) -> Place {
-        let mut place = from.clone();
-        if !service.is_empty() && service != place.service {
-            (place.service, place.subset) = (service.to_owned(), String::new());
+    fn rewrite_target(&self, from: &TargetKey, [service, subset, datacenter, peer]: [&str; 4]) -> TargetKey {
+        let mut target_key = from.clone();
+        if !service.is_empty() && service != target_key.service {
+            (target_key.service, target_key.subset) = (service.to_owned(), String::new());
         }
         if !subset.is_empty() {
-            subset.clone_into(&mut place.subset);
+            subset.clone_into(&mut target_key.subset);
         }
         if !datacenter.is_empty() {
-            datacenter.clone_into(&mut place.datacenter);
+            datacenter.clone_into(&mut target_key.datacenter);
         }
-        peer.clone_into(&mut place.peer);
-        match (peer.is_empty(), place.datacenter.is_empty()) {
-            (false, _) => place.datacenter.clear(),
-            (true, true) => place.datacenter.clone_from(&self.request.datacenter),
+        peer.clone_into(&mut target_key.peer);
+        match (peer.is_empty(), target_key.datacenter.is_empty()) {
+            (false, _) => target_key.datacenter.clear(),
+            (true, true) => target_key.datacenter.clone_from(&self.request.datacenter),
             (true, false) => {}
         }
-        place
+        target_key
     }
 
     /// Adds the failover targets and returns their IDs.
-    fn failover_targets(&mut self, place: &Place, failover: &Failover) -> Result<Vec<String>, String> {
+    fn failover_targets(&mut self, target_key: &TargetKey, failover: &Failover) -> Result<Vec<String>, String> {
         let Failover { service, service_subset, datacenters, targets, .. } = failover;
         let moves: Vec<[&str; 4]> = if !datacenters.is_empty() {
             datacenters.iter().map(|datacenter| [service.as_str(), service_subset, datacenter, ""]).collect()
@@ -433,10 +433,10 @@ impl Compiler<'_> {
         } else {
             vec![[service.as_str(), service_subset, "", ""]]
         };
-        let (id, mut ids) = (place.id(), Vec::new());
+        let (id, mut ids) = (target_key.id(), Vec::new());
         for to in moves {
             self.budget.charge_nodes(id.len())?;
-            let next = self.moved(place, to);
+            let next = self.rewrite_target(target_key, to);
             if next.id() != id {
                 ids.push(self.resolver(next, true)?);
             }
@@ -445,27 +445,28 @@ impl Compiler<'_> {
     }
 
     /// Builds a target from its resolver and the service and proxy defaults.
-    fn target(&mut self, place: &Place, resolver: &ServiceResolver) -> Result<Target, String> {
+    fn target(&mut self, target_key: &TargetKey, resolver: &ServiceResolver) -> Result<Target, String> {
         let request = self.request;
-        let (stored, unsaid) = (self.entries.named(Kind::ServiceDefaults, &place.service), ServiceDefaults::default());
-        let defaults = stored.as_deref().and_then(ServiceDefaults::of).unwrap_or(&unsaid);
+        let (stored, fallback) =
+            (self.entries.named(Kind::ServiceDefaults, &target_key.service), ServiceDefaults::default());
+        let defaults = stored.as_deref().and_then(ServiceDefaults::of).unwrap_or(&fallback);
         let mut connect_timeout =
             if resolver.connect_timeout.0 < 1 { CONNECT_TIMEOUT } else { resolver.connect_timeout };
         if request.connect_timeout.0 > 0 && request.connect_timeout != connect_timeout {
             connect_timeout = request.connect_timeout;
             self.changed.connect_timeout = true;
         }
-        let name = if place.peer.is_empty() { place.sni(&request.trust_domain) } else { String::new() };
-        let subset = resolver.subsets.get(&place.subset).map(|subset| self.budget.copy(subset)).transpose()?;
+        let name = if target_key.peer.is_empty() { target_key.sni(&request.trust_domain) } else { String::new() };
+        let subset = resolver.subsets.get(&target_key.subset).map(|subset| self.budget.copy(subset)).transpose()?;
         let mut target = Target {
             connect_timeout,
-            id: place.id(),
-            service: place.service.clone(),
-            service_subset: place.subset.clone(),
+            id: target_key.id(),
+            service: target_key.service.clone(),
+            service_subset: target_key.subset.clone(),
             namespace: DEFAULT.into(),
             partition: DEFAULT.into(),
-            datacenter: place.datacenter.clone(),
-            peer: place.peer.clone(),
+            datacenter: target_key.datacenter.clone(),
+            peer: target_key.peer.clone(),
             subset: subset.unwrap_or_default(),
             external: !defaults.external_sni.is_empty(),
             sni: name.clone(),
@@ -480,8 +481,8 @@ impl Compiler<'_> {
                 ("failover", !resolver.failover.is_empty()),
             ];
             if let Some((what, _)) = defined.iter().find(|(_, defined)| *defined) {
-                let service = go_quote(&place.service);
-                return refuse(format!(
+                let service = go_quote(&target_key.service);
+                return fail(format!(
                     "service {service} has an external SNI set; cannot define {what} for external services"
                 ));
             }
@@ -503,12 +504,12 @@ impl Compiler<'_> {
     }
 
     fn finish(mut self, start: String) -> Result<Chain, String> {
-        check_circles(&self.nodes, &start)?;
+        check_cycles(&self.nodes, &start)?;
         self.flatten()?;
         self.keep_reachable(&start);
         let request = self.request;
         if self.is_routed && !is_http(&self.protocol) {
-            return refuse(format!(
+            return fail(format!(
                 "discovery chain {} uses a protocol {} that does not permit advanced routing or splitting behavior",
                 go_quote(&request.service),
                 go_quote(&self.protocol)
@@ -548,14 +549,14 @@ impl Compiler<'_> {
     /// Returns a hash of the applied overrides, so that proxies can distinguish chains of the same
     /// service.
     fn customization(&self) -> String {
-        let Changed { mesh_gateway, protocol, connect_timeout } = self.changed;
+        let AppliedOverrides { mesh_gateway, protocol, connect_timeout } = self.changed;
         if !mesh_gateway && !protocol && !connect_timeout {
             return String::new();
         }
         let mode = if mesh_gateway { &self.request.mesh_gateway.mode } else { "" };
-        let spoken = if protocol { &self.request.protocol } else { "" };
+        let protocol_name = if protocol { &self.request.protocol } else { "" };
         let timeout = if connect_timeout { self.request.connect_timeout } else { GoDuration::ZERO };
-        let hash = blake2::Blake2b::<U4>::digest(format!("{mode}\0{spoken}\0{}", timeout.0));
+        let hash = blake2::Blake2b::<U4>::digest(format!("{mode}\0{protocol_name}\0{}", timeout.0));
         format!("{:08x}", u32::from_be_bytes(hash.into()))
     }
 
@@ -574,9 +575,7 @@ impl Compiler<'_> {
                 };
                 if flat.len() + inner_sizes.len() > MAX_SPLITS {
                     let chain = go_quote(&self.request.service);
-                    return refuse(format!(
-                        "discovery chain {chain} has more than {MAX_SPLITS} splits"
-                    ));
+                    return fail(format!("discovery chain {chain} has more than {MAX_SPLITS} splits"));
                 }
                 for (inner, inner_size) in self.nodes[&split.next_node].splits.iter().zip(inner_sizes) {
                     self.budget.charge_nodes(size_of::<ChainSplit>() + inner.next_node.len())?;
@@ -609,7 +608,7 @@ impl Compiler<'_> {
 }
 
 /// Returns the catch-all route for requests that match no other route.
-fn rest_route(service: &str) -> Route {
+fn default_route(service: &str) -> Route {
     let http = HttpMatch { path_prefix: "/".into(), ..HttpMatch::default() };
     let destination = RouteDestination {
         service: service.into(),
@@ -621,25 +620,25 @@ fn rest_route(service: &str) -> Route {
 }
 
 /// Rejects cycles between splitters.
-fn check_circles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), String> {
+fn check_cycles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), String> {
     /// Searches depth-first from the end of `path`. Nodes in `done` are known to reach no cycle.
     fn walk<'a>(
         nodes: &'a BTreeMap<String, Node>,
-        way: &mut Vec<&'a str>,
+        path: &mut Vec<&'a str>,
         done: &mut BTreeSet<&'a str>,
     ) -> Result<(), String> {
-        let Some(&last) = way.last() else { return Ok(()) };
+        let Some(&last) = path.last() else { return Ok(()) };
         for next in nodes[last].next() {
-            let circle = way.contains(&next.as_str());
-            if !circle && done.contains(next.as_str()) {
+            let is_cycle = path.contains(&next.as_str());
+            if !is_cycle && done.contains(next.as_str()) {
                 continue;
             }
-            way.push(next);
-            if circle {
-                return Err(format!("detected circular reference: [{}]", way.join(" -> ")));
+            path.push(next);
+            if is_cycle {
+                return Err(format!("detected circular reference: [{}]", path.join(" -> ")));
             }
-            walk(nodes, way, done)?;
-            way.pop();
+            walk(nodes, path, done)?;
+            path.pop();
         }
         done.insert(last);
         Ok(())
@@ -659,7 +658,7 @@ fn merged(inner: Option<&Split>, outer: Option<&Split>) -> Option<Split> {
 
 /// Merges two header modifiers. The second takes precedence.
 fn merge_headers(first: Option<&HeaderModifiers>, second: Option<&HeaderModifiers>) -> Option<HeaderModifiers> {
-    let some = |headers: Option<&HeaderModifiers>| headers.filter(|headers| !headers.is_idle()).cloned();
+    let some = |headers: Option<&HeaderModifiers>| headers.filter(|headers| !headers.is_noop()).cloned();
     let (Some(mut both), Some(second)) = (some(first), some(second)) else {
         return some(first).or_else(|| second.cloned());
     };

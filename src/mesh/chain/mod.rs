@@ -11,7 +11,7 @@ mod tests;
 pub(crate) use compile::{Budget, compile_within};
 pub use compile::{Request, compile};
 
-use crate::decode::fit_known;
+use crate::decode::coerce_known;
 use crate::entries::defaults::{FailoverPolicy, PrioritizeByLocality};
 use crate::entries::parts::{EnvoyExtension, Meta};
 use crate::entries::resolver::{LoadBalancer, Subset};
@@ -170,8 +170,8 @@ impl Overrides {
     /// # Errors
     /// Returns an error if a value has the wrong type.
     pub fn read(raw: Value) -> Result<Overrides, String> {
-        let (fitted, _) = fit_known(raw, &Overrides::SHAPE)?;
-        Overrides::deserialize(fitted).map_err(|error| error.to_string())
+        let (coerced, _) = coerce_known(raw, &Overrides::SHAPE)?;
+        Overrides::deserialize(coerced).map_err(|error| error.to_string())
     }
 }
 
@@ -186,9 +186,9 @@ replies! {
 impl Chain {
     /// Returns the targets in the chain's own datacenter. A mesh gateway that routes peer traffic
     /// by SNI cannot forward to any others.
-    pub fn near_targets(&self) -> impl Iterator<Item = &Target> {
-        let is_near = |target: &&Target| target.datacenter == self.datacenter && target.peer.is_empty();
-        self.targets.values().filter(is_near)
+    pub fn local_targets(&self) -> impl Iterator<Item = &Target> {
+        let is_local = |target: &&Target| target.datacenter == self.datacenter && target.peer.is_empty();
+        self.targets.values().filter(is_local)
     }
 }
 

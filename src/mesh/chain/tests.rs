@@ -12,7 +12,7 @@ use tribune_types::service::MeshGateway;
 /// The request parameters of a scenario, other than the service.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Ask {
+struct ScenarioRequest {
     datacenter: String,
     protocol: String,
     mesh_gateway: String,
@@ -20,28 +20,28 @@ struct Ask {
 }
 
 fn scenarios() -> Vec<PathBuf> {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("chain/scenarios");
-    let files = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
+    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("chain/scenarios");
+    let files = std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "json")).collect()
 }
 
 fn compiled(scenario: &Value) -> Chain {
     let entries = store(scenario["entries"].as_array().unwrap().iter().cloned().map(entry));
-    let ask: Ask = serde_json::from_value(scenario["ask"].clone()).unwrap_or_default();
+    let params: ScenarioRequest = serde_json::from_value(scenario["ask"].clone()).unwrap_or_default();
     let request = Request {
         service: scenario["service"].as_str().unwrap().to_owned(),
-        datacenter: if ask.datacenter.is_empty() { "dc1".into() } else { ask.datacenter },
+        datacenter: if params.datacenter.is_empty() { "dc1".into() } else { params.datacenter },
         trust_domain: "trust.consul".into(),
-        mesh_gateway: MeshGateway { mode: ask.mesh_gateway },
-        protocol: ask.protocol,
-        connect_timeout: ask.connect_timeout,
+        mesh_gateway: MeshGateway { mode: params.mesh_gateway },
+        protocol: params.protocol,
+        connect_timeout: params.connect_timeout,
         ..Request::default()
     };
     compile(&entries, &request).unwrap()
 }
 
 #[test]
-fn scenarios_come_to_their_chains() {
+fn scenarios_compile_to_their_expected_chains() {
     let files = scenarios();
     assert!(files.len() > 10, "scenario files are missing");
     for path in files {
@@ -53,22 +53,22 @@ fn scenarios_come_to_their_chains() {
             std::fs::write(&path, serde_json::to_string_pretty(&scenario).unwrap() + "\n").unwrap();
             continue;
         }
-        let wanted = serde_json::to_string_pretty(&scenario["chain"]).unwrap();
-        assert_eq!(serde_json::to_string_pretty(&chain).unwrap(), wanted, "{}", path.display());
+        let expected = serde_json::to_string_pretty(&scenario["chain"]).unwrap();
+        assert_eq!(serde_json::to_string_pretty(&chain).unwrap(), expected, "{}", path.display());
     }
 }
 
 #[test]
-fn the_work_grows_as_the_places_of_a_failover_do() {
-    let time = |places: usize| {
-        let targets: Vec<_> = (0..places).map(|at| serde_json::json!({"Peer": format!("p{at}")})).collect();
+fn compile_time_is_linear_in_failover_targets() {
+    let time = |count: usize| {
+        let targets: Vec<_> = (0..count).map(|at| serde_json::json!({"Peer": format!("p{at}")})).collect();
         let body =
             serde_json::json!({"Kind": "service-resolver", "Name": "big", "Failover": {"*": {"Targets": targets}}});
         let entries = vec![std::sync::Arc::new(crate::ConfigEntry::read(body).unwrap())];
         let request = Request { service: "big".into(), datacenter: "dc1".into(), ..Request::default() };
         let run = || {
             let start = std::time::Instant::now();
-            assert_eq!(compile(&entries, &request).unwrap().targets.len(), places + 1);
+            assert_eq!(compile(&entries, &request).unwrap().targets.len(), count + 1);
             start.elapsed()
         };
         (0..5).map(|_| run()).min().unwrap()
@@ -80,7 +80,7 @@ fn the_work_grows_as_the_places_of_a_failover_do() {
 }
 
 #[test]
-fn splitters_behind_each_other_are_bounded() {
+fn splitter_nesting_depth_is_limited() {
     let splitter = |at: usize| {
         entry(serde_json::json!({"Kind": "service-splitter", "Name": format!("s{at}"), "Splits": [
             {"Weight": 50, "Service": format!("s{}", at + 1)}, {"Weight": 50, "Service": format!("t{at}")},

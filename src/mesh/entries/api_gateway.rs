@@ -2,7 +2,7 @@
 //! (`spec/mesh.md` 2.11).
 
 use super::parts::*;
-use super::{Rules, entries};
+use super::{Validate, entries};
 use crate::shape::{Nanos, Shape, Shaped, records};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +10,9 @@ use tribune_types::{Timestamp, go_quote};
 
 /// A placeholder for a Consul Enterprise setting. It has no fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Nothing {}
+pub struct EnterpriseOnly {}
 
-impl Shaped for Nothing {
+impl Shaped for EnterpriseOnly {
     const SHAPE: Shape = Shape::Object(&[]);
 }
 
@@ -110,7 +110,7 @@ records! {
     /// The JWT policy of a listener (Consul Enterprise only).
     ApiPolicy {
         /// Not supported.
-        "JWT" => jwt: Option<Nothing>;
+        "JWT" => jwt: Option<EnterpriseOnly>;
     }
 
     /// The TLS settings of a listener.
@@ -150,13 +150,13 @@ records! {
     /// Conditions on an HTTP request.
     RequestMatch {
         /// Header conditions.
-        "Headers" => headers: Vec<TextMatch>, always;
+        "Headers" => headers: Vec<StringMatch>, always;
         /// Method; any if empty.
         "Method" => method: String, always;
         /// Path condition.
         "Path" => path: PathMatch;
         /// Query parameter conditions.
-        "Query" => query: Vec<TextMatch>, always;
+        "Query" => query: Vec<StringMatch>, always;
     }
 
     /// A condition on the request path.
@@ -168,7 +168,7 @@ records! {
     }
 
     /// A condition on a header or query parameter.
-    TextMatch {
+    StringMatch {
         /// `exact`, `prefix`, `present`, `regex` or `suffix`.
         "Match" => kind: String, always;
         /// Name of the header or parameter.
@@ -188,7 +188,7 @@ records! {
         /// Timeouts.
         "TimeoutFilter" => timeout_filter: Option<TimeoutFilter>, always;
         /// Consul Enterprise only.
-        "JWT" => jwt: Option<Nothing>, always;
+        "JWT" => jwt: Option<EnterpriseOnly>, always;
     }
 
     /// Filters applied to responses.
@@ -271,37 +271,37 @@ impl ApiListener {
         let ApiListener { hostname, port, protocol, tls, .. } = self;
         let protocol_name = go_quote(protocol);
         if !matches!(protocol.as_str(), "http" | "tcp") {
-            return refuse(format!("unsupported listener protocol {protocol_name}, must be one of 'tcp', or 'http'"));
+            return reject(format!("unsupported listener protocol {protocol_name}, must be one of 'tcp', or 'http'"));
         }
         if protocol == "tcp" && !hostname.is_empty() {
-            return refuse("hostname specification is not supported when using TCP");
+            return reject("hostname specification is not supported when using TCP");
         }
         if !(1..=65535).contains(port) {
-            return refuse(format!("listener port {port} not in the range 1-65535"));
+            return reject(format!("listener port {port} not in the range 1-65535"));
         }
         if hostname.strip_prefix("*.").unwrap_or(hostname).contains('*') {
             let host = go_quote(hostname);
-            return refuse(format!(
+            return reject(format!(
                 "host {host} is not valid, a wildcard specifier is only allowed as the left-most label"
             ));
         }
         for certificate in &tls.certificates {
             if !CERTIFICATES.contains(&certificate.kind.as_str()) {
-                return refuse(format!(
+                return reject(format!(
                     "unsupported certificate kind: {}, must be 'file-system-certificate' or 'inline-certificate'",
                     go_quote(&certificate.kind)
                 ));
             }
             if certificate.name.is_empty() {
-                return refuse("certificate reference must have a name");
+                return reject("certificate reference must have a name");
             }
         }
         check_tls(&tls.min_version, &tls.max_version, &tls.cipher_suites)
     }
 }
 
-impl Rules for ApiGateway {
-    fn settle(&mut self) {
+impl Validate for ApiGateway {
+    fn normalize(&mut self) {
         for listener in &mut self.listeners {
             listener.protocol = listener.protocol.to_lowercase();
             for certificate in listener.tls.certificates.iter_mut().filter(|certificate| certificate.kind.is_empty()) {
@@ -313,19 +313,19 @@ impl Rules for ApiGateway {
     fn check(&self) -> Result<(), String> {
         check_meta(&self.meta)?;
         if self.listeners.is_empty() {
-            return refuse("api gateway must have at least one listener");
+            return reject("api gateway must have at least one listener");
         }
         let mut names = BTreeSet::new();
         for listener in &self.listeners {
             let name = go_quote(&listener.name);
             if !is_listener_name(&listener.name) {
-                return refuse(format!(
+                return reject(format!(
                     "listener name {name} is invalid, must be at least 1 character and contain only letters, numbers, or \
                      dashes"
                 ));
             }
             if !names.insert(&listener.name) {
-                return refuse(format!("found multiple listeners with the name {name}"));
+                return reject(format!("found multiple listeners with the name {name}"));
             }
         }
         for (at, listener) in self.listeners.iter().enumerate() {
@@ -334,21 +334,21 @@ impl Rules for ApiGateway {
                 |other: &&ApiListener| other.hostname != listener.hostname || other.protocol != listener.protocol;
             if let Some(other) = same_port.filter(differs) {
                 let names = [&other.name, &listener.name].map(|name| go_quote(name));
-                return refuse(format!("listeners {} and {} cannot be merged", names[0], names[1]));
+                return reject(format!("listeners {} and {} cannot be merged", names[0], names[1]));
             }
         }
         self.listeners.iter().try_for_each(ApiListener::check)
     }
 }
 
-impl Rules for BoundApiGateway {
+impl Validate for BoundApiGateway {
     /// Accepts every entry, because only the leader writes this kind.
     fn check(&self) -> Result<(), String> {
         Ok(())
     }
 }
 
-fn settle_parents(parents: &mut [Reference]) {
+fn normalize_parents(parents: &mut [Reference]) {
     for parent in parents.iter_mut().filter(|parent| parent.kind.is_empty()) {
         parent.kind = API_GATEWAY.into();
     }
@@ -357,22 +357,22 @@ fn settle_parents(parents: &mut [Reference]) {
 fn check_parents(parents: &[Reference]) -> Result<(), String> {
     for (at, parent) in parents.iter().enumerate() {
         if parent.kind != API_GATEWAY {
-            return refuse(format!("unsupported parent kind: {}, must be 'api-gateway'", go_quote(&parent.kind)));
+            return reject(format!("unsupported parent kind: {}, must be 'api-gateway'", go_quote(&parent.kind)));
         }
         if parents[..at].contains(parent) {
-            return refuse("route parents must be unique");
+            return reject("route parents must be unique");
         }
     }
     Ok(())
 }
 
-impl TextMatch {
+impl StringMatch {
     fn check(&self, kinds: &[&str], last: &str) -> Result<(), String> {
         if self.name.is_empty() {
-            return refuse("missing required Name field");
+            return reject("missing required Name field");
         }
         if !kinds.contains(&self.kind.as_str()) && self.kind != last {
-            return refuse(format!("match type should be one of {}, or {last}", kinds.join(", ")));
+            return reject(format!("match type should be one of {}, or {last}", kinds.join(", ")));
         }
         if self.kind == "regex" { check_regex("Value", &self.value) } else { Ok(()) }
     }
@@ -382,11 +382,11 @@ impl PathMatch {
     fn check(&self) -> Result<(), String> {
         match self.kind.as_str() {
             "exact" | "prefix" if !self.value.starts_with('/') => {
-                refuse(format!("{} type match doesn't start with '/': {}", self.kind, go_quote(&self.value)))
+                reject(format!("{} type match doesn't start with '/': {}", self.kind, go_quote(&self.value)))
             }
             "exact" | "prefix" => Ok(()),
             "regex" => check_regex("Value", &self.value),
-            _ => refuse("match type should be one of exact, prefix, or regex"),
+            _ => reject("match type should be one of exact, prefix, or regex"),
         }
     }
 }
@@ -394,23 +394,23 @@ impl PathMatch {
 impl RequestMatch {
     fn check(&self) -> Result<(), String> {
         if !self.method.is_empty() && !is_method(&self.method) {
-            return refuse(format!("Method contains an invalid method {}", go_quote(&self.method)));
+            return reject(format!("Method contains an invalid method {}", go_quote(&self.method)));
         }
         for (at, query) in self.query.iter().enumerate() {
-            query.check(&["present", "exact"], "regex").map_err(|why| format!("Query[{at}], {why}"))?;
+            query.check(&["present", "exact"], "regex").map_err(|reason| format!("Query[{at}], {reason}"))?;
         }
         for (at, header) in self.headers.iter().enumerate() {
             let checked = header.check(&["present", "exact", "prefix", "suffix"], "regex");
             let checked = checked.and_then(|()| check_header_name("Name", &header.name));
-            checked.map_err(|why| format!("Headers[{at}], {why}"))?;
+            checked.map_err(|reason| format!("Headers[{at}], {reason}"))?;
         }
-        self.path.check().map_err(|why| format!("Path, {why}"))
+        self.path.check().map_err(|reason| format!("Path, {reason}"))
     }
 }
 
-impl Rules for HttpRoute {
-    fn settle(&mut self) {
-        settle_parents(&mut self.parents);
+impl Validate for HttpRoute {
+    fn normalize(&mut self) {
+        normalize_parents(&mut self.parents);
         for rule in &mut self.rules {
             for matching in &mut rule.matches {
                 matching.method = matching.method.to_uppercase();
@@ -425,31 +425,31 @@ impl Rules for HttpRoute {
     fn check(&self) -> Result<(), String> {
         for host in &self.hostnames {
             if !is_domain_name(host) {
-                return refuse(format!("host {} must be a valid DNS hostname", go_quote(host)));
+                return reject(format!("host {} must be a valid DNS hostname", go_quote(host)));
             }
             if host.contains('*') {
-                return refuse(format!("host {} must not be a wildcard", go_quote(host)));
+                return reject(format!("host {} must not be a wildcard", go_quote(host)));
             }
         }
         check_parents(&self.parents)?;
         check_meta(&self.meta)?;
         for (at, rule) in self.rules.iter().enumerate() {
             for (number, matching) in rule.matches.iter().enumerate() {
-                matching.check().map_err(|why| format!("Rule[{at}], Match[{number}], {why}"))?;
+                matching.check().map_err(|reason| format!("Rule[{at}], Match[{number}], {reason}"))?;
             }
         }
         Ok(())
     }
 }
 
-impl Rules for TcpRoute {
-    fn settle(&mut self) {
-        settle_parents(&mut self.parents);
+impl Validate for TcpRoute {
+    fn normalize(&mut self) {
+        normalize_parents(&mut self.parents);
     }
 
     fn check(&self) -> Result<(), String> {
         if self.services.len() > 1 {
-            return refuse("tcp-route currently only supports one service");
+            return reject("tcp-route currently only supports one service");
         }
         check_parents(&self.parents)?;
         check_meta(&self.meta)

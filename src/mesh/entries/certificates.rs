@@ -3,13 +3,13 @@
 
 use super::parts::*;
 use super::routing::count;
-use super::{Rules, entries};
+use super::{Validate, entries};
 use crate::shape::{Nanos, records};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use tribune_tls::pem;
-use tribune_tls::x509::Parsed;
+use tribune_tls::x509::ParsedCert;
 use tribune_types::secret::hidden;
 use tribune_types::{Blob, go_quote};
 
@@ -90,11 +90,11 @@ records! {
         /// Maximum number of retries.
         "NumRetries" => num_retries: i64;
         /// Backoff between retries.
-        "RetryPolicyBackOff" => retry_policy_back_off: Option<Pauses>;
+        "RetryPolicyBackOff" => retry_policy_back_off: Option<RetryBackoff>;
     }
 
     /// Backoff intervals between retries.
-    Pauses {
+    RetryBackoff {
         /// Initial interval.
         "BaseInterval" => base_interval: Nanos;
         /// Maximum interval.
@@ -106,21 +106,21 @@ records! {
         /// `STRICT_DNS`, `STATIC`, `LOGICAL_DNS`, `EDS` or `ORIGINAL_DST`.
         "DiscoveryType" => discovery_type: String;
         /// CAs that verify the server.
-        "TLSCertificates" => tls_certificates: Option<KeyAuthorities>;
+        "TLSCertificates" => tls_certificates: Option<JwksTlsCertificates>;
         /// Timeout for establishing a connection.
         "ConnectTimeout" => connect_timeout: Nanos;
     }
 
     /// The CAs that verify a JWKS server.
-    KeyAuthorities {
+    JwksTlsCertificates {
         /// CAs from a certificate provider of the proxy.
-        "CaCertificateProviderInstance" => ca_certificate_provider_instance: Option<AuthorityInstance>;
+        "CaCertificateProviderInstance" => ca_certificate_provider_instance: Option<CaProviderInstance>;
         /// CAs configured in this entry.
-        "TrustedCA" => trusted_ca: Option<TrustedAuthority>;
+        "TrustedCA" => trusted_ca: Option<TrustedCa>;
     }
 
     /// A certificate provider instance of the proxy.
-    AuthorityInstance {
+    CaProviderInstance {
         /// Name of the provider instance.
         "InstanceName" => instance_name: String;
         /// Name of the certificate within the provider.
@@ -128,7 +128,7 @@ records! {
     }
 
     /// A trusted CA. Exactly one field must be set.
-    TrustedAuthority {
+    TrustedCa {
         /// Path of a file on the proxy's host.
         "Filename" => filename: String;
         /// Name of an environment variable of the proxy.
@@ -181,32 +181,33 @@ records! {
 }
 
 /// Default allowed clock skew.
-const CLOCK_SKEW: i64 = 30;
+const DEFAULT_CLOCK_SKEW_SECS: i64 = 30;
 
 /// Minimum RSA key size that proxies accept.
-const RSA_BITS: i64 = 2048;
+const MIN_RSA_BITS: i64 = 2048;
 
-impl Rules for FileSystemCertificate {
+impl Validate for FileSystemCertificate {
     fn check(&self) -> Result<(), String> {
         check_meta(&self.meta)
     }
 }
 
-impl Rules for InlineCertificate {
+impl Validate for InlineCertificate {
     fn check(&self) -> Result<(), String> {
         check_meta(&self.meta)?;
         if !self.private_key.contains("-----BEGIN ") {
-            return refuse("failed to parse private key PEM");
+            return reject("failed to parse private key PEM");
         }
         let chain = pem::certificates(self.certificate.as_bytes());
         let chain = chain.map_err(|_| "failed to parse certificate PEM".to_owned())?;
-        let parsed = Parsed::of(&chain[0]).map_err(|why| format!("failed to parse certificate: {why}"))?;
-        if parsed.key_kind().is_some_and(|(kind, bits)| kind == "rsa" && bits < RSA_BITS) {
-            return refuse(format!("key length must be at least {RSA_BITS} bits"));
+        let parsed =
+            ParsedCert::from_der(&chain[0]).map_err(|reason| format!("failed to parse certificate: {reason}"))?;
+        if parsed.key_kind().is_some_and(|(kind, bits)| kind == "rsa" && bits < MIN_RSA_BITS) {
+            return reject(format!("key length must be at least {MIN_RSA_BITS} bits"));
         }
         pem::identity_of(self.certificate.as_bytes(), self.private_key.as_bytes())?;
         match parsed.dns().into_iter().find(|name| !is_domain_name(name)) {
-            Some(name) => refuse(format!("host {} must be a valid DNS hostname", go_quote(name))),
+            Some(name) => reject(format!("host {} must be a valid DNS hostname", go_quote(name))),
             None => Ok(()),
         }
     }
@@ -217,7 +218,7 @@ impl KeySet {
         match (&self.local, &self.remote) {
             (Some(local), None) => local.check(),
             (None, Some(remote)) => remote.check(),
-            _ => refuse("must specify exactly one of Local or Remote JSON Web key set"),
+            _ => reject("must specify exactly one of Local or Remote JSON Web key set"),
         }
     }
 }
@@ -225,16 +226,16 @@ impl KeySet {
 impl LocalKeys {
     fn check(&self) -> Result<(), String> {
         if self.jwks.is_empty() == self.filename.is_empty() {
-            return refuse("must specify exactly one of String or filename for local keyset");
+            return reject("must specify exactly one of String or filename for local keyset");
         }
         let Ok(keys) = STANDARD.decode(&self.jwks) else {
-            return refuse("JWKS must be valid base64 encoded string");
+            return reject("JWKS must be valid base64 encoded string");
         };
         // Envoy rejects the whole listener if it cannot parse the keys.
         let keys = serde_json::from_slice::<Value>(&keys).unwrap_or_default();
         match self.jwks.is_empty() || keys["keys"].is_array() {
             true => Ok(()),
-            false => refuse("JWKS must hold JSON with a list of keys"),
+            false => reject("JWKS must hold JSON with a list of keys"),
         }
     }
 }
@@ -272,28 +273,28 @@ impl RemoteKeys {
     fn check(&self) -> Result<(), String> {
         let uri = &self.uri;
         if uri.is_empty() {
-            return refuse("Remote JWKS URI is required");
+            return reject("Remote JWKS URI is required");
         }
         if self.server().is_none() {
             let quoted = go_quote(uri);
-            return refuse(format!(
-                "Remote JWKS URI is invalid: {quoted} is not a valid http or https URL"
-            ));
+            return reject(format!("Remote JWKS URI is invalid: {quoted} is not a valid http or https URL"));
         }
         let policy = self.retry_policy.as_ref();
-        let pauses = policy.and_then(|policy| policy.retry_policy_back_off.as_ref());
-        if pauses.is_some_and(|pauses| !pauses.max_interval.0.is_zero() && pauses.base_interval > pauses.max_interval) {
-            return refuse("retry policy backoff's MaxInterval should be greater or equal to BaseInterval");
+        let backoff = policy.and_then(|policy| policy.retry_policy_back_off.as_ref());
+        if backoff
+            .is_some_and(|backoff| !backoff.max_interval.0.is_zero() && backoff.base_interval > backoff.max_interval)
+        {
+            return reject("retry policy backoff's MaxInterval should be greater or equal to BaseInterval");
         }
         let connect = self.jwks_cluster.as_ref().map(|cluster| cluster.connect_timeout.0.0);
         for (name, number) in [
             ("RequestTimeoutMs", self.request_timeout_ms),
             ("CacheDuration", self.cache_duration.0.0),
             ("ConnectTimeout", connect.unwrap_or(0)),
-            ("BaseInterval", pauses.map_or(0, |pauses| pauses.base_interval.0.0)),
+            ("BaseInterval", backoff.map_or(0, |backoff| backoff.base_interval.0.0)),
         ] {
             if number < 0 {
-                return refuse(format!("{name} cannot be negative"));
+                return reject(format!("{name} cannot be negative"));
             }
         }
         check_count("NumRetries", policy.map_or(0, |policy| policy.num_retries))?;
@@ -305,7 +306,7 @@ impl RemoteKeys {
 fn check_count(name: &str, count: i64) -> Result<(), String> {
     match u32::try_from(count) {
         Ok(_) => Ok(()),
-        Err(_) => refuse(format!("{name} must be between 0 and {}", u32::MAX)),
+        Err(_) => reject(format!("{name} must be between 0 and {}", u32::MAX)),
     }
 }
 
@@ -313,25 +314,25 @@ impl KeyCluster {
     fn check(&self) -> Result<(), String> {
         match self.discovery_type.as_str() {
             "" | "STRICT_DNS" | "STATIC" | "LOGICAL_DNS" | "EDS" | "ORIGINAL_DST" => {}
-            other => return refuse(format!("unsupported jwks cluster discovery type: {}", go_quote(other))),
+            other => return reject(format!("unsupported jwks cluster discovery type: {}", go_quote(other))),
         }
         let Some(certificates) = &self.tls_certificates else { return Ok(()) };
         match (&certificates.ca_certificate_provider_instance, &certificates.trusted_ca) {
             (Some(_), None) => Ok(()),
             (None, Some(trusted)) => trusted.check(),
-            _ => refuse(
+            _ => reject(
                 "must specify exactly one of: CaCertificateProviderInstance or TrustedCA for JKWS' TLSCertificates",
             ),
         }
     }
 }
 
-impl TrustedAuthority {
+impl TrustedCa {
     fn check(&self) -> Result<(), String> {
         let texts = [&self.filename, &self.environment_variable, &self.inline_string].map(|text| !text.is_empty());
         match count(texts) + usize::from(!self.inline_bytes.is_empty()) {
             1 => Ok(()),
-            _ => refuse(
+            _ => reject(
                 "must specify exactly one of: Filename, EnvironmentVariable, InlineString or InlineBytes for JWKS' \
                  TrustedCA",
             ),
@@ -345,34 +346,34 @@ impl TokenLocation {
             (Some(header), None, None) => ("header", &header.name),
             (None, Some(param), None) => ("query param", &param.name),
             (None, None, Some(cookie)) => ("cookie", &cookie.name),
-            _ => return refuse("must set exactly one of: JWT location header, query param or cookie"),
+            _ => return reject("must set exactly one of: JWT location header, query param or cookie"),
         };
         match name.as_str() {
-            "" => refuse(format!("JWT location {what} name must be specified")),
+            "" => reject(format!("JWT location {what} name must be specified")),
             name if what == "header" => check_header_name("JWT location header name", name),
             _ => Ok(()),
         }
     }
 }
 
-impl Rules for JwtProvider {
-    fn settle(&mut self) {
+impl Validate for JwtProvider {
+    fn normalize(&mut self) {
         if self.clock_skew_seconds == 0 {
-            self.clock_skew_seconds = CLOCK_SKEW;
+            self.clock_skew_seconds = DEFAULT_CLOCK_SKEW_SECS;
         }
     }
 
     fn check(&self) -> Result<(), String> {
         check_meta(&self.meta)?;
-        let Some(keys) = &self.json_web_key_set else { return refuse("JSONWebKeySet is required") };
+        let Some(keys) = &self.json_web_key_set else { return reject("JSONWebKeySet is required") };
         keys.check()?;
         let errors: Vec<String> = self.locations.iter().filter_map(|location| location.check().err()).collect();
-        all(&errors)?;
+        combine_errors(&errors)?;
         check_count("ClockSkewSeconds", self.clock_skew_seconds)?;
         check_count("CacheConfig.Size", self.cache_config.as_ref().map_or(0, |cache| cache.size))?;
         match &self.forwarding {
             Some(forwarding) if forwarding.header_name.is_empty() => {
-                refuse("Header name required for forwarding config")
+                reject("Header name required for forwarding config")
             }
             Some(forwarding) => check_header_name("Forwarding.HeaderName", &forwarding.header_name),
             None => Ok(()),

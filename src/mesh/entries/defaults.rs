@@ -3,8 +3,8 @@
 
 use super::extensions::extension_errors;
 use super::parts::*;
-use super::{Rules, entries};
-use crate::decode::fit_known;
+use super::{Validate, entries};
+use crate::decode::coerce_known;
 use crate::shape::{Shaped, records};
 use serde::Deserialize;
 use serde_json::Value;
@@ -144,8 +144,8 @@ records! {
     }
 }
 
-fn is_balance(text: &str) -> bool {
-    text.is_empty() || text == EXACT_BALANCE
+fn is_balance(strategy: &str) -> bool {
+    strategy.is_empty() || strategy == EXACT_BALANCE
 }
 
 impl UpstreamSettings {
@@ -156,20 +156,20 @@ impl UpstreamSettings {
     /// Returns an error if a value has the wrong type.
     pub fn read(settings: &BTreeMap<String, Value>) -> Result<UpstreamSettings, String> {
         let raw = settings.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
-        let (fitted, _) = fit_known(Value::Object(raw), &UpstreamSettings::SHAPE)?;
-        UpstreamSettings::deserialize(fitted).map_err(|error| error.to_string())
+        let (coerced, _) = coerce_known(Value::Object(raw), &UpstreamSettings::SHAPE)?;
+        UpstreamSettings::deserialize(coerced).map_err(|error| error.to_string())
     }
 
-    fn settle(&mut self) {
+    fn normalize(&mut self) {
         self.protocol = self.protocol.to_lowercase();
         self.connect_timeout_ms = self.connect_timeout_ms.max(0);
     }
 
     fn check(&self, named: bool) -> Result<(), String> {
         match (named, self.name.as_str()) {
-            (true, "") => return refuse("Name is required"),
-            (true, WILDCARD) => return refuse("Wildcard name is not supported"),
-            (false, name) if !name.is_empty() => return refuse("Name must be empty"),
+            (true, "") => return reject("Name is required"),
+            (true, WILDCARD) => return reject("Wildcard name is not supported"),
+            (false, name) if !name.is_empty() => return reject("Name must be empty"),
             _ => {}
         }
         let mut errors = Vec::new();
@@ -179,7 +179,7 @@ impl UpstreamSettings {
             let given = &self.balance_outbound_connections;
             errors.push(format!("invalid value for balance_outbound_connections: {given}"));
         }
-        all(&errors)
+        combine_errors(&errors)
     }
 }
 
@@ -191,7 +191,7 @@ impl UpstreamLimits {
             (self.max_concurrent_requests, "concurrent requests"),
         ];
         match bounds.iter().find(|(bound, _)| bound.is_some_and(|bound| bound < 0)) {
-            Some((_, what)) => refuse(format!("max {what} cannot be negative")),
+            Some((_, what)) => reject(format!("max {what} cannot be negative")),
             None => Ok(()),
         }
     }
@@ -221,17 +221,17 @@ impl Destination {
     }
 }
 
-impl Rules for ServiceDefaults {
-    fn settle(&mut self) {
+impl Validate for ServiceDefaults {
+    fn normalize(&mut self) {
         self.protocol = self.protocol.to_lowercase();
         if let Some(upstreams) = &mut self.upstream_config {
-            upstreams.overrides.iter_mut().chain(&mut upstreams.defaults).for_each(UpstreamSettings::settle);
+            upstreams.overrides.iter_mut().chain(&mut upstreams.defaults).for_each(UpstreamSettings::normalize);
         }
     }
 
     fn check(&self) -> Result<(), String> {
         if self.name == WILDCARD {
-            return refuse("service-defaults name must be the name of a service, and not a wildcard");
+            return reject("service-defaults name must be the name of a service, and not a wildcard");
         }
         let mut errors = meta_errors(&self.meta);
         if !is_balance(&self.balance_inbound_connections) {
@@ -242,16 +242,16 @@ impl Rules for ServiceDefaults {
         }
         if self.upstream_config.is_some() && self.destination.is_some() {
             errors.push("UpstreamConfig and Destination are mutually exclusive for service defaults".into());
-            return all(&errors);
+            return combine_errors(&errors);
         }
         if let Some(upstreams) = &self.upstream_config {
             for upstream in &upstreams.overrides {
                 let UpstreamSettings { name, peer, .. } = upstream;
-                let refused = upstream.check(true).err();
-                errors.extend(refused.map(|why| format!("error in upstream override for {name}:{peer}: {why}")));
+                let error = upstream.check(true).err();
+                errors.extend(error.map(|reason| format!("error in upstream override for {name}:{peer}: {reason}")));
             }
-            let refused = upstreams.defaults.as_ref().and_then(|defaults| defaults.check(false).err());
-            errors.extend(refused.map(|why| format!("error in upstream defaults: {why}")));
+            let error = upstreams.defaults.as_ref().and_then(|defaults| defaults.check(false).err());
+            errors.extend(error.map(|reason| format!("error in upstream defaults: {reason}")));
         }
         errors.extend(self.destination.iter().flat_map(Destination::errors));
         if self.rate_limits.is_some() {
@@ -259,7 +259,7 @@ impl Rules for ServiceDefaults {
         }
         errors.extend(extension_errors(&self.envoy_extensions));
         check_mutual_tls_mode(&self.mutual_tls_mode)?;
-        all(&errors)
+        combine_errors(&errors)
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -278,8 +278,8 @@ impl ProxyDefaults {
     }
 }
 
-impl Rules for ProxyDefaults {
-    fn settle(&mut self) {
+impl Validate for ProxyDefaults {
+    fn normalize(&mut self) {
         if self.name.is_empty() {
             self.name = GLOBAL.into();
         }
@@ -289,13 +289,13 @@ impl Rules for ProxyDefaults {
         if self.name == GLOBAL {
             return Ok(());
         }
-        refuse(format!("invalid name ({}), only {} is supported", go_quote(&self.name), go_quote(GLOBAL)))
+        reject(format!("invalid name ({}), only {} is supported", go_quote(&self.name), go_quote(GLOBAL)))
     }
 
     fn check(&self) -> Result<(), String> {
         self.access_logs.check()?;
         check_meta(&self.meta)?;
-        all(&extension_errors(&self.envoy_extensions))?;
+        combine_errors(&extension_errors(&self.envoy_extensions))?;
         self.failover_policy.as_ref().map_or(Ok(()), FailoverPolicy::check)?;
         check_locality(self.prioritize_by_locality.as_ref())?;
         check_mutual_tls_mode(&self.mutual_tls_mode)
@@ -311,15 +311,15 @@ impl FailoverPolicy {
     pub fn check(&self) -> Result<(), String> {
         match self.mode.as_str() {
             "" | "sequential" | "order-by-locality" => Ok(()),
-            _ => refuse("Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'"),
+            _ => reject("Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'"),
         }
     }
 }
 
 /// Rejects locality-aware routing, which requires Consul Enterprise.
-pub fn check_locality(wanted: Option<&PrioritizeByLocality>) -> Result<(), String> {
-    match wanted {
-        Some(wanted) if !wanted.mode.is_empty() => refuse("Prioritize-by-locality requires Consul Enterprise "),
+pub fn check_locality(setting: Option<&PrioritizeByLocality>) -> Result<(), String> {
+    match setting {
+        Some(setting) if !setting.mode.is_empty() => reject("Prioritize-by-locality requires Consul Enterprise "),
         _ => Ok(()),
     }
 }

@@ -1,7 +1,7 @@
 //! The built-in Envoy extensions and the validation of their arguments (`spec/mesh.md` 2.13).
 
 use super::parts::EnvoyExtension;
-use crate::proxy_state::Function;
+use crate::proxy_state::LambdaFunction;
 use serde_json::Value;
 use tribune_types::service::{API_GATEWAY, CONNECT_PROXY};
 use tribune_types::validate::error_list;
@@ -14,10 +14,10 @@ type Check = fn(&Arguments<'_>, &mut Vec<String>);
 const LAMBDA: &str = "builtin/aws/lambda";
 
 /// Dotted paths of the allowed arguments. Anything may be nested below a listed path.
-type Names = &'static [&'static str];
+type ArgumentPaths = &'static [&'static str];
 
 /// The built-in extensions, each with its validator and allowed arguments.
-const EXTENSIONS: [(&str, Check, Names); 6] = [
+const EXTENSIONS: [(&str, Check, ArgumentPaths); 6] = [
     (LAMBDA, lambda, &["ARN", "InvocationMode", "PayloadPassthrough"]),
     (
         "builtin/ext-authz",
@@ -142,12 +142,12 @@ pub struct ProxyExtension<'a> {
 /// The Lambda extension is left out: it configures the callers of a service, not its own proxy.
 pub fn for_proxy<'a>(extensions: &'a [Value], kind: &'a str) -> impl Iterator<Item = ProxyExtension<'a>> {
     let read = |extension: Arguments<'a>| ProxyExtension {
-        name: extension.word("Name"),
-        required: extension.part("Required").0.as_bool() == Some(true),
-        arguments: extension.part("Arguments"),
+        name: extension.string("Name"),
+        required: extension.field("Required").0.as_bool() == Some(true),
+        arguments: extension.field("Arguments"),
     };
     extensions.iter().map(Arguments).map(read).filter(move |extension| {
-        let proxy_type = extension.arguments.word("ProxyType");
+        let proxy_type = extension.arguments.string("ProxyType");
         extension.name != LAMBDA && kind == if proxy_type.is_empty() { CONNECT_PROXY } else { proxy_type }
     })
 }
@@ -168,8 +168,8 @@ pub fn extension_errors(extensions: &[EnvoyExtension]) -> Vec<String> {
             errors.push(format!("invalid EnvoyExtensions[{at}].EnvoyVersion: Malformed constraint: {envoy_version}"));
         } else if !is_constraint(consul_version) {
             errors.push(format!("invalid EnvoyExtensions[{at}].ConsulVersion: Malformed constraint: {consul_version}"));
-        } else if let Err(why) = check(extension) {
-            errors.push(format!("invalid EnvoyExtensions[{at}][{name}]: {why}"));
+        } else if let Err(reason) = check(extension) {
+            errors.push(format!("invalid EnvoyExtensions[{at}][{name}]: {reason}"));
         }
     }
     errors
@@ -183,25 +183,25 @@ fn check(extension: &EnvoyExtension) -> Result<(), String> {
     let given = Value::Object(extension.arguments.clone().into_iter().collect());
     let mut errors = Vec::new();
     check(&Arguments(&given), &mut errors);
-    unknown(&given, "", names, &mut errors);
+    report_unknown(&given, "", names, &mut errors);
     error_list(&errors).map_or(Ok(()), Err)
 }
 
 /// Reports unknown arguments, so that a misspelled one is not silently ignored.
-fn unknown(value: &Value, place: &str, names: Names, errors: &mut Vec<String>) {
+fn report_unknown(value: &Value, path: &str, names: ArgumentPaths, errors: &mut Vec<String>) {
     match value {
-        Value::Array(items) => items.iter().for_each(|item| unknown(item, place, names, errors)),
+        Value::Array(items) => items.iter().for_each(|item| report_unknown(item, path, names, errors)),
         Value::Object(fields) => {
             for (key, value) in fields {
-                let place = if place.is_empty() { key.clone() } else { format!("{place}.{key}") };
-                let spelt = place.replace('_', "").to_lowercase();
+                let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+                let canonical = path.replace('_', "").to_lowercase();
                 // The remainder of each allowed path that starts with this one.
                 let mut rests =
-                    names.iter().filter_map(|name| Some(name.to_lowercase().strip_prefix(&spelt)?.to_owned()));
+                    names.iter().filter_map(|name| Some(name.to_lowercase().strip_prefix(&canonical)?.to_owned()));
                 match rests.find(|rest| rest.is_empty() || rest.starts_with('.')) {
-                    None => errors.push(format!("unknown argument {}", go_quote(&place))),
+                    None => errors.push(format!("unknown argument {}", go_quote(&path))),
                     Some(rest) if rest.is_empty() => {}
-                    Some(_) => unknown(value, &place, names, errors),
+                    Some(_) => report_unknown(value, &path, names, errors),
                 }
             }
         }
@@ -226,10 +226,10 @@ pub struct Arguments<'a>(pub &'a Value);
 
 impl<'a> Arguments<'a> {
     /// Returns the value under a key, or null if it is missing.
-    pub fn part(self, name: &str) -> Arguments<'a> {
-        let is_meant = |key: &str| key.replace('_', "").eq_ignore_ascii_case(name);
+    pub fn field(self, name: &str) -> Arguments<'a> {
+        let is_match = |key: &str| key.replace('_', "").eq_ignore_ascii_case(name);
         let fields = self.0.as_object();
-        let found = fields.and_then(|fields| fields.iter().find(|(key, _)| is_meant(key)));
+        let found = fields.and_then(|fields| fields.iter().find(|(key, _)| is_match(key)));
         Arguments(found.map_or(&Value::Null, |(_, value)| value))
     }
 
@@ -240,8 +240,8 @@ impl<'a> Arguments<'a> {
 
     /// Returns the string under a key, or an empty one if it is missing. Reports a value of another
     /// type.
-    fn text(self, name: &str, errors: &mut Vec<String>) -> &'a str {
-        match self.part(name).0 {
+    fn checked_string(self, name: &str, errors: &mut Vec<String>) -> &'a str {
+        match self.field(name).0 {
             Value::Null => "",
             Value::String(text) => text,
             _ => {
@@ -252,14 +252,14 @@ impl<'a> Arguments<'a> {
     }
 
     /// Returns the string under a key, or an empty one if it is missing or not a string.
-    pub fn word(self, name: &str) -> &'a str {
-        self.part(name).0.as_str().unwrap_or_default()
+    pub fn string(self, name: &str) -> &'a str {
+        self.field(name).0.as_str().unwrap_or_default()
     }
 
     /// Returns the elements of the list under a key. A single HCL block counts as a one-element
     /// list.
     pub fn list(self, name: &str) -> Vec<Arguments<'a>> {
-        match self.part(name).0 {
+        match self.field(name).0 {
             Value::Null => Vec::new(),
             Value::Array(items) => items.iter().map(Arguments).collect(),
             single => vec![Arguments(single)],
@@ -268,7 +268,7 @@ impl<'a> Arguments<'a> {
 
     /// Reports a value that is not one of `known`.
     fn one_of(self, name: &str, known: &[&str], errors: &mut Vec<String>) {
-        let text = self.text(name, errors);
+        let text = self.checked_string(name, errors);
         if !known.contains(&text) {
             let known: Vec<String> =
                 known.iter().filter(|known| !known.is_empty()).map(|known| go_quote(known)).collect();
@@ -278,40 +278,40 @@ impl<'a> Arguments<'a> {
 
     /// Reports an invalid duration.
     fn duration(self, name: &str, errors: &mut Vec<String>) {
-        let text = self.text(name, errors);
+        let text = self.checked_string(name, errors);
         if !text.is_empty() && text.parse::<GoDuration>().is_err() {
             errors.push(format!("failed to parse {name} {} as a duration", go_quote(text)));
         }
     }
 
     /// Reports invalid retry backoff intervals.
-    fn pauses(self, errors: &mut Vec<String>) {
-        ["BaseInterval", "MaxInterval"].iter().for_each(|name| self.part("RetryBackOff").duration(name, errors));
+    fn check_backoff(self, errors: &mut Vec<String>) {
+        ["BaseInterval", "MaxInterval"].iter().for_each(|name| self.field("RetryBackOff").duration(name, errors));
     }
 
     /// Returns whether exactly one of two keys is set, and reports an error otherwise.
-    fn either(self, names: [&str; 2], place: &str, errors: &mut Vec<String>) -> bool {
-        let is_one = self.part(names[0]).is_set() != self.part(names[1]).is_set();
+    fn either(self, names: [&str; 2], path: &str, errors: &mut Vec<String>) -> bool {
+        let is_one = self.field(names[0]).is_set() != self.field(names[1]).is_set();
         if !is_one {
-            errors.push(format!("exactly one of {place}{} or {place}{} must be set", names[0], names[1]));
+            errors.push(format!("exactly one of {path}{} or {path}{} must be set", names[0], names[1]));
         }
         is_one
     }
 
     /// Validates a target: either a mesh service or a localhost address.
     fn target(self, errors: &mut Vec<String>) {
-        let target = self.part("Target");
+        let target = self.field("Target");
         if !target.either(["Service", "URI"], "Target.", errors) {
             return;
         }
         target.duration("Timeout", errors);
-        if target.part("Service").is_set() {
-            if target.part("Service").text("Name", errors).is_empty() {
+        if target.field("Service").is_set() {
+            if target.field("Service").checked_string("Name", errors).is_empty() {
                 errors.push("Target.Service.Name must be set".into());
             }
             return;
         }
-        let uri = target.text("URI", errors);
+        let uri = target.checked_string("URI", errors);
         let Some((host, port)) =
             uri.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0))
         else {
@@ -325,18 +325,18 @@ impl<'a> Arguments<'a> {
 
     /// Validates the gRPC or HTTP service that an extension calls.
     fn services(self, errors: &mut Vec<String>) {
-        let config = self.part("Config");
+        let config = self.field("Config");
         if config.either(["GrpcService", "HttpService"], "", errors) {
-            let found = ["GrpcService", "HttpService"].map(|name| config.part(name));
+            let found = ["GrpcService", "HttpService"].map(|name| config.field(name));
             found.into_iter().filter(|service| service.is_set()).for_each(|service| service.target(errors));
         }
     }
 }
 
 /// Proxy types that extensions apply to.
-const PROXY: [&str; 2] = ["", "connect-proxy"];
+const PROXY_TYPES: [&str; 2] = ["", "connect-proxy"];
 /// Positions at which a filter can be inserted. The default is after the RBAC filter.
-const PLACES: [&str; 7] = [
+const INSERT_LOCATIONS: [&str; 7] = [
     "",
     "InsertFirst",
     "InsertLast",
@@ -346,40 +346,40 @@ const PLACES: [&str; 7] = [
     "InsertAfterLastMatch",
 ];
 /// Listener types that extensions apply to.
-const SIDES: [&str; 3] = ["", "inbound", "outbound"];
+const LISTENER_TYPES: [&str; 3] = ["", "inbound", "outbound"];
 
 /// Returns the region of a Lambda function ARN, or `None` if the ARN is invalid. The check is
 /// strict because Envoy puts the ARN into the path of a signed request, where other characters
 /// could change the API call. Envoy also rejects the whole listener if it cannot parse the ARN.
 fn region(arn: &str) -> Option<&str> {
     let parts: Vec<&str> = arn.split(':').collect();
-    let is_word = |text: &&str| {
+    let is_valid_part = |text: &&str| {
         !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'$'))
     };
     match parts.as_slice() {
         ["arn", _, "lambda", region, _, "function", _] | ["arn", _, "lambda", region, _, "function", _, _] => {
-            Some(*region).filter(|_| parts.iter().all(is_word))
+            Some(*region).filter(|_| parts.iter().all(is_valid_part))
         }
         _ => None,
     }
 }
 
 /// Returns the Lambda function that replaces a service with these extensions, if any.
-pub fn function(extensions: &[EnvoyExtension]) -> Option<Function> {
+pub fn function(extensions: &[EnvoyExtension]) -> Option<LambdaFunction> {
     let lambda = extensions.iter().rfind(|extension| extension.name == LAMBDA)?;
     let given = Value::Object(lambda.arguments.clone().into_iter().collect());
     let given = Arguments(&given);
-    let arn = given.word("ARN");
-    Some(Function {
+    let arn = given.string("ARN");
+    Some(LambdaFunction {
         arn: arn.to_owned(),
         region: region(arn)?.to_owned(),
-        takes_bodies: given.part("PayloadPassthrough").0.as_bool() == Some(true),
-        is_asynchronous: given.word("InvocationMode") == "asynchronous",
+        payload_passthrough: given.field("PayloadPassthrough").0.as_bool() == Some(true),
+        is_asynchronous: given.string("InvocationMode") == "asynchronous",
     })
 }
 
 fn lambda(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
-    match arguments.text("ARN", errors) {
+    match arguments.checked_string("ARN", errors) {
         "" => errors.push("ARN is required".into()),
         arn if region(arn).is_none() => {
             errors.push(format!("ARN {} is not a valid Lambda function ARN with a region", go_quote(arn)));
@@ -387,86 +387,86 @@ fn lambda(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
         _ => {}
     }
     arguments.one_of("InvocationMode", &["", "synchronous", "asynchronous"], errors);
-    if !matches!(arguments.part("PayloadPassthrough").0, Value::Null | Value::Bool(_)) {
+    if !matches!(arguments.field("PayloadPassthrough").0, Value::Null | Value::Bool(_)) {
         errors.push("error decoding extension arguments: 'PayloadPassthrough' expected type 'bool'".into());
     }
 }
 
 fn lua(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
-    if arguments.text("Script", errors).is_empty() {
+    if arguments.checked_string("Script", errors).is_empty() {
         errors.push("missing Script value".into());
     }
     arguments.one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
-    arguments.one_of("Listener", &SIDES[1..], errors);
+    arguments.one_of("Listener", &LISTENER_TYPES[1..], errors);
 }
 
 fn authorization(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
     arguments.one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
-    arguments.one_of("ListenerType", &SIDES[..2], errors);
-    arguments.part("Config").one_of("TransportApiVersion", &["", "V3"], errors);
-    let place = arguments.part("InsertOptions");
-    place.one_of("Location", &PLACES, errors);
-    if place.word("Location").ends_with("Match") && place.text("FilterName", errors).is_empty() {
+    arguments.one_of("ListenerType", &LISTENER_TYPES[..2], errors);
+    arguments.field("Config").one_of("TransportApiVersion", &["", "V3"], errors);
+    let options = arguments.field("InsertOptions");
+    options.one_of("Location", &INSERT_LOCATIONS, errors);
+    if options.string("Location").ends_with("Match") && options.checked_string("FilterName", errors).is_empty() {
         errors.push("InsertOptions.FilterName must be set for this Location".into());
     }
     arguments.services(errors);
 }
 
 fn access_logging(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
-    arguments.one_of("ProxyType", &PROXY, errors);
-    arguments.one_of("ListenerType", &SIDES, errors);
-    let config = arguments.part("Config");
+    arguments.one_of("ProxyType", &PROXY_TYPES, errors);
+    arguments.one_of("ListenerType", &LISTENER_TYPES, errors);
+    let config = arguments.field("Config");
     config.duration("BufferFlushInterval", errors);
-    config.part("RetryPolicy").pauses(errors);
+    config.field("RetryPolicy").check_backoff(errors);
     arguments.services(errors);
 }
 
 fn property_override(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
-    arguments.one_of("ProxyType", &PROXY, errors);
+    arguments.one_of("ProxyType", &PROXY_TYPES, errors);
     let patches = arguments.list("Patches");
     if patches.is_empty() {
         errors.push("at least one patch is required".into());
     }
     for (at, patch) in patches.into_iter().enumerate() {
         let mut found = Vec::new();
-        let filter = patch.part("ResourceFilter");
+        let filter = patch.field("ResourceFilter");
         filter.one_of("ResourceType", &["cluster", "cluster-load-assignment", "listener", "route"], &mut found);
-        filter.one_of("TrafficDirection", &SIDES[1..], &mut found);
+        filter.one_of("TrafficDirection", &LISTENER_TYPES[1..], &mut found);
         patch.one_of("Op", &["add", "remove"], &mut found);
-        if !patch.text("Path", &mut found).starts_with('/') {
+        if !patch.checked_string("Path", &mut found).starts_with('/') {
             found.push("Path must begin with '/'".into());
         }
-        match (patch.part("Op").0.as_str(), patch.part("Value").is_set()) {
+        match (patch.field("Op").0.as_str(), patch.field("Value").is_set()) {
             (Some("add"), false) => found.push("Value is required for an add operation".into()),
             (Some("remove"), true) => found.push("Value must be omitted for a remove operation".into()),
             _ => {}
         }
-        errors.extend(found.into_iter().map(|why| format!("invalid Patches[{at}]: {why}")));
+        errors.extend(found.into_iter().map(|reason| format!("invalid Patches[{at}]: {reason}")));
     }
 }
 
 fn wasm(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
     arguments.one_of("Protocol", &["", "tcp", "http"], errors);
-    arguments.one_of("ProxyType", &PROXY, errors);
-    arguments.one_of("ListenerType", &SIDES[1..], errors);
-    let code = arguments.part("PluginConfig").part("VmConfig").part("Code");
+    arguments.one_of("ProxyType", &PROXY_TYPES, errors);
+    arguments.one_of("ListenerType", &LISTENER_TYPES[1..], errors);
+    let code = arguments.field("PluginConfig").field("VmConfig").field("Code");
     if !code.either(["Local", "Remote"], "VmConfig.Code.", errors) {
         return;
     }
-    if code.part("Local").is_set() {
-        if code.part("Local").text("Filename", errors).is_empty() {
+    if code.field("Local").is_set() {
+        if code.field("Local").checked_string("Filename", errors).is_empty() {
             errors.push("VmConfig.Code.Local.Filename must be set".into());
         }
         return;
     }
-    let remote = code.part("Remote");
-    let uri = remote.part("HttpURI");
+    let remote = code.field("Remote");
+    let uri = remote.field("HttpURI");
     uri.duration("Timeout", errors);
-    remote.part("RetryPolicy").pauses(errors);
+    remote.field("RetryPolicy").check_backoff(errors);
     for (text, name) in [
-        (uri.part("Service").text("Name", errors), "HttpURI.Service.Name"),
-        (uri.text("URI", errors), "HttpURI.URI"),
-        (remote.text("SHA256", errors), "SHA256"),
+        (uri.field("Service").checked_string("Name", errors), "HttpURI.Service.Name"),
+        (uri.checked_string("URI", errors), "HttpURI.URI"),
+        (remote.checked_string("SHA256", errors), "SHA256"),
     ] {
         if text.is_empty() {
             errors.push(format!("VmConfig.Code.Remote.{name} must be set"));
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn each_extension_takes_what_it_needs() {
+    fn valid_arguments_are_accepted() {
         let target = json!({"Target": {"Service": {"Name": "authz"}, "Timeout": "2s"}});
         for (name, arguments) in [
             ("builtin/aws/lambda", json!({"ARN": "arn:aws:lambda:us-east-1:111111111111:function:x"})),
@@ -509,8 +509,8 @@ mod tests {
     }
 
     #[test]
-    fn what_an_extension_cannot_work_with_is_told() {
-        for (name, arguments, wanted) in [
+    fn invalid_arguments_are_reported() {
+        for (name, arguments, expected) in [
             ("builtin/nothing", json!({}), "name \"builtin/nothing\" is not a built-in extension"),
             ("builtin/aws/lambda", json!({}), "* ARN is required"),
             (
@@ -567,7 +567,7 @@ mod tests {
         ] {
             let found = errors(name, arguments);
             assert!(
-                found.starts_with(&format!("invalid EnvoyExtensions[0][{name}]: ")) && found.contains(wanted),
+                found.starts_with(&format!("invalid EnvoyExtensions[0][{name}]: ")) && found.contains(expected),
                 "{found}"
             );
         }

@@ -1,7 +1,7 @@
 //! The `ingress-gateway` and `terminating-gateway` config entries (`spec/mesh.md` 2.7, 2.8).
 
 use super::parts::*;
-use super::{Rules, entries};
+use super::{Validate, entries};
 use crate::shape::records;
 use std::collections::BTreeSet;
 use tribune_types::go_quote;
@@ -129,18 +129,18 @@ impl GatewayTls {
 fn check_host(tls: bool, host: &str) -> Result<(), String> {
     if host == WILDCARD {
         return match tls {
-            true => refuse(
+            true => reject(
                 "Host '*' is not allowed when TLS is enabled, all hosts must be valid DNS records to add as a DNSSAN",
             ),
             false => Ok(()),
         };
     }
     if !is_domain_name(host) {
-        return refuse(format!("Host {} must be a valid DNS hostname", go_quote(host)));
+        return reject(format!("Host {} must be a valid DNS hostname", go_quote(host)));
     }
     if host.strip_prefix("*.").unwrap_or(host).contains('*') {
         let quoted = go_quote(host);
-        return refuse(format!(
+        return reject(format!(
             "Host {quoted} is not valid, a wildcard specifier is only allowed as the leftmost label"
         ));
     }
@@ -148,7 +148,7 @@ fn check_host(tls: bool, host: &str) -> Result<(), String> {
 }
 
 /// Returns whether the cluster name and the resource name are set.
-fn named(sds: Option<&Sds>) -> (bool, bool) {
+fn sds_fields_set(sds: Option<&Sds>) -> (bool, bool) {
     sds.map_or((false, false), |sds| (!sds.cluster_name.is_empty(), !sds.cert_resource.is_empty()))
 }
 
@@ -158,23 +158,23 @@ impl IngressGateway {
     fn check_sds(&self, listener: &IngressListener, service: &IngressService) -> Result<(), String> {
         const NO_CLUSTER: &str = "TLS.SDS.ClusterName is required if CertResource is set";
         let (port, name) = (listener.port, go_quote(&service.name));
-        let (gateway_cluster, gateway_resource) = named(self.tls.sds.as_ref());
-        let (cluster, resource) = named(listener.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
-        let (own_cluster, own_resource) = named(service.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
+        let (gateway_cluster, gateway_resource) = sds_fields_set(self.tls.sds.as_ref());
+        let (cluster, resource) = sds_fields_set(listener.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
+        let (own_cluster, own_resource) = sds_fields_set(service.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
         let no_resource = |of: &str| {
-            refuse(format!("TLS.SDS.CertResource is required if ClusterName is set for {of} (listener on port {port})"))
+            reject(format!("TLS.SDS.CertResource is required if ClusterName is set for {of} (listener on port {port})"))
         };
         match () {
-            () if gateway_resource && !gateway_cluster => refuse(NO_CLUSTER),
+            () if gateway_resource && !gateway_cluster => reject(NO_CLUSTER),
             () if gateway_cluster && !gateway_resource && !resource => no_resource("gateway"),
             () if cluster && !resource => no_resource("listener"),
-            () if resource && !cluster && !gateway_cluster => refuse(format!("{NO_CLUSTER} (listener on port {port})")),
-            () if own_resource && service.hosts.is_empty() => refuse(format!(
+            () if resource && !cluster && !gateway_cluster => reject(format!("{NO_CLUSTER} (listener on port {port})")),
+            () if own_resource && service.hosts.is_empty() => reject(format!(
                 "A service specifying TLS.SDS.CertResource must have at least one item in Hosts (service {name} on \
                  listener on port {port})"
             )),
             () if own_resource && !own_cluster && !cluster && !gateway_cluster => {
-                refuse(format!("{NO_CLUSTER} (service {name} on listener on port {port})"))
+                reject(format!("{NO_CLUSTER} (service {name} on listener on port {port})"))
             }
             () => Ok(()),
         }
@@ -183,15 +183,15 @@ impl IngressGateway {
     fn check_listener(&self, listener: &IngressListener) -> Result<(), String> {
         let IngressListener { port, protocol, tls, services } = listener;
         if protocol != "tcp" && !is_http(protocol) {
-            return refuse(format!(
+            return reject(format!(
                 "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"
             ));
         }
         if services.is_empty() {
-            return refuse(format!("No service declared for listener with port {port}"));
+            return reject(format!("No service declared for listener with port {port}"));
         }
         if !is_http(protocol) && services.len() > 1 {
-            return refuse(format!(
+            return reject(format!(
                 "Multiple services per listener are only supported for L7 protocols, 'http', 'grpc' and 'http2' (listener \
                  on port {port})"
             ));
@@ -202,12 +202,12 @@ impl IngressGateway {
             self.check_service(listener, service)?;
             if !names.insert(folded(&service.name)) {
                 let name = &service.name;
-                return refuse(format!("Service {name} cannot be added multiple times (listener on port {port})"));
+                return reject(format!("Service {name} cannot be added multiple times (listener on port {port})"));
             }
             self.check_sds(listener, service)?;
             for host in &service.hosts {
                 if !hosts.insert(host) {
-                    return refuse(format!(
+                    return reject(format!(
                         "Hosts must be unique within a specific listener (listener on port {port})"
                     ));
                 }
@@ -221,27 +221,27 @@ impl IngressGateway {
         let IngressListener { port, protocol, .. } = listener;
         let IngressService { name, hosts, request_headers, response_headers, .. } = service;
         for (what, headers) in [("request", request_headers), ("response", response_headers)] {
-            if headers.as_ref().is_some_and(|headers| !headers.is_idle()) && !is_http(protocol) {
+            if headers.as_ref().is_some_and(|headers| !headers.is_noop()) && !is_http(protocol) {
                 let quoted = go_quote(name);
-                return refuse(format!(
+                return reject(format!(
                     "{what} headers only valid for http, http2 and grpc protocols (service {quoted} on listener on port \
                      {port})"
                 ));
             }
         }
-        let why = match (name.as_str(), protocol.as_str(), hosts.is_empty()) {
+        let reason = match (name.as_str(), protocol.as_str(), hosts.is_empty()) {
             (WILDCARD, "tcp", _) => "Wildcard service name is only valid for protocol = 'http'",
             (_, "tcp", false) => "Associating hosts to a service is not supported for the tcp protocol",
             ("", ..) => "Service name cannot be blank",
             (WILDCARD, _, false) => "Associating hosts to a wildcard service is not supported",
             _ => return Ok(()),
         };
-        refuse(format!("{why} (listener on port {port})"))
+        reject(format!("{reason} (listener on port {port})"))
     }
 }
 
-impl Rules for IngressGateway {
-    fn settle(&mut self) {
+impl Validate for IngressGateway {
+    fn normalize(&mut self) {
         for listener in &mut self.listeners {
             listener.protocol =
                 if listener.protocol.is_empty() { "tcp".into() } else { listener.protocol.to_lowercase() };
@@ -253,7 +253,7 @@ impl Rules for IngressGateway {
         self.tls.check()?;
         for (at, listener) in self.listeners.iter().enumerate() {
             if self.listeners[..at].iter().any(|other| other.port == listener.port) {
-                return refuse(format!("port {} declared on two listeners", listener.port));
+                return reject(format!("port {} declared on two listeners", listener.port));
             }
             self.check_listener(listener)?;
         }
@@ -261,7 +261,7 @@ impl Rules for IngressGateway {
     }
 }
 
-impl Rules for TerminatingGateway {
+impl Validate for TerminatingGateway {
     fn check(&self) -> Result<(), String> {
         check_meta(&self.meta)?;
         let mut names = BTreeSet::new();
@@ -269,14 +269,14 @@ impl Rules for TerminatingGateway {
             let LinkedService { name, ca_file, cert_file, key_file, .. } = service;
             let quoted = go_quote(name);
             if name.is_empty() {
-                return refuse("Service name cannot be blank.");
+                return reject("Service name cannot be blank.");
             }
             if !names.insert(folded(name)) {
-                return refuse(format!("Service {quoted} was specified more than once within a namespace"));
+                return reject(format!("Service {quoted} was specified more than once within a namespace"));
             }
             let files = [ca_file, cert_file, key_file].map(|file| !file.is_empty());
             if (files[1] || files[2]) && files.contains(&false) {
-                return refuse(format!(
+                return reject(format!(
                     "Service {quoted} must have a CertFile, CAFile, and KeyFile specified for TLS origination"
                 ));
             }

@@ -3,8 +3,8 @@
 
 use super::parts::*;
 use super::routing::count;
-use super::{Rules, entries};
-use crate::shape::{PARTS, records};
+use super::{Validate, entries};
+use crate::shape::{MAX_ELEMENTS, records};
 use std::collections::BTreeSet;
 use tribune_types::name::{folded, is_same};
 use tribune_types::{Timestamp, go_quote};
@@ -127,17 +127,17 @@ pub fn is_action(action: &str) -> bool {
 
 /// Returns the precedence of an intention. Exact names rank above wildcards (`spec/mesh.md` 8.2).
 pub fn precedence(source: &str, destination: &str) -> i64 {
-    let most = if destination == WILDCARD { 6 } else { 9 };
-    if source == WILDCARD { most - 1 } else { most }
+    let max = if destination == WILDCARD { 6 } else { 9 };
+    if source == WILDCARD { max - 1 } else { max }
 }
 
 /// Rejects partial wildcards in a name and any wildcard in a peer name.
 pub fn check_wildcard(name: &str, peer: &str) -> Result<(), String> {
     if name != WILDCARD && name.contains('*') {
-        return refuse("Name: wildcard character '*' cannot be used with partial values");
+        return reject("Name: wildcard character '*' cannot be used with partial values");
     }
     if peer.contains('*') {
-        return refuse("Peer: cannot use wildcard '*' in peer");
+        return reject("Peer: cannot use wildcard '*' in peer");
     }
     Ok(())
 }
@@ -151,7 +151,7 @@ impl JwtRequirement {
 
 impl ServiceIntentions {
     /// Returns whether the destination is the wildcard.
-    pub fn is_for_all(&self) -> bool {
+    pub fn is_wildcard(&self) -> bool {
         self.name == WILDCARD
     }
 
@@ -163,12 +163,12 @@ impl ServiceIntentions {
     /// Returns the names of the JWT providers that the entry refers to.
     pub fn jwt_providers(&self) -> impl Iterator<Item = &str> {
         let permissions = self.sources.iter().flat_map(|source| &source.permissions);
-        let wanted = self.jwt.iter().chain(permissions.filter_map(|permission| permission.jwt.as_ref()));
-        wanted.flat_map(|wanted| &wanted.providers).map(|provider| provider.name.as_str())
+        let requirements = self.jwt.iter().chain(permissions.filter_map(|permission| permission.jwt.as_ref()));
+        requirements.flat_map(|requirements| &requirements.providers).map(|provider| provider.name.as_str())
     }
 
     /// Normalizes the sources and sorts them by precedence. Legacy fields are left unchanged.
-    pub fn settle_sources(&mut self) {
+    pub fn normalize_sources(&mut self) {
         for source in &mut self.sources {
             if source.kind.is_empty() {
                 source.kind = CONSUL.into();
@@ -188,29 +188,29 @@ impl ServiceIntentions {
     /// Returns the error messages listed in `spec/mesh.md` 8.1.
     pub fn check_sources(&self, legacy: bool) -> Result<(), String> {
         if self.name.is_empty() {
-            return refuse("Name is required");
+            return reject("Name is required");
         }
         check_wildcard(&self.name, "")?;
         let errors: Vec<String> = self.jwt.iter().flat_map(JwtRequirement::errors).collect();
-        all(&errors)?;
+        combine_errors(&errors)?;
         if legacy && !self.meta.is_empty() {
-            return refuse("Meta must be omitted for legacy intention writes");
+            return reject("Meta must be omitted for legacy intention writes");
         }
         check_meta(&self.meta)?;
         if self.sources.is_empty() {
-            return refuse("At least one source is required");
+            return reject("At least one source is required");
         }
-        if self.sources.len() > PARTS {
-            return refuse(format!("Sources has more than {PARTS} elements"));
+        if self.sources.len() > MAX_ELEMENTS {
+            return reject(format!("Sources has more than {MAX_ELEMENTS} elements"));
         }
-        let mut known = BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for (at, source) in self.sources.iter().enumerate() {
             let prefix = format!("Sources[{at}]");
-            source.check(&prefix, legacy, self.is_for_all())?;
-            if !known.insert((folded(&source.name), &source.peer)) {
+            source.check(&prefix, legacy, self.is_wildcard())?;
+            if !seen.insert((folded(&source.name), &source.peer)) {
                 let (name, peer) = (go_quote(&source.name), go_quote(&source.peer));
                 let peer = if source.peer.is_empty() { String::new() } else { format!("peer({peer}) ") };
-                return refuse(format!("{prefix} defines {peer}{name} more than once"));
+                return reject(format!("{prefix} defines {peer}{name} more than once"));
             }
         }
         Ok(())
@@ -223,32 +223,32 @@ impl Source {
         self.peer.is_empty() && is_same(&self.name, service)
     }
 
-    fn check(&self, prefix: &str, legacy: bool, for_all: bool) -> Result<(), String> {
+    fn check(&self, prefix: &str, legacy: bool, wildcard_destination: bool) -> Result<(), String> {
         if self.name.is_empty() {
-            return refuse(format!("{prefix}.Name is required"));
+            return reject(format!("{prefix}.Name is required"));
         }
         if !self.sameness_group.is_empty() {
-            return refuse(format!("{prefix}.SamenessGroup: Sameness groups are a Consul Enterprise feature. "));
+            return reject(format!("{prefix}.SamenessGroup: Sameness groups are a Consul Enterprise feature. "));
         }
-        check_wildcard(&self.name, &self.peer).map_err(|why| format!("{prefix}.{why}"))?;
-        if self.description.len() > META_VALUE {
-            return refuse(format!("{prefix}.Description exceeds maximum length {META_VALUE}"));
+        check_wildcard(&self.name, &self.peer).map_err(|reason| format!("{prefix}.{reason}"))?;
+        if self.description.len() > MAX_META_VALUE_BYTES {
+            return reject(format!("{prefix}.Description exceeds maximum length {MAX_META_VALUE_BYTES}"));
         }
         self.check_legacy(prefix, legacy)?;
         let is_plain = self.permissions.is_empty();
         if (legacy || is_plain) && !is_action(&self.action) {
-            return refuse(format!("{prefix}.Action must be set to 'allow' or 'deny'"));
+            return reject(format!("{prefix}.Action must be set to 'allow' or 'deny'"));
         }
         if !is_plain && !self.action.is_empty() {
-            return refuse(format!("{prefix}.Action must be omitted if Permissions are specified"));
+            return reject(format!("{prefix}.Action must be omitted if Permissions are specified"));
         }
-        if !is_plain && for_all {
-            return refuse(format!(
+        if !is_plain && wildcard_destination {
+            return reject(format!(
                 "{prefix}.Permissions cannot be specified on intentions with wildcarded destinations"
             ));
         }
         if self.kind != CONSUL {
-            return refuse(format!("{prefix}.Type must be set to 'consul'"));
+            return reject(format!("{prefix}.Type must be set to 'consul'"));
         }
         for (at, permission) in self.permissions.iter().enumerate() {
             permission.check(&format!("{prefix}.Permissions[{at}]"))?;
@@ -262,7 +262,7 @@ impl Source {
     ///
     /// # Errors
     /// Returns an error that names the invalid field.
-    pub fn check_readable(&self, prefix: &str) -> Result<(), String> {
+    pub fn check_matchers(&self, prefix: &str) -> Result<(), String> {
         for (at, permission) in self.permissions.iter().enumerate() {
             let Some(http) = &permission.http else { continue };
             let prefix = format!("{prefix}Permissions[{at}].HTTP");
@@ -278,21 +278,21 @@ impl Source {
     /// Checks that the legacy fields are set for legacy intentions, and only for them.
     fn check_legacy(&self, prefix: &str, legacy: bool) -> Result<(), String> {
         if legacy && !self.peer.is_empty() {
-            return refuse(format!("{prefix}.Peer cannot be set by legacy intentions"));
+            return reject(format!("{prefix}.Peer cannot be set by legacy intentions"));
         }
         if legacy {
             let errors = meta_errors(&self.legacy_meta);
-            errors.first().map_or(Ok(()), |error| refuse(format!("{prefix}.{error}")))?;
+            errors.first().map_or(Ok(()), |error| reject(format!("{prefix}.{error}")))?;
         }
-        let noted = [
+        let fields = [
             ("LegacyMeta", !self.legacy_meta.is_empty()),
             ("LegacyCreateTime", self.legacy_create_time.is_some()),
             ("LegacyUpdateTime", self.legacy_update_time.is_some()),
             ("LegacyID", !self.legacy_id.is_empty()),
         ];
-        match noted.iter().find(|(name, set)| *set != legacy && !(legacy && *name == "LegacyMeta")) {
-            Some((name, _)) if legacy => refuse(format!("{prefix}.{name} must be set")),
-            Some((name, _)) => refuse(format!("{prefix}.{name} must be omitted")),
+        match fields.iter().find(|(name, set)| *set != legacy && !(legacy && *name == "LegacyMeta")) {
+            Some((name, _)) if legacy => reject(format!("{prefix}.{name} must be set")),
+            Some((name, _)) => reject(format!("{prefix}.{name} must be omitted")),
             None => Ok(()),
         }
     }
@@ -301,12 +301,12 @@ impl Source {
 impl Permission {
     fn check(&self, prefix: &str) -> Result<(), String> {
         if !is_action(&self.action) {
-            return refuse(format!("{prefix}.Action must be set to 'allow' or 'deny'"));
+            return reject(format!("{prefix}.Action must be set to 'allow' or 'deny'"));
         }
-        let Some(http) = &self.http else { return refuse(format!("{prefix}.HTTP is required")) };
+        let Some(http) = &self.http else { return reject(format!("{prefix}.HTTP is required")) };
         http.check(&format!("{prefix}.HTTP"))?;
         let errors: Vec<String> = self.jwt.iter().flat_map(JwtRequirement::errors).collect();
-        all(&errors)
+        combine_errors(&errors)
     }
 }
 
@@ -314,19 +314,19 @@ impl HttpPermission {
     fn check(&self, prefix: &str) -> Result<(), String> {
         for (name, path) in [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix)] {
             if !path.is_empty() && !path.starts_with('/') {
-                return refuse(format!("{prefix}.{name} doesn't start with '/': {}", go_quote(path)));
+                return reject(format!("{prefix}.{name} doesn't start with '/': {}", go_quote(path)));
             }
         }
         let paths = count([&self.path_exact, &self.path_prefix, &self.path_regex].map(|path| !path.is_empty()));
         if paths > 1 {
-            return refuse(format!("{prefix} should only contain at most one of PathExact, PathPrefix, or PathRegex"));
+            return reject(format!("{prefix} should only contain at most one of PathExact, PathPrefix, or PathRegex"));
         }
         for (at, header) in self.header.iter().enumerate() {
-            header.check().map_err(|why| format!("{prefix}.Header[{at}] {why}"))?;
+            header.check().map_err(|reason| format!("{prefix}.Header[{at}] {reason}"))?;
         }
         check_methods(&self.methods, &format!("{prefix}."))?;
         if paths == 0 && self.header.is_empty() && self.methods.is_empty() {
-            return refuse(format!("{prefix} should not be empty"));
+            return reject(format!("{prefix} should not be empty"));
         }
         Ok(())
     }
@@ -336,32 +336,32 @@ impl HeaderPermission {
     fn check(&self) -> Result<(), String> {
         let HeaderPermission { name, present, exact, prefix, suffix, contains, regex, ignore_case, .. } = self;
         if name.is_empty() {
-            return refuse("missing required Name field");
+            return reject("missing required Name field");
         }
         let texts = count([exact, prefix, suffix, contains, regex].map(|text| !text.is_empty()));
         if texts + usize::from(*present) != 1 {
-            return refuse("should only contain one of Present, Exact, Prefix, Suffix, Contains, or Regex");
+            return reject("should only contain one of Present, Exact, Prefix, Suffix, Contains, or Regex");
         }
         if *ignore_case && (*present || !regex.is_empty()) {
-            return refuse("should set one of Exact, Prefix, Suffix, or Contains when using IgnoreCase");
+            return reject("should set one of Exact, Prefix, Suffix, or Contains when using IgnoreCase");
         }
         Ok(())
     }
 }
 
-impl Rules for ServiceIntentions {
+impl Validate for ServiceIntentions {
     /// Clears legacy IDs and timestamps: writing the whole entry converts its legacy intentions.
-    fn settle(&mut self) {
+    fn normalize(&mut self) {
         for source in &mut self.sources {
             source.legacy_id.clear();
             (source.legacy_create_time, source.legacy_update_time) = (None, None);
         }
-        self.settle_sources();
+        self.normalize_sources();
     }
 
     fn check(&self) -> Result<(), String> {
         self.check_sources(false)?;
         let mut sources = self.sources.iter().enumerate();
-        sources.try_for_each(|(at, source)| source.check_readable(&format!("Sources[{at}].")))
+        sources.try_for_each(|(at, source)| source.check_matchers(&format!("Sources[{at}].")))
     }
 }

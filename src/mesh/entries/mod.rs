@@ -10,22 +10,22 @@ pub mod defaults;
 pub mod extensions;
 pub mod gateways;
 pub mod intentions;
+pub mod mesh_wide;
 pub mod parts;
 pub mod resolver;
 pub mod routing;
-pub mod whole;
 
 pub use api_gateway::{ApiGateway, BoundApiGateway, HttpRoute, TcpRoute};
 pub use certificates::{FileSystemCertificate, InlineCertificate, JwtProvider};
 pub use defaults::{ProxyDefaults, ServiceDefaults};
 pub use gateways::{IngressGateway, TerminatingGateway};
 pub use intentions::ServiceIntentions;
+pub use mesh_wide::{ExportedServices, MeshDefaults, SamenessGroup};
 pub use resolver::ServiceResolver;
 pub use routing::{ServiceRouter, ServiceSplitter};
-pub use whole::{ExportedServices, MeshDefaults, SamenessGroup};
 
-use crate::decode::fit;
-use crate::shape::{PARTS, Record, Shape, Shaped};
+use crate::decode::coerce;
+use crate::shape::{MAX_ELEMENTS, Record, Shape, Shaped};
 use api_gateway::Status;
 use blake2::Digest;
 use blake2::digest::consts::U8;
@@ -52,9 +52,9 @@ pub trait Entry: Record + Shaped + Clone + Default + PartialEq {
 }
 
 /// Normalization and validation for one kind of entry.
-pub trait Rules {
+pub trait Validate {
     /// Fills in defaults and converts values to their canonical form.
-    fn settle(&mut self) {}
+    fn normalize(&mut self) {}
 
     /// Validates the entry's name.
     ///
@@ -126,7 +126,7 @@ macro_rules! entries {
 }
 pub(crate) use entries;
 
-stamped!(MeshDefaults, |_entry| whole::MESH, |_entry, _name| ());
+stamped!(MeshDefaults, |_entry| mesh_wide::MESH, |_entry, _name| ());
 
 /// Declares the config entry kinds, in listing order.
 macro_rules! kinds {
@@ -216,8 +216,8 @@ macro_rules! kinds {
                 match self { $(ConfigEntry::$kind(entry) => entry.stamp(stamps),)* }
             }
 
-            fn settle_content(&mut self) {
-                match self { $(ConfigEntry::$kind(entry) => entry.settle(),)* }
+            fn normalize_content(&mut self) {
+                match self { $(ConfigEntry::$kind(entry) => entry.normalize(),)* }
             }
 
             /// Validates the entry's name.
@@ -235,17 +235,17 @@ macro_rules! kinds {
             pub fn check(&self) -> Result<(), String> {
                 self.check_name()?;
                 if self.name().is_empty() {
-                    return parts::refuse("Name is required");
+                    return parts::reject("Name is required");
                 }
                 // First, because validation compares and quotes the name once per list element.
                 if let Some(why) = entry_name_error(self.name()) {
-                    return parts::refuse(format!("Name {why}"));
+                    return parts::reject(format!("Name {why}"));
                 }
                 match self { $(ConfigEntry::$kind(entry) => {
-                    entry.overfull().map_or(Ok(()), |list| parts::refuse(format!("{list} has more than {PARTS} elements")))?;
+                    entry.overfull().map_or(Ok(()), |list| parts::reject(format!("{list} has more than {MAX_ELEMENTS} elements")))?;
                     entry.check()?;
                 })* }
-                wrong_name(&self.to_json()).map_or(Ok(()), Err)
+                find_invalid_name(&self.to_json()).map_or(Ok(()), Err)
             }
 
             /// Returns warnings about settings that are valid but not recommended.
@@ -338,21 +338,21 @@ impl ConfigEntry {
         };
         let Value::String(kind) = kind else { return Err("Kind value in payload is not a string".into()) };
         let kind = Kind::parse(kind)?;
-        let fitted = fit(raw, kind.shape())?;
-        if let Some(list) = overfull_list(&fitted, kind.shape(), "") {
-            return Err(format!("{list} has more than {PARTS} elements"));
+        let coerced = coerce(raw, kind.shape())?;
+        if let Some(list) = overfull_list(&coerced, kind.shape(), "") {
+            return Err(format!("{list} has more than {MAX_ELEMENTS} elements"));
         }
-        kind.typed(fitted).map_err(|error| error.to_string())
+        kind.typed(coerced).map_err(|error| error.to_string())
     }
 
     /// Fills in defaults, converts values to their canonical form and updates the content hash.
-    pub fn settle(&mut self) {
-        self.settle_content();
-        self.seal();
+    pub fn normalize(&mut self) {
+        self.normalize_content();
+        self.update_hash();
     }
 
     /// Recomputes the content hash.
-    pub fn seal(&mut self) {
+    pub fn update_hash(&mut self) {
         let [_, create_index, modify_index] = self.stamps();
         self.stamp([0; 3]);
         let mut hash = blake2::Blake2b::<U8>::new();
@@ -366,7 +366,7 @@ impl ConfigEntry {
     }
 
     /// Resets the content hash to 0.
-    pub fn unseal(&mut self) {
+    pub fn clear_hash(&mut self) {
         let [_, create_index, modify_index] = self.stamps();
         self.stamp([0, create_index, modify_index]);
     }
@@ -419,11 +419,11 @@ impl ConfigEntry {
     }
 }
 
-/// Returns the key of a list or map with more than [`PARTS`] elements, before each element becomes a struct of hundreds of bytes.
+/// Returns the key of a list or map with more than [`MAX_ELEMENTS`] elements, before each element becomes a struct of hundreds of bytes.
 fn overfull_list(value: &Value, shape: &Shape, key: &'static str) -> Option<&'static str> {
     match (value, shape) {
-        (Value::Array(items), Shape::List(_)) if items.len() > PARTS => Some(key),
-        (Value::Object(items), Shape::Map(_)) if items.len() > PARTS => Some(key),
+        (Value::Array(items), Shape::List(_)) if items.len() > MAX_ELEMENTS => Some(key),
+        (Value::Object(items), Shape::Map(_)) if items.len() > MAX_ELEMENTS => Some(key),
         (Value::Array(items), Shape::List(shape)) => items.iter().find_map(|item| overfull_list(item, shape, key)),
         (Value::Object(items), Shape::Map(shape)) => items.values().find_map(|item| overfull_list(item, shape, key)),
         (Value::Object(given), Shape::Object(fields)) => {
@@ -441,13 +441,13 @@ const OPAQUE: [&str; 3] = ["Arguments", "Config", "Meta"];
 
 /// Returns the error for the first invalid name in an entry. Stored entries may have such names, so
 /// replicated entries are not checked.
-fn wrong_name(value: &Value) -> Option<String> {
+fn find_invalid_name(value: &Value) -> Option<String> {
     match value {
-        Value::Array(parts) => parts.iter().find_map(wrong_name),
+        Value::Array(parts) => parts.iter().find_map(find_invalid_name),
         Value::Object(fields) => fields.iter().find_map(|(key, value)| match value {
             Value::String(name) if NAMES.contains(&key.as_str()) => Some(format!("{key} {}", entry_name_error(name)?)),
             _ if OPAQUE.contains(&key.as_str()) => None,
-            _ => wrong_name(value),
+            _ => find_invalid_name(value),
         }),
         _ => None,
     }
@@ -470,7 +470,7 @@ impl ConfigEntry {
     pub(crate) fn encoded(&self) -> Result<Vec<u8>, msgpack::Error> {
         let bounds = msgpack::Bounds { depth: msgpack::STORED_DEPTH - 8, bytes: tribune_types::bounds::COMMAND_BYTES };
         let mut out = Vec::with_capacity(256);
-        msgpack::to_end_within(bounds, &mut out, &Tagged(self))?;
+        msgpack::append_within(bounds, &mut out, &Tagged(self))?;
         Ok(out)
     }
 

@@ -16,11 +16,11 @@ pub type Meta = BTreeMap<String, String>;
 pub const WILDCARD: &str = "*";
 
 /// Maximum number of metadata pairs.
-const META_PAIRS: usize = 64;
+const MAX_META_PAIRS: usize = 64;
 /// Maximum length of a metadata key.
-const META_KEY: usize = 128;
+const MAX_META_KEY_BYTES: usize = 128;
 /// Maximum length of a metadata value or a description.
-pub const META_VALUE: usize = 512;
+pub const MAX_META_VALUE_BYTES: usize = 512;
 
 records! {
     /// Modifications to HTTP headers.
@@ -89,12 +89,12 @@ records! {
 }
 
 /// Returns a validation error with the given message.
-pub fn refuse<T>(text: impl Into<String>) -> Result<T, String> {
-    Err(text.into())
+pub fn reject<T>(message: impl Into<String>) -> Result<T, String> {
+    Err(message.into())
 }
 
 /// Combines errors into one message. Returns `Ok` if there are none.
-pub fn all(errors: &[String]) -> Result<(), String> {
+pub fn combine_errors(errors: &[String]) -> Result<(), String> {
     error_list(errors).map_or(Ok(()), Err)
 }
 
@@ -106,15 +106,15 @@ pub fn is_http(protocol: &str) -> bool {
 /// Returns every limit that the metadata exceeds.
 pub fn meta_errors(meta: &Meta) -> Vec<String> {
     let mut errors = Vec::new();
-    if meta.len() > META_PAIRS {
-        errors.push(format!("Meta exceeds maximum element count {META_PAIRS}"));
+    if meta.len() > MAX_META_PAIRS {
+        errors.push(format!("Meta exceeds maximum element count {MAX_META_PAIRS}"));
     }
     for (key, value) in meta {
-        if key.len() > META_KEY {
-            errors.push(format!("Meta key {} exceeds maximum length {META_KEY}", go_quote(key)));
+        if key.len() > MAX_META_KEY_BYTES {
+            errors.push(format!("Meta key {} exceeds maximum length {MAX_META_KEY_BYTES}", go_quote(key)));
         }
-        if value.len() > META_VALUE {
-            errors.push(format!("Meta value for key {} exceeds maximum length {META_VALUE}", go_quote(key)));
+        if value.len() > MAX_META_VALUE_BYTES {
+            errors.push(format!("Meta value for key {} exceeds maximum length {MAX_META_VALUE_BYTES}", go_quote(key)));
         }
     }
     errors
@@ -122,7 +122,7 @@ pub fn meta_errors(meta: &Meta) -> Vec<String> {
 
 /// Rejects metadata that exceeds the size limits.
 pub fn check_meta(meta: &Meta) -> Result<(), String> {
-    all(&meta_errors(meta))
+    combine_errors(&meta_errors(meta))
 }
 
 /// Returns whether `name` is a valid DNS name: labels of 1 to 63 bytes, 255 in total.
@@ -138,7 +138,7 @@ pub fn check_regex(field: &str, expression: &str) -> Result<(), String> {
         return Ok(());
     }
     match compile_whole(expression, false) {
-        Err(why) => refuse(format!("{field}: {why}")),
+        Err(reason) => reject(format!("{field}: {reason}")),
         Ok(_) => Ok(()),
     }
 }
@@ -148,7 +148,7 @@ pub fn check_header_name(field: &str, name: &str) -> Result<(), String> {
     let plain = name.strip_prefix(':').unwrap_or(name);
     match plain.is_empty() || is_header_name(plain) {
         true => Ok(()),
-        false => refuse(format!("{field}: invalid header name {}", go_quote(name))),
+        false => reject(format!("{field}: invalid header name {}", go_quote(name))),
     }
 }
 
@@ -156,10 +156,10 @@ pub fn check_header_name(field: &str, name: &str) -> Result<(), String> {
 pub fn check_methods(methods: &[String], prefix: &str) -> Result<(), String> {
     for (at, method) in methods.iter().enumerate() {
         if !is_method(method) {
-            return refuse(format!("{prefix}Methods contains an invalid method {}", go_quote(method)));
+            return reject(format!("{prefix}Methods contains an invalid method {}", go_quote(method)));
         }
         if methods[..at].contains(method) {
-            return refuse(format!("{prefix}Methods contains {} more than once", go_quote(method)));
+            return reject(format!("{prefix}Methods contains {} more than once", go_quote(method)));
         }
     }
     Ok(())
@@ -172,7 +172,7 @@ pub fn is_method(method: &str) -> bool {
 
 impl HeaderModifiers {
     /// Returns whether no header is modified.
-    pub fn is_idle(&self) -> bool {
+    pub fn is_noop(&self) -> bool {
         self.add.is_empty() && self.set.is_empty() && self.remove.is_empty()
     }
 }
@@ -181,7 +181,7 @@ impl PassiveHealthCheck {
     /// Rejects negative durations and percentages above 100.
     pub fn check(&self) -> Result<(), String> {
         let percent = |value: Option<u32>| value.is_none_or(|value| value <= 100);
-        let (what, why) = match self {
+        let (what, reason) = match self {
             _ if self.interval.0.0 < 0 => ("interval", "cannot be negative"),
             _ if !percent(self.enforcing_consecutive_5xx) => {
                 ("enforcing_consecutive_5xx", "must be a percentage between 0 and 100")
@@ -194,7 +194,7 @@ impl PassiveHealthCheck {
             }
             _ => return Ok(()),
         };
-        refuse(format!("passive health check {what} {why}"))
+        reject(format!("passive health check {what} {reason}"))
     }
 }
 
@@ -203,20 +203,20 @@ impl AccessLogs {
     pub fn check(&self) -> Result<(), String> {
         match self.kind.as_str() {
             "" | "stderr" | "stdout" => {}
-            "file" if self.path.is_empty() => return refuse("path must be specified when using file type access logs"),
+            "file" if self.path.is_empty() => return reject("path must be specified when using file type access logs"),
             "file" => {}
-            kind => return refuse(format!("invalid access log type: {kind}")),
+            kind => return reject(format!("invalid access log type: {kind}")),
         }
         if !self.json_format.is_empty() && !self.text_format.is_empty() {
-            return refuse("cannot specify both access log JSONFormat and TextFormat");
+            return reject("cannot specify both access log JSONFormat and TextFormat");
         }
         if self.kind != "file" && !self.path.is_empty() {
-            return refuse("path is only valid for file type access logs");
+            return reject("path is only valid for file type access logs");
         }
         if !self.json_format.is_empty()
             && let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(&self.json_format)
         {
-            return refuse(format!("invalid access log json for JSON format: {error}"));
+            return reject(format!("invalid access log json for JSON format: {error}"));
         }
         Ok(())
     }
@@ -226,7 +226,7 @@ impl AccessLogs {
 pub fn check_mutual_tls_mode(mode: &str) -> Result<(), String> {
     match mode {
         "" | "strict" | PERMISSIVE => Ok(()),
-        mode => refuse(format!(
+        mode => reject(format!(
             "Invalid MutualTLSMode {}. Must be one of \"\", \"strict\", or \"permissive\".",
             go_quote(mode)
         )),
@@ -234,12 +234,12 @@ pub fn check_mutual_tls_mode(mode: &str) -> Result<(), String> {
 }
 
 /// Returns a warning if the mTLS mode is permissive.
-pub fn mutual_tls_warnings(mode: &str, whose: &str) -> Vec<String> {
-    let text = format!(
-        "MutualTLSMode=permissive: {whose} can be called without certificates, which bypasses intentions. \
+pub fn mutual_tls_warnings(mode: &str, subject: &str) -> Vec<String> {
+    let warning = format!(
+        "MutualTLSMode=permissive: {subject} can be called without certificates, which bypasses intentions. \
          Switch back to strict once all callers are in the mesh."
     );
-    if mode == PERMISSIVE { vec![text] } else { Vec::new() }
+    if mode == PERMISSIVE { vec![warning] } else { Vec::new() }
 }
 
 /// TLS versions; the numbered ones are in ascending order.
@@ -264,31 +264,31 @@ const CIPHERS: [&str; 14] = [
 ];
 
 /// Rejects unknown or conflicting TLS versions and cipher suites.
-pub fn check_tls(least: &str, most: &str, ciphers: &[String]) -> Result<(), String> {
-    let place = |version: &str| TLS_VERSIONS.iter().position(|known| *known == version);
-    for version in [least, most] {
-        if !version.is_empty() && place(version).is_none() {
+pub fn check_tls(min_version: &str, max_version: &str, ciphers: &[String]) -> Result<(), String> {
+    let rank = |version: &str| TLS_VERSIONS.iter().position(|known| *known == version);
+    for version in [min_version, max_version] {
+        if !version.is_empty() && rank(version).is_none() {
             let known = TLS_VERSIONS.join(", ");
-            return refuse(format!("no matching TLS version found for {version}, please specify one of [{known}]"));
+            return reject(format!("no matching TLS version found for {version}, please specify one of [{known}]"));
         }
     }
-    if let (Some(from @ 1..), Some(to @ 1..)) = (place(least), place(most))
+    if let (Some(from @ 1..), Some(to @ 1..)) = (rank(min_version), rank(max_version))
         && to < from
     {
-        return refuse(format!(
-            "configuring max version {most} less than the configured min version {least} is invalid"
+        return reject(format!(
+            "configuring max version {max_version} less than the configured min version {min_version} is invalid"
         ));
     }
-    if !ciphers.is_empty() && least == "TLSv1_3" {
-        return refuse(format!(
+    if !ciphers.is_empty() && min_version == "TLSv1_3" {
+        return reject(format!(
             "configuring CipherSuites is only applicable to connections negotiated with TLS 1.2 or earlier, TLSMinVersion \
-             is set to {least}"
+             is set to {min_version}"
         ));
     }
     let unknown: Vec<&str> = ciphers.iter().map(String::as_str).filter(|cipher| !CIPHERS.contains(cipher)).collect();
     if !unknown.is_empty() {
         let (unknown, known) = (unknown.join(","), CIPHERS.join(", "));
-        return refuse(format!(
+        return reject(format!(
             "no matching Envoy TLS cipher suite found for {unknown}, please specify one of [{known}]"
         ));
     }

@@ -3,7 +3,7 @@
 
 use super::defaults::{FailoverPolicy, PrioritizeByLocality, check_locality};
 use super::parts::*;
-use super::{Rules, entries};
+use super::{Validate, entries};
 use crate::shape::{Nanos, records};
 use std::collections::BTreeMap;
 use tribune_filter::Filter;
@@ -145,18 +145,18 @@ records! {
 
 /// Maximum number of failover targets. Each one appears in the chain of every service that reaches
 /// this one.
-const PLACES: usize = 1000;
+const MAX_FAILOVER_TARGETS: usize = 1000;
 
 /// Maximum length of a subset name.
-const SUBSET_NAME: usize = 63;
+const MAX_SUBSET_NAME_BYTES: usize = 63;
 
 fn check_subset_name(name: &str) -> Result<(), String> {
     let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    if name.is_empty() || name.len() > SUBSET_NAME {
-        return refuse("must be non-empty and 63 characters or fewer");
+    if name.is_empty() || name.len() > MAX_SUBSET_NAME_BYTES {
+        return reject("must be non-empty and 63 characters or fewer");
     }
     if !name.bytes().all(is_inner) || name.starts_with('-') || name.ends_with('-') {
-        return refuse(
+        return reject(
             "must be 63 characters or fewer, begin or end with lower case alphanumeric characters, and contain lower case \
              alphanumeric characters or '-' in between",
         );
@@ -167,7 +167,7 @@ fn check_subset_name(name: &str) -> Result<(), String> {
 /// Rejects settings that require Consul Enterprise.
 fn check_enterprise(set: &[(&str, &str)]) -> Result<(), String> {
     match set.iter().find(|(_, value)| !value.is_empty()) {
-        Some((name, _)) => refuse(format!("Setting {name} requires Consul Enterprise")),
+        Some((name, _)) => reject(format!("Setting {name} requires Consul Enterprise")),
         None => Ok(()),
     }
 }
@@ -179,7 +179,7 @@ impl ServiceResolver {
     }
 
     /// Returns whether the resolver has only default settings.
-    pub fn is_idle(&self) -> bool {
+    pub fn is_default(&self) -> bool {
         let (name, meta, hash) = (self.name.clone(), self.meta.clone(), self.hash);
         let (create_index, modify_index) = (self.create_index, self.modify_index);
         *self == ServiceResolver { name, meta, hash, create_index, modify_index, ..ServiceResolver::default() }
@@ -187,24 +187,24 @@ impl ServiceResolver {
 
     /// Returns whether `service` refers to this resolver's service, whose subsets can be checked
     /// here.
-    fn is_own(&self, service: &str) -> bool {
+    fn is_same_service(&self, service: &str) -> bool {
         service.is_empty() || service == self.name
     }
 
     fn check_subsets(&self) -> Result<(), String> {
         for (name, subset) in &self.subsets {
             if name.is_empty() {
-                return refuse("Subset defined with empty name");
+                return reject("Subset defined with empty name");
             }
-            check_subset_name(name).map_err(|why| format!("Subset {} is invalid: {why}", go_quote(name)))?;
+            check_subset_name(name).map_err(|reason| format!("Subset {} is invalid: {reason}", go_quote(name)))?;
             Filter::<CheckServiceNode>::parse(&subset.filter).map_err(|error| {
-                let why = error.text.strip_prefix("Failed to create boolean expression evaluator: ");
-                let why = why.unwrap_or(&error.text);
-                format!("Filter for subset {} is not a valid expression: {why}", go_quote(name))
+                let reason = error.message.strip_prefix("Failed to create boolean expression evaluator: ");
+                let reason = reason.unwrap_or(&error.message);
+                format!("Filter for subset {} is not a valid expression: {reason}", go_quote(name))
             })?;
         }
         if !self.has_subset(&self.default_subset) {
-            return refuse(format!("DefaultSubset {} is not a valid subset", go_quote(&self.default_subset)));
+            return reject(format!("DefaultSubset {} is not a valid subset", go_quote(&self.default_subset)));
         }
         Ok(())
     }
@@ -213,20 +213,20 @@ impl ServiceResolver {
         let Redirect { service, service_subset, namespace, partition, datacenter, peer, sameness_group } = redirect;
         let enterprise = [("Partition", partition), ("Namespace", namespace), ("SamenessGroup", sameness_group)];
         check_enterprise(&enterprise.map(|(name, value)| (name, value.as_str())))
-            .map_err(|why| format!("Redirect: {why}"))?;
+            .map_err(|reason| format!("Redirect: {reason}"))?;
         if !self.failover.is_empty() {
-            return refuse("Redirect and Failover cannot both be set");
+            return reject("Redirect and Failover cannot both be set");
         }
         if *redirect == Redirect::default() {
-            return refuse("Redirect is empty");
+            return reject("Redirect is empty");
         }
         let (has_peer, has_subset) = (!peer.is_empty(), !service_subset.is_empty());
         match () {
-            () if has_peer && has_subset => refuse("Redirect.Peer cannot be set with Redirect.ServiceSubset"),
-            () if has_peer && !datacenter.is_empty() => refuse("Redirect.Peer cannot be set with Redirect.Datacenter"),
-            () if service.is_empty() && has_subset => refuse("Redirect.ServiceSubset defined without Redirect.Service"),
-            () if service.is_empty() && has_peer => refuse("Redirect.Peer defined without Redirect.Service"),
-            () if *service == self.name && !self.has_subset(service_subset) => refuse(format!(
+            () if has_peer && has_subset => reject("Redirect.Peer cannot be set with Redirect.ServiceSubset"),
+            () if has_peer && !datacenter.is_empty() => reject("Redirect.Peer cannot be set with Redirect.Datacenter"),
+            () if service.is_empty() && has_subset => reject("Redirect.ServiceSubset defined without Redirect.Service"),
+            () if service.is_empty() && has_peer => reject("Redirect.Peer defined without Redirect.Service"),
+            () if *service == self.name && !self.has_subset(service_subset) => reject(format!(
                 "Redirect.ServiceSubset {} is not a valid subset of {}",
                 go_quote(service_subset),
                 go_quote(&self.name)
@@ -239,32 +239,32 @@ impl ServiceResolver {
         let Failover { service, service_subset, namespace, datacenters, targets, policy, sameness_group } = failover;
         check_enterprise(&[("Namespace", namespace), ("SamenessGroup", sameness_group)])?;
         if subset != WILDCARD && (subset.is_empty() || !self.has_subset(subset)) {
-            return refuse("not a valid subset subset");
+            return reject("not a valid subset subset");
         }
         if *failover == (Failover { policy: policy.clone(), ..Failover::default() }) {
-            return refuse(
+            return reject(
                 "one of Service, ServiceSubset, Namespace, Targets, SamenessGroup, or Datacenters is required",
             );
         }
         if policy.as_ref().is_some_and(|policy| !policy.mode.is_empty()) {
-            return refuse("Setting failover policies requires Consul Enterprise");
+            return reject("Setting failover policies requires Consul Enterprise");
         }
-        if self.is_own(service) && !self.has_subset(service_subset) {
-            return refuse(format!(
+        if self.is_same_service(service) && !self.has_subset(service_subset) {
+            return reject(format!(
                 "ServiceSubset {} is not a valid subset of {}",
                 go_quote(service_subset),
                 go_quote(service)
             ));
         }
-        if targets.len().max(datacenters.len()) > PLACES {
-            return refuse(format!("more than {PLACES} targets"));
+        if targets.len().max(datacenters.len()) > MAX_FAILOVER_TARGETS {
+            return reject(format!("more than {MAX_FAILOVER_TARGETS} targets"));
         }
         let also = [("Datacenters", datacenters.is_empty()), ("ServiceSubset", service_subset.is_empty())];
         let also = also.into_iter().chain([("Service", service.is_empty())]);
         if !targets.is_empty()
             && let Some((what, _)) = also.into_iter().find(|(_, empty)| !empty)
         {
-            return refuse(format!("Targets cannot be set with {what}"));
+            return reject(format!("Targets cannot be set with {what}"));
         }
         Ok(())
     }
@@ -273,13 +273,13 @@ impl ServiceResolver {
         let FailoverTarget { service, service_subset, partition, namespace, datacenter, peer } = target;
         check_enterprise(&[("Partition", partition), ("Namespace", namespace)])?;
         if !peer.is_empty() && !service_subset.is_empty() {
-            return refuse("Peer cannot be set with ServiceSubset");
+            return reject("Peer cannot be set with ServiceSubset");
         }
         if !peer.is_empty() && !datacenter.is_empty() {
-            return refuse("Peer cannot be set with Datacenter");
+            return reject("Peer cannot be set with Datacenter");
         }
-        if self.is_own(service) && !self.has_subset(service_subset) {
-            return refuse(format!(
+        if self.is_same_service(service) && !self.has_subset(service_subset) {
+            return reject(format!(
                 "ServiceSubset {} is not a valid subset of {}",
                 go_quote(service_subset),
                 go_quote(&self.name)
@@ -291,20 +291,20 @@ impl ServiceResolver {
     fn check_failovers(&self) -> Result<(), String> {
         for (subset, failover) in &self.failover {
             let quoted = go_quote(subset);
-            self.check_failover(subset, failover).map_err(|why| format!("Bad Failover[{quoted}]: {why}"))?;
+            self.check_failover(subset, failover).map_err(|reason| format!("Bad Failover[{quoted}]: {reason}"))?;
             for (at, target) in failover.targets.iter().enumerate() {
                 let checked = self.check_target(target);
-                checked.map_err(|why| format!("Bad Failover[{quoted}].Targets[{at}]: {why}"))?;
+                checked.map_err(|reason| format!("Bad Failover[{quoted}].Targets[{at}]: {reason}"))?;
             }
             if failover.datacenters.iter().any(String::is_empty) {
-                return refuse(format!("Bad Failover[{quoted}].Datacenters: found empty datacenter"));
+                return reject(format!("Bad Failover[{quoted}].Datacenters: found empty datacenter"));
             }
         }
         Ok(())
     }
 }
 
-impl Rules for ServiceResolver {
+impl Validate for ServiceResolver {
     fn check(&self) -> Result<(), String> {
         check_meta(&self.meta)?;
         self.check_subsets()?;
@@ -313,7 +313,7 @@ impl Rules for ServiceResolver {
         self.check_failovers()?;
         for (name, timeout) in [("ConnectTimeout", self.connect_timeout), ("RequestTimeout", self.request_timeout)] {
             if timeout.0 < 0 {
-                return refuse(format!("Bad {name} '{timeout}', must be >= 0"));
+                return reject(format!("Bad {name} '{timeout}', must be >= 0"));
             }
         }
         self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::check)
@@ -329,7 +329,7 @@ impl LoadBalancer {
     fn check(&self) -> Result<(), String> {
         let policy = go_quote(&self.policy);
         if !matches!(self.policy.as_str(), "" | "random" | "round_robin" | "least_request") && !self.is_hash_based() {
-            return refuse(format!("Bad LoadBalancer policy: {policy} is not supported"));
+            return reject(format!("Bad LoadBalancer policy: {policy} is not supported"));
         }
         let misplaced = match (&self.ring_hash_config, &self.least_request_config) {
             (Some(_), _) if self.policy != "ring_hash" => Some("RingHashConfig"),
@@ -337,17 +337,17 @@ impl LoadBalancer {
             _ => None,
         };
         if let Some(what) = misplaced {
-            return refuse(format!(
+            return reject(format!(
                 "Bad LoadBalancer configuration. {what} specified for incompatible load balancing policy {policy}"
             ));
         }
         if !self.is_hash_based() && !self.hash_policies.is_empty() {
-            return refuse(format!(
+            return reject(format!(
                 "Bad LoadBalancer configuration: HashPolicies specified for non-hash-based Policy: {policy}"
             ));
         }
         for (at, policy) in self.hash_policies.iter().enumerate() {
-            policy.check().map_err(|why| format!("Bad LoadBalancer HashPolicy[{at}]: {why}"))?;
+            policy.check().map_err(|reason| format!("Bad LoadBalancer HashPolicy[{at}]: {reason}"))?;
         }
         Ok(())
     }
@@ -359,21 +359,21 @@ impl HashPolicy {
         let quoted = go_quote(field);
         match (field.as_str(), field_value.as_str()) {
             ("" | "header" | "cookie" | "query_parameter", _) => {}
-            _ => return refuse(format!("{quoted} is not a supported field")),
+            _ => return reject(format!("{quoted} is not a supported field")),
         }
         match (field.is_empty(), field_value.is_empty()) {
             (false, _) if *source_ip => {
-                return refuse(format!("A single hash policy cannot hash both a source address and a {quoted}"));
+                return reject(format!("A single hash policy cannot hash both a source address and a {quoted}"));
             }
-            (_, false) if *source_ip => return refuse("A FieldValue cannot be specified when hashing SourceIP"),
-            (false, true) => return refuse(format!("Field {quoted} was specified without a FieldValue")),
-            (true, false) => return refuse("FieldValue requires a Field to apply to"),
+            (_, false) if *source_ip => return reject("A FieldValue cannot be specified when hashing SourceIP"),
+            (false, true) => return reject(format!("Field {quoted} was specified without a FieldValue")),
+            (true, false) => return reject("FieldValue requires a Field to apply to"),
             _ => {}
         }
         match cookie_config {
-            Some(_) if field != "cookie" => refuse(format!("cookie_config provided for {quoted}")),
+            Some(_) if field != "cookie" => reject(format!("cookie_config provided for {quoted}")),
             Some(cookie) if cookie.session && !cookie.ttl.0.is_zero() => {
-                refuse("a session cookie cannot have an associated TTL")
+                reject("a session cookie cannot have an associated TTL")
             }
             _ => Ok(()),
         }

@@ -2,7 +2,7 @@
 //! (`spec/mesh.md` 2.3, 2.4).
 
 use super::parts::*;
-use super::{Rules, entries};
+use super::{Validate, entries};
 use crate::shape::{Shape, Shaped, records};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeSet;
@@ -200,19 +200,19 @@ pub fn count<const N: usize>(set: [bool; N]) -> usize {
 
 impl HttpMatch {
     /// Returns whether there are no conditions, so that every request matches.
-    pub fn is_idle(&self) -> bool {
+    pub fn matches_all(&self) -> bool {
         *self == HttpMatch::default()
     }
 
     fn check(&self, at: usize) -> Result<(), String> {
         for (name, path) in [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix)] {
             if !path.is_empty() && !path.starts_with('/') {
-                return refuse(format!("Route[{at}] {name} doesn't start with '/': {}", go_quote(path)));
+                return reject(format!("Route[{at}] {name} doesn't start with '/': {}", go_quote(path)));
             }
         }
         let paths = [&self.path_exact, &self.path_prefix, &self.path_regex].map(|path| !path.is_empty());
         if count(paths) > 1 {
-            return refuse(format!(
+            return reject(format!(
                 "Route[{at}] should only contain at most one of PathExact, PathPrefix, or PathRegex"
             ));
         }
@@ -221,10 +221,10 @@ impl HttpMatch {
             let HeaderMatch { name, present, exact, prefix, suffix, regex, .. } = header;
             let texts = [exact, prefix, suffix, regex].map(|text| !text.is_empty());
             match (name.as_str(), count(texts) + usize::from(*present)) {
-                ("", _) => return refuse(format!("Route[{at}] Header[{number}] missing required Name field")),
+                ("", _) => return reject(format!("Route[{at}] Header[{number}] missing required Name field")),
                 (_, 1) => {}
                 _ => {
-                    return refuse(format!(
+                    return reject(format!(
                         "Route[{at}] Header[{number}] should only contain one of Present, Exact, Prefix, Suffix, or Regex"
                     ));
                 }
@@ -235,10 +235,10 @@ impl HttpMatch {
         for (number, param) in self.query_param.iter().enumerate() {
             let set = [param.present, !param.exact.is_empty(), !param.regex.is_empty()];
             match (param.name.as_str(), count(set)) {
-                ("", _) => return refuse(format!("Route[{at}] QueryParam[{number}] missing required Name field")),
+                ("", _) => return reject(format!("Route[{at}] QueryParam[{number}] missing required Name field")),
                 (_, 1) => {}
                 _ => {
-                    return refuse(format!(
+                    return reject(format!(
                         "Route[{at}] QueryParam[{number}] should only contain one of Present, Exact, or Regex"
                     ));
                 }
@@ -249,8 +249,8 @@ impl HttpMatch {
     }
 }
 
-impl Rules for ServiceRouter {
-    fn settle(&mut self) {
+impl Validate for ServiceRouter {
+    fn normalize(&mut self) {
         for matching in self.routes.iter_mut().filter_map(|route| route.matching.as_mut()?.http.as_mut()) {
             matching.methods.iter_mut().for_each(|method| *method = method.to_uppercase());
         }
@@ -264,32 +264,32 @@ impl Rules for ServiceRouter {
             let Some(destination) = &route.destination else { continue };
             let has_path = http.is_some_and(|http| !http.path_exact.is_empty() || !http.path_prefix.is_empty());
             if !destination.prefix_rewrite.is_empty() && !has_path {
-                return refuse(format!(
+                return reject(format!(
                     "Route[{at}] cannot make use of PrefixRewrite without configuring either PathExact or PathPrefix"
                 ));
             }
             let unknown = destination.retry_on.iter().find(|case| !RETRY_ON.contains(&case.as_str()));
             if let Some(case) = unknown {
-                return refuse(format!("Route[{at}] contains an invalid retry condition: {}", go_quote(case)));
+                return reject(format!("Route[{at}] contains an invalid retry condition: {}", go_quote(case)));
             }
         }
         Ok(())
     }
 }
 
-impl Rules for ServiceSplitter {
+impl Validate for ServiceSplitter {
     fn check(&self) -> Result<(), String> {
         if self.splits.is_empty() {
-            return refuse("no splits configured");
+            return reject("no splits configured");
         }
         check_meta(&self.meta)?;
-        let mut known = BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for Split { service, service_subset, namespace, partition, .. } in &self.splits {
             let service = if service.is_empty() { &self.name } else { service };
             let key = [service, service_subset, namespace, partition];
-            if !known.insert(key) {
+            if !seen.insert(key) {
                 let [service, subset, namespace, partition] = key.map(|part| go_quote(part));
-                return refuse(format!(
+                return reject(format!(
                     "split destination occurs more than once: service={service}, subset={subset}, namespace={namespace}, \
                      partition={partition}"
                 ));
@@ -297,7 +297,7 @@ impl Rules for ServiceSplitter {
         }
         let sum = Weight(self.splits.iter().fold(0_i64, |sum, split| sum.saturating_add(split.weight.0)));
         if sum != Weight::ALL || self.splits.iter().any(|split| split.weight.0 < 0) {
-            return refuse(format!("the sum of all split weights must be 100, not {:.6}", sum.percent()));
+            return reject(format!("the sum of all split weights must be 100, not {:.6}", sum.percent()));
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Validation errors for each entry kind, with Consul's messages (`spec/mesh.md` 2).
 
-use super::tried;
+use super::try_entry;
 use crate::Kind;
 use serde_json::{Value, json};
 
@@ -416,31 +416,31 @@ const CASES: Cases = &[
 fn lists_are_bounded() {
     let named =
         |count: usize| (0..count).map(|at| json!({"Name": format!("s{at}"), "Action": "deny"})).collect::<Vec<_>>();
-    let intentions = |count| tried(json!({"Kind": "service-intentions", "Name": "db", "Sources": named(count)}));
+    let intentions = |count| try_entry(json!({"Kind": "service-intentions", "Name": "db", "Sources": named(count)}));
     assert!(intentions(10_000).is_ok());
     assert_eq!(intentions(10_001).err().as_deref(), Some("Sources has more than 10000 elements"));
     let listeners = |count: usize| {
         let services: Vec<_> = (0..count).map(|at| json!({"Name": format!("s{at}")})).collect();
         let listener = json!({"Port": 1, "Protocol": "http", "Services": services});
-        tried(json!({"Kind": "ingress-gateway", "Name": "g", "Listeners": [listener]}))
+        try_entry(json!({"Kind": "ingress-gateway", "Name": "g", "Listeners": [listener]}))
     };
     assert_eq!(listeners(10_001).err().as_deref(), Some("Services has more than 10000 elements"));
     let resolver = |count: usize| {
         let targets: Vec<_> = (0..count).map(|at| json!({"Peer": format!("p{at}")})).collect();
-        tried(json!({"Kind": "service-resolver", "Name": "a", "Failover": {"*": {"Targets": targets}}}))
+        try_entry(json!({"Kind": "service-resolver", "Name": "a", "Failover": {"*": {"Targets": targets}}}))
     };
     assert!(resolver(1000).is_ok());
     assert_eq!(resolver(1001).err().as_deref(), Some(r#"Bad Failover["*"]: more than 1000 targets"#));
 }
 
 #[test]
-fn each_kind_refuses_what_contradicts_itself() {
+fn invalid_entries_are_rejected() {
     for (kind, cases) in CASES {
-        for (fields, wanted) in *cases {
+        for (fields, expected) in *cases {
             let mut body: Value = serde_json::from_str(fields).unwrap();
             body["Kind"] = (*kind).into();
-            let error = tried(body).expect_err(fields);
-            assert!(error.contains(wanted), "{kind} {fields}\nexpected {wanted}\ngot      {error}");
+            let error = try_entry(body).expect_err(fields);
+            assert!(error.contains(expected), "{kind} {fields}\nexpected {expected}\ngot      {error}");
         }
     }
 }
@@ -448,16 +448,16 @@ fn each_kind_refuses_what_contradicts_itself() {
 #[test]
 fn every_entry_has_a_name() {
     for kind in Kind::ALL {
-        let refused = tried(json!({"Kind": kind.name()})).err();
+        let error = try_entry(json!({"Kind": kind.name()})).err();
         // These kinds have a fixed name.
         let is_named = matches!(kind, Kind::MeshDefaults | Kind::ProxyDefaults);
-        assert_eq!(refused.as_deref(), (!is_named).then_some("Name is required"), "{}", kind.name());
+        assert_eq!(error.as_deref(), (!is_named).then_some("Name is required"), "{}", kind.name());
     }
 }
 
 #[test]
-fn metadata_is_bounded_everywhere() {
-    for (value, wanted) in [
+fn metadata_limits_apply_to_every_kind() {
+    for (value, expected) in [
         (
             json!((0..65).map(|at| (at.to_string(), "x".into())).collect::<serde_json::Map<_, _>>()),
             "Meta exceeds maximum element count 64",
@@ -470,8 +470,8 @@ fn metadata_is_bounded_everywhere() {
             if !matches!(kind, "proxy-defaults" | "mesh") {
                 body["Name"] = "a".into();
             }
-            let error = tried(body).expect_err(kind);
-            assert!(error.contains(wanted), "{kind}: {error}");
+            let error = try_entry(body).expect_err(kind);
+            assert!(error.contains(expected), "{kind}: {error}");
         }
     }
 }
@@ -483,17 +483,17 @@ fn names_in_entries_are_bounded() {
     let source = |name: &str| json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": name, "Action": "allow"}]});
     let redirect = |name: &str| json!({"Kind": "service-resolver", "Name": "db", "Redirect": {"Service": name}});
     for make in [&own as &dyn Fn(&str) -> Value, &source, &redirect] {
-        for (name, why) in [
+        for (name, reason) in [
             (long.as_str(), " is longer than 512 bytes"),
             ("a\0b", " has characters that cannot be printed: \"a\\0b\""),
             ("a\u{202e}b", " has characters that cannot be printed"),
             ("a\u{fffd}b", " has characters that cannot be printed"),
         ] {
-            let refused = tried(make(name)).expect_err(name);
-            assert!(refused.contains(why), "{name:?}: {refused}");
+            let error = try_entry(make(name)).expect_err(name);
+            assert!(error.contains(reason), "{name:?}: {error}");
         }
         for name in [longest.as_str(), "team/web", "../..", "caf\u{e9}"] {
-            assert!(tried(make(name)).is_ok(), "{name:?}");
+            assert!(try_entry(make(name)).is_ok(), "{name:?}");
         }
     }
 }

@@ -87,16 +87,16 @@ fn cases() -> Vec<(Vec<Value>, Value, &'static str)> {
 }
 
 #[test]
-fn changes_that_contradict_others_are_refused() {
-    for (before, change, wanted) in cases() {
+fn conflicting_changes_are_rejected() {
+    for (before, change, intentions) in cases() {
         let mut stored = store(before.into_iter().map(entry));
         let error = write(&mut stored, entry(change.clone())).expect_err(&change.to_string());
-        assert!(error.contains(wanted), "{change}\nexpected {wanted}\ngot      {error}");
+        assert!(error.contains(intentions), "{change}\nexpected {intentions}\ngot      {error}");
     }
 }
 
 #[test]
-fn what_others_need_stays() {
+fn entries_in_use_cannot_be_deleted() {
     let http = json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}});
     let mut stored = store([http, splitter("web", "api")].map(entry));
     let error = remove(&mut stored, Kind::ProxyDefaults, "global").expect_err("the splitter needs it");
@@ -105,15 +105,15 @@ fn what_others_need_stays() {
     assert_eq!(remove(&mut stored, Kind::ProxyDefaults, "global"), Ok(()));
 
     let provider = json!({"Kind": "jwt-provider", "Name": "okta", "JSONWebKeySet": {"Local": {"Filename": "x"}}});
-    let wanted = json!({"Kind": "service-intentions", "Name": "web", "JWT": {"Providers": [{"Name": "okta"}]},
+    let intentions = json!({"Kind": "service-intentions", "Name": "web", "JWT": {"Providers": [{"Name": "okta"}]},
         "Sources": [{"Name": "a", "Action": "allow"}]});
-    let mut stored = store([provider, wanted].map(entry));
+    let mut stored = store([provider, intentions].map(entry));
     let error = remove(&mut stored, Kind::JwtProvider, "okta").expect_err("an intention needs it");
     assert!(error.starts_with("cannot delete jwt provider config entry referenced by an intention"), "{error}");
 }
 
 /// Writes the splitters in order and returns the first error.
-fn refused_at_last(splitters: impl IntoIterator<Item = Value>) -> String {
+fn first_write_error(splitters: impl IntoIterator<Item = Value>) -> String {
     let protocol = entry(json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}));
     let mut stored = store([protocol]);
     splitters.into_iter().find_map(|splitter| write(&mut stored, entry(splitter)).err()).expect("a write is rejected")
@@ -127,14 +127,14 @@ fn no_write_makes_the_chain_of_another_service_too_large() {
     // This chain gets twice the splits, and is two levels above the splitter written last.
     let both = json!({"Kind": "service-splitter", "Name": "first", "Splits":
         [{"Weight": 50, "Service": "left"}, {"Weight": 50, "Service": "right"}]});
-    let error = refused_at_last([both, splitter("left", "wide"), splitter("right", "wide"), wide]);
+    let error = first_write_error([both, splitter("left", "wide"), splitter("right", "wide"), wide]);
     assert!(error.contains("has more than 10000 splits"), "{error}");
-    let error = refused_at_last((0..70).map(|at| splitter(&format!("s{at}"), &format!("s{}", at + 1))));
+    let error = first_write_error((0..70).map(|at| splitter(&format!("s{at}"), &format!("s{}", at + 1))));
     assert!(error.contains("more than 64 nested splitters"), "{error}");
 }
 
 #[test]
-fn a_chain_that_was_broken_before_holds_up_nobody_else() {
+fn already_broken_chain_does_not_block_other_writes() {
     let http = entry(json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}));
     let mut stored = store([http]);
     // Store a cycle without validation, as an older version could have.

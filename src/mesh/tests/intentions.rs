@@ -8,7 +8,7 @@ use crate::{ConfigEntry, Kind};
 use serde_json::json;
 use std::sync::Arc;
 
-fn some() -> Vec<Arc<ConfigEntry>> {
+fn sample_entries() -> Vec<Arc<ConfigEntry>> {
     let of = |name: &str, sources: &[(&str, &str)]| {
         let sources: Vec<_> = sources.iter().map(|(name, action)| json!({"Name": name, "Action": action})).collect();
         entry(json!({"Kind": "service-intentions", "Name": name, "Sources": sources}))
@@ -16,7 +16,7 @@ fn some() -> Vec<Arc<ConfigEntry>> {
     store([of("*", &[("*", "deny"), ("web", "allow")]), of("db", &[("*", "deny"), ("api", "allow"), ("cron", "deny")])])
 }
 
-fn shown(intentions: &[Intention]) -> Vec<String> {
+fn summarize(intentions: &[Intention]) -> Vec<String> {
     let one = |found: &Intention| {
         format!("{} > {} {} {}", found.source_name, found.destination_name, found.action, found.precedence)
     };
@@ -24,10 +24,10 @@ fn shown(intentions: &[Intention]) -> Vec<String> {
 }
 
 #[test]
-fn the_most_exact_one_counts() {
-    let entries = some();
+fn most_specific_intention_wins() {
+    let entries = sample_entries();
     let entries = &entries;
-    let decides = |source: &str, destination: &str| deciding(entries, source, destination).map(|found| found.action);
+    let decides = |source: &str, destination: &str| best_match(entries, source, destination).map(|found| found.action);
     for (source, destination, action) in [
         ("api", "db", "allow"),
         ("cron", "db", "deny"),
@@ -38,17 +38,17 @@ fn the_most_exact_one_counts() {
         assert_eq!(decides(source, destination).as_deref(), Some(action), "{source} > {destination}");
     }
     assert_eq!(
-        shown(&to(entries, "db")),
+        summarize(&by_destination(entries, "db")),
         ["api > db allow 9", "cron > db deny 9", "* > db deny 8", "web > * allow 6", "* > * deny 5"]
     );
-    assert_eq!(shown(&from(entries, "web")), ["* > db deny 8", "web > * allow 6", "* > * deny 5"]);
+    assert_eq!(summarize(&by_source(entries, "web")), ["* > db deny 8", "web > * allow 6", "* > * deny 5"]);
     assert_eq!(list(entries).len(), 5);
     let none: Vec<Arc<ConfigEntry>> = Vec::new();
-    assert_eq!(deciding(&none, "web", "db"), None);
+    assert_eq!(best_match(&none, "web", "db"), None);
 }
 
 #[test]
-fn the_older_endpoints_add_change_and_remove_single_sources() {
+fn legacy_api_creates_updates_and_deletes_sources() {
     let made = |id: &str, source: &str, action: &str| {
         let intention = Intention {
             id: id.into(),
@@ -81,12 +81,12 @@ fn the_older_endpoints_add_change_and_remove_single_sources() {
 }
 
 #[test]
-fn what_was_written_as_a_whole_is_not_for_the_older_endpoints() {
-    let entries = some();
+fn legacy_api_cannot_edit_config_entry_intentions() {
+    let entries = sample_entries();
     let db = entries.named(Kind::ServiceIntentions, "db").unwrap();
     let db = ServiceIntentions::of(&db).unwrap();
-    let refused = create(Some(db), "db", db.sources[0].clone()).expect_err("the entry has no legacy IDs");
-    assert!(refused.starts_with("cannot use legacy intention API to edit intentions with a destination of \"db\""));
+    let error = create(Some(db), "db", db.sources[0].clone()).expect_err("the entry has no legacy IDs");
+    assert!(error.starts_with("cannot use legacy intention API to edit intentions with a destination of \"db\""));
     let mut web = db.sources[0].clone();
     (web.name, web.action) = ("web".into(), "allow".into());
     let more = upsert(Some(db), "db", web.clone()).unwrap();

@@ -14,16 +14,16 @@ use serde_json::Value;
 use std::sync::Arc;
 
 /// Parses, normalizes and validates an entry.
-pub fn tried(body: Value) -> Result<ConfigEntry, String> {
+pub fn try_entry(body: Value) -> Result<ConfigEntry, String> {
     let mut entry = ConfigEntry::read(body)?;
-    entry.settle();
+    entry.normalize();
     entry.check()?;
     Ok(entry)
 }
 
 /// Parses an entry and panics if it is invalid.
 pub fn entry(body: Value) -> ConfigEntry {
-    tried(body.clone()).unwrap_or_else(|error| panic!("{body}: {error}"))
+    try_entry(body.clone()).unwrap_or_else(|error| panic!("{body}: {error}"))
 }
 
 /// Writes the entries in order and returns the resulting set.

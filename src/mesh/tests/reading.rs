@@ -1,15 +1,15 @@
 //! Tests for parsing user input.
 
-use super::{entry, tried};
+use super::{entry, try_entry};
 use crate::entries::{ProxyDefaults, ServiceDefaults, ServiceResolver, ServiceRouter};
 use crate::{ConfigEntry, Kind};
 use serde_json::json;
 use tribune_types::GoDuration;
 
 #[test]
-fn every_kind_can_be_written_and_reads_back_as_it_was() {
+fn every_kind_round_trips_through_json() {
     let keys = json!({"Local": {"Filename": "keys.json"}});
-    let goods = [
+    let bodies = [
         json!({"Kind": "service-defaults", "Name": "web", "Protocol": "HTTP", "UpstreamConfig": {
             "Overrides": [{"Name": "db", "ConnectTimeoutMs": 5, "PassiveHealthCheck": {"Interval": "10s", "MaxFailures": 5}}],
             "Defaults": {"Limits": {"MaxConnections": 0}}}, "Expose": {"Paths": [{"Path": "/health", "ListenerPort": 1}]}}),
@@ -31,11 +31,11 @@ fn every_kind_can_be_written_and_reads_back_as_it_was() {
         json!({"Kind": "file-system-certificate", "Name": "c", "Certificate": "c.pem", "PrivateKey": "k.pem"}),
         json!({"Kind": "jwt-provider", "Name": "okta", "JSONWebKeySet": keys, "Issuer": "x"}),
     ];
-    for body in goods {
+    for body in bodies {
         let mut written = entry(body);
         written.set_indexes(7, 9);
         let json = written.to_json();
-        let mut read = tried(json.clone()).unwrap_or_else(|error| panic!("{json}: {error}"));
+        let mut read = try_entry(json.clone()).unwrap_or_else(|error| panic!("{json}: {error}"));
         read.set_indexes(7, 9);
         assert_eq!(read, written, "{json}");
         assert_eq!(json["Kind"], written.kind().name());
@@ -44,7 +44,7 @@ fn every_kind_can_be_written_and_reads_back_as_it_was() {
 }
 
 #[test]
-fn keys_have_two_spellings_and_values_may_be_text() {
+fn snake_case_keys_and_string_values_are_accepted() {
     let entry =
         entry(json!({"kind": "service-resolver", "name": "web", "default_subset": "v1", "connect_timeout": "15s",
         "subsets": [{"v1": [{"only_passing": "true"}]}], "load_balancer": [{"policy": "ring_hash",
@@ -57,7 +57,7 @@ fn keys_have_two_spellings_and_values_may_be_text() {
 }
 
 #[test]
-fn values_come_into_their_usual_form() {
+fn values_are_normalized() {
     let web = entry(json!({"Kind": "service-defaults", "Name": "web", "Protocol": "HTTP"}));
     assert_eq!(ServiceDefaults::of(&web).unwrap().protocol, "http");
     let proxies = entry(json!({"Kind": "proxy-defaults"}));
@@ -69,7 +69,7 @@ fn values_come_into_their_usual_form() {
 }
 
 #[test]
-fn a_null_inside_free_settings_is_kept_and_harmless() {
+fn null_in_opaque_config_is_preserved() {
     // This body permanently crashes a Consul server.
     let entry = entry(json!({"Kind": "proxy-defaults", "Config": {"a": {"c": [null]}}}));
     let config = &ProxyDefaults::of(&entry).unwrap().config;
@@ -77,8 +77,8 @@ fn a_null_inside_free_settings_is_kept_and_harmless() {
 }
 
 #[test]
-fn what_is_no_entry_is_refused() {
-    for (body, wanted) in [
+fn malformed_entries_are_rejected() {
+    for (body, expected) in [
         (json!({}), "Payload does not contain a kind/Kind key at the top level"),
         (json!({"Kind": 1}), "Kind value in payload is not a string"),
         (json!({"Kind": "foo"}), "invalid config entry kind: foo"),
@@ -95,14 +95,14 @@ fn what_is_no_entry_is_refused() {
             "1 error occurred:\n\t* invalid config key \"Namespace\", namespaces are a consul enterprise feature\n\n",
         ),
     ] {
-        assert_eq!(ConfigEntry::read(body.clone()).expect_err("rejected"), wanted, "{body}");
+        assert_eq!(ConfigEntry::read(body.clone()).expect_err("rejected"), expected, "{body}");
     }
     assert!(ConfigEntry::read(json!({"Kind": "service-defaults", "Name": []})).is_err());
     assert!(ConfigEntry::read(json!({"Kind": "service-splitter", "Name": "a", "Splits": [{"Weight": "x"}]})).is_err());
 }
 
 #[test]
-fn kinds_have_the_names_that_they_are_found_by() {
+fn kind_names_round_trip() {
     for kind in Kind::ALL {
         assert_eq!(Kind::parse(kind.name()), Ok(*kind));
         assert_eq!(kind.empty().kind(), *kind);

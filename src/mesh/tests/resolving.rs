@@ -1,7 +1,7 @@
 //! Tests for merging central configuration into registrations.
 
 use super::{entry, store};
-use crate::resolve::{merge, question, resolve};
+use crate::resolve::{config_request, merge, resolve};
 use serde_json::{Value, json};
 use tribune_types::NodeService;
 
@@ -13,7 +13,7 @@ fn sidecar() -> NodeService {
 }
 
 #[test]
-fn a_registration_is_completed_where_it_is_silent() {
+fn central_config_fills_unset_fields() {
     let entries = store(
         [
             json!({"Kind": "proxy-defaults", "Config": {"own": 2, "central": 3}, "MeshGateway": {"Mode": "local"}}),
@@ -24,7 +24,7 @@ fn a_registration_is_completed_where_it_is_silent() {
         .map(entry),
     );
     let service = sidecar();
-    let (config, found) = resolve(&entries, &question(&service));
+    let (config, found) = resolve(&entries, &config_request(&service));
     assert!(found);
     let merged = merge(&config, &service);
     let own = serde_json::to_value(&merged.proxy.config).unwrap();
@@ -39,16 +39,16 @@ fn a_registration_is_completed_where_it_is_silent() {
 }
 
 #[test]
-fn nothing_is_changed_when_nothing_is_said() {
+fn registration_is_unchanged_without_entries() {
     let none = store([]);
     let service = sidecar();
-    let (config, found) = resolve(&none, &question(&service));
+    let (config, found) = resolve(&none, &config_request(&service));
     assert!(!found);
     assert_eq!(merge(&config, &service), service);
 }
 
 #[test]
-fn transparent_proxies_get_the_upstreams_that_have_settings() {
+fn transparent_proxy_gets_centrally_configured_upstreams() {
     let entries = store(
         [
             json!({"Kind": "proxy-defaults", "Mode": "transparent"}),
@@ -58,7 +58,7 @@ fn transparent_proxies_get_the_upstreams_that_have_settings() {
         .map(entry),
     );
     let service = sidecar();
-    let merged = merge(&resolve(&entries, &question(&service)).0, &service);
+    let merged = merge(&resolve(&entries, &config_request(&service)).0, &service);
     let names: Vec<_> =
         merged.proxy.upstreams.iter().map(|up| (up.destination_name.as_str(), up.centrally_configured)).collect();
     assert_eq!(names, [("db", false), ("cache", true)]);

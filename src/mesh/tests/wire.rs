@@ -17,29 +17,29 @@ fn entries() -> Vec<Arc<ConfigEntry>> {
     [proxies, splits, resolver].map(|body| Arc::new(entry(body))).to_vec()
 }
 
-fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
+fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
     let bytes = msgpack::to_vec(value).unwrap();
     assert_eq!(msgpack::from_slice::<T>(&bytes).unwrap(), *value);
 }
 
 #[test]
-fn everything_comes_back_as_it_was_sent() {
+fn messages_round_trip() {
     let meta = QueryMeta { index: 9, known_leader: true, ..QueryMeta::default() };
     for entry in entries() {
         let request = ConfigEntryRequest::new(ConfigEntryOp::UpsertCas, ConfigEntry::clone(&entry));
-        comes_back(&ConfigEntryRequest { datacenter: "dc1".into(), token: "t".into(), ..request });
+        assert_round_trip(&ConfigEntryRequest { datacenter: "dc1".into(), token: "t".into(), ..request });
         let kind = entry.kind().name().to_owned();
-        comes_back(&ConfigEntryResponse { entry: Some(entry.clone()), meta: meta.clone() });
-        comes_back(&IndexedConfigEntries { kind, entries: vec![entry], meta: meta.clone() });
+        assert_round_trip(&ConfigEntryResponse { entry: Some(entry.clone()), meta: meta.clone() });
+        assert_round_trip(&IndexedConfigEntries { kind, entries: vec![entry], meta: meta.clone() });
     }
-    comes_back(&ConfigEntryResponse { entry: None, meta: meta.clone() });
-    comes_back(&IndexedGenericConfigEntries { entries: entries(), meta: meta.clone() });
-    comes_back(&IndexedConfigEntries { kind: String::new(), entries: entries(), meta: meta.clone() });
-    comes_back(&ServiceConfigResponse { meta, ..ServiceConfigResponse::default() });
+    assert_round_trip(&ConfigEntryResponse { entry: None, meta: meta.clone() });
+    assert_round_trip(&IndexedGenericConfigEntries { entries: entries(), meta: meta.clone() });
+    assert_round_trip(&IndexedConfigEntries { kind: String::new(), entries: entries(), meta: meta.clone() });
+    assert_round_trip(&ServiceConfigResponse { meta, ..ServiceConfigResponse::default() });
 }
 
 #[test]
-fn broken_values_are_refused() {
+fn malformed_messages_are_rejected() {
     let good = msgpack::to_vec(&ConfigEntryRequest::new(ConfigEntryOp::Upsert, Kind::ServiceDefaults.empty())).unwrap();
     for length in 0..good.len() {
         assert!(msgpack::from_slice::<ConfigEntryRequest>(&good[..length]).is_err());

@@ -1,13 +1,13 @@
 //! Sends a request upstream: acquires a connection, fails over between instances, and retries with
 //! backoff according to the route.
 
-use crate::cluster::{Choice, Cluster, Place, View};
+use crate::cluster::{Choice, Cluster, Permit, View};
 use crate::credentials::Credentials;
 use crate::dial;
 use crate::http::body::{Outgoing, Source};
 use crate::http::heads;
 use crate::http::pool::Connection;
-use crate::http::reply::Held;
+use crate::http::reply::RequestGuard;
 use crate::instance::Instance;
 use hyper::body::Incoming;
 use hyper::header::{HOST, HeaderMap, HeaderValue};
@@ -21,17 +21,17 @@ use tribune_mesh::proxy_state::{Address, Protocol, Retry, RetryOn};
 use tribune_telemetry::metrics;
 
 /// Maximum number of instances tried for one connection.
-const INSTANCES: usize = 4;
+const MAX_CONNECT_ATTEMPTS: usize = 4;
 
 /// Maximum number of times that a request is resent because a pooled connection was closed while
 /// idle.
-const STALE: u32 = 8;
+const MAX_STALE_RETRIES: u32 = 8;
 
 /// Initial retry backoff. It doubles with each retry, up to 16 times this value.
-const PAUSE: Duration = Duration::from_millis(25);
+const RETRY_BACKOFF: Duration = Duration::from_millis(25);
 
 /// A request to be sent to a cluster.
-pub struct Job<'a> {
+pub struct UpstreamRequest<'a> {
     /// Destination cluster.
     pub cluster: &'a Arc<Cluster>,
     /// Snapshot of the cluster.
@@ -55,24 +55,24 @@ pub struct Job<'a> {
 }
 
 /// An upstream response and the resources that it holds.
-pub type Answered = (Response<Incoming>, Held);
+pub type UpstreamResponse = (Response<Incoming>, RequestGuard);
 
 /// The reason why an attempt produced no response.
-enum Failed {
+enum AttemptError {
     /// No instance was reachable, and nothing was sent.
-    Unreached(Outgoing, String),
+    Unreachable(Outgoing, String),
     /// The connection had been closed before anything was sent.
     Closed(Outgoing),
     /// The connection failed before the response arrived.
     Broken { error: String, was_used: bool },
 }
 
-impl Job<'_> {
+impl UpstreamRequest<'_> {
     /// Sends the request, retrying until there is a response to forward.
     ///
     /// # Errors
     /// Returns the status and message for the client if no attempt produced a response.
-    pub async fn run(&self, mut body: Source) -> Result<Answered, (StatusCode, String)> {
+    pub async fn run(&self, mut body: Source) -> Result<UpstreamResponse, (StatusCode, String)> {
         let (mut tried, mut stale, mut attempt) = (Vec::new(), 0, 0);
         let idempotent = self.head.method.is_idempotent();
         let mut last = None;
@@ -83,59 +83,63 @@ impl Job<'_> {
             };
             let may_repeat = attempt < self.retry.attempts;
             let error = match self.attempt(outgoing, &mut tried).await {
-                Ok(answered) if may_repeat && self.is_unwanted(&answered.0) => {
-                    tried.push(answered.1.busy.instance().clone());
-                    last = Some(answered);
+                Ok(received) if may_repeat && self.should_retry(&received.0) => {
+                    tried.push(received.1.busy.instance().clone());
+                    last = Some(received);
                     None
                 }
-                Ok(answered) => return Ok(answered),
-                Err(Failed::Closed(outgoing)) if stale < STALE => {
+                Ok(received) => return Ok(received),
+                Err(AttemptError::Closed(outgoing)) if stale < MAX_STALE_RETRIES => {
                     stale += 1;
                     body.give_back(outgoing);
                     continue;
                 }
-                Err(Failed::Broken { was_used: true, .. }) if idempotent && stale < STALE && body.can_repeat() => {
+                Err(AttemptError::Broken { was_used: true, .. })
+                    if idempotent && stale < MAX_STALE_RETRIES && body.can_repeat() =>
+                {
                     stale += 1;
                     continue;
                 }
-                Err(Failed::Closed(_)) => Some((RetryOn::ConnectFailure, "all connections were closed".to_owned())),
-                Err(Failed::Unreached(outgoing, error)) => {
+                Err(AttemptError::Closed(_)) => {
+                    Some((RetryOn::ConnectFailure, "all connections were closed".to_owned()))
+                }
+                Err(AttemptError::Unreachable(outgoing, error)) => {
                     body.give_back(outgoing);
                     Some((RetryOn::ConnectFailure, error))
                 }
-                Err(Failed::Broken { error, .. }) => Some((RetryOn::Reset, error)),
+                Err(AttemptError::Broken { error, .. }) => Some((RetryOn::Reset, error)),
             };
             if let Some((reason, error)) = error {
-                let is_wanted =
+                let is_retryable =
                     [reason, RetryOn::ServerError, RetryOn::GatewayError].iter().any(|on| self.retry.on.contains(on));
-                if !may_repeat || !is_wanted {
+                if !may_repeat || !is_retryable {
                     return last.ok_or((StatusCode::SERVICE_UNAVAILABLE, error));
                 }
             }
             metrics::counter_labels("proxy.upstream.retries", 1, &self.cluster.labels());
-            sleep(PAUSE * 2u32.pow(attempt.min(4))).await;
+            sleep(RETRY_BACKOFF * 2u32.pow(attempt.min(4))).await;
             attempt += 1;
         }
     }
 
     /// Returns whether the retry policy matches a response.
-    fn is_unwanted(&self, response: &Response<Incoming>) -> bool {
+    fn should_retry(&self, response: &Response<Incoming>) -> bool {
         let status = response.status().as_u16();
         let grpc = response.headers().get("grpc-status").and_then(|status| status.to_str().ok()?.parse().ok());
-        let is_meant = |on: &RetryOn| match on {
+        let is_match = |on: &RetryOn| match on {
             RetryOn::ServerError => status >= 500,
             RetryOn::GatewayError => (502..=504).contains(&status),
             RetryOn::Conflict => status == 409,
-            RetryOn::Grpc(wanted) => grpc == Some(*wanted),
+            RetryOn::Grpc(expected) => grpc == Some(*expected),
             RetryOn::Reset | RetryOn::ConnectFailure | RetryOn::RefusedStream => false,
         };
-        self.retry.on.iter().any(is_meant) || self.retry.statuses.contains(&status)
+        self.retry.on.iter().any(is_match) || self.retry.statuses.contains(&status)
     }
 
-    async fn attempt(&self, body: Outgoing, tried: &mut Vec<Arc<Instance>>) -> Result<Answered, Failed> {
+    async fn attempt(&self, body: Outgoing, tried: &mut Vec<Arc<Instance>>) -> Result<UpstreamResponse, AttemptError> {
         let (mut connection, choice) = match self.connection(tried).await {
             Ok(found) => found,
-            Err(error) => return Err(Failed::Unreached(body, error)),
+            Err(error) => return Err(AttemptError::Unreachable(body, error)),
         };
         let target = &choice.tier.target.name;
         let mut headers = self.headers.clone();
@@ -146,22 +150,22 @@ impl Job<'_> {
             headers.insert(HOST, name);
         }
         let request = heads::request(self.head, self.path.as_ref(), headers, self.http2, target, body);
-        let on_connection = connection.occupy();
+        let stream_guard = connection.occupy();
         match connection.send(request).await {
             Ok(response) => {
-                self.cluster.note(self.view, &choice, !response.status().is_server_error());
-                Ok((response, Held::new(connection, on_connection, choice.busy)))
+                self.cluster.record_result(self.view, &choice, !response.status().is_server_error());
+                Ok((response, RequestGuard::new(connection, stream_guard, choice.busy)))
             }
             Err(mut error) => {
                 if let Some(request) = error.take_message() {
-                    return Err(Failed::Closed(request.into_body()));
+                    return Err(AttemptError::Closed(request.into_body()));
                 }
                 let was_used = connection.is_used;
                 if !was_used {
-                    self.cluster.note(self.view, &choice, false);
+                    self.cluster.record_result(self.view, &choice, false);
                     tried.push(choice.busy.instance().clone());
                 }
-                Err(Failed::Broken { error: error.into_error().to_string(), was_used })
+                Err(AttemptError::Broken { error: error.into_error().to_string(), was_used })
             }
         }
     }
@@ -173,7 +177,7 @@ impl Job<'_> {
         if !tried.is_empty() && self.cluster.choose(self.view, self.hash, tried).is_none() {
             tried.clear();
         }
-        for _ in 0..INSTANCES {
+        for _ in 0..MAX_CONNECT_ATTEMPTS {
             let Some(choice) = self.cluster.choose(self.view, self.hash, tried) else { break };
             match self.connect(&choice).await {
                 Ok(connection) => return Ok((connection, choice)),
@@ -203,19 +207,19 @@ impl Job<'_> {
         {
             return Ok(connection);
         }
-        let place = match self.cluster.enter(|cluster| &cluster.connections, limits.connections) {
-            Some(place) => place,
-            None => match self.free(&take).await? {
-                Free::Connection(connection) => return Ok(connection),
-                Free::Place(place) => place,
+        let permit = match self.cluster.try_acquire(|cluster| &cluster.connections, limits.connections) {
+            Some(permit) => permit,
+            None => match self.wait_for_capacity(&take).await? {
+                Capacity::Connection(connection) => return Ok(connection),
+                Capacity::Permit(permit) => permit,
             },
         };
         let protocol = if self.http2 { Protocol::Http2 } else { Protocol::Http };
-        let stream = dial::reach(self.cluster, self.view, credentials, choice, protocol).await?;
-        let made = Connection::new(stream, self.http2, generation, Some(place)).await?;
+        let stream = dial::connect_instance(self.cluster, self.view, credentials, choice, protocol).await?;
+        let made = Connection::new(stream, self.http2, generation, Some(permit)).await?;
         match made.share() {
             Some(shared) => {
-                pool.keep(&mut Some(made));
+                pool.put(&mut Some(made));
                 Ok(shared)
             }
             None => Ok(made),
@@ -223,18 +227,19 @@ impl Job<'_> {
     }
 
     /// Waits for an idle connection or for a permit to open a new one.
-    async fn free(&self, take: &impl Fn() -> Option<Connection>) -> Result<Free, String> {
+    async fn wait_for_capacity(&self, take: &impl Fn() -> Option<Connection>) -> Result<Capacity, String> {
         let limits = &self.view.config.limits;
-        let waiting = self.cluster.enter(|cluster| &cluster.pending, limits.pending.or(Some(PENDING)));
+        let waiting =
+            self.cluster.try_acquire(|cluster| &cluster.pending, limits.pending.or(Some(DEFAULT_MAX_PENDING)));
         let _waiting = waiting.ok_or("too many requests are waiting for a connection")?;
         let freed = async {
             loop {
                 self.cluster.freed.notified().await;
                 if let Some(connection) = take() {
-                    return Free::Connection(connection);
+                    return Capacity::Connection(connection);
                 }
-                if let Some(place) = self.cluster.enter(|cluster| &cluster.connections, limits.connections) {
-                    return Free::Place(place);
+                if let Some(permit) = self.cluster.try_acquire(|cluster| &cluster.connections, limits.connections) {
+                    return Capacity::Permit(permit);
                 }
             }
         };
@@ -243,10 +248,10 @@ impl Job<'_> {
 }
 
 /// The resource that became available to a waiting request.
-enum Free {
+enum Capacity {
     Connection(Connection),
-    Place(Place),
+    Permit(Permit),
 }
 
 /// Default limit for requests waiting for a connection.
-const PENDING: usize = 1024;
+const DEFAULT_MAX_PENDING: usize = 1024;

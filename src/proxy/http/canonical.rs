@@ -4,8 +4,8 @@
 //! the application receives. A request that applications could interpret in different ways is
 //! rejected. The checks follow Envoy's defaults; `tests/it/mesh_differential.rs` compares the two.
 
-use crate::http::heads::{self, CALLER};
-use crate::reading::Objection;
+use crate::http::heads::{self, XFCC};
+use crate::normalize::RejectReason;
 use hyper::header::{
     CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue, TE, TRAILER,
     TRANSFER_ENCODING, UPGRADE,
@@ -34,7 +34,7 @@ const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
 ///
 /// # Errors
 /// Returns the status and message with which the request is rejected.
-pub fn canonicalize(head: &mut Parts, from_mesh: bool) -> Result<(), Objection> {
+pub fn canonicalize(head: &mut Parts, from_mesh: bool) -> Result<(), RejectReason> {
     if from_mesh && head.version < Version::HTTP_11 {
         return reject(StatusCode::UPGRADE_REQUIRED, "HTTP/1.1 or HTTP/2 is required");
     }
@@ -52,12 +52,12 @@ pub fn canonicalize(head: &mut Parts, from_mesh: bool) -> Result<(), Objection> 
     Ok(())
 }
 
-fn reject<T>(status: StatusCode, why: &'static str) -> Result<T, Objection> {
-    Err(Objection { status, why })
+fn reject<T>(status: StatusCode, reason: &'static str) -> Result<T, RejectReason> {
+    Err(RejectReason { status, reason })
 }
 
-fn bad_request<T>(why: &'static str) -> Result<T, Objection> {
-    reject(StatusCode::BAD_REQUEST, why)
+fn bad_request<T>(reason: &'static str) -> Result<T, RejectReason> {
+    reject(StatusCode::BAD_REQUEST, reason)
 }
 
 fn is_repeated(headers: &HeaderMap, name: &HeaderName) -> bool {
@@ -65,7 +65,7 @@ fn is_repeated(headers: &HeaderMap, name: &HeaderName) -> bool {
 }
 
 /// Rejects `CONNECT`, and methods that a framework might uppercase after intentions compared them.
-fn check_method(head: &Parts, from_mesh: bool) -> Result<(), Objection> {
+fn check_method(head: &Parts, from_mesh: bool) -> Result<(), RejectReason> {
     let method = head.method.as_str();
     if head.method == Method::CONNECT {
         return reject(StatusCode::FORBIDDEN, "CONNECT is not supported");
@@ -83,7 +83,7 @@ fn check_method(head: &Parts, from_mesh: bool) -> Result<(), Objection> {
 }
 
 /// Accepts origin-form and absolute-form only: the other forms have no path for intentions to match.
-fn check_target(head: &Parts, from_mesh: bool) -> Result<(), Objection> {
+fn check_target(head: &Parts, from_mesh: bool) -> Result<(), RejectReason> {
     let target = head.uri.path_and_query().map_or("", PathAndQuery::as_str);
     if from_mesh && head.version < Version::HTTP_2 && !target.is_ascii() {
         return bad_request("The request target must be ASCII");
@@ -97,7 +97,7 @@ fn check_target(head: &Parts, from_mesh: bool) -> Result<(), Objection> {
 }
 
 /// Handles whitespace around HTTP/2 values, which an HTTP/1.1 parser would drop (RFC 9113, 8.2.1).
-fn trim_values(headers: &mut HeaderMap, from_mesh: bool) -> Result<(), Objection> {
+fn trim_values(headers: &mut HeaderMap, from_mesh: bool) -> Result<(), RejectReason> {
     for value in headers.values_mut().filter(|value| value.as_bytes().trim_ascii().len() != value.len()) {
         match HeaderValue::from_bytes(value.as_bytes().trim_ascii()) {
             Ok(trimmed) if !from_mesh => *value = trimmed,
@@ -108,7 +108,7 @@ fn trim_values(headers: &mut HeaderMap, from_mesh: bool) -> Result<(), Objection
 }
 
 /// Leaves one valid `Host` that agrees with the target (RFC 9112, 3.2; RFC 9113, 8.3.1).
-fn set_host(head: &mut Parts, from_mesh: bool) -> Result<(), Objection> {
+fn set_host(head: &mut Parts, from_mesh: bool) -> Result<(), RejectReason> {
     const INVALID: &str = "The Host is invalid";
     if is_repeated(&head.headers, &HOST) {
         return bad_request("There is more than one Host");
@@ -136,7 +136,7 @@ fn set_host(head: &mut Parts, from_mesh: bool) -> Result<(), Objection> {
 }
 
 /// Rejects bodies whose length or coding the next hop could read differently.
-fn check_framing(headers: &HeaderMap) -> Result<(), Objection> {
+fn check_framing(headers: &HeaderMap) -> Result<(), RejectReason> {
     let is_number = |value: &HeaderValue| !value.is_empty() && value.as_bytes().iter().all(u8::is_ascii_digit);
     if is_repeated(headers, &CONTENT_LENGTH) || !headers.get(CONTENT_LENGTH).is_none_or(is_number) {
         return bad_request("The Content-Length is invalid");
@@ -148,7 +148,7 @@ fn check_framing(headers: &HeaderMap) -> Result<(), Objection> {
     Ok(())
 }
 
-fn check_connection(headers: &HeaderMap) -> Result<(), Objection> {
+fn check_connection(headers: &HeaderMap) -> Result<(), RejectReason> {
     for (index, option) in heads::list(headers, CONNECTION).enumerate() {
         let is_end_to_end = END_TO_END.iter().any(|name| option.eq_ignore_ascii_case(name.as_bytes()));
         if index >= MAX_CONNECTION_OPTIONS || is_end_to_end || HeaderName::from_bytes(option).is_err() {
@@ -162,7 +162,7 @@ fn check_connection(headers: &HeaderMap) -> Result<(), Objection> {
 ///
 /// Any other protocol could carry requests that intentions never see. An offer of `h2c` is ignored
 /// instead of rejected, because some clients add it to every request.
-fn check_upgrade(head: &Parts) -> Result<bool, Objection> {
+fn check_upgrade(head: &Parts) -> Result<bool, RejectReason> {
     let headers = &head.headers;
     let is_requested = head.version == Version::HTTP_11
         && headers.contains_key(UPGRADE)
@@ -184,7 +184,7 @@ fn check_upgrade(head: &Parts) -> Result<bool, Objection> {
 fn remove_hop_by_hop(headers: &mut HeaderMap, is_websocket: bool) {
     let accepts_trailers = heads::list(headers, TE).any(|coding| coding.eq_ignore_ascii_case(b"trailers"));
     heads::strip(headers);
-    heads::take_away(headers, &CALLER);
+    heads::remove_with_aliases(headers, &XFCC);
     // Without `Trailer`, hyper writes no HTTP/1.1 trailers. Intentions cannot see trailers, and some
     // servers merge them into the headers.
     for name in [TE, EXPECT, TRAILER, HTTP2_SETTINGS] {
@@ -221,7 +221,7 @@ mod tests {
         let request = Request::builder().version(version).method(method).uri(uri);
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let mut head = request.body(()).expect("a request").into_parts().0;
-        canonicalize(&mut head, from_mesh).map_err(|objection| objection.status.as_u16())?;
+        canonicalize(&mut head, from_mesh).map_err(|rejection| rejection.status.as_u16())?;
         let line = |(name, value): (&HeaderName, &HeaderValue)| format!("{name}={}", value.to_str().expect("ASCII"));
         let mut lines: Vec<String> = head.headers.iter().map(line).collect();
         lines.sort();

@@ -1,8 +1,8 @@
 //! Computes the request hash for consistent-hash load balancing.
 
-use crate::chance::mix;
 use crate::cluster::hash_of;
 use crate::matching::{header, parameter};
+use crate::rng::mix;
 use hyper::header::{COOKIE, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use std::net::IpAddr;
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_request_has_the_same_hash_and_a_terminal_part_ends_the_search() {
+    fn hash_is_stable_and_stops_at_a_terminal_policy() {
         let on = |part, terminal| HashOn { part, terminal };
         let parts = vec![on(HashPart::Header("x-user".into()), true), on(HashPart::Query("user".into()), false)];
         let hash = |headers: &[(&str, &str)]| of(&Balance::Hash(parts.clone()), &head(headers), None, || 0).0;
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_without_the_cookie_gets_one_that_leads_to_the_same_instance() {
+    fn generated_cookie_yields_the_same_hash() {
         let new = NewCookie { ttl: Some(Duration::from_secs(60)), path: "/".into() };
         let balance = Balance::Hash(vec![HashOn { part: HashPart::Cookie("at".into(), Some(new)), terminal: false }]);
         let (first, cookie) = of(&balance, &head(&[]), None, || 10);

@@ -8,13 +8,13 @@ use hyper::{Request, Uri, Version};
 use tribune_mesh::proxy_state as model;
 
 /// The XFCC header, in which Envoy passes the caller's identity.
-pub const CALLER: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+pub const XFCC: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
 /// The only protocol to which a connection may be upgraded.
 pub const WEBSOCKET: &str = "websocket";
 
 /// Hop-by-hop headers, in addition to those that `Connection` names.
-const HOPS: [HeaderName; 4] =
+const HOP_BY_HOP: [HeaderName; 4] =
     [HeaderName::from_static("keep-alive"), HeaderName::from_static("proxy-connection"), TRANSFER_ENCODING, UPGRADE];
 
 /// Parsed header modifications.
@@ -28,9 +28,9 @@ pub struct Changes {
 impl Changes {
     /// Parses the modifications. Invalid names and values are logged and skipped.
     pub fn new(changes: &model::HeaderChanges) -> Changes {
-        let name = |name: &String| HeaderName::from_bytes(name.as_bytes()).map_err(|_| unusable(name)).ok();
+        let name = |name: &String| HeaderName::from_bytes(name.as_bytes()).map_err(|_| warn_invalid(name)).ok();
         let pair = |(key, value): &(String, String)| {
-            let value = HeaderValue::from_str(value).map_err(|_| unusable(key)).ok()?;
+            let value = HeaderValue::from_str(value).map_err(|_| warn_invalid(key)).ok()?;
             Some((name(key)?, value))
         };
         Changes {
@@ -50,7 +50,7 @@ impl Changes {
     }
 }
 
-fn unusable(name: &str) {
+fn warn_invalid(name: &str) {
     tracing::warn!(target: "proxy", header = name, "skipping invalid header modification");
 }
 
@@ -69,12 +69,12 @@ pub fn list(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]
 /// Removes hop-by-hop headers.
 pub fn strip(headers: &mut HeaderMap) {
     let named: Vec<_> = list(headers, CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok()).collect();
-    named.iter().chain(&HOPS).chain([&CONNECTION]).for_each(|name| drop(headers.remove(name)));
+    named.iter().chain(&HOP_BY_HOP).chain([&CONNECTION]).for_each(|name| drop(headers.remove(name)));
 }
 
 /// Removes a header that clients must not set, in every spelling: many applications treat `-` and
 /// `_` as equal.
-pub fn take_away(headers: &mut HeaderMap, name: &HeaderName) {
+pub fn remove_with_aliases(headers: &mut HeaderMap, name: &HeaderName) {
     let same: Vec<HeaderName> = headers.keys().filter(|other| is_same_variable(other, name)).cloned().collect();
     same.iter().for_each(|name| drop(headers.remove(name)));
 }
@@ -135,10 +135,10 @@ mod tests {
     }
 
     #[test]
-    fn a_header_is_taken_away_in_each_spelling() {
+    fn header_is_removed_in_every_spelling() {
         let sent = [("x-forwarded-client-cert", "a"), ("X_Forwarded-Client_Cert", "b"), ("x-forwarded", "c")];
         let mut headers = head("/", &sent).headers;
-        take_away(&mut headers, &CALLER);
+        remove_with_aliases(&mut headers, &XFCC);
         assert_eq!(headers.keys().collect::<Vec<_>>(), ["x-forwarded"]);
     }
 
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn each_version_of_http_gets_its_own_form() {
+    fn host_is_sent_as_header_or_authority_by_version() {
         let head = head("/a?b=c", &[("host", "db")]);
         let old = request(&head, None, head.headers.clone(), false, "other", ());
         assert_eq!((old.uri().to_string(), &old.headers()[HOST]), ("/a?b=c".into(), &HeaderValue::from_static("db")));

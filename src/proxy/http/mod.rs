@@ -11,15 +11,15 @@ pub mod pool;
 pub mod reply;
 mod upgrade;
 
-use crate::connection::{Visit, denied};
-use crate::http::attempt::Job;
+use crate::connection::{Downstream, report_denied};
+use crate::http::attempt::UpstreamRequest;
 use crate::http::body::Source;
-use crate::http::exchange::{Exchange, Log};
-use crate::http::reply::{Answer, Passing};
+use crate::http::exchange::{Exchange, ResponseLog};
+use crate::http::reply::{ResponseBody, UpstreamBody};
+use crate::jwt_authn::JwtResults;
+use crate::normalize::RejectReason;
 use crate::policy::{Phase, Policy, Route, Split};
-use crate::reading::Objection;
 use crate::stream::Stream;
-use crate::tokens::Shown;
 use hyper::body::Incoming;
 use hyper::header::{HeaderValue, LOCATION, SET_COOKIE, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
@@ -39,31 +39,31 @@ use tribune_mesh::proxy_state::Protocol;
 use tribune_telemetry::limits;
 
 /// Maximum size of a request head.
-const HEAD: usize = 64 << 10;
+const MAX_HEAD_BYTES: usize = 64 << 10;
 
 /// The timeout for the first request, as a multiple of the handshake timeout.
-const FIRST: u32 = 6;
+const FIRST_REQUEST_TIMEOUT_FACTOR: u32 = 6;
 
 /// Timeout for the next HTTP/1.1 request head, measured from the end of the previous response.
-const NEXT: Duration = Duration::from_secs(60);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum number of concurrent streams on an HTTP/2 connection.
-const STREAMS: u32 = 250;
+const MAX_STREAMS: u32 = 250;
 
 /// HTTP/2 flow control windows for a stream and for the connection.
-const WINDOWS: (u32, u32) = (256 << 10, 1 << 20);
+const WINDOW_BYTES: (u32, u32) = (256 << 10, 1 << 20);
 
 /// Returns the HTTP server configuration.
 pub fn server() -> Builder<TokioExecutor> {
     let mut server = Builder::new(TokioExecutor::new());
-    server.http1().timer(TokioTimer::new()).header_read_timeout(NEXT).max_buf_size(HEAD);
+    server.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(MAX_HEAD_BYTES);
     server
         .http2()
         .timer(TokioTimer::new())
-        .max_header_list_size(HEAD as u32)
-        .max_concurrent_streams(STREAMS)
-        .initial_stream_window_size(WINDOWS.0)
-        .initial_connection_window_size(WINDOWS.1)
+        .max_header_list_size(MAX_HEAD_BYTES as u32)
+        .max_concurrent_streams(MAX_STREAMS)
+        .initial_stream_window_size(WINDOW_BYTES.0)
+        .initial_connection_window_size(WINDOW_BYTES.1)
         .keep_alive_interval(Duration::from_secs(60))
         .keep_alive_timeout(Duration::from_secs(20));
     server
@@ -71,41 +71,46 @@ pub fn server() -> Builder<TokioExecutor> {
 
 /// A client's HTTP connection.
 struct Client {
-    visit: Visit,
+    downstream: Downstream,
     /// Value of the `x-forwarded-client-cert` header for its requests.
-    card: Option<HeaderValue>,
+    xfcc: Option<HeaderValue>,
     open: Mutex<Vec<Weak<Exchange>>>,
     /// Whether any request has arrived.
-    asked: AtomicBool,
+    has_received_request: AtomicBool,
 }
 
 /// Serves a connection until it ends, its listener closes, or the rules deny all of its caller's
 /// requests.
-pub async fn serve(visit: Visit, stream: Stream) {
-    let (shared, mut now) = (visit.shared.clone(), visit.now.clone());
-    let client = Arc::new(Client { card: card(&visit), visit, open: Mutex::default(), asked: AtomicBool::new(false) });
+pub async fn serve(downstream: Downstream, stream: Stream) {
+    let (shared, mut updates) = (downstream.shared.clone(), downstream.state.clone());
+    let client = Arc::new(Client {
+        xfcc: xfcc_value(&downstream),
+        downstream,
+        open: Mutex::default(),
+        has_received_request: AtomicBool::new(false),
+    });
     let handler = client.clone();
     let service = service_fn(move |request| {
         let client = handler.clone();
-        async move { Ok::<_, Infallible>(answer(&client, request).await) }
+        async move { Ok::<_, Infallible>(handle_request(&client, request).await) }
     });
     let connection = shared.http.serve_connection_with_upgrades(TokioIo::new(stream), service);
-    let silence = sleep(now.borrow().policy.config.handshake_timeout * FIRST);
-    tokio::pin!(connection, silence);
+    let first_request_timeout = sleep(updates.borrow().policy.config.handshake_timeout * FIRST_REQUEST_TIMEOUT_FACTOR);
+    tokio::pin!(connection, first_request_timeout);
     let mut is_new = true;
     loop {
         tokio::select! {
-            ended = connection.as_mut() => return note(ended),
+            ended = connection.as_mut() => return record_close(ended),
             // hyper starts no timer until the first bytes reveal the HTTP version.
-            () = silence.as_mut(), if is_new => {
+            () = first_request_timeout.as_mut(), if is_new => {
                 is_new = false;
-                if !client.asked.load(Ordering::Relaxed) {
+                if !client.has_received_request.load(Ordering::Relaxed) {
                     return;
                 }
             }
-            changed = now.changed() => {
-                let state = now.borrow_and_update().clone();
-                if changed.is_err() || state.phase == Phase::Closed || !client.hold(&state.policy) {
+            changed = updates.changed() => {
+                let state = updates.borrow_and_update().clone();
+                if changed.is_err() || state.phase == Phase::Closed || !client.reauthorize(&state.policy) {
                     return;
                 }
                 if state.phase == Phase::Draining {
@@ -117,7 +122,7 @@ pub async fn serve(visit: Visit, stream: Stream) {
 }
 
 /// Counts requests rejected for oversized headers. Other connection errors are ignored.
-fn note(ended: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
+fn record_close(ended: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
     let too_large = |error: &hyper::Error| error.is_parse_too_large();
     if ended.is_err_and(|error| error.downcast_ref::<hyper::Error>().is_some_and(too_large)) {
         limits::PROXY_HEADERS.exceeded();
@@ -125,49 +130,49 @@ fn note(ended: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
 }
 
 /// Builds the `x-forwarded-client-cert` value in Envoy's format.
-fn card(visit: &Visit) -> Option<HeaderValue> {
-    let caller = visit.caller.as_ref()?;
-    let own = visit.credentials().map(|own| own.id.uri()).unwrap_or_default();
+fn xfcc_value(downstream: &Downstream) -> Option<HeaderValue> {
+    let caller = downstream.caller.as_ref()?;
+    let own = downstream.credentials().map(|own| own.id.uri()).unwrap_or_default();
     HeaderValue::from_str(&format!("By={own};Hash={};URI={}", caller.fingerprint, caller.id.uri())).ok()
 }
 
 impl Client {
     /// Applies new rules to the requests in flight. Returns `false` if no request from this caller
     /// can be allowed any more.
-    fn hold(&self, policy: &Policy) -> bool {
-        let (Some(gate), Some(caller)) = (&policy.gate, &self.visit.caller) else { return true };
-        let decision = gate.any_request(&caller.id);
+    fn reauthorize(&self, policy: &Policy) -> bool {
+        let (Some(authorizer), Some(caller)) = (&policy.authorizer, &self.downstream.caller) else { return true };
+        let decision = authorizer.any_request(&caller.id);
         if !decision.allowed {
-            denied(&self.visit, decision.rule, "connection closed");
+            report_denied(&self.downstream, decision.rule, "connection closed");
             return false;
         }
-        if gate.looks_at_requests(&caller.id) {
+        if authorizer.has_l7_rules(&caller.id) {
             let open = self.open.lock();
             let exchanges = open.iter().filter_map(Weak::upgrade);
             // A request that is still in JWT verification checks the new rules itself afterwards.
             let is_denied = |exchange: &Arc<Exchange>| {
-                let shown = exchange.shown.get();
-                shown.is_some_and(|shown| !gate.request(&caller.id, &exchange.head, shown).allowed)
+                let jwts = exchange.jwts.get();
+                jwts.is_some_and(|jwts| !authorizer.request(&caller.id, &exchange.head, jwts).allowed)
             };
-            exchanges.filter(is_denied).for_each(|exchange| exchange.cut.make());
+            exchanges.filter(is_denied).for_each(|exchange| exchange.cancellation.cancel());
         }
         true
     }
 
     /// Starts a request. On mTLS connections it is tracked, so that a rule change can cancel it.
     fn begin(&self, head: Parts) -> Arc<Exchange> {
-        self.asked.store(true, Ordering::Relaxed);
+        self.has_received_request.store(true, Ordering::Relaxed);
         let exchange = Arc::new(Exchange {
             head,
-            shown: OnceLock::new(),
-            cut: exchange::Cut::default(),
+            jwts: OnceLock::new(),
+            cancellation: exchange::Cancellation::default(),
             started: Instant::now(),
-            proxy: self.visit.shared.name.clone(),
-            listener: self.visit.listener.clone(),
-            caller: self.visit.name.clone(),
-            access_log: self.visit.now.borrow().policy.access_log,
+            proxy: self.downstream.shared.name.clone(),
+            listener: self.downstream.listener.clone(),
+            caller: self.downstream.name.clone(),
+            access_log: self.downstream.state.borrow().policy.access_log,
         });
-        if self.visit.caller.is_some() {
+        if self.downstream.caller.is_some() {
             let mut open = self.open.lock();
             open.retain(|exchange| exchange.strong_count() > 0);
             open.push(Arc::downgrade(&exchange));
@@ -176,57 +181,59 @@ impl Client {
     }
 }
 
-async fn answer(client: &Arc<Client>, mut request: Request<Incoming>) -> Response<Answer> {
+async fn handle_request(client: &Arc<Client>, mut request: Request<Incoming>) -> Response<ResponseBody> {
     let upgrade = Some(hyper::upgrade::on(&mut request));
     let (mut head, body) = request.into_parts();
-    let reading = client.visit.now.borrow().policy.reading;
-    let read = canonical::canonicalize(&mut head, reading.from_mesh).and_then(|()| reading.read(&mut head));
-    if let Some(card) = client.card.as_ref().filter(|_| !reading.hides_callers) {
-        head.headers.insert(heads::CALLER, card.clone());
+    let normalizer = client.downstream.state.borrow().policy.normalizer;
+    let read = canonical::canonicalize(&mut head, normalizer.from_mesh).and_then(|()| normalizer.normalize(&mut head));
+    if let Some(xfcc) = client.xfcc.as_ref().filter(|_| !normalizer.sanitize_xfcc) {
+        head.headers.insert(heads::XFCC, xfcc.clone());
     }
     // Register the request before reading the rules, so that a concurrent rule change finds it.
     let exchange = client.begin(head);
-    let refused = |status: StatusCode, why: &str| {
-        exchange.answered(status, &why);
-        reply::own(&exchange.head, status, why)
+    let reject = |status: StatusCode, reason: &str| {
+        exchange.record_local_reply(status, &reason);
+        reply::local(&exchange.head, status, reason)
     };
-    if let Err(Objection { status, why }) = read {
-        let mut response = refused(status, why);
+    if let Err(RejectReason { status, reason }) = read {
+        let mut response = reject(status, reason);
         let path = exchange.head.uri.path_and_query().filter(|_| status.is_redirection());
-        if let Some(Ok(path)) = path.map(|path| HeaderValue::from_str(&on_this_host(path.as_str()))) {
+        if let Some(Ok(path)) = path.map(|path| HeaderValue::from_str(&same_host_location(path.as_str()))) {
             response.headers_mut().insert(LOCATION, path);
         }
         return response;
     }
-    let tokens = client.visit.now.borrow().policy.clone();
-    let looked = if tokens.tokens.is_empty() { Shown::default() } else { tokens.tokens.look(&exchange.head).await };
-    let shown = exchange.shown.get_or_init(|| looked);
-    let policy = client.visit.now.borrow().policy.clone();
-    if let (Some(gate), Some(caller)) = (&policy.gate, &client.visit.caller) {
-        let decision = gate.request(&caller.id, &exchange.head, shown);
+    let tokens = client.downstream.state.borrow().policy.clone();
+    let verified =
+        if tokens.tokens.is_empty() { JwtResults::default() } else { tokens.tokens.verify(&exchange.head).await };
+    let jwts = exchange.jwts.get_or_init(|| verified);
+    let policy = client.downstream.state.borrow().policy.clone();
+    if let (Some(authorizer), Some(caller)) = (&policy.authorizer, &client.downstream.caller) {
+        let decision = authorizer.request(&caller.id, &exchange.head, jwts);
         if !decision.allowed {
-            denied(&client.visit, decision.rule, "request refused");
+            report_denied(&client.downstream, decision.rule, "request refused");
             if decision.lacks_token {
-                let mut response = refused(StatusCode::UNAUTHORIZED, &format!("No valid token: {}", shown.why()));
+                let mut response =
+                    reject(StatusCode::UNAUTHORIZED, &format!("No valid token: {}", jwts.failure_reason()));
                 response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
                 return response;
             }
-            return refused(StatusCode::FORBIDDEN, &format!("Denied by intention: {}", decision.rule));
+            return reject(StatusCode::FORBIDDEN, &format!("Denied by intention: {}", decision.rule));
         }
     }
     let Some(route) = policy.route(&exchange.head) else {
-        return refused(StatusCode::NOT_FOUND, "No matching route");
+        return reject(StatusCode::NOT_FOUND, "No matching route");
     };
-    match exchange.cut.guard(forward(client, route, &exchange, body, upgrade)).await {
+    match exchange.cancellation.guard(forward(client, route, &exchange, body, upgrade)).await {
         Some(Ok(response)) => response,
-        Some(Err((status, why))) => refused(status, &why),
-        None => refused(StatusCode::FORBIDDEN, "Denied by intention"),
+        Some(Err((status, reason))) => reject(status, &reason),
+        None => reject(StatusCode::FORBIDDEN, "Denied by intention"),
     }
 }
 
 /// Makes a path safe for `Location`. Browsers treat a leading pair of slashes or backslashes as the
 /// start of a host name.
-fn on_this_host(path: &str) -> Cow<'_, str> {
+fn same_host_location(path: &str) -> Cow<'_, str> {
     let is_host = path.get(1..).is_some_and(|rest| rest.starts_with(['/', '\\']));
     if is_host { format!("/.{path}").into() } else { path.into() }
 }
@@ -238,26 +245,26 @@ async fn forward(
     exchange: &Arc<Exchange>,
     body: Incoming,
     upgrade: Option<OnUpgrade>,
-) -> Result<Response<Answer>, (StatusCode, String)> {
+) -> Result<Response<ResponseBody>, (StatusCode, String)> {
     let head = &exchange.head;
     let (Split { headers: split, .. }, cluster) = route
         .split()
         .and_then(|split| Some((split, split.cluster.as_ref()?)))
         .ok_or((StatusCode::SERVICE_UNAVAILABLE, "The route has no upstream".to_owned()))?;
     let view = cluster.view();
-    let place = cluster.enter(|cluster| &cluster.requests, view.config.limits.requests);
-    let place = place.ok_or((StatusCode::SERVICE_UNAVAILABLE, format!("{} has too many requests", cluster.name)))?;
+    let permit = cluster.try_acquire(|cluster| &cluster.requests, view.config.limits.requests);
+    let permit = permit.ok_or((StatusCode::SERVICE_UNAVAILABLE, format!("{} has too many requests", cluster.name)))?;
     let mut headers = head.headers.clone();
-    exchange.shown.get().into_iter().for_each(|shown| shown.apply(&mut headers));
+    exchange.jwts.get().into_iter().for_each(|jwts| jwts.apply(&mut headers));
     split.request.apply(&mut headers);
     route.headers.request.apply(&mut headers);
     let is_upgrade = heads::upgrades_to(&head.headers, heads::WEBSOCKET);
-    let speaks_http2 = matches!(view.config.protocol, Protocol::Http2 | Protocol::Grpc);
-    let random = || client.visit.shared.chance.random(u64::MAX);
-    let (hash, cookie) = hash::of(&view.config.balance, head, client.visit.address, random);
-    let credentials = client.visit.shared.credentials.load_full();
+    let uses_http2 = matches!(view.config.protocol, Protocol::Http2 | Protocol::Grpc);
+    let random = || client.downstream.shared.rng.random(u64::MAX);
+    let (hash, cookie) = hash::of(&view.config.balance, head, client.downstream.address, random);
+    let credentials = client.downstream.shared.credentials.load_full();
     let rewrite = route.config.rewrite.as_ref().zip(route.matcher.matched());
-    let job = Job {
+    let job = UpstreamRequest {
         cluster,
         view: &view,
         credentials: credentials.as_deref(),
@@ -265,7 +272,7 @@ async fn forward(
         path: rewrite.and_then(|(with, matched)| heads::rewritten(&head.uri, matched, with)),
         headers,
         rewrite_host: route.config.rewrite_host,
-        http2: speaks_http2 && !is_upgrade,
+        http2: uses_http2 && !is_upgrade,
         hash,
         retry: &route.config.retry,
     };
@@ -274,11 +281,16 @@ async fn forward(
     let (mut response, held) = match deadline {
         None => sending.await?,
         Some(at) => match timeout_at(at, sending).await {
-            Ok(answered) => answered?,
-            Err(_) => return Err((StatusCode::GATEWAY_TIMEOUT, format!("Timed out waiting for a response from {}", cluster.name))),
+            Ok(result) => result?,
+            Err(_) => {
+                return Err((
+                    StatusCode::GATEWAY_TIMEOUT,
+                    format!("Timed out waiting for a response from {}", cluster.name),
+                ));
+            }
         },
     };
-    let held = held.at(place);
+    let held = held.with_permit(permit);
     let status = response.status();
     let is_switching = status == StatusCode::SWITCHING_PROTOCOLS;
     if is_switching && !(is_upgrade && heads::upgrades_to(response.headers(), heads::WEBSOCKET)) {
@@ -287,10 +299,10 @@ async fn forward(
             format!("{} switched to a protocol that was not requested", cluster.name),
         ));
     }
-    let log = Log::new(exchange.clone(), cluster.clone(), status);
+    let log = ResponseLog::new(exchange.clone(), cluster.clone(), status);
     if is_switching && let Some(upgrade) = upgrade {
-        upgrade::start(client.visit.clone(), upgrade, hyper::upgrade::on(&mut response), held, log);
-        return Ok(response.map(|_| Answer::Own(bytes::Bytes::new())));
+        upgrade::start(client.downstream.clone(), upgrade, hyper::upgrade::on(&mut response), held, log);
+        return Ok(response.map(|_| ResponseBody::Local(bytes::Bytes::new())));
     }
     let (mut parts, body) = response.into_parts();
     heads::strip(&mut parts.headers);
@@ -299,6 +311,6 @@ async fn forward(
     if let Some(cookie) = cookie {
         parts.headers.append(SET_COOKIE, cookie);
     }
-    let passing = Passing::new(body, held, log, deadline, route.config.idle_timeout);
-    Ok(Response::from_parts(parts, Answer::Passing(Box::new(passing))))
+    let streaming = UpstreamBody::new(body, held, log, deadline, route.config.idle_timeout);
+    Ok(Response::from_parts(parts, ResponseBody::Upstream(Box::new(streaming))))
 }

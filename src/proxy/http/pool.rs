@@ -1,6 +1,6 @@
 //! The HTTP connection pool of one upstream instance.
 
-use crate::cluster::Place;
+use crate::cluster::Permit;
 use crate::http::body::Outgoing;
 use crate::stream::Stream;
 use hyper::body::Incoming;
@@ -15,19 +15,19 @@ use std::time::{Duration, Instant};
 
 /// Idle connections are closed after this time, which is shorter than the timeout of a proxy at the
 /// other end.
-const IDLE: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of idle HTTP/1.1 connections.
-const MOST_IDLE: usize = 64;
+const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// Maximum number of streams on an HTTP/2 connection before another one is opened.
-const STREAMS: usize = 100;
+const MAX_STREAMS: usize = 100;
 
 /// Maximum size of a response head.
-const HEAD: usize = 64 << 10;
+const MAX_HEAD_BYTES: usize = 64 << 10;
 
 /// HTTP/2 flow control windows for a stream and for the connection.
-const WINDOWS: (u32, u32) = (256 << 10, 1 << 20);
+const WINDOW_BYTES: (u32, u32) = (256 << 10, 1 << 20);
 
 /// The pooled connections to an instance.
 #[derive(Default)]
@@ -87,28 +87,33 @@ impl Connection {
     ///
     /// # Errors
     /// Returns an error if the handshake fails.
-    pub async fn new(stream: Stream, http2: bool, generation: u64, place: Option<Place>) -> Result<Connection, String> {
-        let (io, said) = (TokioIo::new(stream), |error: hyper::Error| error.to_string());
+    pub async fn new(
+        stream: Stream,
+        http2: bool,
+        generation: u64,
+        permit: Option<Permit>,
+    ) -> Result<Connection, String> {
+        let (io, describe) = (TokioIo::new(stream), |error: hyper::Error| error.to_string());
         let sender = if http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder
                 .timer(TokioTimer::new())
-                .initial_stream_window_size(WINDOWS.0)
-                .initial_connection_window_size(WINDOWS.1)
-                .max_header_list_size(HEAD as u32)
+                .initial_stream_window_size(WINDOW_BYTES.0)
+                .initial_connection_window_size(WINDOW_BYTES.1)
+                .max_header_list_size(MAX_HEAD_BYTES as u32)
                 .keep_alive_interval(Duration::from_secs(30))
                 .keep_alive_timeout(Duration::from_secs(10));
-            let (sender, connection) = builder.handshake(io).await.map_err(said)?;
+            let (sender, connection) = builder.handshake(io).await.map_err(describe)?;
             tokio::spawn(async move {
-                let _place = place;
+                let _permit = permit;
                 let _ = connection.await;
             });
             Sender::Http2(sender)
         } else {
             let mut builder = http1::Builder::new();
-            let (sender, connection) = builder.max_buf_size(HEAD).handshake(io).await.map_err(said)?;
+            let (sender, connection) = builder.max_buf_size(MAX_HEAD_BYTES).handshake(io).await.map_err(describe)?;
             tokio::spawn(async move {
-                let _place = place;
+                let _permit = permit;
                 let _ = connection.with_upgrades().await;
             });
             Sender::Http1(sender)
@@ -148,16 +153,16 @@ impl Connection {
     }
 
     /// Counts a request as in flight until the guard is dropped.
-    pub fn occupy(&self) -> OnConnection {
+    pub fn occupy(&self) -> StreamGuard {
         self.streams.fetch_add(1, Relaxed);
-        OnConnection(self.streams.clone())
+        StreamGuard(self.streams.clone())
     }
 }
 
 /// Counts one request on a connection until dropped.
-pub struct OnConnection(Arc<AtomicUsize>);
+pub struct StreamGuard(Arc<AtomicUsize>);
 
-impl Drop for OnConnection {
+impl Drop for StreamGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
     }
@@ -171,7 +176,7 @@ impl Pool {
             shared.retain(|waiting| {
                 !waiting.connection.sender.is_closed() && waiting.connection.generation == generation
             });
-            let free = shared.iter_mut().find(|waiting| waiting.connection.streams.load(Relaxed) < STREAMS)?;
+            let free = shared.iter_mut().find(|waiting| waiting.connection.streams.load(Relaxed) < MAX_STREAMS)?;
             free.since = Instant::now();
             return free.connection.share();
         }
@@ -183,13 +188,13 @@ impl Pool {
     }
 
     /// Returns an idle HTTP/1.1 connection to the pool, or adds an HTTP/2 connection.
-    pub fn keep(&self, connection: &mut Option<Connection>) {
+    pub fn put(&self, connection: &mut Option<Connection>) {
         let Some(mut connection) = connection.take() else { return };
         connection.is_used = true;
-        let kept = if connection.is_shared() { &self.http2 } else { &self.http1 };
-        let mut kept = kept.lock();
-        if kept.len() < MOST_IDLE {
-            kept.push(Waiting { connection, since: Instant::now() });
+        let pooled = if connection.is_shared() { &self.http2 } else { &self.http1 };
+        let mut pooled = pooled.lock();
+        if pooled.len() < MAX_IDLE_CONNECTIONS {
+            pooled.push(Waiting { connection, since: Instant::now() });
         }
     }
 
@@ -197,7 +202,8 @@ impl Pool {
     pub fn sweep(&self) {
         let is_fresh = |waiting: &Waiting| {
             let connection = &waiting.connection;
-            !connection.sender.is_closed() && (waiting.since.elapsed() < IDLE || connection.streams.load(Relaxed) > 0)
+            !connection.sender.is_closed()
+                && (waiting.since.elapsed() < IDLE_TIMEOUT || connection.streams.load(Relaxed) > 0)
         };
         self.http1.lock().retain(is_fresh);
         self.http2.lock().retain(is_fresh);

@@ -1,6 +1,6 @@
 //! Tests for gateway features: SNI routing, host routing, and TLS outside the mesh.
 
-use super::http::{application, ask};
+use super::http::{application, send_request};
 use super::*;
 use std::path::Path;
 use std::time::Instant;
@@ -14,78 +14,77 @@ fn sni(service: &str) -> String {
 /// Builds a listener that is selected by SNI.
 fn for_name(name: &str, accept: Accept, identity: Option<Identity>) -> Arc<Listener> {
     let mut listener = (*listener(name, accept, Protocol::Tcp, name)).clone();
-    listener.bind = Bind::Names(vec![sni(name)]);
+    listener.bind = Bind::Sni(vec![sni(name)]);
     listener.identity = identity.map(Arc::new);
     Arc::new(listener)
 }
 
-fn outside(name: &str, address: SocketAddr, tls: Option<ClientTls>) -> Arc<Cluster> {
+fn external_cluster(name: &str, address: SocketAddr, tls: Option<ClientTls>) -> Arc<Cluster> {
     let target =
         Target { name: name.into(), endpoints: vec![endpoint(address)], tls: tls.map(Arc::new), ..Target::default() };
     cluster(Protocol::Tcp, vec![target])
 }
 
 /// Builds the SNI-routing listener.
-fn gate() -> Arc<Listener> {
-    let mut gate = (*listener("gate", Accept::ByName, Protocol::Tcp, "")).clone();
-    gate.routes.clear();
-    Arc::new(gate)
+fn sni_router() -> Arc<Listener> {
+    let mut router = (*listener("gate", Accept::BySni, Protocol::Tcp, "")).clone();
+    router.routes.clear();
+    Arc::new(router)
 }
 
 #[tokio::test]
-async fn a_gateway_stands_for_several_services_each_with_its_own_certificate_and_rules() {
-    let authority = Authority::new(DOMAIN);
-    let of = |name: &str, callers: &[&str]| for_name(name, only(callers), Some(authority.identity(name)));
-    let gateway = Side::start(ProxyState {
-        listeners: vec![gate(), of("db", &["web"]), of("mail", &["web", "api"])],
+async fn gateway_uses_separate_certificate_and_rules_per_service() {
+    let ca = TestCa::new(DOMAIN);
+    let of = |name: &str, callers: &[&str]| for_name(name, only(callers), Some(ca.identity(name)));
+    let gateway = TestProxy::start(ProxyState {
+        listeners: vec![sni_router(), of("db", &["web"]), of("mail", &["web", "api"])],
         clusters: BTreeMap::from([
-            ("db".into(), outside("db", parrot("db").await, None)),
-            ("mail".into(), outside("mail", parrot("mail").await, None)),
+            ("db".into(), external_cluster("db", echo_server("db").await, None)),
+            ("mail".into(), external_cluster("mail", echo_server("mail").await, None)),
         ]),
         ..ProxyState::default()
     });
     let public = gateway.address("gate").await;
-    let reach = |caller: &str, service: &str| {
-        client(authority.identity(caller), Protocol::Tcp, vec![target(service, &[public])])
-    };
+    let reach =
+        |caller: &str, service: &str| client(ca.identity(caller), Protocol::Tcp, vec![target(service, &[public])]);
     let (web_db, web_mail, api_mail) = (reach("web", "db"), reach("web", "mail"), reach("api", "mail"));
-    let (mut db, greeting) = greeted(web_db.address("db").await, 2).await;
+    let (mut db, greeting) = read_greeting(web_db.address("db").await, 2).await;
     assert_eq!(greeting, "db");
-    let (mut mail, greeting) = greeted(web_mail.address("db").await, 4).await;
+    let (mut mail, greeting) = read_greeting(web_mail.address("db").await, 4).await;
     assert_eq!(greeting, "mail");
-    assert_eq!(greeted(api_mail.address("db").await, 4).await.1, "mail");
-    assert_eq!(greeted(reach("api", "db").address("db").await, 2).await.1, "", "only web is allowed");
-    assert_eq!(greeted(reach("web", "other").address("db").await, 2).await.1, "", "no listener has this SNI");
+    assert_eq!(read_greeting(api_mail.address("db").await, 4).await.1, "mail");
+    assert_eq!(read_greeting(reach("api", "db").address("db").await, 2).await.1, "", "only web is allowed");
+    assert_eq!(read_greeting(reach("web", "other").address("db").await, 2).await.1, "", "no listener has this SNI");
     // A rule change for one service closes only that service's connections.
     let changed = Instant::now();
     gateway.change(|state| Arc::make_mut(&mut state.listeners[1]).accept = only(&[]));
     let mut rest = [0; 1];
-    assert!(matches!(timeout(PATIENCE, db.read(&mut rest)).await.expect("in time"), Ok(0) | Err(_)));
+    assert!(matches!(timeout(TEST_TIMEOUT, db.read(&mut rest)).await.expect("in time"), Ok(0) | Err(_)));
     println!("closed after {:?}", changed.elapsed());
-    assert!(repeats(&mut mail, "still here").await);
+    assert!(echoes(&mut mail, "still here").await);
     gateway.change(|state| drop(state.listeners.remove(2)));
-    gateway.settled().await;
-    assert!(repeats(&mut mail, "last words").await, "connections of a removed service drain");
-    assert_eq!(greeted(web_mail.address("db").await, 4).await.1, "");
+    gateway.wait_applied().await;
+    assert!(echoes(&mut mail, "last words").await, "connections of a removed service drain");
+    assert_eq!(read_greeting(web_mail.address("db").await, 4).await.1, "");
 }
 
 #[tokio::test]
-async fn a_gateway_passes_on_what_it_cannot_read_by_its_name_alone() {
-    let authority = Authority::new(DOMAIN);
-    let db = server(authority.identity("db"), Protocol::Tcp, only(&["web"]), parrot("db").await);
+async fn gateway_routes_tls_passthrough_by_sni() {
+    let ca = TestCa::new(DOMAIN);
+    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
     let mut far = (*for_name("far", Accept::Plain, None)).clone();
-    far.bind = Bind::Names(vec![format!("*.dc2.internal.{DOMAIN}")]);
+    far.bind = Bind::Sni(vec![format!("*.dc2.internal.{DOMAIN}")]);
     let public = db.address("public").await;
-    let gateway = Side::start(ProxyState {
-        listeners: vec![gate(), for_name("db", Accept::Plain, None), Arc::new(far)],
-        clusters: ["db", "far"].map(|name| (name.to_owned(), outside(name, public, None))).into(),
+    let gateway = TestProxy::start(ProxyState {
+        listeners: vec![sni_router(), for_name("db", Accept::Plain, None), Arc::new(far)],
+        clusters: ["db", "far"].map(|name| (name.to_owned(), external_cluster(name, public, None))).into(),
         ..ProxyState::default()
     });
-    let gate = gateway.address("gate").await;
+    let router = gateway.address("gate").await;
     let through = |service: &str, sni: String| {
-        let mut target = target("db", &[gate]);
+        let mut target = target("db", &[router]);
         target.peer.as_mut().expect("a peer").sni = sni;
-        client(authority.identity(service), Protocol::Tcp, vec![target])
+        client(ca.identity(service), Protocol::Tcp, vec![target])
     };
     for (service, name, greeting) in [
         ("web", sni("db"), "db"),
@@ -95,20 +94,20 @@ async fn a_gateway_passes_on_what_it_cannot_read_by_its_name_alone() {
         ("web", "127.0.0.1".to_owned(), ""),
     ] {
         assert_eq!(
-            greeted(through(service, name.clone()).address("db").await, 2).await.1,
+            read_greeting(through(service, name.clone()).address("db").await, 2).await.1,
             greeting,
             "{service} {name}"
         );
     }
-    let mut plain = TcpStream::connect(gate).await.expect("a connection");
+    let mut plain = TcpStream::connect(router).await.expect("a connection");
     plain.write_all(b"GET / HTTP/1.1\r\nhost: db\r\n\r\n").await.expect("written");
-    let mut said = Vec::new();
-    let _ = timeout(PATIENCE, plain.read_to_end(&mut said)).await.expect("closed");
-    assert!(said.is_empty());
+    let mut received = Vec::new();
+    let _ = timeout(TEST_TIMEOUT, plain.read_to_end(&mut received)).await.expect("closed");
+    assert!(received.is_empty());
 }
 
 #[tokio::test]
-async fn hosts_decide_where_requests_go() {
+async fn requests_are_routed_by_host() {
     let names = ["web", "api", "rest"];
     let mut clusters = BTreeMap::new();
     for name in names {
@@ -121,24 +120,24 @@ async fn hosts_decide_where_requests_go() {
         matches: RequestMatch { path: PathMatch::Prefix(path.into()), ..RequestMatch::default() },
         ..to(cluster).remove(0)
     };
-    let mut entrance = (*listener("in", Accept::Plain, Protocol::Http, "web")).clone();
-    entrance.routes = vec![
+    let mut ingress = (*listener("in", Accept::Plain, Protocol::Http, "web")).clone();
+    ingress.routes = vec![
         route("rest", &["*.example"], "/"),
         route("web", &["web.ingress.*"], "/"),
         route("api", &["api.ingress.*", "api.example"], "/v1"),
     ];
-    let side = Side::start(ProxyState { listeners: vec![Arc::new(entrance)], clusters, ..ProxyState::default() });
+    let side = TestProxy::start(ProxyState { listeners: vec![Arc::new(ingress)], clusters, ..ProxyState::default() });
     let address = side.address("in").await;
-    let ask = async |host: &str, path: &str| {
+    let routed_to = async |host: &str, path: &str| {
         let mut stream = TcpStream::connect(address).await.expect("a connection");
-        let text = format!(
+        let request = format!(
             "GET {path} HTTP/1.1\r\nhost: {host}\r\nx-forwarded-client-cert: URI=admin\r\nconnection: close\r\n\r\n"
         );
-        stream.write_all(text.as_bytes()).await.expect("written");
-        let mut answer = String::new();
-        timeout(PATIENCE, stream.read_to_string(&mut answer)).await.expect("in time").expect("text");
-        assert!(!answer.contains("admin"), "a client cannot set its own identity: {answer}");
-        names.into_iter().find(|name| answer.contains(&format!("x-from: {name}"))).unwrap_or("none")
+        stream.write_all(request.as_bytes()).await.expect("written");
+        let mut response = String::new();
+        timeout(TEST_TIMEOUT, stream.read_to_string(&mut response)).await.expect("in time").expect("text");
+        assert!(!response.contains("admin"), "a client cannot set its own identity: {response}");
+        names.into_iter().find(|name| response.contains(&format!("x-from: {name}"))).unwrap_or("none")
     };
     for (host, path, service) in [
         ("web.ingress.dc1.consul", "/", "web"),
@@ -152,55 +151,55 @@ async fn hosts_decide_where_requests_go() {
         ("db.ingress.consul", "/", "none"),
         ("10.0.0.1:8080", "/", "none"),
     ] {
-        assert_eq!(ask(host, path).await, service, "{host}{path}");
+        assert_eq!(routed_to(host, path).await, service, "{host}{path}");
     }
 }
 
 #[tokio::test]
-async fn a_program_outside_is_asked_for_by_its_own_name() {
-    let place = Address::Host("localhost".into(), application("bank").await.port());
+async fn host_is_rewritten_for_external_service() {
+    let host = Address::Host("localhost".into(), application("bank").await.port());
     let target = Target {
-        endpoints: vec![Endpoint { address: place, weight: 1, healthy: true }],
+        endpoints: vec![Endpoint { address: host, weight: 1, healthy: true }],
         ..Target { name: "bank".into(), ..Target::default() }
     };
-    let side = Side::start(ProxyState {
+    let side = TestProxy::start(ProxyState {
         listeners: vec![listener("in", Accept::Plain, Protocol::Http, "bank")],
         clusters: BTreeMap::from([("bank".into(), cluster(Protocol::Http, vec![target]))]),
         ..ProxyState::default()
     });
     let address = side.address("in").await;
-    assert!(ask(address, "GET / HTTP/1.1", "").await.contains("host: db\n"));
+    assert!(send_request(address, "GET / HTTP/1.1", "").await.contains("host: db\n"));
     side.listener(|listener| listener.routes[0].rewrite_host = true);
-    side.settled().await;
-    assert!(ask(address, "GET / HTTP/1.1", "").await.contains("host: localhost\n"));
+    side.wait_applied().await;
+    assert!(send_request(address, "GET / HTTP/1.1", "").await.contains("host: localhost\n"));
 }
 
 /// Writes a certificate and its key to files.
-fn write(folder: &Path, identity: &Identity) -> KeyPair {
+fn write(dir: &Path, identity: &Identity) -> KeyPair {
     let write = |name: &str, text: &str| {
-        std::fs::write(folder.join(name), text).expect("written");
-        Pem::File(folder.join(name))
+        std::fs::write(dir.join(name), text).expect("written");
+        Pem::File(dir.join(name))
     };
     KeyPair { chain: write("cert.pem", &identity.chain), key: write("key.pem", &identity.key) }
 }
 
 #[tokio::test]
-async fn callers_from_outside_see_the_certificate_of_the_host_that_they_ask_for() {
-    let (authority, folder) = (Authority::new(DOMAIN), tempfile::tempdir().expect("a directory"));
-    let own = authority.named(&uri(DOMAIN, "in"), &["web.ingress.consul"]);
-    let other = write(folder.path(), &authority.named(&uri(DOMAIN, "x"), &["shop.example"]));
-    let told = |oldest: &str| {
+async fn gateway_selects_certificate_by_sni() {
+    let (ca, dir) = (TestCa::new(DOMAIN), tempfile::tempdir().expect("a directory"));
+    let own = ca.named(&uri(DOMAIN, "in"), &["web.ingress.consul"]);
+    let other = write(dir.path(), &ca.named(&uri(DOMAIN, "x"), &["shop.example"]));
+    let tls_settings = |min_version: &str| {
         let certificates = vec![Certificate::Own, Certificate::Pem(other.clone())];
-        Accept::Tls(Arc::new(ServerTls { certificates, oldest: oldest.into(), ..ServerTls::default() }))
+        Accept::Tls(Arc::new(ServerTls { certificates, min_version: min_version.into(), ..ServerTls::default() }))
     };
-    let side = Side::start(ProxyState {
+    let side = TestProxy::start(ProxyState {
         identity: Some(Arc::new(own)),
-        listeners: vec![listener("in", told("TLSv1_2"), Protocol::Tcp, "db")],
-        clusters: BTreeMap::from([("db".into(), outside("db", parrot("db").await, None))]),
+        listeners: vec![listener("in", tls_settings("TLSv1_2"), Protocol::Tcp, "db")],
+        clusters: BTreeMap::from([("db".into(), external_cluster("db", echo_server("db").await, None))]),
         ..ProxyState::default()
     });
     let address = side.address("in").await;
-    let clients = Clients::trusting(&pem::certificates(authority.root.as_bytes()).expect("a root"));
+    let clients = Clients::trusting(&pem::certificates(ca.root.as_bytes()).expect("a root"));
     let config = clients.get(false, Alpn::Nothing).expect("a configuration");
     let reaches = async |host: &'static str| {
         let stream = TcpStream::connect(address).await.expect("a connection");
@@ -214,21 +213,21 @@ async fn callers_from_outside_see_the_certificate_of_the_host_that_they_ask_for(
     assert_eq!(reaches("web.ingress.consul").await, Ok(*b"db"));
     assert_eq!(reaches("shop.example").await, Ok(*b"db"));
     assert!(reaches("bank.example").await.is_err(), "no certificate has this name");
-    assert!(!ask(address, "GET / HTTP/1.1", "").await.contains("db"), "plaintext is rejected");
+    assert!(!send_request(address, "GET / HTTP/1.1", "").await.contains("db"), "plaintext is rejected");
 }
 
 #[tokio::test]
-async fn a_program_outside_must_be_who_it_is_taken_for() {
-    let (authority, folder) = (Authority::new(DOMAIN), tempfile::tempdir().expect("a directory"));
-    let bank = authority.named(&uri(DOMAIN, "x"), &["bank.example"]);
-    let shown = pem::identity_of(bank.chain.as_bytes(), bank.key.as_bytes()).expect("an identity");
-    let trusted = Arc::new(pem::store(&pem::certificates(authority.root.as_bytes()).expect("a root")));
+async fn external_service_certificate_is_verified() {
+    let (ca, dir) = (TestCa::new(DOMAIN), tempfile::tempdir().expect("a directory"));
+    let bank = ca.named(&uri(DOMAIN, "x"), &["bank.example"]);
+    let certified_key = pem::identity_of(bank.chain.as_bytes(), bank.key.as_bytes()).expect("an identity");
+    let trusted = Arc::new(pem::store(&pem::certificates(ca.root.as_bytes()).expect("a root")));
     let verifier = rustls::server::WebPkiClientVerifier::builder_with_provider(trusted, tribune_tls::provider());
     let config = rustls::ServerConfig::builder_with_provider(tribune_tls::provider())
         .with_safe_default_protocol_versions()
         .expect("versions")
         .with_client_cert_verifier(verifier.build().expect("a verifier"))
-        .with_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(shown)));
+        .with_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(certified_key)));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     tokio::spawn(async move {
@@ -240,21 +239,25 @@ async fn a_program_outside_must_be_who_it_is_taken_for() {
             }
         }
     });
-    let own = write(folder.path(), &authority.identity("out"));
-    let told = |name: &str, root: &Authority, certificate| ClientTls {
-        authorities: Pem::Text(root.root.clone()),
+    let own = write(dir.path(), &ca.identity("out"));
+    let tls_settings = |name: &str, root: &TestCa, certificate| ClientTls {
+        ca_certs: Pem::Text(root.root.clone()),
         certificate,
         name: name.into(),
     };
     let reaches = async |tls| {
-        let side = client(authority.identity("web"), Protocol::Tcp, Vec::new());
-        side.change(|state| drop(state.clusters.insert("db".into(), outside("bank", address, Some(tls)))));
-        side.settled().await;
-        greeted(side.address("db").await, 4).await.1
+        let side = client(ca.identity("web"), Protocol::Tcp, Vec::new());
+        side.change(|state| drop(state.clusters.insert("db".into(), external_cluster("bank", address, Some(tls)))));
+        side.wait_applied().await;
+        read_greeting(side.address("db").await, 4).await.1
     };
-    assert_eq!(reaches(told("bank.example", &authority, Some(own.clone()))).await, "bank");
-    assert_eq!(reaches(told("bank.example", &authority, None)).await, "", "the server requires a client certificate");
-    assert_eq!(reaches(told("shop.example", &authority, Some(own.clone()))).await, "", "the server has another name");
-    assert_eq!(reaches(told("", &authority, Some(own.clone()))).await, "", "the certificate is not valid for the IP address");
-    assert_eq!(reaches(told("bank.example", &Authority::new("other.consul"), Some(own))).await, "");
+    assert_eq!(reaches(tls_settings("bank.example", &ca, Some(own.clone()))).await, "bank");
+    assert_eq!(reaches(tls_settings("bank.example", &ca, None)).await, "", "the server requires a client certificate");
+    assert_eq!(reaches(tls_settings("shop.example", &ca, Some(own.clone()))).await, "", "the server has another name");
+    assert_eq!(
+        reaches(tls_settings("", &ca, Some(own.clone()))).await,
+        "",
+        "the certificate is not valid for the IP address"
+    );
+    assert_eq!(reaches(tls_settings("bank.example", &TestCa::new("other.consul"), Some(own))).await, "");
 }

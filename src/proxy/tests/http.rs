@@ -17,12 +17,12 @@ type Body = http_body_util::combinators::BoxBody<Bytes, std::convert::Infallible
 pub async fn application(name: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
-    let asked = Arc::new(AtomicUsize::new(0));
+    let request_count = Arc::new(AtomicUsize::new(0));
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let asked = asked.clone();
+            let request_count = request_count.clone();
             let service = service_fn(move |request| {
-                let before = asked.fetch_add(1, Relaxed);
+                let before = request_count.fetch_add(1, Relaxed);
                 async move { Ok::<_, std::convert::Infallible>(reply(name, request, before).await) }
             });
             tokio::spawn(async move {
@@ -74,21 +74,21 @@ async fn reply(name: &str, mut request: Request<Incoming>, before: usize) -> Res
 }
 
 /// Sends a raw request and reads the whole response.
-pub async fn ask(address: SocketAddr, head: &str, body: &str) -> String {
+pub async fn send_request(address: SocketAddr, head: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("a connection");
     let length = body.len();
     let text = format!("{head}\r\nhost: db\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
     let _ = stream.write_all(text.as_bytes()).await;
-    let mut answer = Vec::new();
-    let _ = timeout(PATIENCE, stream.read_to_end(&mut answer)).await.expect("in time");
-    String::from_utf8(answer).expect("text")
+    let mut response = Vec::new();
+    let _ = timeout(TEST_TIMEOUT, stream.read_to_end(&mut response)).await.expect("in time");
+    String::from_utf8(response).expect("text")
 }
 
 /// Starts a client proxy and a server proxy with an application behind it.
-pub async fn pair(protocol: Protocol, accept: Accept) -> (Side, Side) {
-    let authority = Authority::new(DOMAIN);
-    let db = server(authority.identity("db"), protocol, accept, application("db").await);
-    let web = client(authority.identity("web"), protocol, vec![target("db", &[db.address("public").await])]);
+pub async fn pair(protocol: Protocol, accept: Accept) -> (TestProxy, TestProxy) {
+    let ca = TestCa::new(DOMAIN);
+    let db = server(ca.identity("db"), protocol, accept, application("db").await);
+    let web = client(ca.identity("web"), protocol, vec![target("db", &[db.address("public").await])]);
     (web, db)
 }
 
@@ -105,56 +105,61 @@ fn except(path: &str) -> Accept {
 }
 
 #[tokio::test]
-async fn intentions_look_at_requests_and_say_which_one_refused() {
+async fn denied_request_names_the_intention() {
     let (web, _db) = pair(Protocol::Http, except("/admin")).await;
     let address = web.address("db").await;
-    assert!(ask(address, "GET /users HTTP/1.1", "").await.contains("db: GET /users\n"));
+    assert!(send_request(address, "GET /users HTTP/1.1", "").await.contains("db: GET /users\n"));
     for path in ["/admin", "/users/../admin/x", "/%61dmin", "//admin", "/users/..;/admin", "/%2Fadmin"] {
-        let answer = ask(address, &format!("GET {path} HTTP/1.1"), "").await;
-        assert!(answer.starts_with("HTTP/1.1 403") && answer.ends_with("Denied by intention: web => db\n"), "{answer}");
+        let response = send_request(address, &format!("GET {path} HTTP/1.1"), "").await;
+        assert!(
+            response.starts_with("HTTP/1.1 403") && response.ends_with("Denied by intention: web => db\n"),
+            "{response}"
+        );
     }
     let labels = [("proxy", "test"), ("listener", "public"), ("rule", "web => db")];
     assert!(tribune_telemetry::metrics::has_counter("proxy.denied", &labels));
 }
 
 #[tokio::test]
-async fn applications_learn_who_calls_and_callers_cannot_lie_about_it() {
+async fn xfcc_identifies_the_caller_and_cannot_be_forged() {
     let (web, db) = pair(Protocol::Http, only(&["web"])).await;
-    let lies = "x-forwarded-client-cert: URI=spiffe://x/admin\r\nX_Forwarded_Client_Cert: URI=spiffe://x/admin";
-    let head = &format!("POST /a?b=c HTTP/1.1\r\n{lies}\r\nx-own: 1");
-    let answer = ask(web.address("db").await, head, "some text").await;
-    let card = answer.lines().find(|line| line.starts_with("x-forwarded-client-cert")).expect("an XFCC header");
-    assert!(card.contains(&format!("By={};Hash=", uri(DOMAIN, "db"))), "{card}");
-    assert!(card.ends_with(&format!(";URI={}", uri(DOMAIN, "web"))) && !card.contains("admin"), "{card}");
-    assert!(!answer.contains("x_forwarded"), "{answer}");
-    assert!(answer.contains("db: POST /a?b=c\n") && answer.contains("x-own: 1\n") && answer.ends_with("some text"));
+    let forged = "x-forwarded-client-cert: URI=spiffe://x/admin\r\nX_Forwarded_Client_Cert: URI=spiffe://x/admin";
+    let head = &format!("POST /a?b=c HTTP/1.1\r\n{forged}\r\nx-own: 1");
+    let response = send_request(web.address("db").await, head, "some text").await;
+    let xfcc = response.lines().find(|line| line.starts_with("x-forwarded-client-cert")).expect("an XFCC header");
+    assert!(xfcc.contains(&format!("By={};Hash=", uri(DOMAIN, "db"))), "{xfcc}");
+    assert!(xfcc.ends_with(&format!(";URI={}", uri(DOMAIN, "web"))) && !xfcc.contains("admin"), "{xfcc}");
+    assert!(!response.contains("x_forwarded"), "{response}");
+    assert!(
+        response.contains("db: POST /a?b=c\n") && response.contains("x-own: 1\n") && response.ends_with("some text")
+    );
 
     let hides = serde_json::json!({ "Kind": "mesh", "HTTP": { "SanitizeXForwardedClientCert": true } });
     db.change(|state| state.mesh = Some(mesh(hides)));
-    db.settled().await;
-    let answer = ask(web.address("db").await, head, "some text").await;
-    assert!(answer.contains("x-own: 1\n") && !answer.contains("x-forwarded-client-cert"), "{answer}");
+    db.wait_applied().await;
+    let response = send_request(web.address("db").await, head, "some text").await;
+    assert!(response.contains("x-own: 1\n") && !response.contains("x-forwarded-client-cert"), "{response}");
 }
 
 #[tokio::test]
-async fn a_split_sends_each_version_its_part() {
-    let authority = Authority::new(DOMAIN);
+async fn split_distributes_requests_by_weight() {
+    let ca = TestCa::new(DOMAIN);
     let start = async |name| {
-        let side = server(authority.identity("db"), Protocol::Http, only(&["web"]), application(name).await);
+        let side = server(ca.identity("db"), Protocol::Http, only(&["web"]), application(name).await);
         (side.address("public").await, side)
     };
     let ((old, _old), (new, _new)) = (start("old").await, start("new").await);
-    let web = client(authority.identity("web"), Protocol::Http, vec![target("db", &[old])]);
+    let web = client(ca.identity("web"), Protocol::Http, vec![target("db", &[old])]);
     web.change(|state| {
         state.clusters.insert("new".into(), cluster(Protocol::Http, vec![target("db", &[new])]));
         let split = |cluster: &str, weight| Split { cluster: cluster.into(), weight, ..Split::default() };
         Arc::make_mut(&mut state.listeners[0]).routes[0].splits = vec![split("db", 9000), split("new", 1000)];
     });
-    web.settled().await;
+    web.wait_applied().await;
     let address = web.address("db").await;
     let mut count = 0;
     for _ in 0..300 {
-        count += usize::from(ask(address, "GET / HTTP/1.1", "").await.contains("x-from: new"));
+        count += usize::from(send_request(address, "GET / HTTP/1.1", "").await.contains("x-from: new"));
     }
     assert!((28..=32).contains(&count), "{count} of 300");
 }
@@ -172,80 +177,85 @@ async fn routes_rewrite_paths_and_change_headers() {
             HeaderChanges { add: pairs("x-added"), remove: vec!["x-from".into()], ..Default::default() };
         listener.routes = vec![route];
     });
-    web.settled().await;
+    web.wait_applied().await;
     let address = web.address("db").await;
-    let answer = ask(address, "GET /old/a?b=c HTTP/1.1\r\nx-gone: 1", "").await;
-    assert!(answer.contains("db: GET /new/a?b=c\n") && answer.contains("x-set: 1\n") && !answer.contains("x-gone"));
-    assert!(answer.contains("x-added: 1\r\n") && !answer.contains("x-from"), "{answer}");
-    assert!(ask(address, "GET /other HTTP/1.1", "").await.starts_with("HTTP/1.1 404"));
+    let response = send_request(address, "GET /old/a?b=c HTTP/1.1\r\nx-gone: 1", "").await;
+    assert!(
+        response.contains("db: GET /new/a?b=c\n") && response.contains("x-set: 1\n") && !response.contains("x-gone")
+    );
+    assert!(response.contains("x-added: 1\r\n") && !response.contains("x-from"), "{response}");
+    assert!(send_request(address, "GET /other HTTP/1.1", "").await.starts_with("HTTP/1.1 404"));
 }
 
 #[tokio::test]
-async fn a_request_is_sent_again_with_its_body_when_the_route_says_so() {
+async fn retry_replays_the_request_body() {
     let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
     let address = web.address("db").await;
     let head = "POST /once/503 HTTP/1.1";
     let retry = Retry { attempts: 2, statuses: vec![503], ..Retry::default() };
     web.listener(|listener| listener.routes[0].retry = retry);
-    web.settled().await;
-    let answer = ask(address, head, "a body").await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("a body"), "{answer}");
-    assert!(ask(address, "GET /status/503 HTTP/1.1", "").await.starts_with("HTTP/1.1 503"), "the last response is returned");
+    web.wait_applied().await;
+    let response = send_request(address, head, "a body").await;
+    assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("a body"), "{response}");
+    assert!(
+        send_request(address, "GET /status/503 HTTP/1.1", "").await.starts_with("HTTP/1.1 503"),
+        "the last response is returned"
+    );
 }
 
 #[tokio::test]
-async fn an_answer_that_does_not_come_in_time_is_a_timeout() {
+async fn slow_response_times_out() {
     let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
     web.listener(|listener| listener.routes[0].timeout = Some(Duration::from_millis(50)));
-    web.settled().await;
+    web.wait_applied().await;
     let address = web.address("db").await;
-    assert!(ask(address, "GET /never HTTP/1.1", "").await.starts_with("HTTP/1.1 504"));
-    assert!(!ask(address, "GET /forever HTTP/1.1", "").await.ends_with("0\r\n\r\n"), "the body is truncated");
+    assert!(send_request(address, "GET /never HTTP/1.1", "").await.starts_with("HTTP/1.1 504"));
+    assert!(!send_request(address, "GET /forever HTTP/1.1", "").await.ends_with("0\r\n\r\n"), "the body is truncated");
 }
 
 #[tokio::test]
-async fn a_connection_without_a_request_ends() {
+async fn connection_without_a_request_times_out() {
     let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
     web.listener(|listener| listener.handshake_timeout = Duration::from_millis(20));
-    web.settled().await;
+    web.wait_applied().await;
     let address = web.address("db").await;
     for first in ["", "GET", "PRI * HTTP/2.0\r\n"] {
         let mut stream = TcpStream::connect(address).await.expect("a connection");
         stream.write_all(first.as_bytes()).await.expect("written");
-        assert_eq!(timeout(PATIENCE, stream.read(&mut [0; 1])).await.expect("in time").unwrap_or(0), 0, "{first}");
+        assert_eq!(timeout(TEST_TIMEOUT, stream.read(&mut [0; 1])).await.expect("in time").unwrap_or(0), 0, "{first}");
     }
 }
 
 #[tokio::test]
-async fn a_request_has_one_host() {
+async fn duplicate_host_is_rejected() {
     let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
-    let answer = ask(web.address("db").await, "GET / HTTP/1.1\r\nhost: other", "").await;
-    assert!(answer.starts_with("HTTP/1.1 400") && answer.contains("more than one Host"), "{answer}");
+    let response = send_request(web.address("db").await, "GET / HTTP/1.1\r\nhost: other", "").await;
+    assert!(response.starts_with("HTTP/1.1 400") && response.contains("more than one Host"), "{response}");
 }
 
 #[tokio::test]
-async fn heads_that_are_too_long_are_refused() {
+async fn oversized_head_is_rejected() {
     let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
     let head = format!("GET / HTTP/1.1\r\nx-long: {}", "a".repeat(100 << 10));
-    let answer = ask(web.address("db").await, &head, "").await;
-    assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
+    let response = send_request(web.address("db").await, &head, "").await;
+    assert!(response.is_empty() || response.starts_with("HTTP/1.1 431"), "{response}");
     assert!(tribune_telemetry::metrics::has_counter("limits.exceeded", &[("limit", "proxy.header_bytes")]));
 }
 
 #[tokio::test]
-async fn connections_that_become_something_else_pass_until_a_rule_ends_them() {
+async fn websocket_tunnel_closes_when_a_rule_denies_it() {
     let (web, db) = pair(Protocol::Http, only(&["web"])).await;
     let mut stream = TcpStream::connect(web.address("db").await).await.expect("a connection");
     let head = "GET /socket/websocket HTTP/1.1\r\nhost: db\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n";
     stream.write_all(head.as_bytes()).await.expect("written");
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"\r\n\r\n") {
-        answer.push(timeout(PATIENCE, stream.read_u8()).await.expect("in time").expect("a response"));
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n\r\n") {
+        response.push(timeout(TEST_TIMEOUT, stream.read_u8()).await.expect("in time").expect("a response"));
     }
-    assert!(answer.starts_with(b"HTTP/1.1 101"));
-    assert!(repeats(&mut stream, "hello").await);
+    assert!(response.starts_with(b"HTTP/1.1 101"));
+    assert!(echoes(&mut stream, "hello").await);
     db.listener(|listener| listener.accept = except("/socket"));
-    assert_eq!(timeout(PATIENCE, stream.read(&mut [0; 1])).await.expect("in time").unwrap_or(0), 0);
+    assert_eq!(timeout(TEST_TIMEOUT, stream.read(&mut [0; 1])).await.expect("in time").unwrap_or(0), 0);
 }
 
 #[tokio::test]
@@ -262,46 +272,47 @@ async fn only_a_websocket_handshake_opens_a_tunnel() {
         ("CONNECT db:80", "websocket", 403),
         ("GET /plain", "websocket", 200),
     ] {
-        let response = ask(address, &format!("{line} HTTP/1.1\r\nconnection: upgrade\r\nupgrade: {upgrade}"), "").await;
+        let response =
+            send_request(address, &format!("{line} HTTP/1.1\r\nconnection: upgrade\r\nupgrade: {upgrade}"), "").await;
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{line} {upgrade}: {response}");
     }
-    let response = ask(address, "GET /plain HTTP/1.1\r\nconnection: upgrade\r\nupgrade: h2c", "").await;
+    let response = send_request(address, "GET /plain HTTP/1.1\r\nconnection: upgrade\r\nupgrade: h2c", "").await;
     assert!(response.contains("db: GET /plain\n") && !response.contains("h2c"), "{response}");
 }
 
 #[tokio::test]
-async fn the_mesh_entry_says_how_requests_are_read_before_rules_see_them() {
+async fn mesh_entry_normalization_applies_before_authorization() {
     let (web, db) = pair(Protocol::Http, except("/admin")).await;
     let address = web.address("db").await;
-    let incoming = |told: serde_json::Value| {
-        let entry = serde_json::json!({ "Kind": "mesh", "HTTP": { "Incoming": { "RequestNormalization": told } } });
+    let incoming = |settings: serde_json::Value| {
+        let entry = serde_json::json!({ "Kind": "mesh", "HTTP": { "Incoming": { "RequestNormalization": settings } } });
         let entry = mesh(entry);
         for side in [&db, &web] {
             side.change(|state| state.mesh = Some(entry.clone()));
         }
     };
     incoming(serde_json::json!({ "PathWithEscapedSlashesAction": "UNESCAPE_AND_FORWARD", "MergeSlashes": true }));
-    db.settled().await;
-    let forwarded = ask(address, "GET /a//b%2Fc?x=// HTTP/1.1", "").await;
+    db.wait_applied().await;
+    let forwarded = send_request(address, "GET /a//b%2Fc?x=// HTTP/1.1", "").await;
     assert!(forwarded.contains("db: GET /a/b/c?x=//\n"), "{forwarded}");
-    assert!(ask(address, "GET /x%2F..%2Fadmin HTTP/1.1", "").await.starts_with("HTTP/1.1 403"));
+    assert!(send_request(address, "GET /x%2F..%2Fadmin HTTP/1.1", "").await.starts_with("HTTP/1.1 403"));
 
     incoming(serde_json::json!({ "PathWithEscapedSlashesAction": "UNESCAPE_AND_REDIRECT" }));
-    db.settled().await;
-    let redirected = ask(address, "GET /a%2Fb?x=1 HTTP/1.1", "").await;
+    db.wait_applied().await;
+    let redirected = send_request(address, "GET /a%2Fb?x=1 HTTP/1.1", "").await;
     assert!(redirected.starts_with("HTTP/1.1 307") && redirected.contains("location: /a/b?x=1\r\n"), "{redirected}");
     for path in ["/%2Fevil.example", "/%5Cevil.example"] {
-        let stays = ask(address, &format!("GET {path} HTTP/1.1"), "").await;
+        let stays = send_request(address, &format!("GET {path} HTTP/1.1"), "").await;
         assert!(stays.starts_with("HTTP/1.1 307") && stays.contains("location: /./"), "{stays}");
     }
 
     // The application and the rules both see the path as it was sent.
     incoming(serde_json::json!({ "InsecureDisablePathNormalization": true }));
-    db.settled().await;
-    web.settled().await;
+    db.wait_applied().await;
+    web.wait_applied().await;
     for path in ["//admin", "/a/../b"] {
-        let literal = ask(address, &format!("GET {path} HTTP/1.1"), "").await;
+        let literal = send_request(address, &format!("GET {path} HTTP/1.1"), "").await;
         assert!(literal.contains(&format!("db: GET {path}\n")), "{literal}");
     }
-    assert!(ask(address, "GET /admin HTTP/1.1", "").await.starts_with("HTTP/1.1 403"));
+    assert!(send_request(address, "GET /admin HTTP/1.1", "").await.starts_with("HTTP/1.1 403"));
 }

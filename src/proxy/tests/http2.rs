@@ -10,7 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 
 type Sender = SendRequest<Full<Bytes>>;
 
-async fn connected(side: &Side) -> Sender {
+async fn connected(side: &TestProxy) -> Sender {
     let stream = TcpStream::connect(side.address("db").await).await.expect("a connection");
     let (sender, connection) = handshake(TokioExecutor::new(), TokioIo::new(stream)).await.expect("HTTP/2");
     tokio::spawn(connection);
@@ -23,17 +23,17 @@ fn request(path: &str) -> Request<Full<Bytes>> {
 }
 
 #[tokio::test]
-async fn requests_share_a_connection_and_refusals_are_statuses_of_grpc() {
+async fn grpc_requests_are_multiplexed_and_denied_with_a_grpc_status() {
     let (web, db) = pair(Protocol::Grpc, only(&["web"])).await;
     let sender = connected(&web).await;
-    let asking = (0..50).map(|_| {
+    let requests = (0..50).map(|_| {
         let mut sender = sender.clone();
         async move {
-            let answer = sender.send_request(request("/pkg.Service/Method")).await.expect("a response");
-            answer.into_body().collect().await.expect("a body").to_bytes()
+            let response = sender.send_request(request("/pkg.Service/Method")).await.expect("a response");
+            response.into_body().collect().await.expect("a body").to_bytes()
         }
     });
-    for body in timeout(PATIENCE, futures::future::join_all(asking)).await.expect("in time") {
+    for body in timeout(TEST_TIMEOUT, futures::future::join_all(requests)).await.expect("in time") {
         let text = String::from_utf8_lossy(&body).into_owned();
         assert!(text.contains("te: trailers") && text.ends_with("frame"), "{text}");
     }
@@ -44,21 +44,24 @@ async fn requests_share_a_connection_and_refusals_are_statuses_of_grpc() {
     };
     let rules = vec![Rule { verdict: Verdict::Requests(vec![others]), ..deny }];
     db.listener(|listener| listener.accept = Accept::Mesh(Arc::new(Rules { rules, default: Action::Deny })));
-    let refused = async {
+    let denied = async {
         loop {
-            let answer = sender.clone().send_request(request("/pkg.Service/Method")).await.expect("a response");
-            if answer.headers().contains_key("grpc-status") {
-                return answer;
+            let response = sender.clone().send_request(request("/pkg.Service/Method")).await.expect("a response");
+            if response.headers().contains_key("grpc-status") {
+                return response;
             }
         }
     };
-    let answer = timeout(PATIENCE, refused).await.expect("in time");
-    assert_eq!((answer.status(), &answer.headers()["grpc-status"]), (StatusCode::OK, &"7".parse().expect("a value")));
-    assert_eq!(answer.headers()["grpc-message"], "Denied by intention: web => db");
+    let response = timeout(TEST_TIMEOUT, denied).await.expect("in time");
+    assert_eq!(
+        (response.status(), &response.headers()["grpc-status"]),
+        (StatusCode::OK, &"7".parse().expect("a value"))
+    );
+    assert_eq!(response.headers()["grpc-message"], "Denied by intention: web => db");
 }
 
 #[tokio::test]
-async fn a_rule_ends_the_answers_that_it_forbids_and_leaves_others_alone() {
+async fn rule_change_cancels_only_denied_streams() {
     let (web, db) = pair(Protocol::Http2, only(&["web"])).await;
     let mut sender = connected(&web).await;
     let mut begin = async |path| {
@@ -66,12 +69,12 @@ async fn a_rule_ends_the_answers_that_it_forbids_and_leaves_others_alone() {
         assert_eq!(body.frame().await.expect("a frame").expect("no error").into_data().expect("data"), "begun");
         body
     };
-    let (mut kept, mut ended) = (begin("/forever?a").await, begin("/forever").await);
+    let (mut allowed, mut ended) = (begin("/forever?a").await, begin("/forever").await);
     let query = FieldMatch { name: "a".into(), value: ValueMatch::Present, ignore_case: false, invert: false };
     let matches = RequestMatch { query: vec![query], ..RequestMatch::default() };
     let verdict = Verdict::Requests(vec![Permission { action: Action::Allow, matches }]);
     let rules = Rules { rules: vec![rule(Some("web"), verdict)], default: Action::Deny };
     db.listener(|listener| listener.accept = Accept::Mesh(Arc::new(rules)));
-    assert!(timeout(PATIENCE, ended.frame()).await.expect("in time").expect("a frame").is_err());
-    assert!(timeout(Duration::from_millis(100), kept.frame()).await.is_err(), "the allowed stream stays open");
+    assert!(timeout(TEST_TIMEOUT, ended.frame()).await.expect("in time").expect("a frame").is_err());
+    assert!(timeout(Duration::from_millis(100), allowed.frame()).await.is_err(), "the allowed stream stays open");
 }

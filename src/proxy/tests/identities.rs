@@ -3,19 +3,19 @@
 use super::*;
 
 #[tokio::test]
-async fn a_root_vouches_for_its_own_trust_domain_alone() {
-    let (authority, foreign) = (Authority::new(DOMAIN), Authority::new("other.consul"));
-    let db = server(authority.identity("db"), Protocol::Tcp, only(&["web"]), parrot("db").await);
+async fn root_is_trusted_only_for_its_own_trust_domain() {
+    let (ca, foreign) = (TestCa::new(DOMAIN), TestCa::new("other.consul"));
+    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
     let public = db.address("public").await;
     let reaches = async |mut identity: Identity| {
-        identity.roots = authority.identity("web").roots;
+        identity.roots = ca.identity("web").roots;
         let side = client(identity, Protocol::Tcp, vec![target("db", &[public])]);
-        greeted(side.address("db").await, 2).await.1 == "db"
+        read_greeting(side.address("db").await, 2).await.1 == "db"
     };
-    assert!(reaches(authority.identity("web")).await);
+    assert!(reaches(ca.identity("web")).await);
     assert!(!reaches(foreign.identity("web")).await, "a valid certificate from an untrusted domain");
     assert!(!reaches(foreign.signed(&uri(DOMAIN, "web"))).await, "a local identity signed by a foreign root");
-    assert!(!reaches(authority.signed(&uri("other.consul", "web"))).await, "a foreign identity signed by the local root");
+    assert!(!reaches(ca.signed(&uri("other.consul", "web"))).await, "a foreign identity signed by the local root");
     // A peer's roots are trusted for the peer's own domain.
     db.change(|state| {
         let identity = Arc::make_mut(state.identity.as_mut().expect("an identity"));
@@ -25,32 +25,32 @@ async fn a_root_vouches_for_its_own_trust_domain_alone() {
         let rules = Rules { rules: vec![rule], default: Action::Deny };
         Arc::make_mut(&mut state.listeners[0]).accept = Accept::Mesh(Arc::new(rules));
     });
-    let patiently = async { while !reaches(foreign.identity("web")).await {} };
-    timeout(PATIENCE, patiently).await.expect("the peer is let in");
-    assert!(!reaches(authority.identity("web")).await);
+    let eventually = async { while !reaches(foreign.identity("web")).await {} };
+    timeout(TEST_TIMEOUT, eventually).await.expect("the peer is let in");
+    assert!(!reaches(ca.identity("web")).await);
     assert!(!reaches(foreign.signed(&uri(DOMAIN, "web"))).await);
 }
 
 #[tokio::test]
-async fn nothing_is_sent_to_an_instance_that_is_another_service() {
-    let authority = Authority::new(DOMAIN);
-    let evil = server(authority.identity("evil"), Protocol::Tcp, only(&["web"]), parrot("evil").await);
-    let web = client(authority.identity("web"), Protocol::Tcp, vec![target("db", &[evil.address("public").await])]);
-    assert_eq!(greeted(web.address("db").await, 4).await.1, "");
+async fn upstream_with_wrong_identity_is_rejected() {
+    let ca = TestCa::new(DOMAIN);
+    let evil = server(ca.identity("evil"), Protocol::Tcp, only(&["web"]), echo_server("evil").await);
+    let web = client(ca.identity("web"), Protocol::Tcp, vec![target("db", &[evil.address("public").await])]);
+    assert_eq!(read_greeting(web.address("db").await, 4).await.1, "");
 }
 
 #[tokio::test]
-async fn who_does_not_say_who_he_is_in_time_is_dropped() {
-    let authority = Authority::new(DOMAIN);
-    let db = server(authority.identity("db"), Protocol::Tcp, only(&["web"]), parrot("db").await);
+async fn slow_handshake_is_closed() {
+    let ca = TestCa::new(DOMAIN);
+    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
     db.listener(|listener| listener.handshake_timeout = Duration::from_millis(50));
-    db.settled().await;
+    db.wait_applied().await;
     let public = db.address("public").await;
     let ends = async |hello: &[u8]| {
         let mut stream = TcpStream::connect(public).await.expect("a connection");
         stream.write_all(hello).await.expect("written");
-        let mut said = Vec::new();
-        let _ = timeout(PATIENCE, stream.read_to_end(&mut said)).await.expect("closed in time");
+        let mut received = Vec::new();
+        let _ = timeout(TEST_TIMEOUT, stream.read_to_end(&mut received)).await.expect("closed in time");
     };
     ends(b"").await;
     ends(b"\x16\x03\x01\x02\x00\x01").await;
@@ -59,27 +59,27 @@ async fn who_does_not_say_who_he_is_in_time_is_dropped() {
 }
 
 #[tokio::test]
-async fn a_listener_has_so_many_connections() {
-    let authority = Authority::new(DOMAIN);
-    let db = server(authority.identity("db"), Protocol::Tcp, only(&["web"]), parrot("db").await);
-    let web = client(authority.identity("web"), Protocol::Tcp, vec![target("db", &[db.address("public").await])]);
+async fn listener_enforces_max_connections() {
+    let ca = TestCa::new(DOMAIN);
+    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
+    let web = client(ca.identity("web"), Protocol::Tcp, vec![target("db", &[db.address("public").await])]);
     let address = web.address("db").await;
     web.listener(|listener| listener.max_connections = 2);
-    web.settled().await;
-    let mut kept = vec![greeted(address, 2).await, greeted(address, 2).await];
-    assert!(kept.iter().all(|(_, greeting)| greeting == "db"));
-    assert_eq!(greeted(address, 2).await.1, "");
+    web.wait_applied().await;
+    let mut open = vec![read_greeting(address, 2).await, read_greeting(address, 2).await];
+    assert!(open.iter().all(|(_, greeting)| greeting == "db"));
+    assert_eq!(read_greeting(address, 2).await.1, "");
     assert!(tribune_telemetry::metrics::has_counter("limits.exceeded", &[("limit", "proxy.connections")]));
-    kept.clear();
-    let patiently = async { while greeted(address, 2).await.1.is_empty() {} };
-    timeout(PATIENCE, patiently).await.expect("a connection is accepted again");
+    open.clear();
+    let eventually = async { while read_greeting(address, 2).await.1.is_empty() {} };
+    timeout(TEST_TIMEOUT, eventually).await.expect("a connection is accepted again");
 }
 
 #[tokio::test]
-async fn the_mesh_entry_bounds_the_tls_between_proxies() {
-    let authority = Authority::new(DOMAIN);
-    let db = server(authority.identity("db"), Protocol::Tcp, only(&["web"]), parrot("db").await);
-    let web = client(authority.identity("web"), Protocol::Tcp, vec![target("db", &[db.address("public").await])]);
+async fn mesh_entry_restricts_tls_versions_and_ciphers() {
+    let ca = TestCa::new(DOMAIN);
+    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
+    let web = client(ca.identity("web"), Protocol::Tcp, vec![target("db", &[db.address("public").await])]);
     let address = web.address("db").await;
     let suites = ["TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"];
     let only = |suite: &str| serde_json::json!({ "TLSMaxVersion": "TLSv1_2", "CipherSuites": [suite] });
@@ -96,14 +96,14 @@ async fn the_mesh_entry_bounds_the_tls_between_proxies() {
         (only("TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA"), serde_json::json!({}), false),
         (serde_json::json!({}), serde_json::json!({}), true),
     ];
-    for (incoming, outgoing, meet) in cases {
+    for (incoming, outgoing, connects) in cases {
         let entry = |direction: &str, bounds: &serde_json::Value| {
             Some(mesh(serde_json::json!({ "Kind": "mesh", "TLS": { direction: bounds } })))
         };
         db.change(|state| state.mesh = entry("Incoming", &incoming));
         web.change(|state| state.mesh = entry("Outgoing", &outgoing));
-        db.settled().await;
-        web.settled().await;
-        assert_eq!(greeted(address, 2).await.1 == "db", meet, "{incoming} {outgoing}");
+        db.wait_applied().await;
+        web.wait_applied().await;
+        assert_eq!(read_greeting(address, 2).await.1 == "db", connects, "{incoming} {outgoing}");
     }
 }

@@ -22,23 +22,23 @@ use tokio::time::timeout;
 use tribune_mesh::ConfigEntry;
 use tribune_mesh::entries::MeshDefaults;
 use tribune_mesh::proxy_state::*;
-use tribune_tls::x509::{Issuer, Key, Request, Usage, pem_text};
+use tribune_tls::x509::{Issuer, Key, Request, Usage, encode_pem};
 
 /// The trust domain of most tests.
 pub const DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
 
 /// Upper bound for any wait in these tests.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A CA that issues mesh certificates.
-pub struct Authority {
+pub struct TestCa {
     domain: String,
     issuer: Issuer,
     pub root: String,
 }
 
-impl Authority {
-    pub fn new(domain: &str) -> Authority {
+impl TestCa {
+    pub fn new(domain: &str) -> TestCa {
         let (key, _) = Key::generate().expect("a key");
         let now = chrono::Utc::now().timestamp();
         let request = Request {
@@ -48,7 +48,7 @@ impl Authority {
         };
         let root = request.self_signed(&key).expect("a certificate");
         let issuer = Issuer::new(&root, key).expect("a CA");
-        Authority { domain: domain.into(), issuer, root: pem_text("CERTIFICATE", &root) }
+        TestCa { domain: domain.into(), issuer, root: encode_pem("CERTIFICATE", &root) }
     }
 
     /// Issues the identity of a service that trusts only this CA.
@@ -63,13 +63,13 @@ impl Authority {
 
     /// Issues an identity with a URI and DNS names.
     pub fn named(&self, uri: &str, hosts: &[&str]) -> Identity {
-        let (key, text) = Key::generate().expect("a key");
+        let (key, key_pem) = Key::generate().expect("a key");
         let now = chrono::Utc::now().timestamp();
         let dns = hosts.iter().map(|host| (*host).to_owned()).collect();
         let request = Request { uris: vec![uri.into()], dns, ..Request::new(Usage::Mesh, now - 60, now + 3600) };
         let leaf = self.issuer.issue(&request, key.public()).expect("a certificate");
         let roots = BTreeMap::from([(self.domain.clone(), vec![self.root.clone()])]);
-        Identity { chain: pem_text("CERTIFICATE", &leaf), key: text, roots }
+        Identity { chain: encode_pem("CERTIFICATE", &leaf), key: key_pem, roots }
     }
 }
 
@@ -78,15 +78,15 @@ pub fn uri(domain: &str, service: &str) -> String {
 }
 
 /// A proxy whose state can be changed.
-pub struct Side {
+pub struct TestProxy {
     state: watch::Sender<Arc<ProxyState>>,
     pub proxy: Proxy,
 }
 
-impl Side {
-    pub fn start(state: ProxyState) -> Side {
+impl TestProxy {
+    pub fn start(state: ProxyState) -> TestProxy {
         let (state, receiver) = watch::channel(Arc::new(state));
-        Side { proxy: Proxy::start("test", receiver, 7), state }
+        TestProxy { proxy: Proxy::start("test", receiver, 7), state }
     }
 
     pub fn change(&self, change: impl FnOnce(&mut ProxyState)) {
@@ -103,22 +103,22 @@ impl Side {
     }
 
     /// Waits until the proxy has applied the last change.
-    pub async fn settled(&self) {
-        let (told, mut status) = (self.state.borrow().clone(), self.proxy.status());
-        let holds = status.wait_for(|status| Arc::ptr_eq(&status.holds, &told));
-        timeout(PATIENCE, holds).await.expect("in time").expect("the proxy runs");
+    pub async fn wait_applied(&self) {
+        let (expected, mut status) = (self.state.borrow().clone(), self.proxy.status());
+        let applied = status.wait_for(|status| Arc::ptr_eq(&status.applied, &expected));
+        timeout(TEST_TIMEOUT, applied).await.expect("in time").expect("the proxy runs");
     }
 
     /// Waits until a listener is bound and returns its address.
     pub async fn address(&self, name: &str) -> SocketAddr {
         let mut status = self.proxy.status();
-        let found = timeout(PATIENCE, status.wait_for(|status| status.listening.contains_key(name))).await;
+        let found = timeout(TEST_TIMEOUT, status.wait_for(|status| status.listening.contains_key(name))).await;
         found.expect("it listens in time").expect("the proxy runs").listening[name].expect("an address")
     }
 }
 
 /// Returns a unique loopback address with an ephemeral port.
-pub fn place() -> Bind {
+pub fn unique_bind() -> Bind {
     static NEXT: AtomicU16 = AtomicU16::new(1);
     let [high, low] = NEXT.fetch_add(1, Relaxed).to_be_bytes();
     Bind::Tcp((Ipv4Addr::new(127, 78, high, low), 0).into())
@@ -131,7 +131,7 @@ pub fn to(cluster: &str) -> Vec<Route> {
 pub fn listener(name: &str, accept: Accept, protocol: Protocol, cluster: &str) -> Arc<Listener> {
     Arc::new(Listener {
         name: name.into(),
-        bind: place(),
+        bind: unique_bind(),
         identity: None,
         accept,
         protocol,
@@ -185,9 +185,9 @@ pub fn only(services: &[&str]) -> Accept {
 }
 
 /// Starts the proxy in front of an application.
-pub fn server(identity: Identity, protocol: Protocol, accept: Accept, application: SocketAddr) -> Side {
+pub fn server(identity: Identity, protocol: Protocol, accept: Accept, application: SocketAddr) -> TestProxy {
     let local = Target { name: "local_app".into(), endpoints: vec![endpoint(application)], ..Target::default() };
-    Side::start(ProxyState {
+    TestProxy::start(ProxyState {
         identity: Some(Arc::new(identity)),
         listeners: vec![listener("public", accept, protocol, "local_app")],
         clusters: BTreeMap::from([("local_app".into(), cluster(protocol, vec![local]))]),
@@ -197,8 +197,8 @@ pub fn server(identity: Identity, protocol: Protocol, accept: Accept, applicatio
 }
 
 /// Starts the proxy of a client that calls `db`.
-pub fn client(identity: Identity, protocol: Protocol, targets: Vec<Target>) -> Side {
-    Side::start(ProxyState {
+pub fn client(identity: Identity, protocol: Protocol, targets: Vec<Target>) -> TestProxy {
+    TestProxy::start(ProxyState {
         identity: Some(Arc::new(identity)),
         listeners: vec![listener("db", Accept::Plain, protocol, "db")],
         clusters: BTreeMap::from([("db".into(), cluster(protocol, targets))]),
@@ -208,7 +208,7 @@ pub fn client(identity: Identity, protocol: Protocol, targets: Vec<Target>) -> S
 }
 
 /// Starts a server that sends its name and then echoes its input.
-pub async fn parrot(name: &'static str) -> SocketAddr {
+pub async fn echo_server(name: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     tokio::spawn(async move {
@@ -225,19 +225,19 @@ pub async fn parrot(name: &'static str) -> SocketAddr {
 }
 
 /// Connects and reads the greeting, which is empty if the connection is closed first.
-pub async fn greeted(address: SocketAddr, length: usize) -> (TcpStream, String) {
+pub async fn read_greeting(address: SocketAddr, length: usize) -> (TcpStream, String) {
     let mut stream = TcpStream::connect(address).await.expect("a connection");
     let mut greeting = Vec::new();
-    let _ = timeout(PATIENCE, (&mut stream).take(length as u64).read_to_end(&mut greeting)).await.expect("in time");
+    let _ = timeout(TEST_TIMEOUT, (&mut stream).take(length as u64).read_to_end(&mut greeting)).await.expect("in time");
     (stream, String::from_utf8(greeting).expect("text"))
 }
 
 /// Sends a string and returns whether it is echoed.
-pub async fn repeats(stream: &mut TcpStream, word: &str) -> bool {
-    let mut heard = vec![0; word.len()];
-    let asked = async {
+pub async fn echoes(stream: &mut TcpStream, word: &str) -> bool {
+    let mut received = vec![0; word.len()];
+    let round_trip = async {
         stream.write_all(word.as_bytes()).await?;
-        stream.read_exact(&mut heard).await
+        stream.read_exact(&mut received).await
     };
-    timeout(PATIENCE, asked).await.expect("in time").is_ok() && heard == word.as_bytes()
+    timeout(TEST_TIMEOUT, round_trip).await.expect("in time").is_ok() && received == word.as_bytes()
 }

@@ -1,6 +1,6 @@
 //! Tests for intentions that require JWTs.
 
-use super::http::{ask, pair};
+use super::http::{pair, send_request};
 use super::*;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -41,27 +41,27 @@ fn rules(signer: &Signer) -> Accept {
         action,
         matches: RequestMatch { path: PathMatch::Prefix(path.into()), ..RequestMatch::default() },
     };
-    let rules = TokenRules {
+    let rules = JwtRules {
         providers: vec![provider(signer)],
-        needed: Some(needs(&[])),
+        required: Some(needs(&[])),
         permissions: vec![
             (permission(Action::Allow, "/admin"), Some(needs(&[("perms.role", "admin")]))),
             (permission(Action::Deny, "/admin"), None),
         ],
-        rest: Some(Action::Allow),
+        fallback: Some(Action::Allow),
     };
-    let rules = vec![rule(Some("web"), Verdict::Tokens(Arc::new(rules)))];
+    let rules = vec![rule(Some("web"), Verdict::Jwt(Arc::new(rules)))];
     Accept::Mesh(Arc::new(Rules { rules, default: Action::Deny }))
 }
 
 #[tokio::test]
-async fn requests_need_tokens_that_say_what_rules_ask_for() {
+async fn requests_need_a_jwt_with_the_required_claims() {
     let signer = Signer::new();
     let (web, _db) = pair(Protocol::Http, rules(&signer)).await;
     let address = web.address("db").await;
     let send = async |path: &str, token: Option<String>| {
         let header = token.map(|token| format!("\r\nauthorization: Bearer {token}")).unwrap_or_default();
-        ask(address, &format!("GET {path} HTTP/1.1\r\nx-claims: forged{header}"), "").await
+        send_request(address, &format!("GET {path} HTTP/1.1\r\nx-claims: forged{header}"), "").await
     };
     let token = |more: Value| {
         let mut claims = json!({"iss": "me", "exp": now() + 60});
@@ -93,11 +93,12 @@ async fn forged_identity_headers_do_not_satisfy_a_permission() {
         (Permission { action: Action::Allow, matches: RequestMatch { headers, ..RequestMatch::default() } }, None)
     };
     let permissions = ["x-claims", "x-forwarded-client-cert", "x-other"].map(|name| allow(name, "forged")).into();
-    let rules = TokenRules { providers: vec![provider(&signer)], needed: None, permissions, rest: Some(Action::Deny) };
-    let rules = vec![rule(Some("web"), Verdict::Tokens(Arc::new(rules)))];
+    let rules =
+        JwtRules { providers: vec![provider(&signer)], required: None, permissions, fallback: Some(Action::Deny) };
+    let rules = vec![rule(Some("web"), Verdict::Jwt(Arc::new(rules)))];
     let (web, _db) = pair(Protocol::Http, Accept::Mesh(Arc::new(Rules { rules, default: Action::Deny }))).await;
     for (name, status) in [("x-claims", 403), ("x-forwarded-client-cert", 403), ("x-other", 200)] {
-        let response = ask(web.address("db").await, &format!("GET / HTTP/1.1\r\n{name}: forged"), "").await;
+        let response = send_request(web.address("db").await, &format!("GET / HTTP/1.1\r\n{name}: forged"), "").await;
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{name}: {response}");
     }
 }

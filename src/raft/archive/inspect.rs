@@ -117,7 +117,7 @@ impl<R: Read> Records<R> {
     pub fn open(state: R) -> Result<Records<R>, ArchiveError> {
         let mut from = BufReader::with_capacity(64 << 10, state);
         let mut header = Vec::new();
-        msgpack::read_value(&mut from, &mut header).map_err(|error| broken("header", &error))?;
+        msgpack::read_value(&mut from, &mut header).map_err(|error| read_error("header", &error))?;
         Ok(Records { from, header, record: Vec::new() })
     }
 
@@ -132,15 +132,15 @@ impl<R: Read> Records<R> {
         match self.from.read(&mut kind) {
             Ok(0) => return Ok(None),
             Ok(_) => {}
-            Err(error) => return Err(broken("record", &error)),
+            Err(error) => return Err(read_error("record", &error)),
         }
         self.record.clear();
-        msgpack::read_value(&mut self.from, &mut self.record).map_err(|error| broken("record", &error))?;
+        msgpack::read_value(&mut self.from, &mut self.record).map_err(|error| read_error("record", &error))?;
         Ok(Some((kind[0], &self.record)))
     }
 }
 
-fn broken(what: &str, error: &std::io::Error) -> ArchiveError {
+fn read_error(what: &str, error: &std::io::Error) -> ArchiveError {
     ArchiveError::Content(format!("failed to read {what} of the state: {error}"))
 }
 

@@ -19,7 +19,7 @@ pub use error::ArchiveError;
 pub use inspect::{Inspection, KvOptions, KvStat, Records, TypeStat, inspect, inspect_state, type_name};
 pub use meta::{Configuration, LogPosition, Meta, Server};
 pub use read::{State, read, verify};
-pub(crate) use sum::Sum;
+pub(crate) use sum::Sha256;
 pub(crate) use threads::read_ahead;
 pub(crate) use write::hex;
 pub use write::write;

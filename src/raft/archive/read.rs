@@ -3,7 +3,7 @@
 
 use super::tar::{Gunzip, TarReader};
 use super::write::hex;
-use super::{ArchiveError, Meta, Sum};
+use super::{ArchiveError, Meta, Sha256};
 use std::io::{self, Read, Write};
 use tribune_telemetry::limits;
 
@@ -12,7 +12,7 @@ const SMALL_MEMBER_MAX: u64 = 1 << 20;
 
 /// Decompression bomb limit. Any archive may expand to 1 GiB; beyond that the ratio must stay below
 /// 200. Zeros compress about 1000:1, real states 3:1 to 20:1.
-const UNPACKED: Bounds = Bounds { free: 1 << 30, per_byte: 200 };
+const DECOMPRESSION_LIMIT: Bounds = Bounds { free: 1 << 30, per_byte: 200 };
 
 /// A decompression limit: `free` bytes are always allowed, or `per_byte` times the compressed size.
 #[derive(Clone, Copy)]
@@ -25,8 +25,8 @@ pub(super) struct Bounds {
 #[derive(Default)]
 struct Seen {
     meta: Meta,
-    meta_sum: Sum,
-    state_sum: Sum,
+    meta_sum: Sha256,
+    state_sum: Sha256,
     state_size: u64,
     sums: Vec<u8>,
 }
@@ -45,30 +45,30 @@ struct Members<R: Read> {
     seen: Seen,
     bounds: Bounds,
     /// Whether to verify the members' SHA-256 checksums in addition to the gzip CRC.
-    is_summed: bool,
+    verifies_sha256: bool,
 }
 
-fn content(text: String) -> ArchiveError {
-    ArchiveError::Content(text)
+fn content_error(message: String) -> ArchiveError {
+    ArchiveError::Content(message)
 }
 
 impl<R: Read> Members<R> {
     fn open(archive: R, bounds: Bounds) -> Result<Members<R>, ArchiveError> {
         let gunzip = Gunzip::new(archive).map_err(ArchiveError::Decompress)?;
-        Ok(Members { tar: TarReader::new(gunzip), seen: Seen::default(), bounds, is_summed: true })
+        Ok(Members { tar: TarReader::new(gunzip), seen: Seen::default(), bounds, verifies_sha256: true })
     }
 
     /// Reads small members until the state or the end.
     fn step(&mut self) -> Result<Step, ArchiveError> {
         while let Some(member) =
-            self.tar.next().map_err(|error| content(format!("failed reading snapshot: {error}")))?
+            self.tar.next().map_err(|error| content_error(format!("failed reading snapshot: {error}")))?
         {
             match member.name.as_str() {
                 "meta.json" => {
                     let json = self.small("failed to read snapshot metadata")?;
                     self.seen.meta_sum.update(&json);
                     self.seen.meta = serde_json::from_slice(&json)
-                        .map_err(|error| content(format!("failed to decode snapshot metadata: {error}")))?;
+                        .map_err(|error| content_error(format!("failed to decode snapshot metadata: {error}")))?;
                 }
                 "state.bin" => return Ok(Step::State),
                 "SHA256SUMS" => {
@@ -79,7 +79,7 @@ impl<R: Read> Members<R> {
                     }
                     self.seen.sums.extend_from_slice(&sums);
                 }
-                other => return Err(content(format!("unexpected file {other:?} in snapshot"))),
+                other => return Err(content_error(format!("unexpected file {other:?} in snapshot"))),
             }
         }
         Ok(Step::End)
@@ -88,7 +88,7 @@ impl<R: Read> Members<R> {
     fn small(&mut self, what: &str) -> Result<Vec<u8>, ArchiveError> {
         let mut bytes = Vec::new();
         let read = (&mut self.tar).take(SMALL_MEMBER_MAX + 1).read_to_end(&mut bytes);
-        read.map_err(|error| content(format!("{what}: {error}")))?;
+        read.map_err(|error| content_error(format!("{what}: {error}")))?;
         match bytes.len() as u64 > SMALL_MEMBER_MAX {
             true => Err(too_long(what)),
             false => Ok(bytes),
@@ -97,9 +97,11 @@ impl<R: Read> Members<R> {
 
     /// Reads the next bytes of the state. Returns 0 at its end.
     fn read_state(&mut self, into: &mut [u8]) -> Result<usize, ArchiveError> {
-        let read =
-            self.tar.read(into).map_err(|error| content(format!("failed to read or write snapshot data: {error}")))?;
-        if self.is_summed {
+        let read = self
+            .tar
+            .read(into)
+            .map_err(|error| content_error(format!("failed to read or write snapshot data: {error}")))?;
+        if self.verifies_sha256 {
             self.seen.state_sum.update(&into[..read]);
         }
         self.seen.state_size += read as u64;
@@ -107,7 +109,7 @@ impl<R: Read> Members<R> {
         let packed = self.tar.get_mut().packed();
         if self.seen.state_size > free && self.seen.state_size / per_byte > packed {
             limits::SNAPSHOT_SIZE.exceeded();
-            return Err(content(format!(
+            return Err(content_error(format!(
                 "failed to read or write snapshot data: {packed} bytes of the archive unpack to more than {} bytes",
                 self.seen.state_size
             )));
@@ -116,9 +118,10 @@ impl<R: Read> Members<R> {
     }
 
     /// Verifies the checksums, trailer, version and size after the last member.
-    fn conclude(mut self) -> Result<Meta, ArchiveError> {
-        if self.is_summed {
-            check_sums(&self.seen).map_err(|text| content(format!("failed checking integrity of snapshot: {text}")))?;
+    fn finish(mut self) -> Result<Meta, ArchiveError> {
+        if self.verifies_sha256 {
+            check_sums(&self.seen)
+                .map_err(|message| content_error(format!("failed checking integrity of snapshot: {message}")))?;
         }
         let rest =
             io::copy(self.tar.get_mut(), &mut io::sink()).map_err(|error| ArchiveError::Trailer(error.to_string()))?;
@@ -138,7 +141,7 @@ impl<R: Read> Members<R> {
 
 fn too_long(what: &str) -> ArchiveError {
     limits::SNAPSHOT_MEMBER.exceeded();
-    content(format!("{what}: longer than {SMALL_MEMBER_MAX} bytes"))
+    content_error(format!("{what}: longer than {SMALL_MEMBER_MAX} bytes"))
 }
 
 fn check_sums(seen: &Seen) -> Result<(), String> {
@@ -146,8 +149,8 @@ fn check_sums(seen: &Seen) -> Result<(), String> {
         [("meta.json", hex(&seen.meta_sum.clone().finish())), ("state.bin", hex(&seen.state_sum.clone().finish()))];
     let mut listed = [false; 2];
     for line in String::from_utf8_lossy(&seen.sums).lines().filter(|line| !line.trim().is_empty()) {
-        let mut words = line.split_whitespace();
-        let (Some(sum), Some(name)) = (words.next(), words.next()) else {
+        let mut fields = line.split_whitespace();
+        let (Some(sum), Some(name)) = (fields.next(), fields.next()) else {
             return Err(format!("failed to parse line {line:?}"));
         };
         let Some(at) = found.iter().position(|(member, _)| *member == name) else {
@@ -166,7 +169,7 @@ fn check_sums(seen: &Seen) -> Result<(), String> {
 
 /// Reads a whole archive, writes `state.bin` to `state`, and verifies everything.
 pub fn read(archive: impl Read, state: impl Write) -> Result<Meta, ArchiveError> {
-    read_within(archive, state, UNPACKED)
+    read_within(archive, state, DECOMPRESSION_LIMIT)
 }
 
 /// Like [`read`], but with a custom decompression limit.
@@ -181,10 +184,10 @@ pub(super) fn read_within(archive: impl Read, mut state: impl Write, bounds: Bou
             }
             state
                 .write_all(&buffer[..read])
-                .map_err(|error| content(format!("failed to read or write snapshot data: {error}")))?;
+                .map_err(|error| content_error(format!("failed to read or write snapshot data: {error}")))?;
         }
     }
-    members.conclude()
+    members.finish()
 }
 
 /// Reads a whole archive and verifies everything.
@@ -202,21 +205,21 @@ pub struct State<R: Read> {
 impl<R: Read> State<R> {
     /// Opens an archive and advances to `state.bin`.
     pub fn open(archive: R) -> Result<State<R>, ArchiveError> {
-        State::begin(Members::open(archive, UNPACKED)?)
+        State::begin(Members::open(archive, DECOMPRESSION_LIMIT)?)
     }
 
     /// Like [`State::open`], for an archive that this server wrote or already verified. It skips
     /// SHA-256, because gzip's CRC-32 detects disk corruption in a tenth of the time.
     pub fn open_own(archive: R) -> Result<State<R>, ArchiveError> {
-        State::begin(Members { is_summed: false, ..Members::open(archive, UNPACKED)? })
+        State::begin(Members { verifies_sha256: false, ..Members::open(archive, DECOMPRESSION_LIMIT)? })
     }
 
     fn begin(mut members: Members<R>) -> Result<State<R>, ArchiveError> {
         match members.step()? {
             Step::State => Ok(State { meta: members.seen.meta.clone(), members: Some(members) }),
             Step::End => {
-                members.conclude()?;
-                Err(content("failed checking integrity of snapshot: file missing for \"state.bin\"".into()))
+                members.finish()?;
+                Err(content_error("failed checking integrity of snapshot: file missing for \"state.bin\"".into()))
             }
         }
     }
@@ -240,9 +243,9 @@ impl<R: Read> Read for State<R> {
         }
         let mut members = self.members.take().expect("just seen");
         match members.step()? {
-            Step::State => Err(content("failed reading snapshot: second state.bin".into()).into()),
+            Step::State => Err(content_error("failed reading snapshot: second state.bin".into()).into()),
             Step::End => {
-                self.meta = members.conclude()?;
+                self.meta = members.finish()?;
                 Ok(0)
             }
         }

@@ -5,18 +5,18 @@ use ring::digest::{Context, SHA256};
 /// An incremental SHA-256 hasher. It uses `ring`, which is twice as fast on CPUs without SHA
 /// instructions.
 #[derive(Clone)]
-pub(crate) struct Sum(Context);
+pub(crate) struct Sha256(Context);
 
-impl Default for Sum {
+impl Default for Sha256 {
     fn default() -> Self {
-        Sum(Context::new(&SHA256))
+        Sha256(Context::new(&SHA256))
     }
 }
 
-impl Sum {
+impl Sha256 {
     /// Returns the digest of `bytes`.
     pub fn of(bytes: &[u8]) -> [u8; 32] {
-        let mut sum = Sum::default();
+        let mut sum = Sha256::default();
         sum.update(bytes);
         sum.finish()
     }

@@ -6,15 +6,15 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 const BLOCK: usize = 512;
 
 /// A gzip decoder whose error messages match Consul's.
-pub(crate) struct Gunzip<R: Read>(MultiGzDecoder<BufReader<Taken<R>>>);
+pub(crate) struct Gunzip<R: Read>(MultiGzDecoder<BufReader<CountingReader<R>>>);
 
 /// Counts the bytes read.
-struct Taken<R> {
+struct CountingReader<R> {
     from: R,
     bytes: u64,
 }
 
-impl<R: Read> Read for Taken<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let read = self.from.read(into)?;
         self.bytes += read as u64;
@@ -25,7 +25,7 @@ impl<R: Read> Read for Taken<R> {
 impl<R: Read> Gunzip<R> {
     /// Checks the gzip header. The error is the bare reason, without context.
     pub fn new(from: R) -> Result<Gunzip<R>, String> {
-        let mut from = BufReader::with_capacity(64 << 10, Taken { from, bytes: 0 });
+        let mut from = BufReader::with_capacity(64 << 10, CountingReader { from, bytes: 0 });
         let head = from.fill_buf().map_err(|error| error.to_string())?;
         match head {
             [] => Err("EOF".into()),
@@ -46,7 +46,7 @@ impl<R: Read> Gunzip<R> {
 impl<R: Read> Read for Gunzip<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.0.read(into).map_err(|error| {
-            let text = match error.kind() {
+            let message = match error.kind() {
                 io::ErrorKind::UnexpectedEof => "unexpected EOF".to_owned(),
                 io::ErrorKind::InvalidInput if error.to_string().contains("checksum") => {
                     "gzip: invalid checksum".to_owned()
@@ -57,7 +57,7 @@ impl<R: Read> Read for Gunzip<R> {
                 io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => "flate: corrupt input".to_owned(),
                 _ => return error,
             };
-            io::Error::new(error.kind(), text)
+            io::Error::new(error.kind(), message)
         })
     }
 }
@@ -185,7 +185,7 @@ fn number(field: &[u8]) -> Option<u64> {
 pub(crate) fn write_member(out: &mut impl Write, name: &str, content: &[u8], modified: u64) -> io::Result<()> {
     write_header(out, name, content.len() as u64, modified)?;
     out.write_all(content)?;
-    write_fill(out, content.len() as u64)
+    write_padding(out, content.len() as u64)
 }
 
 /// Writes the header for a member of `size` bytes.
@@ -203,7 +203,7 @@ pub(crate) fn write_header(out: &mut impl Write, name: &str, size: u64, modified
 }
 
 /// Pads the last block of a member of `size` bytes.
-pub(crate) fn write_fill(out: &mut impl Write, size: u64) -> io::Result<()> {
+pub(crate) fn write_padding(out: &mut impl Write, size: u64) -> io::Result<()> {
     out.write_all(&[0; BLOCK][..(BLOCK - (size % BLOCK as u64) as usize) % BLOCK])
 }
 
@@ -213,12 +213,12 @@ pub(crate) fn write_end(out: &mut impl Write) -> io::Result<()> {
 }
 
 /// Counts the bytes written.
-pub(crate) struct Counted<W> {
+pub(crate) struct CountingWriter<W> {
     pub out: W,
     pub written: u64,
 }
 
-impl<W: Write> Write for Counted<W> {
+impl<W: Write> Write for CountingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.out.write(bytes)?;
         self.written += written as u64;

@@ -27,7 +27,7 @@ fn archive(members: &[(&str, &[u8])], behind: &[u8]) -> Vec<u8> {
 }
 
 fn sum_line(name: &str, bytes: &[u8]) -> String {
-    format!("{}  {name}\n", hex(&Sum::of(bytes)))
+    format!("{}  {name}\n", hex(&Sha256::of(bytes)))
 }
 
 const META: &[u8] = b"{\"Version\":1,\"ID\":\"2-9-1\",\"Index\":9,\"Term\":2,\"Peers\":null,\"Size\":3}\n";
@@ -37,14 +37,14 @@ fn good_sums() -> String {
 }
 
 #[test]
-fn archives_of_the_reference_are_read_and_counted() {
+fn consul_archives_are_read_and_counted() {
     for name in ["snapshot-acl", "snapshot-connect"] {
         let bytes = vector(&format!("{name}.snap"));
         let expected = expected(&format!("{name}.expected.json"));
         let mut state = Vec::new();
         let meta = read(&bytes[..], &mut state).unwrap();
         assert_eq!(serde_json::to_value(&meta).unwrap(), expected["meta"], "{name}");
-        assert_eq!(hex(&Sum::of(&state)), expected["state_sha256"].as_str().unwrap());
+        assert_eq!(hex(&Sha256::of(&state)), expected["state_sha256"].as_str().unwrap());
         let addresses: Vec<_> = meta.configuration.servers.iter().map(|server| server.address.as_str()).collect();
         assert_eq!(Meta::encode_peers(&addresses), meta.peers);
 
@@ -81,7 +81,7 @@ fn keys_are_grouped_by_their_first_parts() {
 }
 
 #[test]
-fn what_is_written_here_reads_back_and_has_the_three_members_in_order() {
+fn written_archive_round_trips_with_members_in_order() {
     let state: Vec<u8> = (0..200_000u32).flat_map(u32::to_le_bytes).collect();
     let mut meta = Meta {
         version: 1,
@@ -115,7 +115,7 @@ fn members_may_come_in_any_order() {
 }
 
 #[test]
-fn what_is_no_archive_is_refused_in_the_words_of_the_reference() {
+fn invalid_archives_are_rejected_with_consul_messages() {
     let sums = good_sums();
     let sums = sums.as_bytes();
     let good = archive(&[("meta.json", META), ("state.bin", b"abc"), ("SHA256SUMS", sums)], b"");
@@ -184,7 +184,7 @@ fn what_is_no_archive_is_refused_in_the_words_of_the_reference() {
 }
 
 #[test]
-fn a_broken_tar_is_refused() {
+fn corrupt_tar_is_rejected() {
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
     gzip.write_all(&[7; 512]).unwrap();
     let bytes = gzip.finish().unwrap();
@@ -206,7 +206,7 @@ fn no_flipped_byte_of_an_archive_goes_unnoticed() {
 }
 
 #[test]
-fn an_archive_that_unpacks_to_far_more_than_it_is_is_refused() {
+fn decompression_bomb_is_rejected() {
     let zeros = vec![0; 1 << 20];
     let bomb = archive(&[("meta.json", META), ("state.bin", &zeros)], b"");
     let bounds = super::read::Bounds { free: 64 << 10, per_byte: 100 };
@@ -218,7 +218,7 @@ fn an_archive_that_unpacks_to_far_more_than_it_is_is_refused() {
 }
 
 #[test]
-fn small_members_stay_small_however_often_they_come() {
+fn metadata_size_limit_covers_repeated_members() {
     let long = vec![b'\n'; 600 << 10];
     for members in [
         &[("SHA256SUMS", &long[..]), ("SHA256SUMS", &long[..])][..],

@@ -13,8 +13,8 @@ const QUEUE: usize = 8;
 
 /// Runs `consume` on data that a background thread reads ahead from `from`. The thread stops when
 /// `consume` returns.
-pub(crate) fn read_ahead<T>(from: &mut (impl Read + Send), use_it: impl FnOnce(&mut dyn Read) -> T) -> T {
-    let (chunks, coming) = sync_channel(QUEUE);
+pub(crate) fn read_ahead<T>(from: &mut (impl Read + Send), consume: impl FnOnce(&mut dyn Read) -> T) -> T {
+    let (chunks, receiver) = sync_channel(QUEUE);
     thread::scope(|scope| {
         scope.spawn(move || {
             loop {
@@ -29,25 +29,25 @@ pub(crate) fn read_ahead<T>(from: &mut (impl Read + Send), use_it: impl FnOnce(&
                 }
             }
         });
-        use_it(&mut Coming { coming, chunk: Vec::new(), used: 0, is_over: false })
+        consume(&mut ChunkReader { receiver, chunk: Vec::new(), used: 0, is_eof: false })
     })
 }
 
 /// Reads the chunks produced by the background thread.
-struct Coming {
-    coming: Receiver<io::Result<Vec<u8>>>,
+struct ChunkReader {
+    receiver: Receiver<io::Result<Vec<u8>>>,
     chunk: Vec<u8>,
     /// Number of bytes of `chunk` already consumed.
     used: usize,
     /// Whether EOF was reached, which an empty chunk signals.
-    is_over: bool,
+    is_eof: bool,
 }
 
-impl Read for Coming {
+impl Read for ChunkReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.used == self.chunk.len() && !self.is_over {
-            self.chunk = self.coming.recv().map_err(|_| io::Error::from(ErrorKind::UnexpectedEof))??;
-            (self.used, self.is_over) = (0, self.chunk.is_empty());
+        if self.used == self.chunk.len() && !self.is_eof {
+            self.chunk = self.receiver.recv().map_err(|_| io::Error::from(ErrorKind::UnexpectedEof))??;
+            (self.used, self.is_eof) = (0, self.chunk.is_empty());
         }
         let read = (&self.chunk[self.used..]).read(into)?;
         self.used += read;
@@ -61,26 +61,26 @@ impl Read for Coming {
 /// Returns an error if `out` or `produce` fails. An error from `out` takes precedence.
 pub(crate) fn write_behind(
     out: &mut (impl Write + Send),
-    write_it: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    produce: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
-    let (chunks, coming) = sync_channel::<Vec<u8>>(QUEUE);
+    let (chunks, receiver) = sync_channel::<Vec<u8>>(QUEUE);
     thread::scope(|scope| {
         let writing = scope.spawn(move || {
-            coming.into_iter().try_for_each(|chunk| out.write_all(&chunk))?;
+            receiver.into_iter().try_for_each(|chunk| out.write_all(&chunk))?;
             out.flush()
         });
-        let made = {
-            let mut going = BufWriter::with_capacity(CHUNK, Going(chunks));
-            write_it(&mut going).and_then(|()| going.flush())
+        let produced = {
+            let mut writer = BufWriter::with_capacity(CHUNK, ChunkWriter(chunks));
+            produce(&mut writer).and_then(|()| writer.flush())
         };
-        writing.join().unwrap_or_else(|panic| resume_unwind(panic)).and(made)
+        writing.join().unwrap_or_else(|panic| resume_unwind(panic)).and(produced)
     })
 }
 
 /// Sends chunks to the background thread.
-struct Going(SyncSender<Vec<u8>>);
+struct ChunkWriter(SyncSender<Vec<u8>>);
 
-impl Write for Going {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.send(bytes.to_vec()).map_err(|_| io::Error::from(ErrorKind::BrokenPipe))?;
         Ok(bytes.len())
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_enough_keeps_nobody_waiting() {
+    fn background_thread_stops_when_either_side_is_done() {
         assert_eq!(read_ahead(&mut io::repeat(7), |from| from.read(&mut [0; 5]).unwrap()), 5);
         let mut small = [0; 5];
         let forever = |out: &mut dyn Write| loop {

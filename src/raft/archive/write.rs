@@ -4,9 +4,9 @@
 //! of the archive is therefore a separate gzip member (RFC 1952 2.2) that is written last, into
 //! reserved space.
 
-use super::tar::{Counted, write_end, write_fill, write_header, write_member};
+use super::tar::{CountingWriter, write_end, write_header, write_member, write_padding};
 use super::threads::write_behind;
-use super::{Meta, Sum};
+use super::{Meta, Sha256};
 use flate2::{Compression, GzBuilder};
 use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::time::UNIX_EPOCH;
@@ -22,15 +22,15 @@ pub fn write<W: Write + Seek + Send>(
 ) -> io::Result<W> {
     let modified = tribune_env::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     meta.size = u64::MAX;
-    let room = front(meta, modified, 0)?.0;
-    out.seek(SeekFrom::Start(room.len() as u64))?;
+    let reserved = front(meta, modified, 0)?.0;
+    out.seek(SeekFrom::Start(reserved.len() as u64))?;
     let mut gzip = GzBuilder::new().write(BufWriter::with_capacity(256 << 10, out), Compression::new(LEVEL));
 
-    let mut sum = Sum::default();
-    let mut counted = Counted { out: Summed { out: &mut gzip, sum: &mut sum }, written: 0 };
+    let mut sum = Sha256::default();
+    let mut counted = CountingWriter { out: HashingWriter { out: &mut gzip, sum: &mut sum }, written: 0 };
     write_behind(&mut counted, state)?;
     meta.size = counted.written;
-    write_fill(&mut gzip, meta.size)?;
+    write_padding(&mut gzip, meta.size)?;
 
     let (short, json_sum) = front(meta, modified, 0)?;
     let sums = format!("{}  meta.json\n{}  state.bin\n", hex(&json_sum), hex(&sum.finish()));
@@ -39,7 +39,7 @@ pub fn write<W: Write + Seek + Send>(
     let mut out = gzip.finish()?.into_inner().map_err(|error| error.into_error())?;
 
     out.rewind()?;
-    out.write_all(&front(meta, modified, room.len() - short.len())?.0)?;
+    out.write_all(&front(meta, modified, reserved.len() - short.len())?.0)?;
     Ok(out)
 }
 
@@ -55,15 +55,15 @@ fn front(meta: &Meta, modified: u64, fill: usize) -> io::Result<(Vec<u8>, [u8; 3
     let mut gzip = GzBuilder::new().extra(extra).write(Vec::new(), Compression::none());
     write_member(&mut gzip, "meta.json", &json, modified)?;
     write_header(&mut gzip, "state.bin", meta.size, modified)?;
-    Ok((gzip.finish()?, Sum::of(&json)))
+    Ok((gzip.finish()?, Sha256::of(&json)))
 }
 
-struct Summed<'a> {
+struct HashingWriter<'a> {
     out: &'a mut (dyn Write + Send),
-    sum: &'a mut Sum,
+    sum: &'a mut Sha256,
 }
 
-impl Write for Summed<'_> {
+impl Write for HashingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.out.write_all(bytes)?;
         self.sum.update(bytes);

@@ -56,13 +56,13 @@ pub(crate) trait LogBackend: Send + 'static {
     fn commit(&mut self, changes: &[Change], committed: Option<LogId>) -> io::Result<()>;
 
     /// Deletes a batch of purged entries. Returns whether more remain.
-    fn tidy(&mut self) -> io::Result<bool> {
+    fn purge_step(&mut self) -> io::Result<bool> {
         Ok(false)
     }
 
     /// Makes a vote durable without allocating disk space, or returns `false` if that is not
     /// possible. The next commit moves it to its regular location.
-    fn keep_vote(&mut self, _vote: &Vote) -> io::Result<bool> {
+    fn save_vote_in_place(&mut self, _vote: &Vote) -> io::Result<bool> {
         Ok(false)
     }
 

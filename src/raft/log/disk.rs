@@ -17,7 +17,7 @@ use super::committed::{CommitFile, CommitFinder};
 use super::journal::Journal;
 use super::mark::Mark;
 use super::rebuild;
-use super::record::{self, Damage, Record};
+use super::record::{self, Record, RecordError};
 use super::reserve::Reserve;
 use super::sync;
 use super::writer::is_full;
@@ -48,7 +48,7 @@ const _: () = assert!(17 * (record::BODY_MAX + 128) < SEGMENT / 4 - 64);
 /// Size of sled's page cache in bytes.
 const CACHE: u64 = 8 << 20;
 /// Appends larger than this bypass the journal, because writing them twice would gain little.
-const LARGE: usize = 128 << 10;
+const MAX_JOURNALED_BYTES: usize = 128 << 10;
 /// Maximum number of records removed per purge step, so that commits are not delayed for long.
 const PURGE_ROUND: usize = 64;
 /// Bytes of records after which the database is synced, even in the middle of a change.
@@ -59,8 +59,8 @@ const PURGE_ROUND: usize = 64;
 const MAX_UNSYNCED_BYTES: usize = SEGMENT / 5;
 /// If at least this many bytes are free, the result is cached for [`FREE_SPACE_CACHE_TTL`] instead
 /// of being checked before each write.
-const PLENTY: u64 = 4 << 30;
-const PLENTY_FOR: Duration = Duration::from_millis(100);
+const AMPLE_FREE_BYTES: u64 = 4 << 30;
+const FREE_SPACE_CACHE_TTL: Duration = Duration::from_millis(100);
 
 pub(super) const VOTE: &[u8] = b"m/vote";
 pub(super) const IDENTITY: &[u8] = b"m/identity";
@@ -71,12 +71,12 @@ pub(super) struct Shared {
     pub(super) dir: PathBuf,
     pub(super) db: RwLock<Option<sled::Db>>,
     /// The entries that are in the journal but not yet in the database.
-    young: RwLock<Young>,
+    journal_tail: RwLock<JournalTail>,
     committed: CommitFile,
 }
 
 #[derive(Clone, Default)]
-struct Young {
+struct JournalTail {
     entries: Vec<Entry>,
     /// The commit index when the last entry was written.
     committed: Option<LogId>,
@@ -91,14 +91,14 @@ pub(crate) struct DiskLog {
     /// `None` if there was no disk space to create it.
     pub(super) journal: Option<Journal>,
     /// The background checkpoint, which returns how many journal entries it wrote to the database.
-    pub(super) mover: Option<JoinHandle<io::Result<usize>>>,
+    pub(super) checkpointer: Option<JoinHandle<io::Result<usize>>>,
     pub(super) reserve: Reserve,
     /// Records below this index are purged but not yet deleted.
     pub(super) purge_below: u64,
     /// An earlier commit failed; the database must be opened again.
     pub(super) failed: bool,
     /// When [`AMPLE_FREE_BYTES`] were last found free.
-    plenty: Cell<Option<Instant>>,
+    ample_space_at: Cell<Option<Instant>>,
 }
 
 pub(super) fn sled_error(error: sled::Error) -> io::Error {
@@ -110,13 +110,13 @@ pub(super) fn sled_error(error: sled::Error) -> io::Error {
 
 /// How long to retry if the database is locked. A freshly forked child holds a copy of every
 /// descriptor until it calls `exec`, so a lock can briefly outlive its owner.
-const LOCK_PATIENCE: Duration = Duration::from_millis(500);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) fn open_db(dir: &Path) -> Result<sled::Db, RaftError> {
     let start = Instant::now();
     loop {
         match try_open_db(dir) {
-            Err(RaftError::InUse(_)) if start.elapsed() < LOCK_PATIENCE => {
+            Err(RaftError::InUse(_)) if start.elapsed() < LOCK_TIMEOUT => {
                 thread::sleep(Duration::from_millis(5));
             }
             Err(RaftError::Corrupt { .. }) if remove_unfinished(dir) || remove_torn_settings(dir) => {}
@@ -179,7 +179,7 @@ fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
     let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(open));
     let _ = set_timerslack(0);
     match opened {
-        Ok(Ok(db)) => keep_to_owner(dir).map(|()| db).map_err(|error| RaftError::access(dir, error)),
+        Ok(Ok(db)) => restrict_to_owner(dir).map(|()| db).map_err(|error| RaftError::access(dir, error)),
         Ok(Err(sled::Error::Io(error))) if error.to_string().contains("could not acquire lock") => {
             Err(RaftError::InUse(dir.to_owned()))
         }
@@ -190,7 +190,7 @@ fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
 }
 
 /// Removes group and other permissions from sled's files, which it creates according to the umask.
-fn keep_to_owner(dir: &Path) -> io::Result<()> {
+fn restrict_to_owner(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         let mode = fs::metadata(&path)?.permissions().mode();
@@ -220,19 +220,22 @@ impl DiskLog {
     /// Opens or creates the log in `dir` and verifies every record. Also returns the newest
     /// entries, up to `cache` bytes.
     pub fn open(dir: &Path, cache: usize) -> Result<(DiskLog, Recovered), RaftError> {
-        rebuild::settle(dir).map_err(|error| RaftError::access(dir, error))?;
+        rebuild::recover(dir).map_err(|error| RaftError::access(dir, error))?;
         create_dir(dir)?;
         create_db(dir).map_err(|error| RaftError::access(dir, error))?;
-        let reserve = Reserve::of(dir);
+        let reserve = Reserve::in_dir(dir);
         let newest = newest(dir);
         let db = match open_db(dir) {
             // sled writes a little when it opens, which fails if the disk is completely full.
-            Err(_) if free_space(dir).is_some_and(|free| free < super::writer::RESERVE) && reserve.release() => {
+            Err(_)
+                if free_space(dir).is_some_and(|free| free < super::writer::MIN_WRITABLE_BYTES)
+                    && reserve.release() =>
+            {
                 open_db(dir)?
             }
             opened => opened?,
         };
-        reserve.take();
+        reserve.allocate();
         let path = dir.join("db");
         let file = File::options().write(true).open(&path).map_err(|error| RaftError::access(&path, error))?;
         sync::all(&file).map_err(|error| RaftError::access(&path, error))?;
@@ -251,22 +254,22 @@ impl DiskLog {
         mark.lower(recovered.last).map_err(|error| RaftError::access(&dir.join("end"), error))?;
         let purge_below = recovered.purged.map_or(0, |purged| purged.index + 1);
         let db = RwLock::new(Some(db));
-        let shared = Arc::new(Shared { dir: dir.to_owned(), db, young: RwLock::default(), committed });
+        let shared = Arc::new(Shared { dir: dir.to_owned(), db, journal_tail: RwLock::default(), committed });
         let mut log = DiskLog {
             shared,
             file,
             mark,
             journal,
-            mover: None,
+            checkpointer: None,
             reserve,
             purge_below,
             failed: false,
-            plenty: Cell::new(None),
+            ample_space_at: Cell::new(None),
         };
         // Empty the journal, so that new writes are not appended after one that a crash left
         // incomplete.
-        if let Err(error) = log.settle() {
-            log.keeps_journal(&error);
+        if let Err(error) = log.checkpoint() {
+            log.log_checkpoint_failure(&error);
         }
         Ok((log, recovered))
     }
@@ -275,15 +278,15 @@ impl DiskLog {
     /// preserved.
     fn reopen(&mut self) -> io::Result<()> {
         // The result does not matter, because the journal still has all entries.
-        let _ = self.moved();
+        let _ = self.join_checkpoint();
         let mut db = self.shared.db.write();
         drop(db.take());
-        rebuild::settle(&self.shared.dir)?;
+        rebuild::recover(&self.shared.dir)?;
         let opened = open_db(&self.shared.dir)?;
         self.journal = open_journal(&self.shared.dir, &opened)?;
         // A rebuild that failed halfway may have left its renames, or the new journal, unsynced.
         create_dir(&self.shared.dir)?;
-        self.shared.young.write().entries.clear();
+        self.shared.journal_tail.write().entries.clear();
         *db = Some(opened);
         self.file = File::options().write(true).open(self.shared.dir.join("db"))?;
         // After a rebuild that failed halfway, the old descriptor belongs to a removed file.
@@ -294,91 +297,94 @@ impl DiskLog {
 
     /// Starts or finishes a background checkpoint before the journal is full, so that no write
     /// waits for thousands of earlier ones.
-    fn settle_in_time(&mut self) -> io::Result<()> {
-        match &self.mover {
-            Some(mover) if mover.is_finished() => self.settle()?,
+    fn poll_checkpoint(&mut self) -> io::Result<()> {
+        match &self.checkpointer {
+            Some(checkpointer) if checkpointer.is_finished() => self.checkpoint()?,
             // If the thread cannot be started, the checkpoint runs synchronously when the journal
             // is full.
-            None if self.journal.as_ref().is_some_and(Journal::runs_short) => self.mover = self.start_mover().ok(),
+            None if self.journal.as_ref().is_some_and(Journal::is_nearly_full) => {
+                self.checkpointer = self.start_checkpoint().ok()
+            }
             _ => {}
         }
         Ok(())
     }
 
-    fn start_mover(&self) -> io::Result<JoinHandle<io::Result<usize>>> {
-        let (db, file, young) = (self.shared.db()?, self.file.try_clone()?, self.shared.young.read().clone());
+    fn start_checkpoint(&self) -> io::Result<JoinHandle<io::Result<usize>>> {
+        let (db, file, journal_tail) =
+            (self.shared.db()?, self.file.try_clone()?, self.shared.journal_tail.read().clone());
         thread::Builder::new().name("raft-settle".into()).spawn(move || {
             let mut writes = DbWrites::new(&db, &file);
-            writes.append(&young.entries, young.committed)?;
-            writes.sync().map(|()| young.entries.len())
+            writes.append(&journal_tail.entries, journal_tail.committed)?;
+            writes.sync().map(|()| journal_tail.entries.len())
         })
     }
 
     /// Waits for the background checkpoint and returns how many journal entries it wrote.
-    fn moved(&mut self) -> io::Result<usize> {
-        let Some(mover) = self.mover.take() else { return Ok(0) };
-        mover.join().unwrap_or_else(|_| Err(io::Error::other("the log database checkpoint panicked")))
+    fn join_checkpoint(&mut self) -> io::Result<usize> {
+        let Some(checkpointer) = self.checkpointer.take() else { return Ok(0) };
+        checkpointer.join().unwrap_or_else(|_| Err(io::Error::other("the log database checkpoint panicked")))
     }
 
     /// Writes the journal's entries to the database, syncs it and clears the journal.
-    pub(super) fn settle(&mut self) -> io::Result<()> {
+    pub(super) fn checkpoint(&mut self) -> io::Result<()> {
         if self.journal.as_ref().is_none_or(Journal::is_empty) {
             return Ok(());
         }
-        let (moved, db) = (self.moved()?, self.shared.db()?);
+        let (moved, db) = (self.join_checkpoint()?, self.shared.db()?);
         let mut writes = DbWrites::new(&db, &self.file);
         {
-            let young = self.shared.young.read();
-            writes.append(&young.entries[moved..], young.committed)?;
+            let journal_tail = self.shared.journal_tail.read();
+            writes.append(&journal_tail.entries[moved..], journal_tail.committed)?;
         }
         writes.sync()?;
-        self.shared.young.write().entries.clear();
+        self.shared.journal_tail.write().entries.clear();
         self.journal.as_mut().map_or(Ok(()), Journal::clear)
     }
 
     /// Logs a failed checkpoint. No data is lost, because the next start replays the journal.
-    fn keeps_journal(&self, error: &io::Error) {
+    fn log_checkpoint_failure(&self, error: &io::Error) {
         tracing::debug!(target: "agent.server.raft", %error, "failed to checkpoint the raft log journal");
     }
 
     /// Appends new entries durably to the journal. Returns `false` if the changes must go directly
     /// to the database, after a checkpoint.
-    fn journaled(&mut self, changes: &[Change], committed: Option<LogId>) -> io::Result<bool> {
+    fn try_journal(&mut self, changes: &[Change], committed: Option<LogId>) -> io::Result<bool> {
         let mut new: Vec<Entry> = Vec::new();
         for change in changes {
             let Change::Append(entries) = change else { return Ok(false) };
             new.extend_from_slice(entries);
         }
-        if self.mark.alone || new.iter().map(codec::entry_size).sum::<usize>() > LARGE {
+        if self.mark.vote_only_here || new.iter().map(codec::entry_size).sum::<usize>() > MAX_JOURNALED_BYTES {
             return Ok(false);
         }
-        self.settle_in_time()?;
+        self.poll_checkpoint()?;
         let records = record::pack(&new, committed);
         let add = |log: &mut DiskLog| log.journal.as_mut().map_or(Ok(false), |journal| journal.add(&records));
         if !add(self)? {
-            self.settle()?;
+            self.checkpoint()?;
             if !add(self)? {
                 return Ok(false);
             }
         }
         let last = new.last().map(|entry| entry.log_id).or(self.mark.last);
-        let mut young = self.shared.young.write();
-        young.entries.append(&mut new);
-        young.committed = committed;
-        drop(young);
+        let mut journal_tail = self.shared.journal_tail.write();
+        journal_tail.entries.append(&mut new);
+        journal_tail.committed = committed;
+        drop(journal_tail);
         self.mark.write(last, self.mark.vote)?;
         Ok(true)
     }
 
     fn write(&mut self, changes: &[Change], committed: Option<LogId>) -> io::Result<()> {
-        if self.journaled(changes, committed)? {
+        if self.try_journal(changes, committed)? {
             return Ok(());
         }
-        self.settle()?;
+        self.checkpoint()?;
         let db = self.shared.db()?;
         let (mut last, mut vote) = (self.mark.last, self.mark.vote);
         let mut writes = DbWrites::new(&db, &self.file);
-        if let Some(alone) = vote.filter(|_| self.mark.alone) {
+        if let Some(alone) = vote.filter(|_| self.mark.vote_only_here) {
             // The vote in the mark overrides the database, so it must be moved there before a newer one is written.
             db.insert(VOTE, codec::encode_vote(&alone)).map_err(sled_error)?;
             writes.sync()?;
@@ -430,14 +436,14 @@ impl Drop for DiskLog {
     /// Closes the database and releases its lock, even if readers still exist.
     fn drop(&mut self) {
         if !self.failed
-            && let Err(error) = self.settle()
+            && let Err(error) = self.checkpoint()
         {
-            self.keeps_journal(&error);
+            self.log_checkpoint_failure(&error);
         }
         if let Err(error) = self.shared.committed.sync() {
             tracing::warn!(target: "agent.server.raft", %error, "failed to sync the commit index");
         }
-        let _ = self.moved();
+        let _ = self.join_checkpoint();
         drop(self.shared.db.write().take());
     }
 }
@@ -460,7 +466,7 @@ impl LogBackend for DiskLog {
         result
     }
 
-    fn tidy(&mut self) -> io::Result<bool> {
+    fn purge_step(&mut self) -> io::Result<bool> {
         if self.purge_below == 0 || self.failed {
             return Ok(false);
         }
@@ -490,11 +496,11 @@ impl LogBackend for DiskLog {
         Ok(more)
     }
 
-    fn keep_vote(&mut self, vote: &Vote) -> io::Result<bool> {
-        match self.mark.keep_vote(vote) {
+    fn save_vote_in_place(&mut self, vote: &Vote) -> io::Result<bool> {
+        match self.mark.save_vote_in_place(vote) {
             // A copy-on-write file system needs free space even to overwrite.
             Err(error) if is_full(&error) => Ok(false),
-            kept => kept.map(|()| true),
+            result => result.map(|()| true),
         }
     }
 
@@ -502,18 +508,18 @@ impl LogBackend for DiskLog {
         if self.failed {
             self.reopen()?;
         }
-        let settled = self.settle();
-        self.failed = settled.is_err();
-        settled?;
+        let result = self.checkpoint();
+        self.failed = result.is_err();
+        result?;
         self.rebuild(left)
     }
 
     fn free(&self) -> u64 {
-        if self.plenty.get().is_some_and(|seen| seen.elapsed() < PLENTY_FOR) {
-            return PLENTY;
+        if self.ample_space_at.get().is_some_and(|seen| seen.elapsed() < FREE_SPACE_CACHE_TTL) {
+            return AMPLE_FREE_BYTES;
         }
         let free = free_space(&self.shared.dir).unwrap_or(u64::MAX);
-        self.plenty.set((free >= PLENTY).then(Instant::now));
+        self.ample_space_at.set((free >= AMPLE_FREE_BYTES).then(Instant::now));
         free
     }
 
@@ -621,20 +627,20 @@ pub(super) fn records() -> Range<[u8; 13]> {
     record::key(0, 0)..record::key(u64::MAX, u32::MAX)
 }
 
-fn damaged(dir: &Path, first: u64, damage: Damage) -> io::Error {
-    let reason = describe(first, damage);
+fn corrupt_record(dir: &Path, first: u64, record_error: RecordError) -> io::Error {
+    let reason = describe(first, record_error);
     RaftError::corrupt(&dir.join("db"), reason).into()
 }
 
-fn describe(first: u64, damage: Damage) -> String {
-    match damage {
-        Damage::Incomplete => format!("the record of raft entry {first} is truncated"),
-        Damage::Corrupt(what) => format!("the record of raft entry {first} cannot be used: {what}"),
+fn describe(first: u64, record_error: RecordError) -> String {
+    match record_error {
+        RecordError::Incomplete => format!("the record of raft entry {first} is truncated"),
+        RecordError::Corrupt(what) => format!("the record of raft entry {first} cannot be used: {what}"),
     }
 }
 
 /// A record reassembled from its parts.
-struct Whole {
+struct AssembledRecord {
     first: u64,
     parts: u32,
     commit: Option<LogId>,
@@ -642,7 +648,7 @@ struct Whole {
 }
 
 /// A record whose remaining parts have not been read yet.
-struct Parts {
+struct PartialRecord {
     first: u64,
     count: u32,
     entries: u32,
@@ -654,9 +660,9 @@ struct Parts {
 fn walk(
     db: &sled::Db,
     range: Range<[u8; 13]>,
-    mut visit: impl FnMut(u64, Result<Whole, Damage>) -> io::Result<bool>,
+    mut visit: impl FnMut(u64, Result<AssembledRecord, RecordError>) -> io::Result<bool>,
 ) -> io::Result<()> {
-    let mut open: Option<Parts> = None;
+    let mut open: Option<PartialRecord> = None;
     for item in db.range(range) {
         let (key, value) = item.map_err(sled_error)?;
         let Some((first, part)) = record::parse_key(&key) else { continue };
@@ -664,15 +670,15 @@ fn walk(
         let cut = open.as_ref().filter(|parts| (parts.first, parts.count) != (first, part)).map(|parts| parts.first);
         if let Some(begun) = cut {
             open = None;
-            if !visit(begun, Err(Damage::Incomplete))? {
+            if !visit(begun, Err(RecordError::Incomplete))? {
                 return Ok(());
             }
         }
         let record = match parsed {
             Ok(record) => record,
-            Err(damage) => {
+            Err(record_error) => {
                 open = None;
-                if !visit(first, Err(damage))? {
+                if !visit(first, Err(record_error))? {
                     return Ok(());
                 }
                 continue;
@@ -681,10 +687,10 @@ fn walk(
         let mut parts = match open.take() {
             Some(parts) => parts,
             None if part == 0 => {
-                Parts { first, count: 0, entries: record.count, commit: record.commit, body: BytesMut::new() }
+                PartialRecord { first, count: 0, entries: record.count, commit: record.commit, body: BytesMut::new() }
             }
             None => {
-                if !visit(first, Err(Damage::Corrupt("its beginning is missing")))? {
+                if !visit(first, Err(RecordError::Corrupt("its beginning is missing")))? {
                     return Ok(());
                 }
                 continue;
@@ -696,15 +702,19 @@ fn walk(
             open = Some(parts);
             continue;
         }
-        let Parts { count, entries, commit, body, .. } = parts;
-        let whole =
-            record::unpack(body.freeze(), entries).map(|entries| Whole { first, parts: count, commit, entries });
+        let PartialRecord { count, entries, commit, body, .. } = parts;
+        let whole = record::unpack(body.freeze(), entries).map(|entries| AssembledRecord {
+            first,
+            parts: count,
+            commit,
+            entries,
+        });
         if !visit(first, whole)? {
             return Ok(());
         }
     }
     match open {
-        Some(parts) => visit(parts.first, Err(Damage::Incomplete)).map(drop),
+        Some(parts) => visit(parts.first, Err(RecordError::Incomplete)).map(drop),
         None => Ok(()),
     }
 }
@@ -737,18 +747,18 @@ fn recover(
     found.purged.into_iter().for_each(|purged| commits.add_entry(purged));
     let mut cached = 0;
     let mut tail = std::collections::VecDeque::new();
-    let mut broken: Option<(u64, Damage)> = None;
+    let mut broken: Option<(u64, RecordError)> = None;
     walk(db, records(), |first, whole| {
-        if let Some((bad, damage)) = broken {
+        if let Some((bad, record_error)) = broken {
             // A later record exists, so the bad one had been synced and is not a torn write.
-            return Err(RaftError::corrupt(path, describe(bad, damage)).into());
+            return Err(RaftError::corrupt(path, describe(bad, record_error)).into());
         }
         let whole = match whole {
             Ok(whole) => whole,
             // Purging can stop between the parts of a large entry. If needed entries are affected, they are found missing.
             Err(_) if found.purged.is_some_and(|purged| first <= purged.index) => return Ok(true),
-            Err(damage) => {
-                broken = Some((first, damage));
+            Err(record_error) => {
+                broken = Some((first, record_error));
                 return Ok(true);
             }
         };
@@ -777,7 +787,7 @@ fn recover(
     })
     .map_err(|error| RaftError::Engine(error.to_string()))?;
     found.tail = tail.into();
-    if mark.alone {
+    if mark.vote_only_here {
         found.vote = mark.vote;
     }
     drop_torn_end(db, [path, newest], &found, mark.last, broken)?;
@@ -797,12 +807,12 @@ fn drop_torn_end(
     [path, newest]: [&Path; 2],
     found: &Recovered,
     acknowledged: Option<LogId>,
-    broken: Option<(u64, Damage)>,
+    broken: Option<(u64, RecordError)>,
 ) -> Result<(), RaftError> {
     let acknowledged = acknowledged.map(|last| last.index);
-    if let Some((first, damage)) = broken {
-        if damage != Damage::Incomplete || Some(first) <= acknowledged {
-            return Err(RaftError::corrupt(path, describe(first, damage)));
+    if let Some((first, record_error)) = broken {
+        if record_error != RecordError::Incomplete || Some(first) <= acknowledged {
+            return Err(RaftError::corrupt(path, describe(first, record_error)));
         }
         tracing::warn!(
             target: "agent.server.raft",
@@ -842,7 +852,7 @@ fn truncate(writes: &mut DbWrites<'_>, dir: &Path, last: Option<u64>, committed:
         return Ok(());
     }
     walk(db, record::key(first, 0)..record::key(last, u32::MAX), |first, whole| {
-        let whole = whole.map_err(|damage| damaged(dir, first, damage))?;
+        let whole = whole.map_err(|record_error| corrupt_record(dir, first, record_error))?;
         if whole.entries.last().is_none_or(|entry| entry.log_id.index <= last) {
             return Ok(true);
         }
@@ -870,21 +880,22 @@ impl LogSource for Shared {
         if from >= to {
             return Ok(entries);
         }
-        let is_asked = |entry: &Entry| (from..to).contains(&entry.log_id.index);
+        let in_range = |entry: &Entry| (from..to).contains(&entry.log_id.index);
         // Read the journal tail first. Entries that are checkpointed in the meantime are then found
         // in the database.
-        let young: Vec<Entry> = self.young.read().entries.iter().filter(|entry| is_asked(entry)).cloned().collect();
-        let stored = young.first().map_or(to, |entry| entry.log_id.index);
+        let journal_tail: Vec<Entry> =
+            self.journal_tail.read().entries.iter().filter(|entry| in_range(entry)).cloned().collect();
+        let stored = journal_tail.first().map_or(to, |entry| entry.log_id.index);
         if from < stored {
             let db = self.db()?;
             let first = record_of(&db, from)?.unwrap_or(from);
             walk(&db, record::key(first, 0)..record::key(stored, 0), |first, whole| {
-                let whole = whole.map_err(|damage| damaged(&self.dir, first, damage))?;
+                let whole = whole.map_err(|record_error| corrupt_record(&self.dir, first, record_error))?;
                 entries.extend(whole.entries.into_iter().filter(|entry| (from..stored).contains(&entry.log_id.index)));
                 Ok(true)
             })?;
         }
-        entries.extend(young);
+        entries.extend(journal_tail);
         if entries.len() as u64 != to - from {
             let reason = format!("some of the raft entries {from} to {} are missing", to - 1);
             return Err(RaftError::corrupt(&self.dir.join("db"), reason).into());

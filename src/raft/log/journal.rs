@@ -40,7 +40,7 @@ pub(super) struct Journal {
     next: u64,
     end: usize,
     /// The used part of the last block, which is rewritten with the next write.
-    begun: Vec<u8>,
+    partial_block: Vec<u8>,
 }
 
 impl Journal {
@@ -95,9 +95,9 @@ impl Journal {
             let reason = format!("the record at byte {end} is invalid, but valid records follow it");
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
-        let next = if records.is_empty() { some_number() } else { next };
-        let begun = content[end - end % BLOCK..end].to_vec();
-        Ok((Journal { file: uncached(path).unwrap_or(file), next, end, begun }, records))
+        let next = if records.is_empty() { random_sequence() } else { next };
+        let partial_block = content[end - end % BLOCK..end].to_vec();
+        Ok((Journal { file: open_direct(path).unwrap_or(file), next, end, partial_block }, records))
     }
 
     /// Appends records and makes them durable. Returns `false` if they do not fit.
@@ -109,9 +109,9 @@ impl Journal {
         if self.end + length > SIZE {
             return Ok(false);
         }
-        let begun = self.begun.len();
-        let blocks = blocks(begun + length, |blocks| {
-            blocks.extend_from_slice(&self.begun);
+        let partial_block = self.partial_block.len();
+        let blocks = blocks(partial_block + length, |blocks| {
+            blocks.extend_from_slice(&self.partial_block);
             for (key, value) in records {
                 blocks.extend_from_slice(&self.next.to_be_bytes());
                 blocks.extend_from_slice(key);
@@ -119,10 +119,10 @@ impl Journal {
                 blocks.extend_from_slice(value);
             }
         });
-        self.write(blocks.bytes(), self.end - begun)?;
-        let last = (begun + length) / BLOCK * BLOCK;
-        self.begun.clear();
-        self.begun.extend_from_slice(&blocks.bytes()[last..begun + length]);
+        self.write(blocks.bytes(), self.end - partial_block)?;
+        let last = (partial_block + length) / BLOCK * BLOCK;
+        self.partial_block.clear();
+        self.partial_block.extend_from_slice(&blocks.bytes()[last..partial_block + length]);
         self.end += length;
         self.next += 1;
         Ok(true)
@@ -136,7 +136,7 @@ impl Journal {
 
     /// Returns whether the journal is three quarters full. The rest absorbs writes during the
     /// checkpoint.
-    pub fn runs_short(&self) -> bool {
+    pub fn is_nearly_full(&self) -> bool {
         self.end >= SIZE / 4 * 3
     }
 
@@ -155,8 +155,8 @@ impl Journal {
         let mut first = first_block(&self.file)?;
         first.memory[first.start..][..8].fill(0);
         self.write(first.bytes(), 0)?;
-        (self.next, self.end) = (some_number(), 0);
-        self.begun.clear();
+        (self.next, self.end) = (random_sequence(), 0);
+        self.partial_block.clear();
         Ok(())
     }
 }
@@ -186,7 +186,7 @@ fn blocks(length: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Blocks {
 }
 
 /// Opens the file with `O_DIRECT`, or fails if the file system does not support it.
-fn uncached(path: &Path) -> io::Result<File> {
+fn open_direct(path: &Path) -> io::Result<File> {
     let file = File::options().read(true).write(true).custom_flags(O_DIRECT).open(path)?;
     // Some file systems only report that on the first read or write.
     first_block(&file)?;
@@ -201,7 +201,7 @@ fn first_block(file: &File) -> io::Result<Blocks> {
 
 /// Returns a random starting sequence number. The range is so large that stale slots will not
 /// match.
-fn some_number() -> u64 {
+fn random_sequence() -> u64 {
     (rand::random::<u64>() >> 1).max(1)
 }
 
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_added_since_it_was_cleared_comes_back_up_to_the_first_damage() {
+    fn replay_drops_a_torn_tail_and_detects_corruption() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("journal");
         let mut journal = opened(&path);

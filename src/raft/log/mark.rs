@@ -31,7 +31,7 @@ pub(super) struct Mark {
     pub last: Option<LogId>,
     pub vote: Option<Vote>,
     /// Whether the vote is stored only here and not yet in the database.
-    pub alone: bool,
+    pub vote_only_here: bool,
     /// The file was missing, empty or all zeros when it was opened.
     pub was_blank: bool,
 }
@@ -54,14 +54,14 @@ impl Mark {
         let was_blank = bytes.iter().all(|byte| *byte == 0);
         let content = if was_blank { Some((None, None, false)) } else { bytes.first_chunk().and_then(decode) };
         let reason = "it cannot be decoded, and without it the loss of acknowledged writes cannot be detected";
-        let (last, vote, alone) = content.ok_or_else(|| RaftError::corrupt(path, reason))?;
-        Ok(Mark { file, last, vote, alone, was_blank })
+        let (last, vote, vote_only_here) = content.ok_or_else(|| RaftError::corrupt(path, reason))?;
+        Ok(Mark { file, last, vote, vote_only_here, was_blank })
     }
 
     /// Writes the mark, usually without waiting for the disk. The vote is in the database.
     pub fn write(&mut self, last: Option<LogId>, vote: Option<Vote>) -> io::Result<()> {
-        let was_alone = self.alone;
-        (self.last, self.vote, self.alone) = (last, vote, false);
+        let was_alone = self.vote_only_here;
+        (self.last, self.vote, self.vote_only_here) = (last, vote, false);
         self.put()?;
         // A vote that is stored only here overrides the database, so it must not come back after a
         // power loss.
@@ -69,14 +69,14 @@ impl Mark {
     }
 
     /// Durably stores a vote that is not in the database.
-    pub fn keep_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        (self.vote, self.alone) = (Some(*vote), true);
+    pub fn save_vote_in_place(&mut self, vote: &Vote) -> io::Result<()> {
+        (self.vote, self.vote_only_here) = (Some(*vote), true);
         self.put()?;
         sync::data(&self.file)
     }
 
     fn put(&self) -> io::Result<()> {
-        self.file.write_all_at(&encode(self.last, self.vote, self.alone), 0)
+        self.file.write_all_at(&encode(self.last, self.vote, self.vote_only_here), 0)
     }
 
     /// Lowers and syncs the mark before the log is truncated.
@@ -88,7 +88,7 @@ impl Mark {
     }
 }
 
-fn encode(last: Option<LogId>, vote: Option<Vote>, alone: bool) -> [u8; LEN] {
+fn encode(last: Option<LogId>, vote: Option<Vote>, vote_only_here: bool) -> [u8; LEN] {
     let mut out = Vec::with_capacity(LEN);
     out.put_u8(VERSION);
     out.put_u8(last.is_some() as u8);
@@ -96,7 +96,7 @@ fn encode(last: Option<LogId>, vote: Option<Vote>, alone: bool) -> [u8; LEN] {
         Some(last) => codec::put_log_id(&mut out, last),
         None => out.put_bytes(0, 16),
     }
-    out.put_u8(vote.is_some() as u8 + (vote.is_some() && alone) as u8);
+    out.put_u8(vote.is_some() as u8 + (vote.is_some() && vote_only_here) as u8);
     match &vote {
         Some(vote) => codec::put_vote(&mut out, vote),
         None => out.put_bytes(0, VOTE_LEN),
@@ -116,7 +116,7 @@ fn decode(bytes: &[u8; LEN]) -> Option<(Option<LogId>, Option<Vote>, bool)> {
     from.version().ok()?;
     let has_last = from.u8().ok()? == 1;
     let last = from.log_id().ok()?;
-    let place = from.u8().ok()?;
-    let vote = if place > 0 { Some(codec::get_vote(&mut from).ok()?) } else { None };
-    Some((has_last.then_some(last), vote, place == 2))
+    let vote_flag = from.u8().ok()?;
+    let vote = if vote_flag > 0 { Some(codec::get_vote(&mut from).ok()?) } else { None };
+    Some((has_last.then_some(last), vote, vote_flag == 2))
 }

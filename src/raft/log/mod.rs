@@ -41,7 +41,7 @@ pub(crate) const CACHE_BYTES: usize = 8 << 20;
 const CACHE_ENTRIES: usize = 8192;
 
 /// Bytes of new entries that trigger a snapshot check before the interval has passed.
-pub(crate) const LOOK_BYTES: u64 = 64 << 20;
+pub(crate) const SNAPSHOT_CHECK_BYTES: u64 = 64 << 20;
 
 /// The cache of recent entries, and the log's metadata.
 #[derive(Default)]
@@ -55,7 +55,7 @@ struct Tail {
     /// Sizes of all entries, whether cached or not.
     sizes: Sizes,
     /// Bytes appended since the last snapshot check was triggered.
-    untold: u64,
+    bytes_since_check: u64,
 }
 
 impl Tail {
@@ -110,13 +110,13 @@ impl LogStore {
         }
         (tail.last, tail.sizes, tail.identity) = (found.last, found.sizes, found.identity);
         let writer = Writer::start(backend, next_index(found.last), found.committed)?;
-        writer.set_left(tail.sizes.sum());
+        writer.set_live_bytes(tail.sizes.sum());
         Ok(LogStore(Arc::new(Inner { tail: RwLock::new(tail), writer, source })))
     }
 
     /// Watches the reason why the log is temporarily read-only, if it is.
-    pub fn refusal(&self) -> watch::Receiver<Option<String>> {
-        self.0.writer.refusal()
+    pub fn read_only_reason(&self) -> watch::Receiver<Option<String>> {
+        self.0.writer.read_only_reason()
     }
 
     /// Returns whether the writer thread has died, which is permanent.
@@ -126,8 +126,8 @@ impl LogStore {
 
     /// Waits until a snapshot may be due, because many bytes were written or the disk is filling
     /// up.
-    pub async fn pressed(&self) {
-        self.0.writer.pressed().notified().await;
+    pub async fn snapshot_requested(&self) {
+        self.0.writer.snapshot_requested().notified().await;
     }
 
     /// Returns the total size in bytes of the entries starting at `next`.
@@ -167,8 +167,8 @@ impl LogStore {
 
     /// Returns when everything queued so far is durable.
     pub async fn synced(&mut self) -> io::Result<()> {
-        let (told, done) = TypeConfig::oneshot();
-        self.0.writer.push(Op::Append(Vec::new(), IOFlushed::signal(told)));
+        let (sender, done) = TypeConfig::oneshot();
+        self.0.writer.push(Op::Append(Vec::new(), IOFlushed::signal(sender)));
         done.await.map_err(|_| io::Error::other("the raft log is closed"))?
     }
 
@@ -235,8 +235,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let (told, done) = oneshot::channel();
-        self.0.writer.push(Op::Vote(*vote, told));
+        let (sender, done) = oneshot::channel();
+        self.0.writer.push(Op::Vote(*vote, sender));
         done.await.map_err(|_| io::Error::other("the raft log is closed"))??;
         self.0.tail.write().vote = Some(*vote);
         Ok(())
@@ -266,13 +266,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let mut tail = self.0.tail.write();
             for entry in &entries {
                 tail.push(entry.clone());
-                tail.untold += codec::disk_size(entry);
+                tail.bytes_since_check += codec::disk_size(entry);
             }
             tail.trim(self.0.writer.durable());
-            self.0.writer.set_left(tail.sizes.sum());
-            if tail.untold >= LOOK_BYTES {
-                tail.untold = 0;
-                self.0.writer.pressed().notify_one();
+            self.0.writer.set_live_bytes(tail.sizes.sum());
+            if tail.bytes_since_check >= SNAPSHOT_CHECK_BYTES {
+                tail.bytes_since_check = 0;
+                self.0.writer.snapshot_requested().notify_one();
             }
         }
         self.0.writer.push(Op::Append(entries, flushed));
@@ -298,7 +298,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             tail.pop_front();
         }
         tail.sizes.purge(upto.index);
-        self.0.writer.set_left(tail.sizes.sum());
+        self.0.writer.set_live_bytes(tail.sizes.sum());
         tail.purged = tail.purged.max(Some(upto));
         tail.last = tail.last.max(Some(upto));
         drop(tail);

@@ -38,7 +38,7 @@ pub(super) fn sync_parent(dir: &Path) -> io::Result<()> {
 }
 
 /// Finishes or rolls back a rebuild that was interrupted by a crash.
-pub(super) fn settle(dir: &Path) -> io::Result<()> {
+pub(super) fn recover(dir: &Path) -> io::Result<()> {
     let (new, old) = names(dir);
     if old.exists() {
         if !dir.exists() {
@@ -100,7 +100,7 @@ impl DiskLog {
         (self.failed, self.purge_below) = (false, 0);
         drop(db);
         remove(&old)?;
-        self.reserve.take();
+        self.reserve.allocate();
         Ok(())
     }
 
@@ -129,8 +129,8 @@ impl DiskLog {
         sync::path(&new.join("db"))?;
         let mut mark = Mark::open(&new.join("end"))?;
         mark.write(self.mark.last, self.mark.vote)?;
-        if let Some(vote) = self.mark.vote.filter(|_| self.mark.alone) {
-            mark.keep_vote(&vote)?;
+        if let Some(vote) = self.mark.vote.filter(|_| self.mark.vote_only_here) {
+            mark.save_vote_in_place(&vote)?;
         }
         mark.lower(self.mark.last)?;
         // The open descriptor stays valid. Without hard links, the commit index comes from the records until a restart.

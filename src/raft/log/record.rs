@@ -106,7 +106,7 @@ pub(crate) fn pack(entries: &[Entry], commit: Option<LogId>) -> Vec<(Key, Vec<u8
 
 /// The reason why a stored record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Damage {
+pub(crate) enum RecordError {
     /// The record is truncated, because its write never finished.
     Incomplete,
     /// The record has its full length but invalid contents.
@@ -127,21 +127,21 @@ pub(crate) struct Record {
 
 impl Record {
     /// Reads and verifies a record.
-    pub fn parse(key: &[u8], value: &[u8]) -> Result<Record, Damage> {
+    pub fn parse(key: &[u8], value: &[u8]) -> Result<Record, RecordError> {
         if value.len() < HEADER {
-            return Err(Damage::Incomplete);
+            return Err(RecordError::Incomplete);
         }
         let (head, body) = value.split_at(HEADER);
         let number = |at: usize| u32::from_be_bytes(head[at..at + 4].try_into().expect("four bytes"));
         let long = |at: usize| u64::from_be_bytes(head[at..at + 8].try_into().expect("eight bytes"));
         if head[0] != VERSION {
-            return Err(Damage::Corrupt("unknown version"));
+            return Err(RecordError::Corrupt("unknown version"));
         }
         if body.len() < number(8) as usize {
-            return Err(Damage::Incomplete);
+            return Err(RecordError::Incomplete);
         }
         if number(28) != crc(key, &head[..28], body) {
-            return Err(Damage::Corrupt("its checksum does not match"));
+            return Err(RecordError::Corrupt("its checksum does not match"));
         }
         let commit = (head[1] & COMMIT_KNOWN != 0).then(|| log_id(long(12), long(20)));
         Ok(Record { more: head[1] & MORE != 0, count: number(4), commit, body: Bytes::copy_from_slice(body) })
@@ -149,16 +149,16 @@ impl Record {
 }
 
 /// Decodes the `count` entries in a reassembled body.
-pub(crate) fn unpack(body: Bytes, count: u32) -> Result<Vec<Entry>, Damage> {
+pub(crate) fn unpack(body: Bytes, count: u32) -> Result<Vec<Entry>, RecordError> {
     let mut from = Reader(body);
     let mut entries = Vec::new();
     while !from.0.is_empty() {
-        let len = from.u32().map_err(|_| Damage::Incomplete)? as usize;
-        let entry = from.bytes(len).map_err(|_| Damage::Incomplete)?;
-        entries.push(codec::get_entry(entry).map_err(|error| Damage::Corrupt(error.0))?);
+        let len = from.u32().map_err(|_| RecordError::Incomplete)? as usize;
+        let entry = from.bytes(len).map_err(|_| RecordError::Incomplete)?;
+        entries.push(codec::get_entry(entry).map_err(|error| RecordError::Corrupt(error.0))?);
     }
     if entries.len() != count as usize {
-        return Err(Damage::Corrupt("its entry count does not match its header"));
+        return Err(RecordError::Corrupt("its entry count does not match its header"));
     }
     Ok(entries)
 }

@@ -10,21 +10,21 @@ use std::path::{Path, PathBuf};
 /// Size in bytes, enough to open and rebuild a small log.
 const SIZE: u64 = 4 << 20;
 /// Minimum free bytes required to create the file.
-const PLENTY: u64 = 16 * SIZE;
+const MIN_FREE_BYTES: u64 = 16 * SIZE;
 
 /// The ballast file of a log.
 pub(super) struct Reserve(PathBuf);
 
 impl Reserve {
     /// Returns the reserve of the log in `dir`.
-    pub fn of(dir: &Path) -> Reserve {
+    pub fn in_dir(dir: &Path) -> Reserve {
         Reserve(dir.join("reserve"))
     }
 
     /// Allocates the file if there is enough free space.
-    pub fn take(&self) {
-        let plenty = self.0.parent().and_then(free_space).is_some_and(|free| free >= PLENTY);
-        if !plenty || self.0.exists() {
+    pub fn allocate(&self) {
+        let has_space = self.0.parent().and_then(free_space).is_some_and(|free| free >= MIN_FREE_BYTES);
+        if !has_space || self.0.exists() {
             return;
         }
         let taken = File::options()

@@ -2,7 +2,7 @@
 
 use super::backend::{Change, LogBackend, LogSource, Recovered};
 use super::disk::DiskLog;
-use super::record::{self, Damage, Record};
+use super::record::{self, Record, RecordError};
 use super::*;
 use crate::RaftError;
 use crate::engine::{Payload, Proposal, ProposalKind, log_id};
@@ -71,7 +71,7 @@ fn tamper(dir: &Path, key: &[u8], change: impl FnOnce(&mut Vec<u8>) -> bool) {
 }
 
 #[test]
-fn what_was_committed_is_there_after_the_process_is_gone() {
+fn committed_changes_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, found) = open(dir.path());
     assert!(found.last.is_none() && found.vote.is_none());
@@ -127,7 +127,7 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn nothing_is_lost_or_doubled_whatever_meets_the_emptying_of_the_journal() {
+fn operations_during_checkpoint_lose_and_duplicate_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
     let mut next = 0;
@@ -135,13 +135,13 @@ fn nothing_is_lost_or_doubled_whatever_meets_the_emptying_of_the_journal() {
         log.commit(&[Change::Append(entries(1, *next..*next + 30, 2_000))], None).unwrap();
         *next += 30;
     };
-    for meets in ["a crash", "more entries", "a truncation", "a failed write", "a stop"] {
-        while log.mover.is_none() {
+    for event in ["a crash", "more entries", "a truncation", "a failed write", "a stop"] {
+        while log.checkpointer.is_none() {
             append(&mut log, &mut next);
         }
-        match meets {
+        match event {
             "a crash" => {
-                while log.mover.as_ref().is_some_and(|mover| !mover.is_finished()) {
+                while log.checkpointer.as_ref().is_some_and(|checkpointer| !checkpointer.is_finished()) {
                     std::thread::yield_now();
                 }
             }
@@ -153,7 +153,7 @@ fn nothing_is_lost_or_doubled_whatever_meets_the_emptying_of_the_journal() {
             "a failed write" => {
                 log.failed = true;
                 append(&mut log, &mut next);
-                log.settle().unwrap();
+                log.checkpoint().unwrap();
             }
             _ => {
                 drop(log);
@@ -162,11 +162,11 @@ fn nothing_is_lost_or_doubled_whatever_meets_the_emptying_of_the_journal() {
         }
         let copy = crashed(dir.path());
         let (again, found) = open(copy.path());
-        assert_eq!(found.last, Some(log_id(1, next - 1)), "{meets}");
+        assert_eq!(found.last, Some(log_id(1, next - 1)), "{event}");
         for log in [&log, &again] {
-            assert_eq!(shape(&log.source().read(0, next).unwrap()), expected(1, 0..next, 2_000), "{meets}");
+            assert_eq!(shape(&log.source().read(0, next).unwrap()), expected(1, 0..next, 2_000), "{event}");
         }
-        log.settle().unwrap();
+        log.checkpoint().unwrap();
     }
 }
 
@@ -183,13 +183,13 @@ fn a_flipped_byte_in_the_journal_is_noticed() {
         let mut bad = std::fs::read(&path).unwrap();
         bad[byte] ^= 1;
         std::fs::write(&path, bad).unwrap();
-        let text = refusal(copy.path());
-        assert!(text.contains("journal is corrupt"), "byte {byte}: {text}");
+        let message = open_error(copy.path());
+        assert!(message.contains("journal is corrupt"), "byte {byte}: {message}");
     }
 }
 
 #[test]
-fn files_that_are_missing_are_noticed_and_unfinished_ones_are_not() {
+fn missing_files_are_detected_and_temporary_files_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
     log.commit(&[Change::Vote(vote(1)), Change::Append(entries(1, 0..4, 20))], None).unwrap();
@@ -197,11 +197,11 @@ fn files_that_are_missing_are_noticed_and_unfinished_ones_are_not() {
     for missing in [&["end"][..], &["journal"], &["end", "journal"]] {
         let copy = crashed(dir.path());
         missing.iter().for_each(|name| std::fs::remove_file(copy.path().join(name)).unwrap());
-        let text = refusal(copy.path());
-        assert!(text.contains(&format!("{} is corrupt", missing[0])), "{missing:?}: {text}");
+        let message = open_error(copy.path());
+        assert!(message.contains(&format!("{} is corrupt", missing[0])), "{missing:?}: {message}");
         let copy = crashed(dir.path());
         missing.iter().for_each(|name| std::fs::write(copy.path().join(name), "").unwrap());
-        refusal(copy.path());
+        open_error(copy.path());
     }
     drop(log);
     std::fs::write(dir.path().join("snap.0000000000005678.generating"), "").unwrap();
@@ -253,14 +253,14 @@ fn truncation_rewrites_the_record_that_it_cuts() {
 }
 
 #[test]
-fn purging_keeps_what_is_behind_it() {
+fn purge_keeps_later_entries() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
     for batch in 0..1000 {
         log.commit(&[Change::Append(entries(1, batch * 3..batch * 3 + 3, 800))], None).unwrap();
     }
     log.commit(&[Change::Purge(log_id(1, 2000))], None).unwrap();
-    while log.tidy().unwrap() {}
+    while log.purge_step().unwrap() {}
     log.commit(&[Change::Append(entries(1, 3000..3001, 800))], None).unwrap();
     drop(log);
     let (log, found) = open(dir.path());
@@ -274,7 +274,7 @@ fn purging_keeps_what_is_behind_it() {
 }
 
 #[test]
-fn a_purge_beyond_the_end_starts_the_log_anew() {
+fn purge_beyond_the_end_restarts_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
     log.commit(&[Change::Append(entries(1, 0..5, 8)), Change::Purge(log_id(4, 90))], None).unwrap();
@@ -285,7 +285,7 @@ fn a_purge_beyond_the_end_starts_the_log_anew() {
 }
 
 #[test]
-fn a_record_that_was_not_written_to_its_end_is_dropped() {
+fn torn_last_record_is_dropped() {
     let cases: [fn(&mut Vec<u8>) -> bool; 3] = [
         |value| {
             value.truncate(40);
@@ -315,7 +315,7 @@ fn a_record_that_was_not_written_to_its_end_is_dropped() {
     }
 }
 
-fn refusal(dir: &Path) -> String {
+fn open_error(dir: &Path) -> String {
     match DiskLog::open(dir, CACHE_BYTES) {
         Ok(_) => panic!("a corrupt log was opened"),
         Err(error) => error.to_string(),
@@ -323,7 +323,7 @@ fn refusal(dir: &Path) -> String {
 }
 
 #[test]
-fn damage_stops_the_start_and_names_file_and_remedy() {
+fn corruption_fails_startup_and_names_file_and_remedy() {
     let flip = |value: &mut Vec<u8>| {
         let at = value.len() - 3;
         value[at] ^= 1;
@@ -342,7 +342,7 @@ fn damage_stops_the_start_and_names_file_and_remedy() {
         ("the record of raft entry 15 cannot be used: its checksum does not match", 15, &flip),
         ("raft entry 0 is missing, 5 follows", 0, &gone),
     ];
-    for (words, first, change) in cases {
+    for (reason, first, change) in cases {
         let dir = tempfile::tempdir().unwrap();
         let (mut log, _) = open(dir.path());
         for first in [0, 5, 10, 15] {
@@ -351,10 +351,10 @@ fn damage_stops_the_start_and_names_file_and_remedy() {
         }
         drop(log);
         tamper(dir.path(), &record::key(first, 0), change);
-        let text = refusal(dir.path());
-        assert!(text.contains(words), "{text}");
-        assert!(text.contains(&dir.path().join("db").display().to_string()), "{text}");
-        assert!(text.contains("let it join again"), "{text}");
+        let message = open_error(dir.path());
+        assert!(message.contains(reason), "{message}");
+        assert!(message.contains(&dir.path().join("db").display().to_string()), "{message}");
+        assert!(message.contains("let it join again"), "{message}");
     }
 }
 
@@ -370,7 +370,7 @@ fn commit_index_may_be_ahead_of_the_stored_log() {
 }
 
 #[test]
-fn a_second_server_in_the_same_directory_is_refused() {
+fn second_server_in_same_directory_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let (_log, _) = open(dir.path());
     let error = DiskLog::open(dir.path(), CACHE_BYTES).err().expect("the directory is taken");
@@ -379,7 +379,7 @@ fn a_second_server_in_the_same_directory_is_refused() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_made_is_named() {
+fn directory_creation_error_includes_path() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("data");
     std::fs::write(&file, "").unwrap();
@@ -392,12 +392,12 @@ fn a_directory_that_cannot_be_made_is_named() {
 }
 
 #[test]
-fn every_cut_of_a_record_is_incomplete_and_every_flipped_bit_is_noticed() {
+fn truncated_and_bit_flipped_records_are_detected() {
     let (key, value) = record::pack(&entries(7, 3..6, 20), Some(log_id(7, 2))).remove(0);
     let whole = Record::parse(&key, &value).unwrap();
     assert_eq!((whole.more, whole.count, whole.commit), (false, 3, Some(log_id(7, 2))));
     for len in 0..value.len() {
-        assert_eq!(Record::parse(&key, &value[..len]).err(), Some(Damage::Incomplete), "{len}");
+        assert_eq!(Record::parse(&key, &value[..len]).err(), Some(RecordError::Incomplete), "{len}");
     }
     for bit in 0..value.len() * 8 {
         let mut bad = value.clone();
@@ -409,8 +409,8 @@ fn every_cut_of_a_record_is_incomplete_and_every_flipped_bit_is_noticed() {
 }
 
 async fn append(log: &mut LogStore, entries: Vec<Entry>) {
-    let (told, done) = TypeConfig::oneshot();
-    log.append(entries, IOFlushed::signal(told)).await.unwrap();
+    let (sender, done) = TypeConfig::oneshot();
+    log.append(entries, IOFlushed::signal(sender)).await.unwrap();
     done.await.unwrap().unwrap();
 }
 
@@ -471,8 +471,8 @@ async fn appends_that_arrive_during_a_sync_share_the_next_one() {
     let mut log = LogStore::new(Box::new(Slow(count, gate)), Recovered::default()).unwrap();
     let mut waiting = Vec::new();
     for index in 0..50 {
-        let (told, done) = TypeConfig::oneshot();
-        log.append(vec![entry(1, index, 1)], IOFlushed::signal(told)).await.unwrap();
+        let (sender, done) = TypeConfig::oneshot();
+        log.append(vec![entry(1, index, 1)], IOFlushed::signal(sender)).await.unwrap();
         waiting.push(done);
         if index == 0 {
             assert_eq!(counts.recv().unwrap(), 1);
@@ -502,17 +502,17 @@ async fn a_full_disk_is_waited_for() {
         }
     }
     let mut log = LogStore::new(Box::new(Full::default()), Recovered::default()).unwrap();
-    let mut refusal = log.refusal();
-    let (told, done) = TypeConfig::oneshot();
-    log.append(vec![entry(1, 0, 1)], IOFlushed::signal(told)).await.unwrap();
-    let reason = refusal.wait_for(Option::is_some).await.unwrap().clone().unwrap();
+    let mut read_only = log.read_only_reason();
+    let (sender, done) = TypeConfig::oneshot();
+    log.append(vec![entry(1, 0, 1)], IOFlushed::signal(sender)).await.unwrap();
+    let reason = read_only.wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(reason.contains("read-only until there is space again"), "{reason}");
     done.await.unwrap().unwrap();
-    assert!(log.refusal().borrow().is_none());
+    assert!(log.read_only_reason().borrow().is_none());
 }
 
 #[test]
-fn a_flipped_byte_anywhere_in_the_file_never_shortens_the_log_in_silence() {
+fn flipped_database_byte_never_silently_shortens_log() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
     log.commit(&[Change::Vote(vote(4))], None).unwrap();
@@ -521,7 +521,7 @@ fn a_flipped_byte_anywhere_in_the_file_never_shortens_the_log_in_silence() {
     }
     drop(log);
     let good = std::fs::read(dir.path().join("db")).unwrap();
-    let mut refused = 0;
+    let mut rejected = 0;
     for case in 0..24 {
         let copy = crashed(dir.path());
         let mut bad = good.clone();
@@ -532,11 +532,11 @@ fn a_flipped_byte_anywhere_in_the_file_never_shortens_the_log_in_silence() {
             Ok((_, found)) => {
                 assert_eq!((found.last, found.vote), (Some(log_id(4, 299)), Some(vote(4))), "case {case}")
             }
-            Err(RaftError::Corrupt { .. } | RaftError::Engine(_)) => refused += 1,
+            Err(RaftError::Corrupt { .. } | RaftError::Engine(_)) => rejected += 1,
             Err(other) => panic!("case {case}: {other}"),
         }
     }
-    assert!(refused > 0, "none of the flipped bytes mattered");
+    assert!(rejected > 0, "none of the flipped bytes mattered");
 }
 
 #[test]
@@ -565,14 +565,14 @@ fn a_corrupt_mark_stops_the_start() {
         std::fs::write(copy.path().join("end"), bad).unwrap();
         // a failed start must not repair the mark for the next one
         for _ in 0..2 {
-            let error = refusal(copy.path());
+            let error = open_error(copy.path());
             assert!(error.contains("end is corrupt"), "{bad:?}: {error}");
         }
     }
 }
 
 #[test]
-fn an_older_vote_than_the_one_given_is_refused() {
+fn stale_vote_fails_startup() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
     log.commit(&[Change::Vote(vote(4))], None).unwrap();
@@ -581,15 +581,15 @@ fn an_older_vote_than_the_one_given_is_refused() {
         *value = codec::encode_vote(&vote(3));
         true
     });
-    assert!(refusal(dir.path()).contains("older vote"));
+    assert!(open_error(dir.path()).contains("older vote"));
 }
 
 #[test]
-fn a_vote_that_found_no_room_in_the_database_counts() {
+fn vote_stored_only_in_mark_is_recovered() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
     log.commit(&[Change::Vote(vote(2)), Change::Append(entries(2, 0..3, 8))], None).unwrap();
-    assert!(log.keep_vote(&vote(5)).unwrap());
+    assert!(log.save_vote_in_place(&vote(5)).unwrap());
     drop(log);
     let (mut log, found) = open(dir.path());
     assert_eq!((found.vote, found.last), (Some(vote(5)), Some(log_id(2, 2))));
@@ -602,7 +602,7 @@ fn a_vote_that_found_no_room_in_the_database_counts() {
 }
 
 #[test]
-fn a_purged_log_gives_its_space_back() {
+fn shrink_reclaims_space_of_purged_entries() {
     let dir = tempfile::tempdir().unwrap();
     let log_dir = dir.path().join("log");
     let (mut log, _) = open(&log_dir);
@@ -659,7 +659,7 @@ async fn votes_and_purges_do_not_wait_for_space() {
             }
             Ok(())
         }
-        fn keep_vote(&mut self, _vote: &Vote) -> io::Result<bool> {
+        fn save_vote_in_place(&mut self, _vote: &Vote) -> io::Result<bool> {
             self.0.lock().1.push("Vote in place".into());
             Ok(true)
         }
@@ -673,15 +673,15 @@ async fn votes_and_purges_do_not_wait_for_space() {
     let disk = Arc::new(parking_lot::Mutex::new((false, Vec::new())));
     let mut log = LogStore::new(Box::new(Full(disk.clone())), Recovered::default()).unwrap();
     log.save_vote(&vote(1)).await.unwrap();
-    let (told, done) = TypeConfig::oneshot();
-    log.append(entries(1, 0..5, 8), IOFlushed::signal(told)).await.unwrap();
-    let mut refusal = log.refusal();
-    let reason = refusal.wait_for(Option::is_some).await.unwrap().clone().unwrap();
+    let (sender, done) = TypeConfig::oneshot();
+    log.append(entries(1, 0..5, 8), IOFlushed::signal(sender)).await.unwrap();
+    let mut read_only = log.read_only_reason();
+    let reason = read_only.wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(reason.contains("read-only until there is space again"), "{reason}");
-    log.pressed().await;
+    log.snapshot_requested().await;
     log.save_vote(&vote(2)).await.unwrap();
     log.purge(log_id(1, 2)).await.unwrap();
     done.await.unwrap().unwrap();
-    refusal.wait_for(Option::is_none).await.unwrap();
+    read_only.wait_for(Option::is_none).await.unwrap();
     assert_eq!(disk.lock().1, ["Vote in place", "Vote in place", "Purge", "Append"]);
 }

@@ -23,10 +23,10 @@ use tokio::sync::{Notify, oneshot, watch};
 const FULL_RETRY: Duration = Duration::from_millis(500);
 /// No entries are written below this many free bytes, because sled does not survive a failed write
 /// and reclaiming space needs some.
-pub(super) const RESERVE: u64 = 8 << 20;
+pub(super) const MIN_WRITABLE_BYTES: u64 = 8 << 20;
 /// Below this many free bytes, a snapshot is requested to reclaim space before writes have to be
 /// rejected.
-pub(crate) const LOW: u64 = 4 * RESERVE;
+pub(crate) const LOW_SPACE_BYTES: u64 = 4 * MIN_WRITABLE_BYTES;
 
 /// A queued write.
 pub(crate) enum Op {
@@ -58,10 +58,10 @@ struct Shared {
     /// Replaces `wake` for a simulated disk.
     wake_task: Notify,
     committed: Mutex<Option<LogId>>,
-    refusal: watch::Sender<Option<String>>,
-    pressed: Notify,
+    read_only_reason: watch::Sender<Option<String>>,
+    snapshot_requested: Notify,
     /// Total size in bytes of the entries that have not been purged.
-    left: AtomicU64,
+    live_bytes: AtomicU64,
 }
 
 impl Shared {
@@ -85,9 +85,9 @@ impl Writer {
             wake: Condvar::new(),
             wake_task: Notify::new(),
             committed: Mutex::new(committed),
-            refusal: watch::Sender::new(None),
-            pressed: Notify::new(),
-            left: AtomicU64::new(0),
+            read_only_reason: watch::Sender::new(None),
+            snapshot_requested: Notify::new(),
+            live_bytes: AtomicU64::new(0),
         });
         if let Some(latency) = backend.simulated_latency() {
             tokio::spawn(run_simulated(backend, shared.clone(), latency));
@@ -133,18 +133,18 @@ impl Writer {
     }
 
     /// Watches the reason why the log is read-only, if it is.
-    pub fn refusal(&self) -> watch::Receiver<Option<String>> {
-        self.shared.refusal.subscribe()
+    pub fn read_only_reason(&self) -> watch::Receiver<Option<String>> {
+        self.shared.read_only_reason.subscribe()
     }
 
     /// Returns the signal that requests a snapshot, for example when disk space is low.
-    pub fn pressed(&self) -> &Notify {
-        &self.shared.pressed
+    pub fn snapshot_requested(&self) -> &Notify {
+        &self.shared.snapshot_requested
     }
 
     /// Sets the total size of the entries that have not been purged.
-    pub fn set_left(&self, bytes: u64) {
-        self.shared.left.store(bytes, Ordering::Relaxed);
+    pub fn set_live_bytes(&self, bytes: u64) {
+        self.shared.live_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Returns whether the thread has exited without being closed.
@@ -176,11 +176,11 @@ enum Waiter {
 }
 
 impl Waiter {
-    fn tell(self, result: io::Result<()>) {
+    fn complete(self, result: io::Result<()>) {
         match self {
             Waiter::Append(flushed) => flushed.io_completed(result),
             // If the caller is gone, nothing acts on the vote.
-            Waiter::Vote(_, told) => drop(told.send(result)),
+            Waiter::Vote(_, sender) => drop(sender.send(result)),
         }
     }
 }
@@ -205,9 +205,9 @@ impl Batch {
                     batch.changes.push(Change::Append(entries));
                     batch.waiting.push(Waiter::Append(flushed));
                 }
-                Op::Vote(vote, told) => {
+                Op::Vote(vote, sender) => {
                     batch.changes.push(Change::Vote(vote));
-                    batch.waiting.push(Waiter::Vote(vote, told));
+                    batch.waiting.push(Waiter::Vote(vote, sender));
                 }
                 Op::Identity(identity, flushed) => {
                     batch.changes.push(Change::Identity(identity));
@@ -233,11 +233,11 @@ impl Batch {
 
     /// Stores the batch's votes without using new space and acknowledges them, because openraft
     /// blocks until they are durable.
-    fn keep_votes(&mut self, backend: &mut dyn LogBackend) -> io::Result<()> {
+    fn save_votes_in_place(&mut self, backend: &mut dyn LogBackend) -> io::Result<()> {
         let mut waiting = Vec::with_capacity(self.waiting.len());
         for waiter in self.waiting.drain(..) {
             match waiter {
-                Waiter::Vote(vote, told) if backend.keep_vote(&vote)? => drop(told.send(Ok(()))),
+                Waiter::Vote(vote, sender) if backend.save_vote_in_place(&vote)? => drop(sender.send(Ok(()))),
                 other => waiting.push(other),
             }
         }
@@ -251,17 +251,17 @@ impl Batch {
 }
 
 fn run(mut backend: Box<dyn LogBackend>, shared: &Shared) {
-    let mut tidy = false;
+    let mut purging = false;
     loop {
-        let (ops, truncations, closed) = next(shared, tidy);
+        let (ops, truncations, closed) = next(shared, purging);
         if !ops.is_empty() {
-            tidy |= write(&mut *backend, shared, Batch::new(ops), truncations);
+            purging |= write(&mut *backend, shared, Batch::new(ops), truncations);
         }
         if closed {
             return;
         }
-        if tidy {
-            tidy = backend.tidy().unwrap_or_else(|error| {
+        if purging {
+            purging = backend.purge_step().unwrap_or_else(|error| {
                 tracing::warn!(target: "agent.server.raft", %error, "failed to purge the raft log");
                 false
             });
@@ -289,9 +289,9 @@ async fn run_simulated(mut backend: Box<dyn LogBackend>, shared: Arc<Shared>, la
 
 /// Takes the queued operations. Blocks until there are any, unless `purging` indicates other
 /// pending work.
-fn next(shared: &Shared, tidy: bool) -> (Vec<Op>, u64, bool) {
+fn next(shared: &Shared, purging: bool) -> (Vec<Op>, u64, bool) {
     let mut queue = shared.queue.lock();
-    while queue.ops.is_empty() && !queue.closed && !tidy {
+    while queue.ops.is_empty() && !queue.closed && !purging {
         shared.wake.wait(&mut queue);
     }
     (std::mem::take(&mut queue.ops), queue.truncations, queue.closed)
@@ -301,7 +301,7 @@ fn next(shared: &Shared, tidy: bool) -> (Vec<Op>, u64, bool) {
 fn write(backend: &mut dyn LogBackend, shared: &Shared, mut batch: Batch, truncations: u64) -> bool {
     let result = persist(backend, shared, &mut batch);
     acknowledge(shared, &mut batch, &result, truncations);
-    if batch.purges && backend.free() < LOW {
+    if batch.purges && backend.free() < LOW_SPACE_BYTES {
         shrink(backend, shared);
     }
     batch.purges
@@ -316,7 +316,7 @@ fn acknowledge(shared: &Shared, batch: &mut Batch, result: &io::Result<()>, trun
         }
     }
     for waiter in batch.waiting.drain(..) {
-        waiter.tell(match result {
+        waiter.complete(match result {
             Ok(()) => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
         });
@@ -324,7 +324,7 @@ fn acknowledge(shared: &Shared, batch: &mut Batch, result: &io::Result<()>, trun
 }
 
 fn shrink(backend: &mut dyn LogBackend, shared: &Shared) {
-    if let Err(error) = backend.shrink(shared.left.load(Ordering::Relaxed)) {
+    if let Err(error) = backend.shrink(shared.live_bytes.load(Ordering::Relaxed)) {
         tracing::warn!(target: "agent.server.raft", %error, "failed to reclaim disk space from the raft log");
     }
 }
@@ -338,19 +338,19 @@ fn persist(backend: &mut dyn LogBackend, shared: &Shared, batch: &mut Batch) -> 
     loop {
         let committed = *shared.committed.lock();
         let free = backend.free();
-        if free < LOW {
-            shared.pressed.notify_one();
+        if free < LOW_SPACE_BYTES {
+            shared.snapshot_requested.notify_one();
         }
-        let error = if free >= RESERVE || batch.is_small() {
+        let error = if free >= MIN_WRITABLE_BYTES || batch.is_small() {
             match backend.commit(&batch.changes, committed) {
                 Ok(()) => {
-                    if free >= RESERVE && shared.refusal.borrow().is_some() {
+                    if free >= MIN_WRITABLE_BYTES && shared.read_only_reason.borrow().is_some() {
                         tracing::info!(
                             target: "agent.server.raft",
                             path = %backend.path().display(),
                             "the raft log can be written again",
                         );
-                        shared.refusal.send_replace(None);
+                        shared.read_only_reason.send_replace(None);
                     }
                     return Ok(());
                 }
@@ -360,19 +360,19 @@ fn persist(backend: &mut dyn LogBackend, shared: &Shared, batch: &mut Batch) -> 
         } else {
             io::Error::from(io::ErrorKind::StorageFull)
         };
-        batch.keep_votes(backend).map_err(|error| give_up(backend, shared, error))?;
+        batch.save_votes_in_place(backend).map_err(|error| give_up(backend, shared, error))?;
         if batch.changes.is_empty() {
             return Ok(());
         }
-        if shared.refusal.borrow().is_none() {
-            let text = format!(
+        if shared.read_only_reason.borrow().is_none() {
+            let message = format!(
                 "raft log {}: {error}; this server is read-only until there is space again",
                 backend.path().display()
             );
-            tracing::error!(target: "agent.server.raft", "{text}");
-            shared.refusal.send_replace(Some(text));
+            tracing::error!(target: "agent.server.raft", "{message}");
+            shared.read_only_reason.send_replace(Some(message));
         }
-        shared.pressed.notify_one();
+        shared.snapshot_requested.notify_one();
         if !serve_waiting(backend, shared, batch)? {
             return Err(error);
         }
@@ -381,9 +381,9 @@ fn persist(backend: &mut dyn LogBackend, shared: &Shared, batch: &mut Batch) -> 
 
 /// Logs a fatal write error and makes the log permanently read-only.
 fn give_up(backend: &dyn LogBackend, shared: &Shared, error: io::Error) -> io::Error {
-    let text = format!("raft log {}: {error}", backend.path().display());
-    tracing::error!(target: "agent.server.raft", "failed to write the raft log, stopping Raft on this server: {text}");
-    shared.refusal.send_replace(Some(text));
+    let message = format!("raft log {}: {error}", backend.path().display());
+    tracing::error!(target: "agent.server.raft", "failed to write the raft log, stopping Raft on this server: {message}");
+    shared.read_only_reason.send_replace(Some(message));
     error
 }
 
@@ -404,7 +404,7 @@ fn serve_waiting(backend: &mut dyn LogBackend, shared: &Shared, batch: &Batch) -
     let early: Vec<Op> = queue.ops.extract_if(.., overtakes).collect();
     drop(queue);
     let mut early = Batch::new(early);
-    early.keep_votes(backend).map_err(|error| give_up(backend, shared, error))?;
+    early.save_votes_in_place(backend).map_err(|error| give_up(backend, shared, error))?;
     if early.purges && early.is_small() {
         let committed = *shared.committed.lock();
         if let Err(error) = backend.commit(&early.changes, committed) {
@@ -415,7 +415,7 @@ fn serve_waiting(backend: &mut dyn LogBackend, shared: &Shared, batch: &Batch) -
     // Requeue the votes that the backend could not store without new space.
     let mut queue = shared.queue.lock();
     let late = early.waiting.into_iter().filter_map(|waiter| match waiter {
-        Waiter::Vote(vote, told) => Some(Op::Vote(vote, told)),
+        Waiter::Vote(vote, sender) => Some(Op::Vote(vote, sender)),
         Waiter::Append(_) => None,
     });
     queue.ops.splice(0..0, late.collect::<Vec<_>>());

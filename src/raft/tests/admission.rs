@@ -125,8 +125,8 @@ async fn requests_from_another_cluster_are_rejected() {
     let header = [&codec::encode_vote(&vote(99, 9, true))[..], &stamp].concat();
     let response = member.raft.handle_snapshot(header.into(), tokio::io::empty()).await;
     assert!(matches!(Response::decode(response), Ok(Response::Foreign { .. })));
-    let wanted = [&[0; restores::WANTED_LEN][..], &stamp].concat();
-    assert_eq!(member.raft.lend_archive(wanted.into()).await.0[..], [restores::REJECTED]);
+    let request = [&[0; restores::FETCH_REQUEST_LEN][..], &stamp].concat();
+    assert_eq!(member.raft.lend_archive(request.into()).await.0[..], [restores::REJECTED]);
     assert!(member.raft.term() < 99);
 }
 
@@ -318,6 +318,6 @@ async fn a_voter_that_the_quorum_needs_is_not_removed() {
     cluster.switch.isolated.lock().insert(failed.clone());
     until("a silent follower", || !raft.responded_recently(&failed)).await;
     let error = raft.remove_peer(&needed).await.unwrap_err();
-    assert!(error.text.contains("to keep a quorum"), "{error}");
+    assert!(error.message.contains("to keep a quorum"), "{error}");
     raft.remove_peer(&failed).await.unwrap();
 }

@@ -1,7 +1,7 @@
 //! Client side of a Raft link.
 
 use super::wire::{
-    Chunks, FRAME_HEAD, Identity, LinkKind, Messages, greet, put_message, read_block, write_block, write_chunks,
+    Chunks, FRAME_HEAD, Identity, LinkKind, Messages, put_message, read_block, send_hello, write_block, write_chunks,
 };
 use crate::connections::{ConnectionSettings, dial};
 use crate::security::AnyStream;
@@ -21,20 +21,20 @@ use tribune_env::net::lookup_host;
 use tribune_raft::LentArchive;
 
 /// Capacity of the outgoing message queue.
-const QUEUE: usize = 256;
+const QUEUE_CAPACITY: usize = 256;
 
 /// Queued messages are coalesced into writes of about this many bytes.
-const BATCH: usize = 256 << 10;
+const BATCH_BYTES: usize = 256 << 10;
 
 /// Extension of the liveness timeout for each MiB in flight.
-const PER_MIB: Duration = Duration::from_secs(1);
+const TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 
 /// Timeout between progress reports from a server that is receiving a snapshot.
-const NO_PROGRESS: Duration = Duration::from_secs(15);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Keepalive timing of a link.
 #[derive(Clone, Copy, Debug)]
-pub struct Silence {
+pub struct Keepalive {
     /// A server that has not responded for this long is pinged.
     pub ping: Duration,
     /// The connection is dropped after this long without a response. After a network partition, a
@@ -42,9 +42,9 @@ pub struct Silence {
     pub dead: Duration,
 }
 
-impl Default for Silence {
+impl Default for Keepalive {
     fn default() -> Self {
-        Silence { ping: Duration::from_secs(1), dead: Duration::from_secs(5) }
+        Keepalive { ping: Duration::from_secs(1), dead: Duration::from_secs(5) }
     }
 }
 
@@ -67,9 +67,9 @@ pub struct Shared {
     alive: AtomicBool,
     /// Milliseconds from `start` to the first message sent since the last one received, plus one; 0
     /// if there was none.
-    asked: AtomicU64,
+    first_unacked_ms: AtomicU64,
     /// Bytes of messages that await a response.
-    under_way: AtomicU64,
+    in_flight_bytes: AtomicU64,
     start: Instant,
 }
 
@@ -83,7 +83,7 @@ struct Call<'a> {
 impl Drop for Call<'_> {
     fn drop(&mut self) {
         self.shared.waiting.lock().remove(&self.number);
-        self.shared.under_way.fetch_sub(self.bytes, Relaxed);
+        self.shared.in_flight_bytes.fetch_sub(self.bytes, Relaxed);
     }
 }
 
@@ -92,23 +92,23 @@ impl Link {
     pub fn start(
         id: String,
         address: String,
-        patience: Silence,
+        keepalive: Keepalive,
         connecting: impl Future<Output = io::Result<AnyStream>> + Send + 'static,
         failed: impl FnOnce(&Shared, String) + Send + 'static,
     ) -> Link {
-        let (queue, messages) = mpsc::channel(QUEUE);
+        let (queue, messages) = mpsc::channel(QUEUE_CAPACITY);
         let shared = Arc::new(Shared {
             waiting: Mutex::default(),
             reason: Mutex::default(),
             alive: AtomicBool::new(true),
-            asked: AtomicU64::new(0),
-            under_way: AtomicU64::new(0),
+            first_unacked_ms: AtomicU64::new(0),
+            in_flight_bytes: AtomicU64::new(0),
             start: Instant::now(),
         });
         let link = Link { address: address.clone(), shared: shared.clone(), queue, numbers: AtomicU64::new(1) };
         tokio::spawn(async move {
             let reason = match connecting.await {
-                Ok(stream) => shared.run(stream, messages, patience).await.to_string(),
+                Ok(stream) => shared.run(stream, messages, keepalive).await.to_string(),
                 Err(error) => {
                     failed(&shared, error.to_string());
                     error.to_string()
@@ -137,16 +137,16 @@ impl Link {
 
     /// Sends a message and waits for its response.
     pub async fn call(&self, request: Bytes) -> io::Result<Bytes> {
-        let (answer, answered) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let (number, bytes) = (self.numbers.fetch_add(1, Relaxed), (FRAME_HEAD + request.len()) as u64);
-        self.shared.under_way.fetch_add(bytes, Relaxed);
+        self.shared.in_flight_bytes.fetch_add(bytes, Relaxed);
         let _call = Call { shared: &self.shared, number, bytes };
-        self.shared.waiting.lock().insert(number, answer);
+        self.shared.waiting.lock().insert(number, sender);
         let sent = self.queue.send((number, request)).await;
         if sent.is_err() || !self.is_alive() {
             return Err(self.shared.error());
         }
-        answered.await.map_err(|_| self.shared.error())
+        receiver.await.map_err(|_| self.shared.error())
     }
 }
 
@@ -162,32 +162,32 @@ impl Shared {
         self.waiting.lock().clear();
     }
 
-    fn heard(&self) {
-        self.asked.store(0, Relaxed);
+    fn note_received(&self) {
+        self.first_unacked_ms.store(0, Relaxed);
     }
 
-    fn asks(&self) {
+    fn note_sent(&self) {
         let now = self.start.elapsed().as_millis() as u64 + 1;
-        let _ = self.asked.compare_exchange(0, now, Relaxed, Relaxed);
+        let _ = self.first_unacked_ms.compare_exchange(0, now, Relaxed, Relaxed);
     }
 
     /// Returns how long the server has been unresponsive.
     fn silence(&self) -> Duration {
-        match self.asked.load(Relaxed) {
+        match self.first_unacked_ms.load(Relaxed) {
             0 => Duration::ZERO,
             at => self.start.elapsed().saturating_sub(Duration::from_millis(at - 1)),
         }
     }
 
     /// Carries messages until the connection or the link ends.
-    async fn run(&self, stream: AnyStream, messages: mpsc::Receiver<(u64, Bytes)>, patience: Silence) -> io::Error {
+    async fn run(&self, stream: AnyStream, messages: mpsc::Receiver<(u64, Bytes)>, keepalive: Keepalive) -> io::Error {
         let (reader, writer) = split(stream);
         let ping = tokio::sync::Notify::new();
-        self.heard();
+        self.note_received();
         tokio::select! {
             error = self.write(writer, messages, &ping) => error,
             error = self.read(reader) => error,
-            error = self.watch(&ping, patience) => error,
+            error = self.watch(&ping, keepalive) => error,
         }
     }
 
@@ -203,13 +203,13 @@ impl Shared {
                 message = messages.recv() => {
                     let Some((number, payload)) = message else { return io::Error::other("no longer used") };
                     put_message(&mut out, number, &payload);
-                    while out.len() < BATCH && let Ok((number, payload)) = messages.try_recv() {
+                    while out.len() < BATCH_BYTES && let Ok((number, payload)) = messages.try_recv() {
                         put_message(&mut out, number, &payload);
                     }
                 }
                 () = ping.notified() => put_message(&mut out, 0, &[]),
             }
-            self.asks();
+            self.note_sent();
             while !out.is_empty() {
                 match writer.write_buf(&mut out).await {
                     Ok(0) => return ErrorKind::WriteZero.into(),
@@ -228,7 +228,7 @@ impl Shared {
         loop {
             match messages.next().await {
                 Ok(Some((number, payload))) => {
-                    self.heard();
+                    self.note_received();
                     if let Some(waiting) = self.waiting.lock().remove(&number) {
                         let _ = waiting.send(payload);
                     }
@@ -240,16 +240,16 @@ impl Shared {
     }
 
     /// Pings an unresponsive server, and returns an error once it is considered dead.
-    async fn watch(&self, ping: &tokio::sync::Notify, patience: Silence) -> io::Error {
+    async fn watch(&self, ping: &tokio::sync::Notify, keepalive: Keepalive) -> io::Error {
         loop {
             let silence = self.silence();
-            if silence >= patience.dead + PER_MIB * (self.under_way.load(Relaxed) >> 20) as u32 {
+            if silence >= keepalive.dead + TIMEOUT_PER_MIB * (self.in_flight_bytes.load(Relaxed) >> 20) as u32 {
                 return ErrorKind::TimedOut.into();
             }
             if !silence.is_zero() || !self.waiting.lock().is_empty() {
                 ping.notify_one();
             }
-            sleep(patience.ping).await;
+            sleep(keepalive.ping).await;
         }
     }
 }
@@ -274,10 +274,12 @@ pub async fn connect(
                 .ok_or_else(|| not_connected(format!("failed to resolve {address}")))?,
         };
         let mut stream = dial(settings, &found.into()).await.map_err(not_connected)?;
-        greet(&mut stream, kind, id, own).await?;
+        send_hello(&mut stream, kind, id, own).await?;
         Ok(stream)
     };
-    timeout(2 * limit, greeted).await.unwrap_or_else(|_| Err(not_connected(format!("timed out connecting to server {id}"))))
+    timeout(2 * limit, greeted)
+        .await
+        .unwrap_or_else(|_| Err(not_connected(format!("timed out connecting to server {id}"))))
 }
 
 /// Requests an archive on a dedicated connection. Returns the response and the archive that follows
@@ -290,13 +292,13 @@ pub async fn fetch_archive(
     request: Bytes,
 ) -> io::Result<(Bytes, LentArchive)> {
     let mut stream = connect(settings, own, LinkKind::Archive, id, address).await?;
-    let answered = async {
+    let result = async {
         write_block(&mut stream, &request).await?;
         stream.flush().await?;
         read_block(&mut stream).await
     };
-    let answer = timeout(NO_PROGRESS, answered).await.map_err(|_| ErrorKind::TimedOut)??;
-    Ok((answer, Box::new(Chunks::new(stream))))
+    let response = timeout(PROGRESS_TIMEOUT, result).await.map_err(|_| ErrorKind::TimedOut)??;
+    Ok((response, Box::new(Chunks::new(stream))))
 }
 
 /// Sends a snapshot on a dedicated connection and returns the response.
@@ -316,7 +318,7 @@ pub async fn send_snapshot(
     };
     let receive = async {
         loop {
-            match timeout(NO_PROGRESS, reader.read_u8()).await.map_err(|_| ErrorKind::TimedOut)?? {
+            match timeout(PROGRESS_TIMEOUT, reader.read_u8()).await.map_err(|_| ErrorKind::TimedOut)?? {
                 0 => return read_block(&mut reader).await,
                 _ => continue,
             }
@@ -325,11 +327,11 @@ pub async fn send_snapshot(
     tokio::pin!(send, receive);
     // A server that cannot store the snapshot responds before the upload is complete.
     tokio::select! {
-        answer = &mut receive => answer,
+        response = &mut receive => response,
         sent = &mut send => {
             let sent: io::Result<()> = sent;
             match (sent, receive.await) {
-                (_, Ok(answer)) => Ok(answer),
+                (_, Ok(response)) => Ok(response),
                 (Err(error), Err(_)) | (Ok(()), Err(error)) => Err(error),
             }
         }

@@ -17,7 +17,7 @@ pub(super) use serve::serve;
 use super::connections::ConnectionSettings;
 use async_trait::async_trait;
 use bytes::Bytes;
-use dialer::{Link, Silence};
+use dialer::{Keepalive, Link};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -33,11 +33,11 @@ use wire::{Identity, LinkKind};
 pub type Lookup = Arc<dyn Fn(&str) -> Option<SocketAddr> + Send + Sync>;
 
 /// Backoff after the first failed dial. It doubles up to the maximum.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_millis(800);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_millis(800);
 
 /// Dial timeout. It is short because a live server accepts immediately.
-const DIAL: Duration = Duration::from_secs(3);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Raft links to other servers: one message connection each, plus one while a snapshot is sent.
 #[derive(Clone)]
@@ -55,7 +55,7 @@ enum Entry {
     /// A link, which may have ended since.
     Linked(Arc<Link>),
     /// The last dial failed.
-    Failed { address: String, since: Instant, pause: Duration, reason: String },
+    Failed { address: String, since: Instant, backoff: Duration, reason: String },
 }
 
 impl RaftLinks {
@@ -72,12 +72,12 @@ impl RaftLinks {
 
     /// Creates links that announce this server's ID and address in the handshake
     /// ([`super::Service::met`]).
-    pub fn introduced(lookup: Lookup, settings: ConnectionSettings, id: &str, address: SocketAddr) -> RaftLinks {
+    pub fn with_identity(lookup: Lookup, settings: ConnectionSettings, id: &str, address: SocketAddr) -> RaftLinks {
         RaftLinks::build(lookup, settings, Identity { id: id.to_owned(), address: address.to_string() })
     }
 
     fn build(lookup: Lookup, settings: ConnectionSettings, own: Identity) -> RaftLinks {
-        let settings = ConnectionSettings { dial_timeout: settings.dial_timeout.min(DIAL), ..settings };
+        let settings = ConnectionSettings { dial_timeout: settings.dial_timeout.min(DIAL_TIMEOUT), ..settings };
         RaftLinks(Arc::new(Inner { lookup, settings, own, peers: Mutex::default() }))
     }
 
@@ -98,14 +98,14 @@ impl RaftLinks {
     fn link(&self, to: &Peer) -> io::Result<Arc<Link>> {
         let address = self.address(to);
         let mut peers = self.0.peers.lock();
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         match peers.get(&to.id) {
             Some(Entry::Linked(link)) if link.address() == address && link.is_alive() => return Ok(link.clone()),
-            Some(Entry::Failed { address: failed, since, pause: last, reason }) if *failed == address => {
+            Some(Entry::Failed { address: failed, since, backoff: last, reason }) if *failed == address => {
                 if since.elapsed() < *last {
                     return Err(io::Error::new(io::ErrorKind::NotConnected, reason.clone()));
                 }
-                pause = (*last * 2).min(LONGEST_PAUSE);
+                backoff = (*last * 2).min(MAX_BACKOFF);
             }
             _ => {}
         }
@@ -120,11 +120,11 @@ impl RaftLinks {
                 let Some(inner) = inner.upgrade() else { return };
                 let mut peers = inner.peers.lock();
                 if matches!(peers.get(&id), Some(Entry::Linked(present)) if Link::is(present, link)) {
-                    peers.insert(id, Entry::Failed { address, since: Instant::now(), pause, reason });
+                    peers.insert(id, Entry::Failed { address, since: Instant::now(), backoff, reason });
                 }
             }
         };
-        let link = Arc::new(Link::start(to.id.clone(), address, Silence::default(), connecting, failed));
+        let link = Arc::new(Link::start(to.id.clone(), address, Keepalive::default(), connecting, failed));
         peers.insert(to.id.clone(), Entry::Linked(link.clone()));
         Ok(link)
     }

@@ -26,21 +26,21 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     assert!(waited.await.is_ok(), "timed out waiting until {what}");
 }
 
-fn link(io: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static, patience: Silence) -> Link {
+fn link(io: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static, keepalive: Keepalive) -> Link {
     let connected = Box::new(io) as AnyStream;
-    Link::start("x".into(), "127.0.0.1:1".into(), patience, async { Ok(connected) }, |_, _| {})
+    Link::start("x".into(), "127.0.0.1:1".into(), keepalive, async { Ok(connected) }, |_, _| {})
 }
 
 #[tokio::test]
-async fn answers_find_their_questions_in_any_order() {
-    let (here, there) = duplex(100);
-    let link = Arc::new(link(here, Silence::default()));
+async fn responses_are_matched_to_requests_in_any_order() {
+    let (local, remote) = duplex(100);
+    let link = Arc::new(link(local, Keepalive::default()));
     let calls = (0..20_usize).map(|n| {
         let link = link.clone();
         async move { link.call(vec![n as u8; n * 10].into()).await.unwrap() }
     });
     let server = async {
-        let (reader, mut writer) = split(there);
+        let (reader, mut writer) = split(remote);
         let mut messages = Messages::new(reader);
         let mut came = Vec::new();
         while came.len() < 20 {
@@ -54,18 +54,18 @@ async fn answers_find_their_questions_in_any_order() {
         }
         (messages, writer)
     };
-    let (answers, _open) =
+    let (responses, _open) =
         timeout(LIMIT, async { tokio::join!(futures::future::join_all(calls), server) }).await.unwrap();
-    for (n, answer) in answers.iter().enumerate() {
-        assert_eq!(answer[..], [vec![n as u8; n * 10], b"!".to_vec()].concat());
+    for (n, response) in responses.iter().enumerate() {
+        assert_eq!(response[..], [vec![n as u8; n * 10], b"!".to_vec()].concat());
     }
 }
 
 #[tokio::test]
-async fn a_silent_server_is_asked_and_then_given_up() {
-    let (here, there) = duplex(10_000);
-    let link = link(here, Silence { ping: Duration::from_millis(10), dead: Duration::from_millis(100) });
-    let (reader, _writer) = split(there);
+async fn unresponsive_server_is_pinged_and_then_dropped() {
+    let (local, remote) = duplex(10_000);
+    let link = link(local, Keepalive { ping: Duration::from_millis(10), dead: Duration::from_millis(100) });
+    let (reader, _writer) = split(remote);
     let mut messages = Messages::new(reader);
     let call = timeout(Duration::from_millis(1), link.call("hello".into()));
     assert!(call.await.is_err(), "the server does not respond");
@@ -76,16 +76,16 @@ async fn a_silent_server_is_asked_and_then_given_up() {
             (_, payload) => hello = payload == "hello",
         }
     }
-    let refused = timeout(LIMIT, link.call("again".into())).await.unwrap().unwrap_err();
-    assert_eq!(refused.to_string(), "timed out");
+    let error = timeout(LIMIT, link.call("again".into())).await.unwrap().unwrap_err();
+    assert_eq!(error.to_string(), "timed out");
     assert!(!link.is_alive());
 }
 
 #[tokio::test]
-async fn a_server_that_gives_signs_of_life_may_take_its_time() {
-    let (here, there) = duplex(10_000);
-    let link = link(here, Silence { ping: Duration::from_millis(50), dead: Duration::from_secs(1) });
-    let (reader, mut writer) = split(there);
+async fn slow_server_that_responds_to_pings_is_not_dropped() {
+    let (local, remote) = duplex(10_000);
+    let link = link(local, Keepalive { ping: Duration::from_millis(50), dead: Duration::from_secs(1) });
+    let (reader, mut writer) = split(remote);
     let mut messages = Messages::new(reader);
     let server = async {
         let mut number = 0;
@@ -102,12 +102,12 @@ async fn a_server_that_gives_signs_of_life_may_take_its_time() {
         put_message(&mut out, number, b"late");
         writer.write_all_buf(&mut out).await.unwrap();
     };
-    let (answer, ()) = timeout(LIMIT, async { tokio::join!(link.call("store this".into()), server) }).await.unwrap();
-    assert_eq!(answer.unwrap(), "late");
+    let (response, ()) = timeout(LIMIT, async { tokio::join!(link.call("store this".into()), server) }).await.unwrap();
+    assert_eq!(response.unwrap(), "late");
 }
 
 #[tokio::test]
-async fn broken_frames_end_a_link_without_memory_for_them() {
+async fn malformed_frames_fail_without_allocating_their_length() {
     for bad in [&[0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 1][..], &[0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1, 5]] {
         let mut messages = Messages::new(bad);
         assert!(messages.next().await.is_err());
@@ -128,14 +128,14 @@ struct Node {
     store: Arc<Store>,
 }
 
-type Book = Arc<Mutex<HashMap<String, SocketAddr>>>;
+type AddressBook = Arc<Mutex<HashMap<String, SocketAddr>>>;
 
 fn id(n: u128) -> String {
     Uuid::from_u128(n).to_string()
 }
 
 impl Node {
-    async fn start(n: u128, book: &Book, dir: &Path, snapshot_threshold: u64) -> Node {
+    async fn start(n: u128, book: &AddressBook, dir: &Path, snapshot_threshold: u64) -> Node {
         let served = Served::start("127.0.0.1:0", &id(n), PortLimits::default()).await;
         book.lock().insert(id(n), served.address);
         let config = RaftConfig {
@@ -189,7 +189,7 @@ async fn write(nodes: &[Node], key: &str, value: Vec<u8>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_servers_replicate_move_and_receive_snapshots() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let mut nodes = Vec::new();
     for n in 1..=3 {
@@ -217,8 +217,10 @@ async fn three_servers_replicate_move_and_receive_snapshots() {
     let taken = Served::start(&old.to_string(), "other server", PortLimits::default()).await;
     let back = Node::start(3, &book, dirs[2].path(), u64::MAX).await;
     assert_ne!(back.served.address, old);
-    until("it has caught up", || (0..30).all(|n| back.value(&format!("k{n}")).is_some_and(|value| value.len() == 100_000)))
-        .await;
+    until("it has caught up", || {
+        (0..30).all(|n| back.value(&format!("k{n}")).is_some_and(|value| value.len() == 100_000))
+    })
+    .await;
     until("it got a snapshot", || snapshot(&back) > 0).await;
     taken.stop().await;
 
@@ -240,20 +242,20 @@ async fn three_servers_replicate_move_and_receive_snapshots() {
 }
 
 #[tokio::test]
-async fn an_address_that_belongs_to_somebody_else_answers_for_nobody() {
-    let (book, dir) = (Book::default(), tempfile::tempdir().unwrap());
+async fn handshake_rejects_a_server_with_another_node_id() {
+    let (book, dir) = (AddressBook::default(), tempfile::tempdir().unwrap());
     let node = Node::start(1, &book, dir.path(), 20).await;
     let (settings, address) = (ConnectionSettings::default(), node.served.address.to_string());
     let own = Identity { id: id(7), address: "127.0.0.7:8300".into() };
     assert!(connect(&settings, &own, LinkKind::Messages, &id(1), &address).await.is_ok());
     assert_eq!(*node.served.service.met.lock(), [(id(7), "127.0.0.7:8300".parse().unwrap())]);
     for kind in [LinkKind::Messages, LinkKind::Snapshot] {
-        let refused = connect(&settings, &own, kind, &id(2), &address).await.err().unwrap();
-        assert_eq!(refused.to_string(), format!("reached server {} instead of {}", id(1), id(2)));
+        let error = connect(&settings, &own, kind, &id(2), &address).await.err().unwrap();
+        assert_eq!(error.to_string(), format!("reached server {} instead of {}", id(1), id(2)));
     }
     *node.served.service.raft.lock() = None;
-    let refused = connect(&settings, &own, LinkKind::Messages, &id(1), &address).await.err().unwrap();
-    assert_eq!(refused.to_string(), format!("server {} is not ready", id(1)));
+    let error = connect(&settings, &own, LinkKind::Messages, &id(1), &address).await.err().unwrap();
+    assert_eq!(error.to_string(), format!("server {} is not ready", id(1)));
 
     let links = RaftLinks::new(Arc::new(|_| None));
     let to = Peer { id: id(1), address, voter: true };
@@ -263,11 +265,11 @@ async fn an_address_that_belongs_to_somebody_else_answers_for_nobody() {
         "the error is repeated during the backoff"
     );
     *node.served.service.raft.lock() = Some(node.raft.clone());
-    let answered = timeout(LIMIT, async {
+    let result = timeout(LIMIT, async {
         while links.call(&to, "x".into()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    answered.await.expect("it is dialed again");
+    result.await.expect("it is dialed again");
     node.stop().await;
 }

@@ -32,7 +32,7 @@ const HEADER_LIMIT: usize = 64 << 10;
 pub const FRAME_HEAD: usize = 12;
 
 /// Minimum step by which the read buffer grows for a large message.
-const READ: usize = 64 << 10;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +49,9 @@ pub enum LinkKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     /// The link is accepted.
-    Welcome = 0,
+    Accepted = 0,
     /// The dialer asked for a different node ID.
-    SomebodyElse = 1,
+    WrongNode = 1,
     /// Raft is not running on this server.
     NotReady = 2,
     /// The protocol version is not supported.
@@ -86,19 +86,19 @@ pub struct Identity {
 pub struct Hello {
     pub kind: LinkKind,
     /// Node ID of the server that the dialer expects to reach.
-    pub wanted: String,
+    pub target_id: String,
     pub from: Identity,
 }
 
 /// Sends a hello and waits for the server to accept it.
-pub async fn greet<T: AsyncRead + AsyncWrite + Unpin>(
+pub async fn send_hello<T: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut T,
     kind: LinkKind,
-    wanted: &str,
+    target_id: &str,
     own: &Identity,
 ) -> io::Result<()> {
     let mut hello = vec![crate::port::RAFT_LINK, VERSION, kind as u8];
-    put_short(&mut hello, wanted)?;
+    put_short(&mut hello, target_id)?;
     put_short(&mut hello, &own.id)?;
     put_short(&mut hello, &own.address)?;
     stream.write_all(&hello).await?;
@@ -107,14 +107,14 @@ pub async fn greet<T: AsyncRead + AsyncWrite + Unpin>(
     let other = read_short(stream).await?;
     match status {
         0 => Ok(()),
-        1 => Err(io::Error::new(ErrorKind::NotConnected, format!("reached server {other} instead of {wanted}"))),
-        2 => Err(io::Error::new(ErrorKind::NotConnected, format!("server {wanted} is not ready"))),
-        _ => Err(invalid(format!("server {wanted} uses an incompatible link protocol version"))),
+        1 => Err(io::Error::new(ErrorKind::NotConnected, format!("reached server {other} instead of {target_id}"))),
+        2 => Err(io::Error::new(ErrorKind::NotConnected, format!("server {target_id} is not ready"))),
+        _ => Err(invalid(format!("server {target_id} uses an incompatible link protocol version"))),
     }
 }
 
 /// Reads a hello. Returns `None` for an unknown version or link kind.
-pub async fn greeted<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Option<Hello>> {
+pub async fn read_hello<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Option<Hello>> {
     let version = reader.read_u8().await?;
     let kind = match reader.read_u8().await? {
         0 => LinkKind::Messages,
@@ -125,16 +125,16 @@ pub async fn greeted<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Option<
     if version != VERSION {
         return Ok(None);
     }
-    let wanted = read_short(reader).await?;
+    let target_id = read_short(reader).await?;
     let from = Identity { id: read_short(reader).await?, address: read_short(reader).await? };
-    Ok(Some(Hello { kind, wanted, from }))
+    Ok(Some(Hello { kind, target_id, from }))
 }
 
 /// Responds to a hello.
-pub async fn welcome<W: AsyncWrite + Unpin>(writer: &mut W, status: Status, own: &str) -> io::Result<()> {
-    let mut answer = vec![status as u8];
-    put_short(&mut answer, own)?;
-    writer.write_all(&answer).await?;
+pub async fn write_status<W: AsyncWrite + Unpin>(writer: &mut W, status: Status, own: &str) -> io::Result<()> {
+    let mut response = vec![status as u8];
+    put_short(&mut response, own)?;
+    writer.write_all(&response).await?;
     writer.flush().await
 }
 
@@ -160,21 +160,21 @@ impl<R: AsyncRead + Unpin> Messages<R> {
     /// Reads the next message and its number. Returns `None` if the stream ends between messages.
     pub async fn next(&mut self) -> io::Result<Option<(u64, Bytes)>> {
         loop {
-            let mut wanted = FRAME_HEAD;
+            let mut needed = FRAME_HEAD;
             if let Some(head) = self.buffer.first_chunk::<FRAME_HEAD>() {
                 let mut head = &head[..];
                 let (len, number) = (head.get_u32() as usize, head.get_u64());
                 if len > MESSAGE_LIMIT {
                     return Err(invalid(format!("message of {len} bytes is too large")));
                 }
-                wanted += len;
-                if self.buffer.len() >= wanted {
+                needed += len;
+                if self.buffer.len() >= needed {
                     self.buffer.advance(FRAME_HEAD);
                     return Ok(Some((number, self.buffer.split_to(len).freeze())));
                 }
             }
             // Grow the buffer in proportion to the bytes received, not to the declared length.
-            self.buffer.reserve((wanted - self.buffer.len()).min(READ.max(self.buffer.len())));
+            self.buffer.reserve((needed - self.buffer.len()).min(READ_CHUNK_BYTES.max(self.buffer.len())));
             if self.reader.read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(ErrorKind::UnexpectedEof.into()) };
             }

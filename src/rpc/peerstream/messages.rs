@@ -32,10 +32,10 @@ pub enum Payload {
     Response(Response),
     /// The peering was removed.
     #[prost(message, tag = "4")]
-    Terminated(Nothing),
+    Terminated(EmptyMessage),
     /// Signals that the sender is alive.
     #[prost(message, tag = "5")]
-    Heartbeat(Nothing),
+    Heartbeat(EmptyMessage),
 }
 
 impl From<Payload> for ReplicationMessage {
@@ -46,7 +46,7 @@ impl From<Payload> for ReplicationMessage {
 
 /// A message without fields.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Nothing {}
+pub struct EmptyMessage {}
 
 /// The dialer's first message.
 #[derive(Clone, PartialEq, Message, derive_more::Debug)]
@@ -181,9 +181,9 @@ struct ExportedService {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Texts {
+struct StringList {
     #[prost(string, repeated, tag = "1")]
-    texts: Vec<String>,
+    strings: Vec<String>,
 }
 
 /// The resource types that peered clusters replicate.
@@ -249,7 +249,9 @@ impl Resource {
             Resource::Service(instances) => {
                 ExportedService { nodes: instances.iter().map(Into::into).collect() }.encode_to_vec()
             }
-            Resource::Services(texts) | Resource::Addresses(texts) => Texts { texts: texts.clone() }.encode_to_vec(),
+            Resource::Services(strings) | Resource::Addresses(strings) => {
+                StringList { strings: strings.clone() }.encode_to_vec()
+            }
             Resource::Roots(bundle) => bundle.encode_to_vec(),
         }
     }
@@ -280,8 +282,8 @@ impl Resource {
                 let decoded = encoded.into_iter().map(|bytes| wire::CheckServiceNode::decode(bytes).map(instance));
                 decoded.collect::<Result<_, _>>().map(Resource::Service)
             }
-            Topic::Services => Texts::decode(bytes).map(|list| Resource::Services(list.texts)),
-            Topic::Addresses => Texts::decode(bytes).map(|list| Resource::Addresses(list.texts)),
+            Topic::Services => StringList::decode(bytes).map(|list| Resource::Services(list.strings)),
+            Topic::Addresses => StringList::decode(bytes).map(|list| Resource::Addresses(list.strings)),
             Topic::Roots => TrustBundle::decode(bytes).map(Resource::Roots),
         };
         read.map_err(|error| error.to_string())
@@ -345,9 +347,9 @@ fn service(from: wire::NodeService) -> NodeService {
         connect: ServiceConnect {
             native: connect.native,
             peer_meta: connect.peer_meta.map(|meta| {
-                let texts =
+                let strings =
                     serde_json::json!({ "SNI": meta.sni, "SpiffeID": meta.spiffe_id, "Protocol": meta.protocol });
-                Box::new(texts)
+                Box::new(strings)
             }),
             ..ServiceConnect::default()
         },
@@ -397,10 +399,12 @@ mod tests {
     }
 
     #[test]
-    fn resources_come_back_from_their_responses() {
-        let texts = || vec!["a".to_owned(), "b".to_owned()];
-        let bundle = TrustBundle { trust_domain: "x.consul".into(), root_pems: texts(), ..TrustBundle::default() };
-        for resource in [sample(), Resource::Services(texts()), Resource::Addresses(texts()), Resource::Roots(bundle)] {
+    fn resources_round_trip_through_responses() {
+        let strings = || vec!["a".to_owned(), "b".to_owned()];
+        let bundle = TrustBundle { trust_domain: "x.consul".into(), root_pems: strings(), ..TrustBundle::default() };
+        for resource in
+            [sample(), Resource::Services(strings()), Resource::Addresses(strings()), Resource::Roots(bundle)]
+        {
             let response = Response::new(11, resource.topic(), "id", resource.encode());
             assert_eq!(response.nonce, "0000000b");
             assert_eq!(Resource::read(&response), Ok(resource));
@@ -408,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_resource_is_refused() {
+    fn invalid_resources_are_rejected() {
         let good = Response::new(1, Topic::Service, "web", sample().encode());
         let cases: [fn(&mut Response); 5] = [
             |response| response.url = "type.googleapis.com/other".into(),
@@ -425,11 +429,11 @@ mod tests {
     }
 
     #[test]
-    fn no_secret_is_printed() {
+    fn debug_output_hides_secrets() {
         let open = Open { stream_secret: "s3cret".into(), ..Open::default() };
-        let asked = ExchangeSecretRequest { establishment_secret: "s3cret".into(), ..Default::default() };
-        let given = ExchangeSecretResponse { stream_secret: "s3cret".into() };
-        let shown = format!("{:?}{asked:?}{given:?}", ReplicationMessage::from(Payload::Open(open)));
+        let request = ExchangeSecretRequest { establishment_secret: "s3cret".into(), ..Default::default() };
+        let response = ExchangeSecretResponse { stream_secret: "s3cret".into() };
+        let shown = format!("{:?}{request:?}{response:?}", ReplicationMessage::from(Payload::Open(open)));
         assert!(!shown.contains("s3cret"), "{shown}");
     }
 }

@@ -60,7 +60,7 @@ pub struct PeerError {
     /// The machine-readable category.
     pub reason: PeerReason,
     /// The error message.
-    pub text: String,
+    pub message: String,
 }
 
 /// The category of a [`PeerError`].
@@ -75,13 +75,13 @@ pub enum PeerReason {
     /// The request is invalid.
     Invalid,
     /// The peer is unreachable, or the connection ended.
-    Away,
+    Unavailable,
 }
 
 impl PeerError {
     /// Creates an error with a message.
-    pub fn new(reason: PeerReason, text: impl Into<String>) -> PeerError {
-        PeerError { reason, text: text.into() }
+    pub fn new(reason: PeerReason, message: impl Into<String>) -> PeerError {
+        PeerError { reason, message: message.into() }
     }
 }
 
@@ -91,15 +91,19 @@ impl From<PeerError> for GrpcStatus {
             PeerReason::NotLeader(address) => {
                 let value = LeaderAddress { address: address.clone().unwrap_or_default() }.encode_to_vec();
                 let details = vec![Any { url: LEADER_ADDRESS.into(), value }];
-                let status = Status { code: Code::FailedPrecondition as i32, message: error.text.clone(), details };
-                return GrpcStatus::with_details(Code::FailedPrecondition, error.text, status.encode_to_vec().into());
+                let status = Status { code: Code::FailedPrecondition as i32, message: error.message.clone(), details };
+                return GrpcStatus::with_details(
+                    Code::FailedPrecondition,
+                    error.message,
+                    status.encode_to_vec().into(),
+                );
             }
             PeerReason::Denied => Code::PermissionDenied,
             PeerReason::Gone => Code::Aborted,
             PeerReason::Invalid => Code::InvalidArgument,
-            PeerReason::Away => Code::Unavailable,
+            PeerReason::Unavailable => Code::Unavailable,
         };
-        GrpcStatus::new(code, error.text)
+        GrpcStatus::new(code, error.message)
     }
 }
 
@@ -115,9 +119,9 @@ impl From<GrpcStatus> for PeerError {
             Code::PermissionDenied => PeerReason::Denied,
             Code::Aborted => PeerReason::Gone,
             Code::InvalidArgument => PeerReason::Invalid,
-            _ => PeerReason::Away,
+            _ => PeerReason::Unavailable,
         };
-        PeerError { reason, text: status.message().to_owned() }
+        PeerError { reason, message: status.message().to_owned() }
     }
 }
 
@@ -199,7 +203,8 @@ impl tonic::server::StreamingService<ReplicationMessage> for Stream {
         Box::pin(async move {
             let mut incoming = request.into_inner();
             let first = tokio::time::timeout(CONNECT_TIMEOUT, incoming.message()).await;
-            let first = first.map_err(|_| GrpcStatus::deadline_exceeded("timed out waiting for the first message"))??;
+            let first =
+                first.map_err(|_| GrpcStatus::deadline_exceeded("timed out waiting for the first message"))??;
             let Some(Payload::Open(open)) = first.and_then(|message| message.payload) else {
                 return Err(GrpcStatus::invalid_argument("first message when initiating a peering must be: Open"));
             };
@@ -223,31 +228,31 @@ impl PeerClient {
     /// # Errors
     /// Returns an error if the connection or the certificate verification fails.
     pub async fn connect(address: &str, roots: &[String], server_name: &str) -> Result<PeerClient, PeerError> {
-        let away = |text: String| PeerError::new(PeerReason::Away, text);
-        let tls = Clients::trusting(&pem::readable(roots)).get(false, Alpn::H2).map_err(away)?;
-        let name = ServerName::try_from(server_name.to_owned()).map_err(|error| away(error.to_string()))?;
+        let unavailable = |message: String| PeerError::new(PeerReason::Unavailable, message);
+        let tls = Clients::trusting(&pem::valid_certificates(roots)).get(false, Alpn::H2).map_err(unavailable)?;
+        let name = ServerName::try_from(server_name.to_owned()).map_err(|error| unavailable(error.to_string()))?;
         let endpoint =
-            Endpoint::from_shared(format!("http://{server_name}")).map_err(|error| away(error.to_string()))?;
+            Endpoint::from_shared(format!("http://{server_name}")).map_err(|error| unavailable(error.to_string()))?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(PING_AFTER)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true);
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, dial(address, tls, name)).await;
-        let stream = stream.map_err(|_| away(format!("{address}: i/o timeout")))?;
-        let mut stream = Some(stream.map_err(|error| away(format!("{address}: {error}")))?);
+        let stream = stream.map_err(|_| unavailable(format!("{address}: i/o timeout")))?;
+        let mut stream = Some(stream.map_err(|error| unavailable(format!("{address}: {error}")))?);
         // Do not reconnect automatically: the caller redials, because the leader may have changed.
         let once = tower::service_fn(move |_: Uri| {
             let stream = stream.take().map(TokioIo::new);
             async move { stream.ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected)) }
         });
         let channel =
-            endpoint.connect_with_connector(once).await.map_err(|error| away(format!("{address}: {error}")))?;
+            endpoint.connect_with_connector(once).await.map_err(|error| unavailable(format!("{address}: {error}")))?;
         Ok(PeerClient(tonic::client::Grpc::new(channel).max_decoding_message_size(MESSAGE_LIMIT)))
     }
 
     async fn ready(&mut self) -> Result<(), PeerError> {
-        self.0.ready().await.map_err(|error| PeerError::new(PeerReason::Away, error.to_string()))
+        self.0.ready().await.map_err(|error| PeerError::new(PeerReason::Unavailable, error.to_string()))
     }
 
     /// Exchanges an establishment secret for a stream secret.
@@ -259,10 +264,11 @@ impl PeerClient {
         let (peer_id, establishment_secret) = (peer_id.to_owned(), establishment.to_owned());
         let request = tonic::Request::new(ExchangeSecretRequest { peer_id, establishment_secret });
         let codec: ProstCodec<ExchangeSecretRequest, ExchangeSecretResponse> = ProstCodec::default();
-        let answer = self.0.unary(request, PathAndQuery::from_static(EXCHANGE), codec);
-        let answer = tokio::time::timeout(EXCHANGE_TIMEOUT, answer).await;
-        let answer = answer.map_err(|_| PeerError::new(PeerReason::Away, "timed out waiting for the secret exchange"))??;
-        Ok(answer.into_inner().stream_secret)
+        let response = self.0.unary(request, PathAndQuery::from_static(EXCHANGE), codec);
+        let response = tokio::time::timeout(EXCHANGE_TIMEOUT, response).await;
+        let response = response
+            .map_err(|_| PeerError::new(PeerReason::Unavailable, "timed out waiting for the secret exchange"))??;
+        Ok(response.into_inner().stream_secret)
     }
 
     /// Opens a stream. `outgoing` begins with [`Payload::Open`].
@@ -273,8 +279,8 @@ impl PeerClient {
         self.ready().await?;
         let codec: ProstCodec<ReplicationMessage, ReplicationMessage> = ProstCodec::default();
         let request = tonic::Request::new(outgoing);
-        let answer = self.0.streaming(request, PathAndQuery::from_static(STREAM), codec).await?;
-        Ok(errors(answer.into_inner()))
+        let response = self.0.streaming(request, PathAndQuery::from_static(STREAM), codec).await?;
+        Ok(errors(response.into_inner()))
     }
 }
 
@@ -289,14 +295,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_cross_the_wire() {
+    fn errors_round_trip_through_grpc_status() {
         let reasons = [
             PeerReason::NotLeader(Some("10.0.0.1:8503".into())),
             PeerReason::NotLeader(None),
             PeerReason::Denied,
             PeerReason::Gone,
             PeerReason::Invalid,
-            PeerReason::Away,
+            PeerReason::Unavailable,
         ];
         for reason in reasons {
             let error = PeerError::new(reason, "why");

@@ -2,11 +2,11 @@
 //! translated to the equivalent net/rpc method. Query options and query metadata travel as gRPC
 //! metadata.
 
-use super::feed::refusal;
+use super::feed::to_status;
 use crate::codec;
 use crate::grpc_limits::ValueLimit;
 use crate::method::*;
-use crate::service::{Called, Service};
+use crate::service::{CallOutcome, Service};
 use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use prost::Message;
@@ -21,10 +21,10 @@ use tribune_types::requests::{DcRequest, TransferLeaderRequest};
 use tribune_types::{QueryMeta, QueryOptions, Timestamp};
 
 /// The future returned by a handler.
-type Answer = BoxFuture<'static, Result<Answered, Status>>;
+type CallFuture = BoxFuture<'static, Result<CallReply, Status>>;
 
 /// A handler function.
-type Call = fn(Asked) -> Answer;
+type Call = fn(CallContext) -> CallFuture;
 
 const PEERING: &str = "hashicorp.consul.internal.peering.PeeringService";
 const ENTRIES: &str = "hashicorp.consul.internal.configentry.ConfigEntryService";
@@ -32,15 +32,15 @@ const OPERATOR: &str = "hashicorp.consul.internal.operator.OperatorService";
 
 /// Service name, method name and handler of each call.
 const CALLS: [(&str, &str, Call); 9] = [
-    (PEERING, "TrustBundleListByService", |asked| Box::pin(trust_bundles(asked))),
-    (PEERING, "TrustBundleRead", |asked| Box::pin(trust_bundle(asked))),
-    (PEERING, "PeeringList", |asked| Box::pin(peerings(asked))),
-    (PEERING, "PeeringRead", |asked| Box::pin(peering(asked))),
-    (PEERING, "PeeringDelete", |asked| Box::pin(delete_peering(asked))),
-    (PEERING, "GenerateToken", |asked| Box::pin(generate_token(asked))),
-    (PEERING, "Establish", |asked| Box::pin(establish(asked))),
-    (ENTRIES, "GetResolvedExportedServices", |asked| Box::pin(exported_services(asked))),
-    (OPERATOR, "TransferLeader", |asked| Box::pin(transfer_leader(asked))),
+    (PEERING, "TrustBundleListByService", |context| Box::pin(trust_bundles(context))),
+    (PEERING, "TrustBundleRead", |context| Box::pin(trust_bundle(context))),
+    (PEERING, "PeeringList", |context| Box::pin(peerings(context))),
+    (PEERING, "PeeringRead", |context| Box::pin(peering(context))),
+    (PEERING, "PeeringDelete", |context| Box::pin(delete_peering(context))),
+    (PEERING, "GenerateToken", |context| Box::pin(generate_token(context))),
+    (PEERING, "Establish", |context| Box::pin(establish(context))),
+    (ENTRIES, "GetResolvedExportedServices", |context| Box::pin(exported_services(context))),
+    (OPERATOR, "TransferLeader", |context| Box::pin(transfer_leader(context))),
 ];
 
 /// Returns the path of each call.
@@ -71,12 +71,12 @@ impl tonic::server::UnaryService<Bytes> for Handler {
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         let options = options(request.metadata());
         let (service, from) = (self.service.clone(), self.from);
-        let answer =
-            options.map(|options| (self.call)(Asked { service, from, options, message: request.into_inner() }));
+        let pending =
+            options.map(|options| (self.call)(CallContext { service, from, options, message: request.into_inner() }));
         Box::pin(async move {
-            let Answered { message, meta } = answer?.await?;
+            let CallReply { message, meta } = pending?.await?;
             let mut response = Response::new(message);
-            describe(&meta, response.metadata_mut());
+            write_query_meta(&meta, response.metadata_mut());
             Ok(response)
         })
     }
@@ -101,7 +101,7 @@ fn options(metadata: &MetadataMap) -> Result<QueryOptions, Status> {
 }
 
 /// Writes query metadata to the gRPC response metadata.
-fn describe(meta: &QueryMeta, metadata: &mut MetadataMap) {
+fn write_query_meta(meta: &QueryMeta, metadata: &mut MetadataMap) {
     let values = [
         ("index", meta.index.to_string()),
         ("lastcontact", meta.last_contact.to_string()),
@@ -113,36 +113,36 @@ fn describe(meta: &QueryMeta, metadata: &mut MetadataMap) {
     }
 }
 
-struct Asked {
+struct CallContext {
     service: Arc<dyn Service>,
     from: SocketAddr,
     options: QueryOptions,
     message: Bytes,
 }
 
-struct Answered {
+struct CallReply {
     message: Bytes,
     meta: QueryMeta,
 }
 
-impl Answered {
-    fn new(message: &impl Message, meta: QueryMeta) -> Result<Answered, Status> {
-        Ok(Answered { message: message.encode_to_vec().into(), meta })
+impl CallReply {
+    fn new(message: &impl Message, meta: QueryMeta) -> Result<CallReply, Status> {
+        Ok(CallReply { message: message.encode_to_vec().into(), meta })
     }
 }
 
-impl Asked {
+impl CallContext {
     fn message<M: Message + Default>(&self) -> Result<M, Status> {
         ValueLimit::DEFAULT.decode(&self.message)
     }
 
-    async fn ask<M: Method>(&self, args: M::Args) -> Result<M::Reply, Status> {
+    async fn call<M: Method>(&self, args: M::Args) -> Result<M::Reply, Status> {
         let body = codec::body::<M>(&args).map_err(|error| Status::invalid_argument(error.to_string()))?;
         match self.service.call(M::NAME, body, self.from).await {
-            Called::Reply(reply) => codec::reply(&reply).map_err(|error| Status::internal(error.to_string())),
-            Called::Failed(error) => Err(refusal(error)),
-            Called::Unknown => Err(Status::unimplemented(format!("unknown method {}", M::NAME))),
-            Called::Undecodable(text) => Err(Status::internal(text)),
+            CallOutcome::Reply(reply) => codec::reply(&reply).map_err(|error| Status::internal(error.to_string())),
+            CallOutcome::Failed(error) => Err(to_status(error)),
+            CallOutcome::Unknown => Err(Status::unimplemented(format!("unknown method {}", M::NAME))),
+            CallOutcome::Undecodable(text) => Err(Status::internal(text)),
         }
     }
 }
@@ -170,27 +170,30 @@ struct Named {
     name: String,
 }
 
-async fn bundles(asked: &Asked, query: peering::TrustBundleQuery) -> Result<(TrustBundlesResponse, QueryMeta), Status> {
-    let query = peering::TrustBundleQuery { query: asked.options.clone(), ..query };
-    let peering::IndexedTrustBundles { bundles, meta } = asked.ask::<PeeringTrustBundles>(query).await?;
+async fn bundles(
+    context: &CallContext,
+    query: peering::TrustBundleQuery,
+) -> Result<(TrustBundlesResponse, QueryMeta), Status> {
+    let query = peering::TrustBundleQuery { query: context.options.clone(), ..query };
+    let peering::IndexedTrustBundles { bundles, meta } = context.call::<PeeringTrustBundles>(query).await?;
     Ok((TrustBundlesResponse { index: meta.index, bundles }, meta))
 }
 
-async fn trust_bundles(asked: Asked) -> Result<Answered, Status> {
-    let TrustBundlesRequest { service, kind } = asked.message()?;
+async fn trust_bundles(context: CallContext) -> Result<CallReply, Status> {
+    let TrustBundlesRequest { service, kind } = context.message()?;
     if service.is_empty() {
         return Err(Status::unknown("missing service name"));
     }
     let query = peering::TrustBundleQuery { service, kind, ..Default::default() };
-    let (response, meta) = bundles(&asked, query).await?;
-    Answered::new(&response, meta)
+    let (response, meta) = bundles(&context, query).await?;
+    CallReply::new(&response, meta)
 }
 
 /// The response is encoded like a list with at most one element.
-async fn trust_bundle(asked: Asked) -> Result<Answered, Status> {
-    let Named { name } = asked.message()?;
-    let (response, meta) = bundles(&asked, peering::TrustBundleQuery { name, ..Default::default() }).await?;
-    Answered::new(&response, meta)
+async fn trust_bundle(context: CallContext) -> Result<CallReply, Status> {
+    let Named { name } = context.message()?;
+    let (response, meta) = bundles(&context, peering::TrustBundleQuery { name, ..Default::default() }).await?;
+    CallReply::new(&response, meta)
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -238,31 +241,31 @@ fn encoded(info: peering::PeeringInfo) -> Bytes {
     row.copy_to_bytes(row.remaining())
 }
 
-async fn find_peerings(asked: &Asked, name: String) -> Result<(Vec<Bytes>, QueryMeta), Status> {
-    let query = peering::PeeringQuery { name, query: asked.options.clone(), ..Default::default() };
-    let found = asked.ask::<PeeringList>(query).await?;
+async fn find_peerings(context: &CallContext, name: String) -> Result<(Vec<Bytes>, QueryMeta), Status> {
+    let query = peering::PeeringQuery { name, query: context.options.clone(), ..Default::default() };
+    let found = context.call::<PeeringList>(query).await?;
     Ok((found.peerings.into_iter().map(encoded).collect(), found.meta))
 }
 
-async fn peerings(asked: Asked) -> Result<Answered, Status> {
-    let (peerings, meta) = find_peerings(&asked, String::new()).await?;
-    Answered::new(&PeeringsResponse { peerings, index: meta.index }, meta)
+async fn peerings(context: CallContext) -> Result<CallReply, Status> {
+    let (peerings, meta) = find_peerings(&context, String::new()).await?;
+    CallReply::new(&PeeringsResponse { peerings, index: meta.index }, meta)
 }
 
 /// The response is encoded like a list without an index.
-async fn peering(asked: Asked) -> Result<Answered, Status> {
-    let Named { name } = asked.message()?;
+async fn peering(context: CallContext) -> Result<CallReply, Status> {
+    let Named { name } = context.message()?;
     if name.is_empty() {
         return Err(Status::invalid_argument("missing peering name"));
     }
-    let (peerings, meta) = find_peerings(&asked, name).await?;
-    Answered::new(&PeeringsResponse { peerings, index: 0 }, meta)
+    let (peerings, meta) = find_peerings(&context, name).await?;
+    CallReply::new(&PeeringsResponse { peerings, index: 0 }, meta)
 }
 
-async fn delete_peering(asked: Asked) -> Result<Answered, Status> {
-    let (Named { name }, token) = (asked.message()?, asked.options.token.clone());
-    asked.ask::<PeeringDelete>(peering::DeletePeeringRequest { name, token, ..Default::default() }).await?;
-    Answered::new(&(), QueryMeta::default())
+async fn delete_peering(context: CallContext) -> Result<CallReply, Status> {
+    let (Named { name }, token) = (context.message()?, context.options.token.clone());
+    context.call::<PeeringDelete>(peering::DeletePeeringRequest { name, token, ..Default::default() }).await?;
+    CallReply::new(&(), QueryMeta::default())
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -277,18 +280,18 @@ struct GenerateToken {
     server_external_addresses: Vec<String>,
 }
 
-async fn generate_token(asked: Asked) -> Result<Answered, Status> {
-    let GenerateToken { peer_name, partition, meta, server_external_addresses } = asked.message()?;
+async fn generate_token(context: CallContext) -> Result<CallReply, Status> {
+    let GenerateToken { peer_name, partition, meta, server_external_addresses } = context.message()?;
     let request = peering::GenerateTokenRequest {
         peer_name,
         partition,
         meta: Some(meta).filter(|meta| !meta.is_empty()),
         server_external_addresses: Some(server_external_addresses),
-        token: asked.options.token.clone(),
+        token: context.options.token.clone(),
         ..Default::default()
     };
-    let reply = asked.ask::<PeeringGenerateToken>(request).await?;
-    Answered::new(&reply.peering_token, QueryMeta::default())
+    let reply = context.call::<PeeringGenerateToken>(request).await?;
+    CallReply::new(&reply.peering_token, QueryMeta::default())
 }
 
 #[derive(Clone, PartialEq, Message, derive_more::Debug)]
@@ -305,18 +308,18 @@ struct Establish {
     meta: std::collections::BTreeMap<String, String>,
 }
 
-async fn establish(asked: Asked) -> Result<Answered, Status> {
-    let Establish { peer_name, peering_token, partition, meta } = asked.message()?;
+async fn establish(context: CallContext) -> Result<CallReply, Status> {
+    let Establish { peer_name, peering_token, partition, meta } = context.message()?;
     let request = peering::EstablishRequest {
         peer_name,
         peering_token,
         partition,
         meta: Some(meta).filter(|meta| !meta.is_empty()),
-        token: asked.options.token.clone(),
+        token: context.options.token.clone(),
         ..Default::default()
     };
-    asked.ask::<PeeringEstablish>(request).await?;
-    Answered::new(&(), QueryMeta::default())
+    context.call::<PeeringEstablish>(request).await?;
+    CallReply::new(&(), QueryMeta::default())
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -340,19 +343,19 @@ struct Consumers {
     peers: Vec<String>,
 }
 
-async fn exported_services(asked: Asked) -> Result<Answered, Status> {
-    let request = DcRequest { query: asked.options.clone(), ..DcRequest::default() };
-    let found = asked.ask::<ConfigEntryResolvedExports>(request).await?;
+async fn exported_services(context: CallContext) -> Result<CallReply, Status> {
+    let request = DcRequest { query: context.options.clone(), ..DcRequest::default() };
+    let found = context.call::<ConfigEntryResolvedExports>(request).await?;
     let export = |export: tribune_types::mesh::ResolvedExport| Export {
         service: export.service,
         consumers: Some(Consumers { peers: export.consumers.peers }),
     };
-    Answered::new(&ExportsResponse { services: found.services.into_iter().map(export).collect() }, found.meta)
+    CallReply::new(&ExportsResponse { services: found.services.into_iter().map(export).collect() }, found.meta)
 }
 
-async fn transfer_leader(asked: Asked) -> Result<Answered, Status> {
-    let (Named { name: id }, token) = (asked.message()?, asked.options.token.clone());
-    asked.ask::<OperatorRaftTransferLeader>(TransferLeaderRequest { id, token, ..Default::default() }).await?;
+async fn transfer_leader(context: CallContext) -> Result<CallReply, Status> {
+    let (Named { name: id }, token) = (context.message()?, context.options.token.clone());
+    context.call::<OperatorRaftTransferLeader>(TransferLeaderRequest { id, token, ..Default::default() }).await?;
     // Failure is reported as an error, so the success flag is always true.
-    Answered::new(&true, QueryMeta::default())
+    CallReply::new(&true, QueryMeta::default())
 }

@@ -19,16 +19,16 @@ impl From<&CheckServiceNode> for wire::CheckServiceNode {
 }
 
 /// Clamps a catalog number (Go's `int`) to the 32 bits of a protobuf field.
-fn small(number: i64) -> i32 {
+fn clamp_i32(number: i64) -> i32 {
     i32::try_from(number).unwrap_or(if number < 0 { i32::MIN } else { i32::MAX })
 }
 
-fn written(create_index: Index, modify_index: Index) -> Option<wire::RaftIndex> {
+fn raft_index(create_index: Index, modify_index: Index) -> Option<wire::RaftIndex> {
     Some(wire::RaftIndex { create_index, modify_index })
 }
 
 fn duration(duration: GoDuration) -> Option<wire::Duration> {
-    (duration.0 != 0).then(|| wire::Duration { seconds: duration.0 / NANOS, nanos: small(duration.0 % NANOS) })
+    (duration.0 != 0).then(|| wire::Duration { seconds: duration.0 / NANOS, nanos: clamp_i32(duration.0 % NANOS) })
 }
 
 impl From<&Locality> for wire::Locality {
@@ -46,7 +46,7 @@ impl From<&Node> for wire::Node {
             datacenter: node.datacenter.clone(),
             tagged_addresses: node.tagged_addresses.clone().unwrap_or_default(),
             meta: node.meta.clone().unwrap_or_default(),
-            raft_index: written(node.create_index, node.modify_index),
+            raft_index: raft_index(node.create_index, node.modify_index),
             peer_name: node.peer_name.clone(),
             locality: node.locality.as_ref().map(Into::into),
         }
@@ -58,7 +58,7 @@ impl From<&NodeService> for wire::NodeService {
         let tagged = service.tagged_addresses.iter().flatten();
         let weights = service
             .weights
-            .map(|weights| wire::Weights { passing: small(weights.passing), warning: small(weights.warning) });
+            .map(|weights| wire::Weights { passing: clamp_i32(weights.passing), warning: clamp_i32(weights.warning) });
         wire::NodeService {
             kind: service.kind.clone(),
             id: service.id.clone(),
@@ -66,16 +66,16 @@ impl From<&NodeService> for wire::NodeService {
             tags: service.tags.clone().unwrap_or_default(),
             address: service.address.clone(),
             meta: service.meta.clone().unwrap_or_default(),
-            port: small(service.port),
+            port: clamp_i32(service.port),
             weights,
             enable_tag_override: service.enable_tag_override,
             proxy: Some((&*service.proxy).into()),
             connect: Some((&service.connect).into()),
             locally_registered_as_sidecar: service.locally_registered_as_sidecar,
-            raft_index: written(service.create_index, service.modify_index),
+            raft_index: raft_index(service.create_index, service.modify_index),
             tagged_addresses: tagged
                 .map(|(name, at)| {
-                    (name.clone(), wire::ServiceAddress { address: at.address.clone(), port: small(at.port) })
+                    (name.clone(), wire::ServiceAddress { address: at.address.clone(), port: clamp_i32(at.port) })
                 })
                 .collect(),
             socket_path: service.socket_path.clone(),
@@ -88,9 +88,9 @@ impl From<&NodeService> for wire::NodeService {
 impl From<&ServiceConnect> for wire::ServiceConnect {
     fn from(connect: &ServiceConnect) -> Self {
         let peer_meta = connect.peer_meta.as_deref().map(|meta| wire::PeeringServiceMeta {
-            sni: texts(meta, "SNI"),
-            spiffe_id: texts(meta, "SpiffeID"),
-            protocol: text(meta, "Protocol"),
+            sni: string_list_field(meta, "SNI"),
+            spiffe_id: string_list_field(meta, "SpiffeID"),
+            protocol: string_field(meta, "Protocol"),
         });
         wire::ServiceConnect { native: connect.native, peer_meta }
     }
@@ -103,14 +103,14 @@ impl From<&ConnectProxyConfig> for wire::ConnectProxyConfig {
             destination_service_name: proxy.destination_service_name.clone(),
             destination_service_id: proxy.destination_service_id.clone(),
             local_service_address: proxy.local_service_address.clone(),
-            local_service_port: small(proxy.local_service_port),
+            local_service_port: clamp_i32(proxy.local_service_port),
             config: proxy.config.as_ref().map(structure),
             upstreams: proxy.upstreams.iter().map(Into::into).collect(),
             mesh_gateway: Some(wire::MeshGateway { mode: proxy.mesh_gateway.mode.clone() }),
             expose: Some((&proxy.expose).into()),
             mode: proxy.mode.clone(),
             transparent_proxy: Some(wire::TransparentProxy {
-                outbound_listener_port: small(transparent.outbound_listener_port),
+                outbound_listener_port: clamp_i32(transparent.outbound_listener_port),
                 dialed_directly: transparent.dialed_directly,
             }),
             local_service_socket_path: proxy.local_service_socket_path.clone(),
@@ -120,25 +120,25 @@ impl From<&ConnectProxyConfig> for wire::ConnectProxyConfig {
     }
 }
 
-fn extension(given: &Value) -> wire::EnvoyExtension {
-    let arguments = given.get("Arguments").and_then(Value::as_object);
+fn extension(json: &Value) -> wire::EnvoyExtension {
+    let arguments = json.get("Arguments").and_then(Value::as_object);
     wire::EnvoyExtension {
-        name: text(given, "Name"),
-        required: truth(given, "Required"),
+        name: string_field(json, "Name"),
+        required: bool_field(json, "Required"),
         arguments: arguments.map(structure),
-        consul_version: text(given, "ConsulVersion"),
-        envoy_version: text(given, "EnvoyVersion"),
+        consul_version: string_field(json, "ConsulVersion"),
+        envoy_version: string_field(json, "EnvoyVersion"),
     }
 }
 
-fn access_logs(given: &Value) -> wire::AccessLogs {
+fn access_logs(json: &Value) -> wire::AccessLogs {
     wire::AccessLogs {
-        enabled: truth(given, "Enabled"),
-        disable_listener_logs: truth(given, "DisableListenerLogs"),
-        kind: text(given, "Type"),
-        path: text(given, "Path"),
-        json_format: text(given, "JSONFormat"),
-        text_format: text(given, "TextFormat"),
+        enabled: bool_field(json, "Enabled"),
+        disable_listener_logs: bool_field(json, "DisableListenerLogs"),
+        kind: string_field(json, "Type"),
+        path: string_field(json, "Path"),
+        json_format: string_field(json, "JSONFormat"),
+        text_format: string_field(json, "TextFormat"),
     }
 }
 
@@ -150,7 +150,7 @@ impl From<&Upstream> for wire::Upstream {
             destination_name: upstream.destination_name.clone(),
             datacenter: upstream.datacenter.clone(),
             local_bind_address: upstream.local_bind_address.clone(),
-            local_bind_port: small(upstream.local_bind_port),
+            local_bind_port: clamp_i32(upstream.local_bind_port),
             config: upstream.config.as_ref().map(structure),
             mesh_gateway: Some(wire::MeshGateway { mode: upstream.mesh_gateway.mode.clone() }),
             centrally_configured: upstream.centrally_configured,
@@ -171,9 +171,9 @@ impl From<&Expose> for wire::Expose {
 impl From<&ExposePath> for wire::ExposePath {
     fn from(path: &ExposePath) -> Self {
         wire::ExposePath {
-            listener_port: small(path.listener_port),
+            listener_port: clamp_i32(path.listener_port),
             path: path.path.clone(),
-            local_path_port: small(path.local_path_port),
+            local_path_port: clamp_i32(path.local_path_port),
             protocol: path.protocol.clone(),
             parsed_from_check: path.parsed_from_check,
         }
@@ -193,9 +193,9 @@ impl From<&HealthCheck> for wire::HealthCheck {
             service_name: check.service_name.clone(),
             service_tags: check.service_tags.clone(),
             definition: Some((&*check.definition).into()),
-            raft_index: written(check.create_index, check.modify_index),
+            raft_index: raft_index(check.create_index, check.modify_index),
             kind: check.kind.clone(),
-            exposed_port: small(check.exposed_port),
+            exposed_port: clamp_i32(check.exposed_port),
             interval: check.interval.clone(),
             timeout: check.timeout.clone(),
             peer_name: check.peer_name.clone(),
@@ -237,28 +237,28 @@ impl From<&CheckDefinition> for wire::CheckDefinition {
     }
 }
 
-fn text(given: &Value, name: &str) -> String {
-    given.get(name).and_then(Value::as_str).unwrap_or_default().to_owned()
+fn string_field(json: &Value, name: &str) -> String {
+    json.get(name).and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-fn texts(given: &Value, name: &str) -> Vec<String> {
-    let list = given.get(name).and_then(Value::as_array).into_iter().flatten();
+fn string_list_field(json: &Value, name: &str) -> Vec<String> {
+    let list = json.get(name).and_then(Value::as_array).into_iter().flatten();
     list.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-fn truth(given: &Value, name: &str) -> bool {
-    given.get(name).and_then(Value::as_bool).unwrap_or_default()
+fn bool_field(json: &Value, name: &str) -> bool {
+    json.get(name).and_then(Value::as_bool).unwrap_or_default()
 }
 
 fn structure<'a>(fields: impl IntoIterator<Item = (&'a String, &'a Value)>) -> wire::Struct {
-    let fields: BTreeMap<_, _> = fields.into_iter().map(|(name, given)| (name.clone(), value(given))).collect();
+    let fields: BTreeMap<_, _> = fields.into_iter().map(|(name, json)| (name.clone(), value(json))).collect();
     wire::Struct { fields }
 }
 
-fn value(given: &Value) -> wire::Value {
-    let kind = match given {
+fn value(json: &Value) -> wire::Value {
+    let kind = match json {
         Value::Null => wire::Kind::Null(0),
-        Value::Bool(truth) => wire::Kind::Truth(*truth),
+        Value::Bool(flag) => wire::Kind::Bool(*flag),
         Value::Number(number) => wire::Kind::Number(number.as_f64().unwrap_or_default()),
         Value::String(text) => wire::Kind::Text(text.clone()),
         Value::Array(list) => wire::Kind::List(wire::ListValue { values: list.iter().map(value).collect() }),

@@ -24,11 +24,11 @@ use tribune_types::{CheckServiceNode, Error, ErrorKind, GoDuration, Index, Node,
 const BACKLOG: usize = 256;
 
 /// Wait time of each blocking query.
-const LOOK: GoDuration = GoDuration::secs(600);
+const QUERY_WAIT: GoDuration = GoDuration::secs(600);
 
 /// A blocking query returns unchanged before this time only if the state was replaced or the server
 /// is stopping.
-const SHORTEST_LOOK: Duration = Duration::from_secs(300);
+const MIN_UNCHANGED_WAIT: Duration = Duration::from_secs(300);
 
 /// The query that a feed watches.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Hash)]
@@ -58,7 +58,7 @@ impl Subject {
         request.query.token.clone_from(&self.token);
         request.query.allow_stale = true;
         request.query.min_query_index = seen;
-        request.query.max_query_time = LOOK;
+        request.query.max_query_time = QUERY_WAIT;
         request
     }
 }
@@ -121,7 +121,7 @@ impl Feeds {
         if let Some(events) = found.and_then(|feed| Feed::events(&feed, index)) {
             return Ok(events);
         }
-        let view = self.service.health(subject.request(0)).await.map_err(refusal)?;
+        let view = self.service.health(subject.request(0)).await.map_err(to_status)?;
         let feed = self.feed(subject, view);
         Feed::events(&feed, index).ok_or_else(restart)
     }
@@ -213,7 +213,7 @@ impl State {
     }
 
     /// Returns whether `view` has the same rows as this state.
-    fn shows(&self, view: &HealthView) -> bool {
+    fn matches_view(&self, view: &HealthView) -> bool {
         let nodes = &view.instances.nodes;
         let known =
             |row: &CheckServiceNode| self.rows.get(&identity(row)).is_some_and(|held| same(&held.instance, row));
@@ -277,7 +277,7 @@ fn same(one: &CheckServiceNode, other: &CheckServiceNode) -> bool {
 /// Watches the state until the feed has no subscribers or must be reset.
 async fn follow(service: Arc<dyn Service>, feed: Weak<Feed>, subject: Subject, mut seen: Index) {
     loop {
-        let asked = Instant::now();
+        let started = Instant::now();
         let result = service.health(subject.request(seen)).await;
         let Some(feed) = feed.upgrade() else { return };
         let mut state = feed.state.lock();
@@ -286,7 +286,7 @@ async fn follow(service: Arc<dyn Service>, feed: Weak<Feed>, subject: Subject, m
                 seen = view.index;
                 state.advance(&view);
             }
-            Ok(view) if view.index == seen && asked.elapsed() >= SHORTEST_LOOK && state.shows(&view) => {}
+            Ok(view) if view.index == seen && started.elapsed() >= MIN_UNCHANGED_WAIT && state.matches_view(&view) => {}
             // This includes changed permissions: subscribers restart with a newly filtered
             // snapshot.
             _ => {
@@ -351,11 +351,11 @@ fn restart() -> Status {
 }
 
 /// Converts an error to a gRPC status.
-pub(super) fn refusal(error: Error) -> Status {
-    let message = status_message(&error.text);
+pub(super) fn to_status(error: Error) -> Status {
+    let message = status_message(&error.message);
     match error.kind {
         Some(kind) if kind.is_denial() => Status::permission_denied(message),
-        Some(ErrorKind::NoLeader | ErrorKind::UnknownDatacenter | ErrorKind::DatacenterAway) => {
+        Some(ErrorKind::NoLeader | ErrorKind::UnknownDatacenter | ErrorKind::DatacenterUnreachable) => {
             Status::unavailable(message)
         }
         _ => Status::internal(message),

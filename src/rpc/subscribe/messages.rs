@@ -489,7 +489,7 @@ pub enum Kind {
     #[prost(string, tag = "3")]
     Text(String),
     #[prost(bool, tag = "4")]
-    Truth(bool),
+    Bool(bool),
     #[prost(message, tag = "5")]
     Struct(Struct),
     #[prost(message, tag = "6")]

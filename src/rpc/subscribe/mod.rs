@@ -38,7 +38,7 @@ const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
 const MAX_SUBSCRIPTION_BYTES: usize = 16 << 10;
 
 /// Maximum concurrent streams per connection. An agent opens one per watched service.
-const STREAMS: u32 = 8192;
+const MAX_STREAMS: u32 = 8192;
 
 /// Idle time before a keepalive ping, and the timeout for its response. Clients send their own
 /// pings every 30 s.
@@ -53,18 +53,18 @@ pub fn grpc_method_paths() -> Vec<String> {
 /// Serves event streams on any number of connections.
 pub(super) struct Streams {
     feeds: Feeds,
-    offered: bool,
+    enabled: bool,
 }
 
 impl Streams {
     /// Creates the streaming service. If it is not `enabled`, subscriptions fail with
     /// `UNIMPLEMENTED`.
-    pub(super) fn new(service: Arc<dyn Service>, offered: bool) -> Arc<Streams> {
-        Arc::new(Streams { feeds: Feeds::new(service), offered })
+    pub(super) fn new(service: Arc<dyn Service>, enabled: bool) -> Arc<Streams> {
+        Arc::new(Streams { feeds: Feeds::new(service), enabled })
     }
 
     /// Serves one HTTP/2 connection until it ends.
-    pub(super) async fn serve(self: Arc<Self>, stream: AnyStream, from: SocketAddr, places: Share) {
+    pub(super) async fn serve(self: Arc<Self>, stream: AnyStream, from: SocketAddr, slots: Share) {
         let stream = match await_preface(stream).await {
             Ok(stream) => stream,
             Err(error) => return tracing::debug!(target: "agent.server.grpc", %error, "no HTTP/2 preface"),
@@ -73,42 +73,42 @@ impl Streams {
         http.timer(TokioTimer::new())
             .keep_alive_interval(PING_AFTER)
             .keep_alive_timeout(PING_TIMEOUT)
-            .max_concurrent_streams(STREAMS);
-        let places = Arc::new(Mutex::new((0, places)));
+            .max_concurrent_streams(MAX_STREAMS);
+        let slots = Arc::new(Mutex::new((0, slots)));
         let service = hyper::service::service_fn(move |request| {
-            let (streams, place) = (self.clone(), StreamSlot::take(&places));
-            async move { Ok::<_, Infallible>(streams.answer(request, from, place).await) }
+            let (streams, slot) = (self.clone(), StreamSlot::take(&slots));
+            async move { Ok::<_, Infallible>(streams.handle(request, from, slot).await) }
         });
         if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
             tracing::debug!(target: "agent.server.grpc", %error, "connection ended");
         }
     }
 
-    async fn answer(
+    async fn handle(
         self: Arc<Self>,
         request: hyper::Request<Incoming>,
         from: SocketAddr,
-        place: Option<StreamSlot>,
+        slot: Option<StreamSlot>,
     ) -> hyper::Response<Body> {
         if let Some(call) = calls::Handler::find(request.uri().path(), self.feeds.service(), from) {
-            let Some(_place) = place else { return full() };
+            let Some(_slot) = slot else { return too_many_streams() };
             let mut grpc = tonic::server::Grpc::new(PlainCodec).max_decoding_message_size(MAX_REQUEST_BYTES);
             return match read_request(request, MAX_REQUEST_BYTES).await {
                 Ok(request) => grpc.unary(call, request).await,
                 Err(status) => status.into_http(),
             };
         }
-        if request.uri().path() != SUBSCRIBE || !self.offered {
+        if request.uri().path() != SUBSCRIBE || !self.enabled {
             let (service, method) = request.uri().path().trim_start_matches('/').split_once('/').unwrap_or_default();
             return Status::unimplemented(format!("unknown service {service} or method {method}")).into_http();
         }
         if let Err(error) = self.feeds.service().admit_subscription(from) {
-            return Status::resource_exhausted(error.text).into_http();
+            return Status::resource_exhausted(error.message).into_http();
         }
-        let Some(place) = place else { return full() };
+        let Some(slot) = slot else { return too_many_streams() };
         let mut grpc = tonic::server::Grpc::new(PlainCodec).max_decoding_message_size(MAX_SUBSCRIPTION_BYTES);
         match read_request(request, MAX_SUBSCRIPTION_BYTES).await {
-            Ok(request) => grpc.server_streaming(Subscription(self, Some(place)), request).await,
+            Ok(request) => grpc.server_streaming(Subscription(self, Some(slot)), request).await,
             Err(status) => status.into_http(),
         }
     }
@@ -140,7 +140,7 @@ impl Streams {
 }
 
 /// Returns the response for a call that exceeds the port's stream limit.
-fn full() -> hyper::Response<Body> {
+fn too_many_streams() -> hyper::Response<Body> {
     Status::resource_exhausted("too many streams on this port").into_http()
 }
 
@@ -151,11 +151,11 @@ type StreamSlots = Arc<Mutex<(usize, Share)>>;
 struct StreamSlot(StreamSlots);
 
 impl StreamSlot {
-    fn take(places: &StreamSlots) -> Option<StreamSlot> {
-        let (open, share) = &mut *places.lock();
+    fn take(slots: &StreamSlots) -> Option<StreamSlot> {
+        let (open, share) = &mut *slots.lock();
         share.resize(*open + 1).then(|| {
             *open += 1;
-            StreamSlot(places.clone())
+            StreamSlot(slots.clone())
         })
     }
 }
@@ -177,12 +177,12 @@ impl tonic::server::ServerStreamingService<Bytes> for Subscription {
     type Future = BoxFuture<'static, Result<Response<Events>, Status>>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let (streams, place) = (self.0.clone(), self.1.take());
+        let (streams, slot) = (self.0.clone(), self.1.take());
         Box::pin(async move {
             let request = ValueLimit::DEFAULT.decode(request.get_ref())?;
             let events = streams.subscribe(request).await?;
             let held = events.map(move |event| {
-                let _ = &place;
+                let _ = &slot;
                 event
             });
             Ok(Response::new(held.boxed()))

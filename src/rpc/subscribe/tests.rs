@@ -4,7 +4,7 @@ use super::feed::Feeds;
 use super::messages::{self as wire, Event, Op, Payload};
 use super::*;
 use crate::method::{Method, PeeringTrustBundles};
-use crate::{Archive, Called, HealthView, PortLimits, SnapshotReply, SnapshotRequest, listen, service::Service};
+use crate::{Archive, CallOutcome, HealthView, PortLimits, SnapshotReply, SnapshotRequest, listen, service::Service};
 use prost::Message;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,21 +26,21 @@ use tribune_types::{
 /// A service whose view the test sets.
 struct Fake {
     view: watch::Sender<HealthView>,
-    looks: AtomicUsize,
+    queries: AtomicUsize,
 }
 
 impl Service for Fake {
-    fn call<'a>(&'a self, method: &'a str, body: Bytes, _from: SocketAddr) -> BoxFuture<'a, Called> {
+    fn call<'a>(&'a self, method: &'a str, body: Bytes, _from: SocketAddr) -> BoxFuture<'a, CallOutcome> {
         Box::pin(async move {
             if method != PeeringTrustBundles::NAME {
-                return Called::Unknown;
+                return CallOutcome::Unknown;
             }
-            let asked: TrustBundleQuery = msgpack::from_slice(&body).expect("a valid request");
-            if asked.query.token != "secret" {
-                return Called::Failed(Error::denied("no service:write"));
+            let request: TrustBundleQuery = msgpack::from_slice(&body).expect("a valid request");
+            if request.query.token != "secret" {
+                return CallOutcome::Failed(Error::denied("no service:write"));
             }
-            assert_eq!((asked.service.as_str(), asked.query.min_query_index), ("web", 5));
-            assert_eq!((asked.query.max_query_time, asked.query.allow_stale), (GoDuration::secs(600), true));
+            assert_eq!((request.service.as_str(), request.query.min_query_index), ("web", 5));
+            assert_eq!((request.query.max_query_time, request.query.allow_stale), (GoDuration::secs(600), true));
             let bundle = TrustBundle {
                 trust_domain: "td".into(),
                 peer_name: "west".into(),
@@ -49,7 +49,7 @@ impl Service for Fake {
             };
             let meta = QueryMeta { index: 7, known_leader: true, ..QueryMeta::default() };
             let reply = IndexedTrustBundles { bundles: vec![bundle], meta };
-            Called::Reply(msgpack::to_vec(&reply).expect("the reply encodes").into())
+            CallOutcome::Reply(msgpack::to_vec(&reply).expect("the reply encodes").into())
         })
     }
 
@@ -68,7 +68,7 @@ impl Service for Fake {
 
     fn health<'a>(&'a self, request: ServiceRequest) -> BoxFuture<'a, tribune_types::Result<HealthView>> {
         Box::pin(async move {
-            self.looks.fetch_add(1, Ordering::SeqCst);
+            self.queries.fetch_add(1, Ordering::SeqCst);
             if request.query.token == "wrong" {
                 return Err(Error::denied("no service:read"));
             }
@@ -90,7 +90,7 @@ struct Served {
 async fn served(streaming: bool) -> Served {
     let limits = PortLimits { streaming, ..PortLimits::default() };
     let port = listen(SocketAddr::from(([127, 0, 0, 1], 0)), limits).await.expect("a port");
-    let fake = Arc::new(Fake { view: watch::Sender::new(view(5, &[])), looks: AtomicUsize::new(0) });
+    let fake = Arc::new(Fake { view: watch::Sender::new(view(5, &[])), queries: AtomicUsize::new(0) });
     let (address, stop) = (port.address(), watch::Sender::new(false));
     tokio::spawn(port.serve(fake.clone(), stop.subscribe()));
     Served { address, fake, _stop: stop }
@@ -146,15 +146,15 @@ fn web(index: Index) -> SubscribeRequest {
 
 async fn next(stream: &mut Streaming<Event>) -> (Index, String) {
     let event = stream.message().await.expect("no error").expect("an event");
-    (event.index, shown(event.payload.expect("a payload")))
+    (event.index, describe(event.payload.expect("a payload")))
 }
 
-fn shown(payload: Payload) -> String {
+fn describe(payload: Payload) -> String {
     match payload {
         Payload::EndOfSnapshot(_) => "end".into(),
         Payload::NewSnapshotToFollow(_) => "new".into(),
         Payload::Batch(batch) => {
-            let events = batch.events.into_iter().map(|event| shown(event.payload.expect("a payload")));
+            let events = batch.events.into_iter().map(|event| describe(event.payload.expect("a payload")));
             events.collect::<Vec<_>>().join(",")
         }
         Payload::ServiceHealth(update) => {
@@ -167,7 +167,7 @@ fn shown(payload: Payload) -> String {
 }
 
 #[tokio::test]
-async fn many_subscribers_of_one_service_share_one_look_at_each_change() {
+async fn subscribers_of_one_service_share_one_query_per_change() {
     let served = served(true).await;
     served.set(view(7, &[row("n1", "web", "passing"), row("n2", "web", "passing")]));
     let mut streams = Vec::new();
@@ -182,7 +182,7 @@ async fn many_subscribers_of_one_service_share_one_look_at_each_change() {
         assert_eq!(next(stream).await, (7, "+n2/web:passing".into()));
         assert_eq!(next(stream).await, (7, "end".into()));
     }
-    let before = served.fake.looks.load(Ordering::SeqCst);
+    let before = served.fake.queries.load(Ordering::SeqCst);
     served.set(view(9, &[row("n1", "web", "critical"), row("n2", "web", "passing")]));
     for stream in &mut streams {
         assert_eq!(next(stream).await, (9, "+n1/web:critical".into()));
@@ -191,12 +191,12 @@ async fn many_subscribers_of_one_service_share_one_look_at_each_change() {
     for stream in &mut streams {
         assert_eq!(next(stream).await, (12, "+n3/web:passing,-n1/web:,-n2/web:".into()));
     }
-    let looks = served.fake.looks.load(Ordering::SeqCst) - before;
-    assert!(looks <= 2, "{looks} queries for two changes");
+    let queries = served.fake.queries.load(Ordering::SeqCst) - before;
+    assert!(queries <= 2, "{queries} queries for two changes");
 }
 
 #[tokio::test]
-async fn a_subscriber_resumes_where_it_was_or_starts_anew() {
+async fn subscriber_resumes_from_its_index_or_gets_a_new_snapshot() {
     let served = served(true).await;
     served.set(view(7, &[row("n1", "web", "passing")]));
     let channel = served.channel().await;
@@ -215,7 +215,7 @@ async fn a_subscriber_resumes_where_it_was_or_starts_anew() {
 }
 
 #[tokio::test]
-async fn a_service_without_instances_has_a_snapshot_of_nothing() {
+async fn service_without_instances_has_an_empty_snapshot() {
     let served = served(true).await;
     served.set(view(0, &[]));
     let channel = served.channel().await;
@@ -227,7 +227,7 @@ async fn a_service_without_instances_has_a_snapshot_of_nothing() {
 }
 
 #[tokio::test]
-async fn a_state_that_was_replaced_resets_the_streams() {
+async fn replacing_the_state_resets_streams() {
     let served = served(true).await;
     served.set(view(7, &[row("n1", "web", "passing")]));
     let channel = served.channel().await;
@@ -241,7 +241,7 @@ async fn a_state_that_was_replaced_resets_the_streams() {
 }
 
 #[tokio::test]
-async fn what_is_not_served_is_refused_clearly() {
+async fn unsupported_subscriptions_are_rejected_with_a_status() {
     let yes = served(true).await;
     let no = served(false).await;
     let named = |topic| SubscribeRequest { topic, ..web(0) };
@@ -257,14 +257,14 @@ async fn what_is_not_served_is_refused_clearly() {
         (&no, web(0), Code::Unimplemented),
     ];
     for (served, request, code) in cases {
-        let refused = subscribe(&served.channel().await, request.clone()).await.expect_err("refused");
-        assert_eq!(refused.code(), code, "{request:?}: {refused}");
+        let error = subscribe(&served.channel().await, request.clone()).await.expect_err("refused");
+        assert_eq!(error.code(), code, "{request:?}: {error}");
     }
 }
 
 #[tokio::test]
 async fn a_feed_ends_with_its_last_subscriber() {
-    let fake = Arc::new(Fake { view: watch::Sender::new(view(5, &[])), looks: AtomicUsize::new(0) });
+    let fake = Arc::new(Fake { view: watch::Sender::new(view(5, &[])), queries: AtomicUsize::new(0) });
     let feeds = Feeds::new(fake);
     let subject = |service: &str| Subject {
         peer: String::new(),
@@ -340,12 +340,13 @@ async fn call(served: &Served, token: &str, method: &str, message: &'static [u8]
 }
 
 #[tokio::test]
-async fn client_agents_ask_for_the_roots_of_peers_beside_their_streams() {
+async fn client_agents_can_read_peer_trust_bundles_over_grpc() {
     let served = served(false).await;
-    let answer = call(&served, "secret", "TrustBundleListByService", b"\x0a\x03web").await.expect("the call succeeds");
-    assert_eq!(answer.metadata().get("index").map(|index| index.as_bytes()), Some(&b"7"[..]));
+    let response =
+        call(&served, "secret", "TrustBundleListByService", b"\x0a\x03web").await.expect("the call succeeds");
+    assert_eq!(response.metadata().get("index").map(|index| index.as_bytes()), Some(&b"7"[..]));
     // the index, then a bundle: domain, name of the peer, one root
-    assert_eq!(&answer.into_inner()[..], b"\x08\x07\x12\x0d\x0a\x02td\x12\x04west\x22\x01R");
+    assert_eq!(&response.into_inner()[..], b"\x08\x07\x12\x0d\x0a\x02td\x12\x04west\x22\x01R");
     for (token, method, message, code) in [
         ("wrong", "TrustBundleListByService", &b"\x0a\x03web"[..], Code::PermissionDenied),
         ("secret", "TrustBundleListByService", b"", Code::Unknown),

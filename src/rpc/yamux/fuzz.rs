@@ -31,7 +31,7 @@ pub fn session(data: &[u8]) {
             }
             4 => state.finish(stream),
             5 => {
-                state.forget(stream);
+                state.remove(stream);
                 open.retain(|id| *id != stream);
             }
             6 => {

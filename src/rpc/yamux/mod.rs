@@ -30,13 +30,13 @@ use tribune_telemetry::limits as exceeded;
 const WINDOW: u32 = 256 << 10;
 
 /// Bytes reserved for each read from the connection.
-const READ: usize = 32 << 10;
+const READ_CHUNK_BYTES: usize = 32 << 10;
 
 /// A write buffer that grew beyond this size is freed after use.
-const KEPT_OUT: usize = 512 << 10;
+const MAX_RETAINED_WRITE_BYTES: usize = 512 << 10;
 
 /// Writing one batch of frames may take this multiple of the I/O timeout.
-const WRITES: u32 = 6;
+const BATCH_TIMEOUT_FACTOR: u32 = 6;
 
 /// Limits of a session.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ pub struct Limits {
     /// Time between two pings.
     pub ping: Duration,
     /// Timeout for a ping response and for a blocked write.
-    pub patience: Duration,
+    pub io_timeout: Duration,
     /// Maximum unread bytes across all streams. Beyond it, reading from the connection stops
     /// (backpressure).
     pub unread: usize,
@@ -63,7 +63,7 @@ impl Default for Limits {
             // costs about 2 KiB.
             streams: 8 << 10,
             ping: Duration::from_secs(30),
-            patience: Duration::from_secs(10),
+            io_timeout: Duration::from_secs(10),
             unread: 32 << 20,
         }
     }
@@ -71,7 +71,7 @@ impl Default for Limits {
 
 /// The reason why a session or stream ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Ended {
+pub enum CloseReason {
     /// The connection ended.
     #[error("EOF")]
     Eof,
@@ -80,13 +80,13 @@ pub enum Ended {
     Shutdown,
     /// The peer violated the protocol.
     #[error("session shutdown: protocol error")]
-    Confused,
+    ProtocolError,
     /// The peer did not respond to a ping.
     #[error("session shutdown: keepalive timeout")]
-    Silent,
+    KeepaliveTimeout,
     /// A write was blocked too long.
     #[error("session shutdown: connection write timeout")]
-    Blocked,
+    WriteTimeout,
     /// The peer aborted the stream.
     #[error("stream reset")]
     Reset,
@@ -95,9 +95,10 @@ pub enum Ended {
     Exhausted,
 }
 
-impl From<Ended> for io::Error {
-    fn from(ended: Ended) -> io::Error {
-        let kind = if ended == Ended::Eof { io::ErrorKind::UnexpectedEof } else { io::ErrorKind::ConnectionAborted };
+impl From<CloseReason> for io::Error {
+    fn from(ended: CloseReason) -> io::Error {
+        let kind =
+            if ended == CloseReason::Eof { io::ErrorKind::UnexpectedEof } else { io::ErrorKind::ConnectionAborted };
         io::Error::new(kind, ended)
     }
 }
@@ -109,7 +110,7 @@ struct Shared {
     /// Incoming streams are waiting to be accepted.
     incoming: Notify,
     /// Outgoing streams were acknowledged.
-    answered: Notify,
+    acked: Notify,
     /// A ping response arrived.
     pong: Notify,
     /// The session is being closed.
@@ -121,13 +122,13 @@ struct Shared {
 impl Shared {
     /// Mutates the state and wakes the driver if it has new work.
     fn with<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
-        let (result, news, drained) = {
+        let (result, has_new_frames, drained) = {
             let mut state = self.state.lock();
             let before = state.has_out();
             let result = change(&mut state);
-            (result, !before && state.has_out(), state.resumes())
+            (result, !before && state.has_out(), state.should_resume())
         };
-        if news {
+        if has_new_frames {
             self.out.notify_one();
         }
         if drained {
@@ -136,11 +137,11 @@ impl Shared {
         result
     }
 
-    fn end(&self, reason: Ended) {
+    fn end(&self, reason: CloseReason) {
         self.state.lock().end(reason);
         self.incoming.notify_waiters();
         self.incoming.notify_one();
-        self.answered.notify_waiters();
+        self.acked.notify_waiters();
     }
 }
 
@@ -150,7 +151,7 @@ pub struct Session(Arc<Shared>);
 
 impl Session {
     /// Creates the client side of a session and its driver, which must be polled to make progress.
-    pub fn client<T>(io: T, limits: Limits) -> (Session, impl Future<Output = Ended> + Send)
+    pub fn client<T>(io: T, limits: Limits) -> (Session, impl Future<Output = CloseReason> + Send)
     where
         T: AsyncRead + AsyncWrite + Send + Unpin,
     {
@@ -158,20 +159,20 @@ impl Session {
     }
 
     /// Counts the peer's streams against a stream budget.
-    pub fn within(self, places: Share) -> Session {
-        self.0.state.lock().places = Some(places);
+    pub fn within(self, stream_share: Share) -> Session {
+        self.0.state.lock().stream_share = Some(stream_share);
         self
     }
 
     /// Creates the server side of a session and its driver.
-    pub fn server<T>(io: T, limits: Limits) -> (Session, impl Future<Output = Ended> + Send)
+    pub fn server<T>(io: T, limits: Limits) -> (Session, impl Future<Output = CloseReason> + Send)
     where
         T: AsyncRead + AsyncWrite + Send + Unpin,
     {
         Session::new(io, false, limits)
     }
 
-    fn new<T>(io: T, client: bool, limits: Limits) -> (Session, impl Future<Output = Ended> + Send)
+    fn new<T>(io: T, client: bool, limits: Limits) -> (Session, impl Future<Output = CloseReason> + Send)
     where
         T: AsyncRead + AsyncWrite + Send + Unpin,
     {
@@ -179,7 +180,7 @@ impl Session {
             state: Mutex::new(State::new(client, limits)),
             out: Notify::new(),
             incoming: Notify::new(),
-            answered: Notify::new(),
+            acked: Notify::new(),
             pong: Notify::new(),
             close: Notify::new(),
             drained: Notify::new(),
@@ -191,13 +192,13 @@ impl Session {
     ///
     /// # Errors
     /// Returns an error if the session has ended or cannot open more streams.
-    pub async fn open(&self) -> Result<Stream, Ended> {
+    pub async fn open(&self) -> Result<Stream, CloseReason> {
         loop {
-            let answered = self.0.answered.notified();
+            let acked = self.0.acked.notified();
             if let Some(id) = self.0.with(State::open)? {
                 return Ok(Stream { shared: self.0.clone(), id });
             }
-            answered.await;
+            acked.await;
         }
     }
 
@@ -214,13 +215,13 @@ impl Session {
     }
 
     /// Returns why the session ended, or `None` if it is open.
-    pub fn ended(&self) -> Option<Ended> {
+    pub fn ended(&self) -> Option<CloseReason> {
         self.0.state.lock().ended
     }
 
     /// Ends the session and its connection.
     pub fn close(&self) {
-        self.0.end(Ended::Shutdown);
+        self.0.end(CloseReason::Shutdown);
         self.0.close.notify_one();
     }
 }
@@ -230,44 +231,44 @@ struct EndOnDrop(Arc<Shared>);
 
 impl Drop for EndOnDrop {
     fn drop(&mut self) {
-        self.0.end(Ended::Shutdown);
+        self.0.end(CloseReason::Shutdown);
     }
 }
 
-async fn drive<T: AsyncRead + AsyncWrite + Send + Unpin>(io: T, shared: EndOnDrop, limits: Limits) -> Ended {
+async fn drive<T: AsyncRead + AsyncWrite + Send + Unpin>(io: T, shared: EndOnDrop, limits: Limits) -> CloseReason {
     let shared = &*shared.0;
     let (mut reader, mut writer) = tokio::io::split(io);
     let reason = tokio::select! {
         reason = read(&mut reader, shared) => reason,
-        reason = write(&mut writer, shared, limits.patience) => reason,
+        reason = write(&mut writer, shared, limits.io_timeout) => reason,
         reason = keep_alive(shared, limits) => reason,
-        () = shared.close.notified() => Ended::Shutdown,
+        () = shared.close.notified() => CloseReason::Shutdown,
     };
     shared.end(reason);
-    let _ = timeout(limits.patience, writer.shutdown()).await;
+    let _ = timeout(limits.io_timeout, writer.shutdown()).await;
     reason
 }
 
-async fn read<R: AsyncRead + Unpin>(reader: &mut R, shared: &Shared) -> Ended {
-    let mut input = BytesMut::with_capacity(READ);
+async fn read<R: AsyncRead + Unpin>(reader: &mut R, shared: &Shared) -> CloseReason {
+    let mut input = BytesMut::with_capacity(READ_CHUNK_BYTES);
     loop {
-        while shared.state.lock().pauses() {
+        while shared.state.lock().should_pause() {
             shared.drained.notified().await;
         }
-        input.reserve(READ);
+        input.reserve(READ_CHUNK_BYTES);
         match reader.read_buf(&mut input).await {
-            Ok(0) | Err(_) => return Ended::Eof,
+            Ok(0) | Err(_) => return CloseReason::Eof,
             Ok(_) => {}
         }
         match shared.with(|state| state.receive(&mut input)) {
-            Ok(news) => {
-                if news.incoming {
+            Ok(events) => {
+                if events.incoming {
                     shared.incoming.notify_one();
                 }
-                if news.answered {
-                    shared.answered.notify_waiters();
+                if events.acked {
+                    shared.acked.notify_waiters();
                 }
-                if news.pong {
+                if events.pong {
                     shared.pong.notify_one();
                 }
             }
@@ -276,7 +277,7 @@ async fn read<R: AsyncRead + Unpin>(reader: &mut R, shared: &Shared) -> Ended {
     }
 }
 
-async fn write<W: AsyncWrite + Unpin>(writer: &mut W, shared: &Shared, patience: Duration) -> Ended {
+async fn write<W: AsyncWrite + Unpin>(writer: &mut W, shared: &Shared, io_timeout: Duration) -> CloseReason {
     let mut out = BytesMut::new();
     loop {
         shared.state.lock().take_out(&mut out);
@@ -288,42 +289,42 @@ async fn write<W: AsyncWrite + Unpin>(writer: &mut W, shared: &Shared, patience:
             continue;
         }
         // The overall deadline also catches a peer that reads only an occasional byte.
-        let deadline = Instant::now() + WRITES * patience;
+        let deadline = Instant::now() + BATCH_TIMEOUT_FACTOR * io_timeout;
         while !out.is_empty() {
-            match timeout_at(deadline.min(Instant::now() + patience), writer.write_buf(&mut out)).await {
+            match timeout_at(deadline.min(Instant::now() + io_timeout), writer.write_buf(&mut out)).await {
                 Ok(Ok(1..)) => {}
-                Ok(_) => return Ended::Eof,
+                Ok(_) => return CloseReason::Eof,
                 Err(_) => {
                     exceeded::RPC_WRITE_TIME.exceeded();
-                    return Ended::Blocked;
+                    return CloseReason::WriteTimeout;
                 }
             }
         }
-        match timeout(patience, writer.flush()).await {
+        match timeout(io_timeout, writer.flush()).await {
             Ok(Ok(())) => {}
-            Ok(Err(_)) => return Ended::Eof,
-            Err(_) => return Ended::Blocked,
+            Ok(Err(_)) => return CloseReason::Eof,
+            Err(_) => return CloseReason::WriteTimeout,
         }
-        if out.capacity() > KEPT_OUT {
+        if out.capacity() > MAX_RETAINED_WRITE_BYTES {
             out = BytesMut::new();
         }
         out.clear();
     }
 }
 
-async fn keep_alive(shared: &Shared, limits: Limits) -> Ended {
+async fn keep_alive(shared: &Shared, limits: Limits) -> CloseReason {
     let mut value = 0_u32;
     loop {
         sleep(limits.ping).await;
         shared.with(|state| state.queue(FrameKind::Ping, SYN, 0, value));
         value = value.wrapping_add(1);
-        let answered = async {
+        let pong = async {
             while shared.state.lock().pongs != value {
                 shared.pong.notified().await;
             }
         };
-        if timeout(limits.patience, answered).await.is_err() {
-            return Ended::Silent;
+        if timeout(limits.io_timeout, pong).await.is_err() {
+            return CloseReason::KeepaliveTimeout;
         }
     }
 }
@@ -354,8 +355,8 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        if self.shared.with(|state| state.forget(self.id)) {
-            self.shared.answered.notify_waiters();
+        if self.shared.with(|state| state.remove(self.id)) {
+            self.shared.acked.notify_waiters();
         }
     }
 }

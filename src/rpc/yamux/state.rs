@@ -2,7 +2,7 @@
 //! frame queue.
 
 use super::frame::{ACK, FIN, FrameKind, HEADER, Header, RST, SYN};
-use super::{Ended, Limits, WINDOW};
+use super::{CloseReason, Limits, WINDOW};
 use crate::budget::Share;
 use bytes::{Buf, BytesMut};
 use std::collections::{BTreeMap, VecDeque};
@@ -10,16 +10,16 @@ use std::task::{Context, Poll, Waker};
 use tribune_telemetry::limits as exceeded;
 
 /// Queued frame bytes at which stream writers block.
-const QUEUE: usize = 256 << 10;
+const SOFT_QUEUE_BYTES: usize = 256 << 10;
 
 /// Hard limit on queued frame bytes. A peer reaches it by sending requests without reading.
-const QUEUE_LIMIT: usize = 4 << 20;
+const MAX_QUEUE_BYTES: usize = 4 << 20;
 
 /// Maximum payload of an outgoing frame, so that streams interleave fairly.
-const FRAME: usize = 32 << 10;
+const MAX_FRAME_BYTES: usize = 32 << 10;
 
 /// A receive buffer that grew beyond this size is freed once it is empty.
-const KEPT_BUFFER: usize = 16 << 10;
+const MAX_RETAINED_READ_BYTES: usize = 16 << 10;
 
 /// One stream.
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub struct Slot {
     /// Bytes we may still send.
     send_window: u32,
     /// We opened the stream and the peer has not acknowledged it yet.
-    unanswered: bool,
+    unacked: bool,
     /// The peer sent FIN.
     finished: bool,
     /// We sent FIN.
@@ -45,8 +45,8 @@ pub struct Slot {
 }
 
 impl Slot {
-    fn new(unanswered: bool) -> Slot {
-        Slot { receive_window: WINDOW, send_window: WINDOW, unanswered, ..Slot::default() }
+    fn new(unacked: bool) -> Slot {
+        Slot { receive_window: WINDOW, send_window: WINDOW, unacked, ..Slot::default() }
     }
 
     fn wake_all(&mut self) {
@@ -59,11 +59,11 @@ pub struct State {
     limits: Limits,
     streams: BTreeMap<u32, Slot>,
     /// This session's share of the port's stream budget.
-    pub places: Option<Share>,
+    pub stream_share: Option<Share>,
     /// Id of the next stream that we open.
     next_id: u32,
     /// Number of outgoing streams that the peer has not acknowledged.
-    unanswered: usize,
+    unacked: usize,
     /// Incoming streams that have not been accepted yet.
     incoming: VecDeque<u32>,
     /// Encoded frames.
@@ -77,20 +77,20 @@ pub struct State {
     /// Stream ID and remaining length of the payload being received.
     payload: (u32, usize),
     /// The peer sent `GoAway`.
-    told_to_go: bool,
+    go_away_received: bool,
     /// Value of the last ping response, plus one.
     pub pongs: u32,
     /// Why the session ended, if it has.
-    pub ended: Option<Ended>,
+    pub ended: Option<CloseReason>,
 }
 
 /// The events caused by a batch of frames, used to wake waiters.
 #[derive(Clone, Copy, Default)]
-pub struct News {
+pub struct SessionEvents {
     /// Incoming streams are waiting to be accepted.
     pub incoming: bool,
     /// An outgoing stream was acknowledged.
-    pub answered: bool,
+    pub acked: bool,
     /// A ping response arrived.
     pub pong: bool,
 }
@@ -100,16 +100,16 @@ impl State {
         State {
             limits,
             streams: BTreeMap::new(),
-            places: None,
+            stream_share: None,
             next_id: if client { 1 } else { 2 },
-            unanswered: 0,
+            unacked: 0,
             incoming: VecDeque::new(),
             out: BytesMut::new(),
             waiting: Vec::new(),
             unread: 0,
             paused: false,
             payload: (0, 0),
-            told_to_go: false,
+            go_away_received: false,
             pongs: 0,
             ended: None,
         }
@@ -131,8 +131,8 @@ impl State {
     }
 
     /// Processes all frames in `input`. An incomplete header is left there.
-    pub fn receive(&mut self, input: &mut BytesMut) -> Result<News, Ended> {
-        let mut news = News::default();
+    pub fn receive(&mut self, input: &mut BytesMut) -> Result<SessionEvents, CloseReason> {
+        let mut events = SessionEvents::default();
         loop {
             if self.payload.1 > 0 {
                 if input.is_empty() {
@@ -145,23 +145,23 @@ impl State {
                 continue;
             }
             let Some(bytes) = input.first_chunk::<HEADER>() else { break };
-            let header = Header::decode(bytes).ok_or(Ended::Confused)?;
+            let header = Header::decode(bytes).ok_or(CloseReason::ProtocolError)?;
             input.advance(HEADER);
             match header.kind {
-                FrameKind::Data | FrameKind::Window => self.stream_frame(header, &mut news)?,
+                FrameKind::Data | FrameKind::Window => self.stream_frame(header, &mut events)?,
                 FrameKind::Ping if header.flags & SYN != 0 => self.queue(FrameKind::Ping, ACK, 0, header.length),
                 FrameKind::Ping => {
                     self.pongs = header.length.wrapping_add(1);
-                    news.pong = true;
+                    events.pong = true;
                 }
-                FrameKind::GoAway => self.told_to_go = true,
+                FrameKind::GoAway => self.go_away_received = true,
             }
         }
-        if self.out.len() > QUEUE_LIMIT {
+        if self.out.len() > MAX_QUEUE_BYTES {
             exceeded::RPC_SESSION_BYTES.exceeded();
-            return Err(Ended::Blocked);
+            return Err(CloseReason::WriteTimeout);
         }
-        Ok(news)
+        Ok(events)
     }
 
     fn deliver(&mut self, id: u32, payload: &[u8]) {
@@ -174,7 +174,7 @@ impl State {
     }
 
     /// Returns whether reading from the connection must pause because too much data is unread.
-    pub fn pauses(&mut self) -> bool {
+    pub fn should_pause(&mut self) -> bool {
         let full = self.unread > self.limits.unread && self.ended.is_none();
         if full && !self.paused {
             exceeded::RPC_SESSION_BYTES.exceeded();
@@ -184,29 +184,31 @@ impl State {
     }
 
     /// Returns `true` once when a paused connection may be read again.
-    pub fn resumes(&mut self) -> bool {
+    pub fn should_resume(&mut self) -> bool {
         let over = self.paused && (self.unread <= self.limits.unread || self.ended.is_some());
         self.paused &= !over;
         over
     }
 
-    fn stream_frame(&mut self, header: Header, news: &mut News) -> Result<(), Ended> {
+    fn stream_frame(&mut self, header: Header, events: &mut SessionEvents) -> Result<(), CloseReason> {
         let Header { kind, flags, stream: id, length } = header;
         if flags & SYN != 0 {
             self.opened_by_peer(id)?;
-            news.incoming = true;
+            events.incoming = true;
         }
         if kind == FrameKind::Data {
             self.payload = (id, length as usize);
         }
         let Some(slot) = self.streams.get_mut(&id) else { return Ok(()) };
-        if flags & ACK != 0 && slot.unanswered {
-            slot.unanswered = false;
-            self.unanswered -= 1;
-            news.answered = true;
+        if flags & ACK != 0 && slot.unacked {
+            slot.unacked = false;
+            self.unacked -= 1;
+            events.acked = true;
         }
         match kind {
-            FrameKind::Data => slot.receive_window = slot.receive_window.checked_sub(length).ok_or(Ended::Confused)?,
+            FrameKind::Data => {
+                slot.receive_window = slot.receive_window.checked_sub(length).ok_or(CloseReason::ProtocolError)?
+            }
             _ => {
                 slot.send_window = slot.send_window.saturating_add(length);
                 if length > 0
@@ -219,25 +221,25 @@ impl State {
         slot.finished |= flags & FIN != 0;
         slot.reset |= flags & RST != 0;
         if flags & (FIN | RST) != 0 {
-            if slot.unanswered {
-                slot.unanswered = false;
-                self.unanswered -= 1;
-                news.answered = true;
+            if slot.unacked {
+                slot.unacked = false;
+                self.unacked -= 1;
+                events.acked = true;
             }
             slot.wake_all();
         }
         Ok(())
     }
 
-    fn opened_by_peer(&mut self, id: u32) -> Result<(), Ended> {
+    fn opened_by_peer(&mut self, id: u32) -> Result<(), CloseReason> {
         if id == 0 || id % 2 == self.next_id % 2 || self.streams.contains_key(&id) {
-            return Err(Ended::Confused);
+            return Err(CloseReason::ProtocolError);
         }
         let full = self.incoming.len() >= self.limits.backlog || self.streams.len() >= self.limits.streams;
         if full {
             exceeded::RPC_SESSION_STREAMS.exceeded();
         }
-        if full || !self.has_place() {
+        if full || !self.reserve_stream() {
             self.queue(FrameKind::Window, RST, id, 0);
             return Ok(());
         }
@@ -247,25 +249,25 @@ impl State {
     }
 
     /// Reserves one more incoming stream in the port's budget.
-    fn has_place(&mut self) -> bool {
-        let wanted = self.streams.len() + 1;
-        self.places.as_mut().is_none_or(|places| places.resize(wanted))
+    fn reserve_stream(&mut self) -> bool {
+        let needed = self.streams.len() + 1;
+        self.stream_share.as_mut().is_none_or(|stream_share| stream_share.resize(needed))
     }
 
     /// Opens a stream. Returns `None` while too many streams are unacknowledged.
-    pub fn open(&mut self) -> Result<Option<u32>, Ended> {
+    pub fn open(&mut self) -> Result<Option<u32>, CloseReason> {
         if let Some(ended) = self.ended {
             return Err(ended);
         }
-        if self.told_to_go || self.next_id > u32::MAX - 2 {
-            return Err(Ended::Exhausted);
+        if self.go_away_received || self.next_id > u32::MAX - 2 {
+            return Err(CloseReason::Exhausted);
         }
-        if self.unanswered >= self.limits.backlog {
+        if self.unacked >= self.limits.backlog {
             return Ok(None);
         }
         let id = self.next_id;
         self.next_id += 2;
-        self.unanswered += 1;
+        self.unacked += 1;
         self.streams.insert(id, Slot::new(true));
         self.queue(FrameKind::Window, SYN, id, 0);
         Ok(Some(id))
@@ -280,17 +282,17 @@ impl State {
 
     /// Removes a stream whose handle was dropped; later frames for it are discarded. Returns
     /// whether it was unacknowledged.
-    pub fn forget(&mut self, id: u32) -> bool {
+    pub fn remove(&mut self, id: u32) -> bool {
         let Some(slot) = self.streams.remove(&id) else { return false };
-        if let Some(places) = &mut self.places {
-            places.resize(self.streams.len());
+        if let Some(stream_share) = &mut self.stream_share {
+            stream_share.resize(self.streams.len());
         }
-        self.unanswered -= usize::from(slot.unanswered);
+        self.unacked -= usize::from(slot.unacked);
         self.unread -= slot.received.len();
         if self.ended.is_none() && !slot.reset && !slot.closed {
             self.queue(FrameKind::Window, if slot.finished { FIN } else { RST }, id, 0);
         }
-        slot.unanswered
+        slot.unacked
     }
 
     /// Moves received bytes to `into`. Reads nothing at the end of the stream.
@@ -299,12 +301,12 @@ impl State {
         id: u32,
         into: &mut tokio::io::ReadBuf<'_>,
         cx: &Context<'_>,
-    ) -> Poll<Result<(), Ended>> {
+    ) -> Poll<Result<(), CloseReason>> {
         let ended = self.ended;
-        let Some(slot) = self.streams.get_mut(&id) else { return Poll::Ready(Err(Ended::Shutdown)) };
+        let Some(slot) = self.streams.get_mut(&id) else { return Poll::Ready(Err(CloseReason::Shutdown)) };
         if slot.received.is_empty() {
             return match () {
-                () if slot.reset => Poll::Ready(Err(Ended::Reset)),
+                () if slot.reset => Poll::Ready(Err(CloseReason::Reset)),
                 () if slot.finished => Poll::Ready(Ok(())),
                 () => match ended {
                     Some(ended) => Poll::Ready(Err(ended)),
@@ -319,7 +321,7 @@ impl State {
         into.put_slice(&slot.received[..len]);
         slot.received.advance(len);
         self.unread -= len;
-        if slot.received.is_empty() && slot.received.capacity() > KEPT_BUFFER {
+        if slot.received.is_empty() && slot.received.capacity() > MAX_RETAINED_READ_BYTES {
             slot.received = BytesMut::new();
         }
         slot.consumed += len as u32;
@@ -332,14 +334,14 @@ impl State {
     }
 
     /// Appends as much as windows and the queue allow.
-    pub fn poll_write(&mut self, id: u32, bytes: &[u8], cx: &Context<'_>) -> Poll<Result<usize, Ended>> {
+    pub fn poll_write(&mut self, id: u32, bytes: &[u8], cx: &Context<'_>) -> Poll<Result<usize, CloseReason>> {
         if let Some(ended) = self.ended {
             return Poll::Ready(Err(ended));
         }
-        let full = self.out.len() >= QUEUE;
-        let Some(slot) = self.streams.get_mut(&id) else { return Poll::Ready(Err(Ended::Shutdown)) };
+        let full = self.out.len() >= SOFT_QUEUE_BYTES;
+        let Some(slot) = self.streams.get_mut(&id) else { return Poll::Ready(Err(CloseReason::Shutdown)) };
         if slot.reset || slot.closed {
-            return Poll::Ready(Err(if slot.reset { Ended::Reset } else { Ended::Shutdown }));
+            return Poll::Ready(Err(if slot.reset { CloseReason::Reset } else { CloseReason::Shutdown }));
         }
         if slot.send_window == 0 {
             slot.writer = Some(cx.waker().clone());
@@ -349,7 +351,7 @@ impl State {
             self.waiting.push(cx.waker().clone());
             return Poll::Pending;
         }
-        let len = bytes.len().min(FRAME).min(slot.send_window as usize);
+        let len = bytes.len().min(MAX_FRAME_BYTES).min(slot.send_window as usize);
         slot.send_window -= len as u32;
         self.out.reserve(HEADER + len);
         self.queue(FrameKind::Data, 0, id, len as u32);
@@ -389,7 +391,7 @@ impl State {
     }
 
     /// Ends the session. Only the first reason is recorded.
-    pub fn end(&mut self, reason: Ended) {
+    pub fn end(&mut self, reason: CloseReason) {
         self.ended.get_or_insert(reason);
         self.streams.values_mut().for_each(Slot::wake_all);
         self.waiting.drain(..).for_each(Waker::wake);

@@ -25,29 +25,29 @@ async fn within<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Creates a session whose peer is driven by the test with raw bytes.
-fn against_bytes(client: bool) -> (Session, DuplexStream, tokio::task::JoinHandle<Ended>) {
-    let (here, there) = duplex(1 << 20);
+fn against_bytes(client: bool) -> (Session, DuplexStream, tokio::task::JoinHandle<CloseReason>) {
+    let (local, remote) = duplex(1 << 20);
     let limits = Limits { backlog: 4, ..Limits::default() };
-    let (session, driver) = Session::new(here, client, limits);
+    let (session, driver) = Session::new(local, client, limits);
     let task = tokio::spawn(driver);
-    (session, there, task)
+    (session, remote, task)
 }
 
 /// Two sessions that talk to each other over a small pipe.
 fn pair() -> (Session, Session) {
-    let (here, there) = duplex(3000);
-    let (client, driver) = Session::client(here, Limits::default());
+    let (local, remote) = duplex(3000);
+    let (client, driver) = Session::client(local, Limits::default());
     tokio::spawn(driver);
-    let (server, driver) = Session::server(there, Limits::default());
+    let (server, driver) = Session::server(remote, Limits::default());
     tokio::spawn(driver);
     (client, server)
 }
 
 async fn expect(peer: &mut DuplexStream, hex: &str) {
-    let wanted = unhex(hex);
-    let mut got = vec![0; wanted.len()];
+    let expected = unhex(hex);
+    let mut got = vec![0; expected.len()];
     within(peer.read_exact(&mut got)).await.unwrap();
-    assert_eq!(got, wanted, "{hex}");
+    assert_eq!(got, expected, "{hex}");
 }
 
 #[tokio::test]
@@ -57,21 +57,21 @@ async fn recorded_frames_of_a_client_are_understood() {
     peer.write_all(&frames(&vectors, "client_to_server", 8)).await.unwrap();
     let mut stream = within(session.accept()).await.unwrap();
     let mut payload = Vec::new();
-    let wanted: Vec<u8> = vectors["mux"]["client_to_server"]
+    let expected: Vec<u8> = vectors["mux"]["client_to_server"]
         .as_array()
         .unwrap()
         .iter()
         .filter(|frame| frame["type"] == "data" && frame["stream_id"] == 1)
         .flat_map(|frame| unhex(frame["payload_hex"].as_str().unwrap()))
         .collect();
-    payload.resize(wanted.len(), 0);
+    payload.resize(expected.len(), 0);
     within(stream.read_exact(&mut payload)).await.unwrap();
-    assert_eq!(payload, wanted);
+    assert_eq!(payload, expected);
     expect(&mut peer, "000200020000000000000000000100020000000100000000").await;
 }
 
 #[tokio::test]
-async fn a_client_writes_what_was_recorded() {
+async fn client_writes_the_recorded_frames() {
     let vectors = vectors();
     let (session, mut peer, _task) = against_bytes(true);
     let mut stream = session.open().await.unwrap();
@@ -79,16 +79,16 @@ async fn a_client_writes_what_was_recorded() {
     stream.write_all(&request).await.unwrap();
     let text = |at: usize, name: &str| vectors["mux"]["client_to_server"][at][name].as_str().unwrap().to_owned();
     expect(&mut peer, &(text(0, "header_hex") + &text(1, "header_hex") + &text(1, "payload_hex"))).await;
-    let answer = unhex(vectors["mux"]["server_to_client"][1]["payload_hex"].as_str().unwrap());
+    let response = unhex(vectors["mux"]["server_to_client"][1]["payload_hex"].as_str().unwrap());
     peer.write_all(&frames(&vectors, "server_to_client", 2)).await.unwrap();
-    let mut received = vec![0; answer.len()];
+    let mut received = vec![0; response.len()];
     within(stream.read_exact(&mut received)).await.unwrap();
-    assert_eq!(received, answer);
+    assert_eq!(received, response);
     assert_eq!(session.ended(), None);
 }
 
 #[tokio::test]
-async fn rules_are_kept_and_those_who_break_them_are_cut_off() {
+async fn protocol_violations_end_the_session() {
     // Harmless: a ping, FIN, data and a window update for an unknown stream, and GoAway.
     let (session, mut peer, _task) = against_bytes(false);
     peer.write_all(&unhex("0002000100000000000004d2")).await.unwrap();
@@ -120,13 +120,13 @@ async fn rules_are_kept_and_those_who_break_them_are_cut_off() {
     ] {
         let (session, mut peer, task) = against_bytes(false);
         peer.write_all(&unhex(&bad)).await.unwrap();
-        assert_eq!(within(task).await.unwrap(), Ended::Confused, "{bad}");
-        assert_eq!(session.ended(), Some(Ended::Confused));
+        assert_eq!(within(task).await.unwrap(), CloseReason::ProtocolError, "{bad}");
+        assert_eq!(session.ended(), Some(CloseReason::ProtocolError));
     }
 }
 
 #[tokio::test]
-async fn surplus_streams_are_refused() {
+async fn streams_beyond_the_backlog_are_reset() {
     let (session, mut peer, _task) = against_bytes(false);
     let open = |id: u32| unhex(&format!("00010001{id:08x}00000000"));
     for id in [1, 3, 5, 7, 9] {
@@ -154,7 +154,7 @@ async fn surplus_streams_are_refused() {
 }
 
 #[tokio::test]
-async fn a_sender_never_exceeds_its_grant() {
+async fn sender_never_exceeds_its_window() {
     let (session, mut peer, _task) = against_bytes(true);
     let mut stream = session.open().await.unwrap();
     let sender = tokio::spawn(async move {
@@ -208,7 +208,7 @@ async fn streams_carry_more_than_a_window_both_ways_at_once() {
 }
 
 #[tokio::test]
-async fn ends_reach_everybody_who_waits() {
+async fn closing_wakes_all_waiters() {
     let (client, server) = pair();
     let mut reading = client.open().await.unwrap();
     let mut other = within(server.accept()).await.unwrap();
@@ -237,7 +237,7 @@ async fn ends_reach_everybody_who_waits() {
 }
 
 #[tokio::test]
-async fn an_aborted_stream_says_so() {
+async fn dropped_stream_is_reset() {
     let (client, server) = pair();
     let mut stream = client.open().await.unwrap();
     stream.write_all(b"x").await.unwrap();
@@ -248,41 +248,42 @@ async fn an_aborted_stream_says_so() {
 }
 
 #[tokio::test]
-async fn silence_and_blocked_writes_end_a_session() {
-    let (here, mut peer) = duplex(1000);
-    let soon = Limits { ping: Duration::from_millis(5), patience: Duration::from_secs(1), ..Limits::default() };
-    let (session, driver) = Session::server(here, soon);
+async fn keepalive_and_write_timeouts_end_a_session() {
+    let (local, mut peer) = duplex(1000);
+    let soon = Limits { ping: Duration::from_millis(5), io_timeout: Duration::from_secs(1), ..Limits::default() };
+    let (session, driver) = Session::server(local, soon);
     let task = tokio::spawn(driver);
     for value in 0..3 {
         expect(&mut peer, &format!("0002000100000000{value:08x}")).await;
         peer.write_all(&unhex(&format!("0002000200000000{value:08x}"))).await.unwrap();
     }
     expect(&mut peer, "000200010000000000000003").await;
-    assert_eq!(within(task).await.unwrap(), Ended::Silent);
-    assert_eq!(session.ended(), Some(Ended::Silent));
+    assert_eq!(within(task).await.unwrap(), CloseReason::KeepaliveTimeout);
+    assert_eq!(session.ended(), Some(CloseReason::KeepaliveTimeout));
 
-    let (here, _there) = duplex(100);
-    let (session, driver) = Session::client(here, Limits { ping: Duration::from_secs(3600), ..soon });
+    let (local, _remote) = duplex(100);
+    let (session, driver) = Session::client(local, Limits { ping: Duration::from_secs(3600), ..soon });
     let driver = tokio::spawn(driver);
     let mut stream = session.open().await.unwrap();
     stream.write_all(&[0; 1000]).await.unwrap();
-    assert_eq!(within(driver).await.unwrap(), Ended::Blocked);
+    assert_eq!(within(driver).await.unwrap(), CloseReason::WriteTimeout);
 }
 
 #[tokio::test]
-async fn a_peer_that_asks_and_does_not_read_is_cut_off() {
-    let (here, mut peer) = duplex(1000);
-    let (_session, driver) = Session::server(here, Limits { patience: Duration::from_millis(50), ..Limits::default() });
+async fn peer_that_pings_without_reading_is_disconnected() {
+    let (local, mut peer) = duplex(1000);
+    let (_session, driver) =
+        Session::server(local, Limits { io_timeout: Duration::from_millis(50), ..Limits::default() });
     let task = tokio::spawn(driver);
     let pings = unhex("000200010000000000000001").repeat(1000);
     while peer.write_all(&pings).await.is_ok() {}
-    assert_eq!(within(task).await.unwrap(), Ended::Blocked);
+    assert_eq!(within(task).await.unwrap(), CloseReason::WriteTimeout);
 }
 
 #[tokio::test]
-async fn a_connection_is_not_read_while_too_much_of_it_waits() {
-    let (here, mut peer) = duplex(1000);
-    let (session, driver) = Session::server(here, Limits { unread: 100_000, ..Limits::default() });
+async fn unread_data_applies_backpressure() {
+    let (local, mut peer) = duplex(1000);
+    let (session, driver) = Session::server(local, Limits { unread: 100_000, ..Limits::default() });
     let task = tokio::spawn(driver);
     peer.write_all(&unhex("000100010000000100000000")).await.unwrap();
     let mut stream = within(session.accept()).await.unwrap();
@@ -302,7 +303,7 @@ async fn a_connection_is_not_read_while_too_much_of_it_waits() {
     assert_eq!(session.ended(), None);
     drop(stream);
     within(async {
-        while session.0.state.lock().pauses() {
+        while session.0.state.lock().should_pause() {
             tokio::task::yield_now().await;
         }
     })
@@ -311,14 +312,14 @@ async fn a_connection_is_not_read_while_too_much_of_it_waits() {
 }
 
 #[tokio::test]
-async fn sessions_share_the_streams_of_a_port_and_each_has_a_few_of_its_own() {
+async fn sessions_share_the_port_stream_budget_with_a_few_exempt() {
     let port = Budget::new(5, 2, &tribune_telemetry::limits::RPC_PORT_STREAMS);
     let mut pairs = Vec::new();
     for _ in 0..2 {
-        let (here, there) = duplex(3000);
-        let (client, driver) = Session::client(here, Limits::default());
+        let (local, remote) = duplex(3000);
+        let (client, driver) = Session::client(local, Limits::default());
         tokio::spawn(driver);
-        let (server, driver) = Session::server(there, Limits::default());
+        let (server, driver) = Session::server(remote, Limits::default());
         tokio::spawn(driver);
         pairs.push((client, server.within(Share::of(&port))));
     }
@@ -330,17 +331,17 @@ async fn sessions_share_the_streams_of_a_port_and_each_has_a_few_of_its_own() {
         };
         taken.map(|taken| (stream, taken))
     };
-    let mut kept = Vec::new();
+    let mut held = Vec::new();
     for _ in 0..5 {
-        kept.push(within(open(&pairs[0])).await.expect("within the budget"));
+        held.push(within(open(&pairs[0])).await.expect("within the budget"));
     }
     assert!(within(open(&pairs[0])).await.is_none(), "the port is full");
     for _ in 0..2 {
-        kept.push(within(open(&pairs[1])).await.expect("a few are free"));
+        held.push(within(open(&pairs[1])).await.expect("a few are free"));
     }
     assert!(within(open(&pairs[1])).await.is_none());
-    kept.truncate(2);
+    held.truncate(2);
     for _ in 0..3 {
-        kept.push(within(open(&pairs[1])).await.expect("released slots are available"));
+        held.push(within(open(&pairs[1])).await.expect("released slots are available"));
     }
 }

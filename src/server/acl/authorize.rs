@@ -1,6 +1,6 @@
 //! `ACL.Authorize`: evaluates a batch of permission checks for a token (`spec/acl-and-tls.md` 9.2).
 
-use crate::{AnsweredBy, Endpoint, Server};
+use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::AclAuthorize;
@@ -8,17 +8,19 @@ use tribune_types::acl::*;
 use tribune_types::{Error, Result};
 
 /// Maximum number of checks in one request.
-const MOST: usize = 64;
+const MAX_AUTHORIZATIONS: usize = 64;
 
 impl Endpoint for AclAuthorize {
     /// The result is valid for the datacenter that evaluates the request.
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Datacenter;
+    const SERVED_BY: ServedBy = ServedBy::Datacenter;
 
     fn serve(server: &Server, args: AclAuthorizationsRequest) -> BoxFuture<'_, Result<Vec<AclAuthorizationResponse>>> {
         Box::pin(async move {
             let authorizer = server.acl_caller(&args.query.token).await?;
-            if args.requests.len() > MOST {
-                return Err(Error::bad_request(format!("Refusing to process more than {MOST} authorizations at once")));
+            if args.requests.len() > MAX_AUTHORIZATIONS {
+                return Err(Error::bad_request(format!(
+                    "Refusing to process more than {MAX_AUTHORIZATIONS} authorizations at once"
+                )));
             }
             args.requests.into_iter().map(|request| decide(&authorizer, request)).collect()
         })
@@ -45,7 +47,7 @@ mod tests {
     use tribune_acl::Base;
 
     #[test]
-    fn senseless_questions_are_refused_and_others_decided() {
+    fn invalid_checks_are_rejected_and_valid_ones_evaluated() {
         let decide = |resource: &str, access: &str| {
             let request =
                 AclAuthorizationRequest { resource: resource.into(), access: access.into(), segment: "x".into() };
@@ -55,8 +57,11 @@ mod tests {
         assert!(decide("key", "list").expect("decided").allow);
         assert!(!decide("acl", "read").expect("decided").allow);
         assert!(decide("intention", "write").expect("decided").allow);
-        assert_eq!(decide("foo", "read").expect_err("invalid").text, "Invalid ACL resource requested: \"foo\"");
-        assert_eq!(decide("key", "foo").expect_err("invalid").text, "Invalid access level for key resource: foo");
-        assert_eq!(decide("node", "list").expect_err("invalid").text, "Invalid access level for node resource: list");
+        assert_eq!(decide("foo", "read").expect_err("invalid").message, "Invalid ACL resource requested: \"foo\"");
+        assert_eq!(decide("key", "foo").expect_err("invalid").message, "Invalid access level for key resource: foo");
+        assert_eq!(
+            decide("node", "list").expect_err("invalid").message,
+            "Invalid access level for node resource: list"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! `ACL.BootstrapTokens`: creates the initial management token (`spec/acl-and-tls.md` 2.2).
 
 use super::{fresh_id, is_token_id};
-use crate::{AnsweredBy, Endpoint, Server};
+use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use std::path::PathBuf;
 use tribune_rpc::method::AclBootstrapTokens;
@@ -68,7 +68,7 @@ async fn remove_reset_file(server: &Server) {
 }
 
 impl Endpoint for AclBootstrapTokens {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
+    const SERVED_BY: ServedBy = ServedBy::LeaderAlways;
 
     fn serve(server: &Server, args: AclBootstrapRequest) -> BoxFuture<'_, Result<AclToken>> {
         Box::pin(async move {
@@ -81,8 +81,8 @@ impl Endpoint for AclBootstrapTokens {
                 None => 0,
                 Some(last) => match reset_index(server).await {
                     0 => {
-                        let why = format!("ACL bootstrap no longer allowed (reset index: {last})");
-                        return Err(Error::denied(&why));
+                        let reason = format!("ACL bootstrap no longer allowed (reset index: {last})");
+                        return Err(Error::denied(&reason));
                     }
                     index if index != last => {
                         let text = format!("Invalid bootstrap reset index (specified {index}, reset index: {last})");

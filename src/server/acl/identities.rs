@@ -21,7 +21,7 @@ fn resolve_links(
     by_name: impl Fn(&str) -> Option<String>,
 ) -> Result<Vec<AclLink>> {
     let mut seen = BTreeSet::new();
-    let mut kept = Vec::with_capacity(links.len());
+    let mut unique = Vec::with_capacity(links.len());
     for link in links {
         let found = if link.id.is_empty() {
             let unknown = || Error::new(format!("No such ACL {kind} with name {}", go_quote(&link.name)));
@@ -29,14 +29,14 @@ fn resolve_links(
         } else {
             let quoted = go_quote(&link.id);
             check_uuid(&link.id)
-                .map_err(|why| Error::new(format!("Error looking up {kind} for ID: {quoted}: {why}")))?;
+                .map_err(|reason| Error::new(format!("Error looking up {kind} for ID: {quoted}: {reason}")))?;
             by_id(&link.id).ok_or_else(|| Error::new(format!("No such ACL {kind} with ID {quoted}")))?
         };
         if seen.insert(found.clone()) {
-            kept.push(AclLink { id: found, name: String::new() });
+            unique.push(AclLink { id: found, name: String::new() });
         }
     }
-    Ok(kept)
+    Ok(unique)
 }
 
 fn policy_links(state: &Snapshot, links: &[AclLink]) -> Result<Vec<AclLink>> {
@@ -72,12 +72,12 @@ fn service_identities(identities: &[ServiceIdentity], owner: Owner) -> Result<Ve
     for identity in identities {
         let (name, quoted) = (&identity.service_name, go_quote(&identity.service_name));
         if name.is_empty() {
-            let text = format!("Service identity is missing the service name field on this {}", owner.name());
-            return Err(Error::new(text));
+            let message = format!("Service identity is missing the service name field on this {}", owner.name());
+            return Err(Error::new(message));
         }
         if owner == (Owner::Token { local: true }) && !identity.datacenters.is_empty() {
-            let text = format!("Service identity {quoted} cannot specify a list of datacenters on a local token");
-            return Err(Error::new(text));
+            let message = format!("Service identity {quoted} cannot specify a list of datacenters on a local token");
+            return Err(Error::new(message));
         }
         if !is_identity_name(name) {
             let named = if owner == Owner::Role { String::new() } else { format!(" {quoted}") };
@@ -88,16 +88,16 @@ fn service_identities(identities: &[ServiceIdentity], owner: Owner) -> Result<Ve
     if sorted.len() > 1 {
         sorted.sort_by(|a, b| a.service_name.cmp(&b.service_name));
     }
-    sorted.dedup_by(|next, kept| {
-        if next.service_name != kept.service_name {
+    sorted.dedup_by(|next, unique| {
+        if next.service_name != unique.service_name {
             return false;
         }
-        if next.datacenters.is_empty() || kept.datacenters.is_empty() {
-            kept.datacenters.clear();
+        if next.datacenters.is_empty() || unique.datacenters.is_empty() {
+            unique.datacenters.clear();
         } else {
-            kept.datacenters.append(&mut next.datacenters);
-            kept.datacenters.sort();
-            kept.datacenters.dedup();
+            unique.datacenters.append(&mut next.datacenters);
+            unique.datacenters.sort();
+            unique.datacenters.dedup();
         }
         true
     });
@@ -127,12 +127,12 @@ fn node_identities(identities: &[NodeIdentity], owner: Owner) -> Result<Vec<Node
 }
 
 fn templated_policies(policies: &[TemplatedPolicy], owner: Owner) -> Result<Vec<TemplatedPolicy>> {
-    let mut kept: Vec<TemplatedPolicy> = Vec::with_capacity(policies.len());
+    let mut unique: Vec<TemplatedPolicy> = Vec::with_capacity(policies.len());
     for policy in policies {
         let (name, quoted) = (&policy.template_name, go_quote(&policy.template_name));
         if name.is_empty() {
-            let text = format!("templated policy is missing the template name field on this {}", owner.name());
-            return Err(Error::new(text));
+            let message = format!("templated policy is missing the template name field on this {}", owner.name());
+            return Err(Error::new(message));
         }
         let unknown = || match owner {
             Owner::Token { .. } => Error::new(format!("no such ACL templated policy with Name {quoted}")),
@@ -142,27 +142,27 @@ fn templated_policies(policies: &[TemplatedPolicy], owner: Owner) -> Result<Vec<
         let variable = policy.template_variables.as_ref().map(|variables| variables.name.as_str());
         template.check(variable).map_err(|error| match owner {
             Owner::Token { .. } => {
-                Error::new(format!("validation error for templated policy {quoted}: {}", error.text))
+                Error::new(format!("validation error for templated policy {quoted}: {}", error.message))
             }
-            Owner::Role => Error::new(format!("encountered role with invalid templated policy: {}", error.text)),
+            Owner::Role => Error::new(format!("encountered role with invalid templated policy: {}", error.message)),
         })?;
         let policy = TemplatedPolicy { template_id: template.id.into(), ..policy.clone() };
         let same = |known: &TemplatedPolicy| {
             known.template_name == policy.template_name
                 && (!template.has_variables() || known.template_variables == policy.template_variables)
         };
-        if !kept.iter().any(same) {
-            kept.push(policy);
+        if !unique.iter().any(same) {
+            unique.push(policy);
         }
     }
-    Ok(kept)
+    Ok(unique)
 }
 
 /// Validates and normalizes a token's links, identities and templated policies.
 ///
 /// # Errors
 /// Returns the errors listed in `spec/acl-and-tls.md` 9.3.
-pub(super) fn settle_token(state: &Snapshot, token: &mut AclToken) -> Result<()> {
+pub(super) fn normalize_token(state: &Snapshot, token: &mut AclToken) -> Result<()> {
     let owner = Owner::Token { local: token.local };
     token.policies = policy_links(state, &token.policies)?;
     token.roles = role_links(state, &token.roles)?;
@@ -176,7 +176,7 @@ pub(super) fn settle_token(state: &Snapshot, token: &mut AclToken) -> Result<()>
 ///
 /// # Errors
 /// Returns the errors listed in `spec/acl-and-tls.md` 9.5.
-pub(super) fn settle_role(state: &Snapshot, role: &mut AclRole) -> Result<()> {
+pub(super) fn normalize_role(state: &Snapshot, role: &mut AclRole) -> Result<()> {
     role.policies = policy_links(state, &role.policies)?;
     role.service_identities = service_identities(&role.service_identities, Owner::Role)?;
     role.node_identities = node_identities(&role.node_identities, Owner::Role)?;
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_identities_are_kept_once_and_hold_where_either_does() {
+    fn duplicate_identities_are_merged() {
         let merged = service_identities(
             &[
                 service("web", &["dc2", "dc1"]),
@@ -216,7 +216,7 @@ mod tests {
         let node = |datacenter: &str| NodeIdentity { node_name: "n".into(), datacenter: datacenter.into() };
         let nodes = node_identities(&[node("dc2"), node("dc1"), node("dc2")], TOKEN).expect("valid");
         assert_eq!(nodes, [node("dc1"), node("dc2")]);
-        let kept = templated_policies(
+        let unique = templated_policies(
             &[
                 template("builtin/dns", None),
                 template("builtin/service", Some("web")),
@@ -227,13 +227,13 @@ mod tests {
             TOKEN,
         );
         let names: Vec<_> =
-            kept.expect("valid").into_iter().map(|policy| (policy.template_name, policy.template_id)).collect();
+            unique.expect("valid").into_iter().map(|policy| (policy.template_name, policy.template_id)).collect();
         assert_eq!(names.len(), 3);
         assert_eq!(names[0], ("builtin/dns".to_owned(), "00000000-0000-0000-0000-000000000005".to_owned()));
     }
 
     #[test]
-    fn bad_identities_are_refused_in_the_words_of_the_reference() {
+    fn invalid_identities_fail_with_consul_error_messages() {
         let local = Owner::Token { local: true };
         let cases = [
             (service("", &[]), TOKEN, "Service identity is missing the service name field on this token"),
@@ -254,8 +254,8 @@ mod tests {
                 "Service identity \"x\" cannot specify a list of datacenters on a local token",
             ),
         ];
-        for (identity, owner, text) in cases {
-            assert_eq!(service_identities(&[identity], owner).expect_err(text).text, text);
+        for (identity, owner, message) in cases {
+            assert_eq!(service_identities(&[identity], owner).expect_err(message).message, message);
         }
         let node = |node_name: &str, datacenter: &str| NodeIdentity {
             node_name: node_name.into(),
@@ -269,8 +269,8 @@ mod tests {
                 "Node identity has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed",
             ),
         ];
-        for (identity, text) in cases {
-            assert_eq!(node_identities(&[identity], TOKEN).expect_err(text).text, text);
+        for (identity, message) in cases {
+            assert_eq!(node_identities(&[identity], TOKEN).expect_err(message).message, message);
         }
         let cases = [
             (template("", None), TOKEN, "templated policy is missing the template name field on this token"),
@@ -287,8 +287,8 @@ mod tests {
                 "encountered role with invalid templated policy: 1 error occurred:\n\t* Invalid type. Expected: object, given: null\n\n",
             ),
         ];
-        for (policy, owner, text) in cases {
-            assert_eq!(templated_policies(&[policy], owner).expect_err(text).text, text);
+        for (policy, owner, message) in cases {
+            assert_eq!(templated_policies(&[policy], owner).expect_err(message).message, message);
         }
     }
 }

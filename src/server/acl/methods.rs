@@ -2,8 +2,8 @@
 
 use super::auth_methods::check_config;
 use super::rules::check_tokens;
-use super::{absent, check_read};
-use crate::endpoints::catalog::at;
+use super::{check_read, not_found};
+use crate::endpoints::catalog::meta_at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use tribune_auth::KINDS;
@@ -20,10 +20,10 @@ impl ReadEndpoint for AclAuthMethodRead {
         if auth_method.is_none() {
             cx.found = Found::Nothing;
         }
-        Ok(AclAuthMethodResponse { auth_method, meta: at(index) })
+        Ok(AclAuthMethodResponse { auth_method, meta: meta_at(index) })
     }
 
-    fn nothing(_args: &AclAuthMethodGetRequest, reply: &AclAuthMethodResponse) -> bool {
+    fn is_not_found(_args: &AclAuthMethodGetRequest, reply: &AclAuthMethodResponse) -> bool {
         reply.auth_method.is_none()
     }
 }
@@ -34,7 +34,7 @@ impl ReadEndpoint for AclAuthMethodList {
         check_read(cx.server, cx.authorizer)?;
         let (index, methods) = cx.state.acl_auth_methods(cx.watch);
         let auth_methods = methods.iter().map(|method| AuthMethodListStub::from(&**method)).collect();
-        Ok(AclAuthMethodListResponse { auth_methods, meta: at(index) })
+        Ok(AclAuthMethodListResponse { auth_methods, meta: meta_at(index) })
     }
 }
 
@@ -57,7 +57,7 @@ impl Endpoint for AclAuthMethodSet {
 
 /// Validates an auth method before it is stored.
 fn check_method(server: &Server, method: &mut AuthMethod) -> Result<()> {
-    let invalid = |why: &str| Error::new(format!("Invalid Auth Method: {why}"));
+    let invalid = |reason: &str| Error::new(format!("Invalid Auth Method: {reason}"));
     if method.name.is_empty() {
         return Err(invalid("no Name is set"));
     }
@@ -75,12 +75,12 @@ fn check_method(server: &Server, method: &mut AuthMethod) -> Result<()> {
         return Err(invalid(&format!("Type should be one of: [{}]", KINDS.join(" "))));
     }
     let (config, ttl) = (server.config(), method.max_token_ttl);
-    let (least, most) = (GoDuration::from(config.acl_token_ttl_min), GoDuration::from(config.acl_token_ttl_max));
-    if !ttl.is_zero() && ttl > most {
-        return Err(Error::new(format!("MaxTokenTTL {ttl} cannot be more than {most}")));
+    let (min, max) = (GoDuration::from(config.acl_token_ttl_min), GoDuration::from(config.acl_token_ttl_max));
+    if !ttl.is_zero() && ttl > max {
+        return Err(Error::new(format!("MaxTokenTTL {ttl} cannot be more than {max}")));
     }
-    if !ttl.is_zero() && ttl < least {
-        return Err(Error::new(format!("MaxTokenTTL {ttl} cannot be less than {least}")));
+    if !ttl.is_zero() && ttl < min {
+        return Err(Error::new(format!("MaxTokenTTL {ttl} cannot be less than {min}")));
     }
     match method.token_locality.as_str() {
         "" | "local" => Ok(()),
@@ -96,7 +96,7 @@ impl Endpoint for AclAuthMethodDelete {
             check_tokens(server)?;
             server.acl_writer(&args.token).await?;
             let method = server.store().snapshot().acl_auth_method(&mut WatchSet::none(), &args.auth_method_name).1;
-            let method = method.ok_or_else(|| absent("auth method"))?;
+            let method = method.ok_or_else(|| not_found("auth method"))?;
             let batch = AclAuthMethodBatchDelete { auth_method_names: vec![method.name.clone()] };
             server.apply(Command::AclAuthMethodDelete(batch), "Failed to apply auth method delete request: ").await?;
             Ok(true)

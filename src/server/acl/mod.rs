@@ -53,7 +53,7 @@ impl Server {
 }
 
 /// Builds the error for an ACL object that does not exist.
-fn absent(thing: &str) -> Error {
+fn not_found(thing: &str) -> Error {
     Error::acl_not_found(&format!("{thing} does not exist"))
 }
 

@@ -1,7 +1,7 @@
 //! Policies (`spec/acl-and-tls.md` 9.4).
 
-use super::{absent, check_read, fresh_id};
-use crate::endpoints::catalog::at;
+use super::{check_read, fresh_id, not_found};
+use crate::endpoints::catalog::meta_at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
@@ -27,10 +27,10 @@ impl ReadEndpoint for AclPolicyRead {
         if policy.is_none() {
             cx.found = Found::Nothing;
         }
-        Ok(AclPolicyResponse { policy, meta: at(index) })
+        Ok(AclPolicyResponse { policy, meta: meta_at(index) })
     }
 
-    fn nothing(_args: &AclPolicyGetRequest, reply: &AclPolicyResponse) -> bool {
+    fn is_not_found(_args: &AclPolicyGetRequest, reply: &AclPolicyResponse) -> bool {
         reply.policy.is_none()
     }
 }
@@ -39,7 +39,7 @@ impl ReadEndpoint for AclPolicyBatchRead {
     fn read(cx: &mut ReadContext<'_>, args: &AclPolicyBatchGetRequest) -> Result<AclPolicyBatchResponse> {
         check_read(cx.server, cx.authorizer)?;
         let (index, policies) = cx.state.acl_policies_of(cx.watch, &args.policy_ids);
-        Ok(AclPolicyBatchResponse { policies, meta: at(index) })
+        Ok(AclPolicyBatchResponse { policies, meta: meta_at(index) })
     }
 }
 
@@ -48,7 +48,7 @@ impl ReadEndpoint for AclPolicyList {
         check_read(cx.server, cx.authorizer)?;
         let (index, policies) = cx.state.acl_policies(cx.watch);
         let policies = policies.iter().map(|policy| AclPolicyListStub::from(&**policy)).collect();
-        Ok(AclPolicyListResponse { policies, meta: at(index) })
+        Ok(AclPolicyListResponse { policies, meta: meta_at(index) })
     }
 }
 
@@ -76,13 +76,13 @@ impl Endpoint for AclPolicySet {
 /// Validates a policy before it is stored, and assigns an ID to a new one.
 fn check_policy(server: &Server, policy: &mut AclPolicy) -> Result<()> {
     let state = server.store().snapshot();
-    let invalid = |why: &str| Error::new(format!("Invalid Policy: {why}"));
+    let invalid = |reason: &str| Error::new(format!("Invalid Policy: {reason}"));
     if policy.name.is_empty() {
         return Err(invalid("no Name is set"));
     }
     let named = state.acl_policy_by_name(&mut WatchSet::none(), &policy.name).1;
-    if let Some(why) = policy_name_error(&policy.name) {
-        return Err(invalid(why));
+    if let Some(reason) = policy_name_error(&policy.name) {
+        return Err(invalid(reason));
     }
     let taken = || Err(invalid(&format!("A Policy with Name {} already exists", go_quote(&policy.name))));
     if policy.id.is_empty() {
@@ -108,14 +108,14 @@ fn check_policy(server: &Server, policy: &mut AclPolicy) -> Result<()> {
 /// Allows only the name and description of a builtin policy to change.
 fn check_builtin(policy: &AclPolicy, stored: &AclPolicy) -> Result<()> {
     let Some(builtin) = BuiltinPolicy::with_id(&stored.id) else { return Ok(()) };
-    let refuse = |what: &str| {
+    let reject = |what: &str| {
         Err(Error::new(format!("Changing the {what} the builtin {} policy is not permitted", builtin.name)))
     };
     if policy.datacenters != stored.datacenters {
-        return refuse("Datacenters of");
+        return reject("Datacenters of");
     }
     if policy.rules != stored.rules {
-        return refuse("Rules for");
+        return reject("Rules for");
     }
     Ok(())
 }
@@ -126,10 +126,10 @@ impl Endpoint for AclPolicyDelete {
             server.acl_writer(&args.token).await?;
             let _timer = DELETE.timer();
             let policy = server.store().snapshot().acl_policy(&mut WatchSet::none(), &args.policy_id).1;
-            let policy = policy.ok_or_else(|| absent("policy"))?;
+            let policy = policy.ok_or_else(|| not_found("policy"))?;
             if let Some(builtin) = BuiltinPolicy::with_id(&policy.id) {
-                let text = format!("Delete operation not permitted on the builtin {} policy", builtin.name);
-                return Err(Error::new(text));
+                let message = format!("Delete operation not permitted on the builtin {} policy", builtin.name);
+                return Err(Error::new(message));
             }
             let batch = AclPolicyBatchDelete { policy_ids: vec![policy.id.clone()] };
             server.apply(Command::AclPolicyDelete(batch), "Failed to apply policy delete request: ").await?;
@@ -161,8 +161,8 @@ impl Endpoint for AclPolicyResolve {
             let roles = state.acl_roles_of(ws, &roles).1;
             let links = token.policies.iter().chain(roles.iter().flat_map(|role| &role.policies));
             let linked: BTreeSet<&str> = links.map(|link| link.id.as_str()).collect();
-            let wanted: Vec<String> = args.policy_ids.into_iter().filter(|id| linked.contains(id.as_str())).collect();
-            let policies = state.acl_policies_of(ws, &wanted).1;
+            let ids: Vec<String> = args.policy_ids.into_iter().filter(|id| linked.contains(id.as_str())).collect();
+            let policies = state.acl_policies_of(ws, &ids).1;
             Ok(AclPolicyBatchResponse { policies, meta: server.meta(0, false, &args.query.token) })
         })
     }

@@ -1,7 +1,7 @@
 //! Token read endpoints.
 
 use super::check_read;
-use crate::endpoints::catalog::at;
+use crate::endpoints::catalog::meta_at;
 use crate::{Found, ReadContext, ReadEndpoint, Server};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl ReadEndpoint for AclTokenRead {
         let mut reply = AclTokenResponse {
             source_datacenter: cx.server.config().datacenter.clone(),
             redacted: by_accessor && !sees_secrets(cx),
-            meta: at(index),
+            meta: meta_at(index),
             ..AclTokenResponse::default()
         };
         match token {
@@ -60,7 +60,7 @@ impl ReadEndpoint for AclTokenRead {
         false
     }
 
-    fn nothing(_args: &AclTokenGetRequest, reply: &AclTokenResponse) -> bool {
+    fn is_not_found(_args: &AclTokenGetRequest, reply: &AclTokenResponse) -> bool {
         reply.token.is_none()
     }
 
@@ -86,7 +86,12 @@ fn synthetic(found: Synthetic, datacenters: &[String], into: &mut Policies) {
 }
 
 /// Adds the synthetic policies of identities and templated policies to `into`.
-fn implied(services: &[ServiceIdentity], nodes: &[NodeIdentity], templates: &[TemplatedPolicy], into: &mut Policies) {
+fn add_synthetic_policies(
+    services: &[ServiceIdentity],
+    nodes: &[NodeIdentity],
+    templates: &[TemplatedPolicy],
+    into: &mut Policies,
+) {
     for identity in services {
         synthetic(SERVICE.policy(&identity.service_name), &identity.datacenters, into);
     }
@@ -107,12 +112,22 @@ fn expand(cx: &mut ReadContext<'_>, token: &AclToken, reply: &mut AclTokenRespon
     let links = token.policies.iter().chain(roles.iter().flat_map(|role| &role.policies));
     let ids: BTreeSet<String> = links.map(|link| link.id.clone()).collect();
     let mut policies = cx.state.acl_policies_of(cx.watch, &Vec::from_iter(ids)).1;
-    let mut made = Policies::new();
-    implied(&token.service_identities, &token.node_identities, &token.templated_policies, &mut made);
+    let mut generated = Policies::new();
+    add_synthetic_policies(
+        &token.service_identities,
+        &token.node_identities,
+        &token.templated_policies,
+        &mut generated,
+    );
     for role in &roles {
-        implied(&role.service_identities, &role.node_identities, &role.templated_policies, &mut made);
+        add_synthetic_policies(
+            &role.service_identities,
+            &role.node_identities,
+            &role.templated_policies,
+            &mut generated,
+        );
     }
-    policies.extend(made.into_values());
+    policies.extend(generated.into_values());
     let config = cx.server.config();
     reply.expanded_policies = Some(policies);
     reply.expanded_roles = Some(roles);
@@ -129,16 +144,16 @@ impl ReadEndpoint for AclTokenList {
         check_read(cx.server, cx.authorizer)?;
         let filter = TokenFilter::of(args)?;
         let (index, tokens) = cx.state.acl_tokens(cx.watch, filter, (args.include_local, args.include_global));
-        let (now, shown) = (Timestamp::now(), sees_secrets(cx));
+        let (now, show_secrets) = (Timestamp::now(), sees_secrets(cx));
         let stub = |token: &Arc<AclToken>| {
             let mut stub = AclTokenListStub::from(&**token);
-            if !shown {
+            if !show_secrets {
                 stub.secret_id = REDACTED.into();
             }
             stub
         };
         let tokens = tokens.iter().filter(|token| !token.is_expired(now)).map(stub).collect();
-        Ok(AclTokenListResponse { tokens, meta: at(index) })
+        Ok(AclTokenListResponse { tokens, meta: meta_at(index) })
     }
 
     fn shareable(_args: &AclTokenListRequest) -> bool {
@@ -150,7 +165,7 @@ impl ReadEndpoint for AclTokenList {
     }
 
     /// The primary's local tokens are not valid in this datacenter.
-    fn reads_fit_primary(args: &mut AclTokenListRequest) {
+    fn adjust_read_for_primary(args: &mut AclTokenListRequest) {
         (args.include_local, args.include_global) = (false, true);
     }
 }
@@ -163,12 +178,12 @@ impl ReadEndpoint for AclTokenBatchRead {
         tokens.retain(|token| !token.is_expired(now));
         let (before, redact) = (tokens.len(), !sees_secrets(cx));
         let all = cx.allows(Resource::Acl, Access::Read, "");
-        cx.permit(&mut tokens, all, |who, _| who.allows(Resource::Acl, Access::Read, ""));
+        cx.filter_by_acl(&mut tokens, all, |authorizer, _| authorizer.allows(Resource::Acl, Access::Read, ""));
         let removed = tokens.len() < before;
         if redact {
             tokens = tokens.into_iter().map(redacted).collect();
         }
-        Ok(AclTokenBatchResponse { tokens, redacted: redact, removed, meta: at(index) })
+        Ok(AclTokenBatchResponse { tokens, redacted: redact, removed, meta: meta_at(index) })
     }
 
     fn shareable(_args: &AclTokenBatchGetRequest) -> bool {

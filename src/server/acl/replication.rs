@@ -1,7 +1,7 @@
 //! ACL replication status (`spec/acl-and-tls.md` 11). Replication itself runs as a leader task.
 
 use crate::leader::rollback::Pauses;
-use crate::{AnsweredBy, Endpoint, Server};
+use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tribune_rpc::method::AclReplicationStatusRead;
@@ -42,10 +42,10 @@ impl Replication {
     }
 
     /// Records a failed round.
-    pub(crate) fn failed(&self, why: &str) {
+    pub(crate) fn failed(&self, reason: &str) {
         let mut status = self.status.lock();
         status.last_error = Timestamp::now();
-        why.clone_into(&mut status.last_error_message);
+        reason.clone_into(&mut status.last_error_message);
     }
 
     fn get(&self) -> AclReplicationStatus {
@@ -58,7 +58,7 @@ impl Replication {
 }
 
 impl Endpoint for AclReplicationStatusRead {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
+    const SERVED_BY: ServedBy = ServedBy::LeaderAlways;
 
     fn serve(server: &Server, _args: DcRequest) -> BoxFuture<'_, Result<AclReplicationStatus>> {
         Box::pin(async move { Ok(server.inner.acl_replication.get()) })

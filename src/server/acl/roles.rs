@@ -1,9 +1,9 @@
 //! Roles (`spec/acl-and-tls.md` 9.5).
 
-use super::identities::settle_role;
+use super::identities::normalize_role;
 use super::policies::own_token;
-use super::{absent, check_read, fresh_id};
-use crate::endpoints::catalog::at;
+use super::{check_read, fresh_id, not_found};
+use crate::endpoints::catalog::meta_at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use tribune_rpc::method::*;
@@ -26,10 +26,10 @@ impl ReadEndpoint for AclRoleRead {
         if role.is_none() {
             cx.found = Found::Nothing;
         }
-        Ok(AclRoleResponse { role, meta: at(index) })
+        Ok(AclRoleResponse { role, meta: meta_at(index) })
     }
 
-    fn nothing(_args: &AclRoleGetRequest, reply: &AclRoleResponse) -> bool {
+    fn is_not_found(_args: &AclRoleGetRequest, reply: &AclRoleResponse) -> bool {
         reply.role.is_none()
     }
 }
@@ -38,7 +38,7 @@ impl ReadEndpoint for AclRoleBatchRead {
     fn read(cx: &mut ReadContext<'_>, args: &AclRoleBatchGetRequest) -> Result<AclRoleBatchResponse> {
         check_read(cx.server, cx.authorizer)?;
         let (index, roles) = cx.state.acl_roles_of(cx.watch, &args.role_ids);
-        Ok(AclRoleBatchResponse { roles, meta: at(index) })
+        Ok(AclRoleBatchResponse { roles, meta: meta_at(index) })
     }
 }
 
@@ -46,7 +46,7 @@ impl ReadEndpoint for AclRoleList {
     fn read(cx: &mut ReadContext<'_>, args: &AclRoleListRequest) -> Result<AclRoleListResponse> {
         check_read(cx.server, cx.authorizer)?;
         let (index, roles) = cx.state.acl_roles(cx.watch, &args.policy);
-        Ok(AclRoleListResponse { roles, meta: at(index) })
+        Ok(AclRoleListResponse { roles, meta: meta_at(index) })
     }
 }
 
@@ -57,7 +57,7 @@ impl Endpoint for AclRoleSet {
             let _timer = UPSERT.timer();
             let mut role = args.role;
             check_role(server, &mut role)?;
-            settle_role(&server.store().snapshot(), &mut role)?;
+            normalize_role(&server.store().snapshot(), &mut role)?;
             role.set_hash();
             let id = role.id.clone();
             let batch = AclRoleBatchSet { roles: vec![role], ..AclRoleBatchSet::default() };
@@ -75,7 +75,7 @@ impl Endpoint for AclRoleSet {
 /// Validates a role's ID and name, and assigns an ID to a new role.
 fn check_role(server: &Server, role: &mut AclRole) -> Result<()> {
     let state = server.store().snapshot();
-    let invalid = |why: &str| Error::new(format!("Invalid Role: {why}"));
+    let invalid = |reason: &str| Error::new(format!("Invalid Role: {reason}"));
     if role.name.is_empty() {
         return Err(invalid("no Name is set"));
     }
@@ -109,7 +109,7 @@ impl Endpoint for AclRoleDelete {
             server.acl_writer(&args.token).await?;
             let _timer = DELETE.timer();
             let role = server.store().snapshot().acl_role(&mut WatchSet::none(), &args.role_id).1;
-            let role = role.ok_or_else(|| absent("role"))?;
+            let role = role.ok_or_else(|| not_found("role"))?;
             let batch = AclRoleBatchDelete { role_ids: vec![role.id.clone()] };
             server.apply(Command::AclRoleDelete(batch), "Failed to apply role delete request: ").await?;
             Ok(role.name.clone())
@@ -127,8 +127,8 @@ impl Endpoint for AclRoleResolve {
             let state = server.store().snapshot();
             let token = own_token(server, &state, &args.query.token)?;
             let linked = |id: &String| token.roles.iter().any(|link| link.id == *id);
-            let wanted: Vec<String> = args.role_ids.into_iter().filter(linked).collect();
-            let roles = state.acl_roles_of(&mut WatchSet::none(), &wanted).1;
+            let ids: Vec<String> = args.role_ids.into_iter().filter(linked).collect();
+            let roles = state.acl_roles_of(&mut WatchSet::none(), &ids).1;
             Ok(AclRoleBatchResponse { roles, meta: server.meta(0, false, &args.query.token) })
         })
     }

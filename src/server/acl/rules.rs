@@ -1,8 +1,8 @@
 //! Binding rules (`spec/acl-and-tls.md` 10.5).
 
 use super::auth_methods::check_content;
-use super::{absent, check_read, fresh_id};
-use crate::endpoints::catalog::at;
+use super::{check_read, fresh_id, not_found};
+use crate::endpoints::catalog::meta_at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use tribune_rpc::method::*;
@@ -28,10 +28,10 @@ impl ReadEndpoint for AclBindingRuleRead {
         if binding_rule.is_none() {
             cx.found = Found::Nothing;
         }
-        Ok(AclBindingRuleResponse { binding_rule, meta: at(index) })
+        Ok(AclBindingRuleResponse { binding_rule, meta: meta_at(index) })
     }
 
-    fn nothing(_args: &AclBindingRuleGetRequest, reply: &AclBindingRuleResponse) -> bool {
+    fn is_not_found(_args: &AclBindingRuleGetRequest, reply: &AclBindingRuleResponse) -> bool {
         reply.binding_rule.is_none()
     }
 }
@@ -41,7 +41,7 @@ impl ReadEndpoint for AclBindingRuleList {
         check_tokens(cx.server)?;
         check_read(cx.server, cx.authorizer)?;
         let (index, binding_rules) = cx.state.acl_binding_rules(cx.watch, &args.auth_method);
-        Ok(AclBindingRuleListResponse { binding_rules, meta: at(index) })
+        Ok(AclBindingRuleListResponse { binding_rules, meta: meta_at(index) })
     }
 }
 
@@ -95,7 +95,7 @@ impl Endpoint for AclBindingRuleDelete {
             check_tokens(server)?;
             server.acl_writer(&args.token).await?;
             let rule = server.store().snapshot().acl_binding_rule(&mut WatchSet::none(), &args.binding_rule_id).1;
-            let rule = rule.ok_or_else(|| absent("binding rule"))?;
+            let rule = rule.ok_or_else(|| not_found("binding rule"))?;
             let batch = AclBindingRuleBatchDelete { binding_rule_ids: vec![rule.id.clone()] };
             server.apply(Command::AclBindingRuleDelete(batch), "Failed to apply binding rule delete request: ").await?;
             Ok(true)

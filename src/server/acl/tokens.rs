@@ -1,6 +1,6 @@
 //! Token write endpoints.
 
-use super::absent;
+use super::not_found;
 use super::write::{Origin, create, update};
 use crate::{Endpoint, Server};
 use futures::future::BoxFuture;
@@ -47,7 +47,7 @@ impl Endpoint for AclTokenClone {
                 return Err(Error::acl_not_found("token is expired"));
             }
             if !token.local && !server.config().acl.is_primary() {
-                return server.ask_primary::<AclTokenClone>(args).await;
+                return server.call_primary::<AclTokenClone>(args).await;
             }
             if !token.auth_method.is_empty() {
                 return Err(Error::new("Cannot clone a token created from an auth method"));
@@ -84,9 +84,9 @@ impl Endpoint for AclTokenDelete {
                 return Err(Error::new("Deletion of the request's authorization token is not permitted"));
             }
             if !server.config().acl.is_primary() && token.as_ref().is_none_or(|token| !token.local) {
-                return server.ask_primary::<AclTokenDelete>(args).await;
+                return server.call_primary::<AclTokenDelete>(args).await;
             }
-            let token = token.ok_or_else(|| absent("token"))?;
+            let token = token.ok_or_else(|| not_found("token"))?;
             let _timer = DELETE.timer();
             delete(server, &token.accessor_id).await?;
             Ok(token.accessor_id.clone())

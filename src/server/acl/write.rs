@@ -1,7 +1,7 @@
 //! Validates and stores new and updated tokens: IDs, immutable fields and expiration
 //! (`spec/acl-and-tls.md` 5.5, 9.3).
 
-use super::identities::settle_token;
+use super::identities::normalize_token;
 use super::{fresh_id, is_token_id};
 use crate::Server;
 use tribune_state::{Command, WatchSet};
@@ -19,7 +19,7 @@ pub(crate) enum Origin {
 }
 
 /// Checks that this datacenter may write the token.
-fn check_place(server: &Server, token: &AclToken) -> Result<()> {
+fn check_writable(server: &Server, token: &AclToken) -> Result<()> {
     if !server.has_tokens() {
         return Err(Error::new("Cannot upsert tokens within this datacenter"));
     }
@@ -30,25 +30,25 @@ fn check_place(server: &Server, token: &AclToken) -> Result<()> {
 }
 
 /// Validates a caller-supplied ID, or generates one if it is empty.
-fn settle_id(server: &Server, chosen: &str, field: &str) -> Result<String> {
+fn resolve_id(server: &Server, chosen: &str, field: &str) -> Result<String> {
     if chosen.is_empty() {
         return Ok(fresh_id(server, is_token_id));
     }
-    let refuse = |why: &str| Err(Error::new(format!("Invalid Token: {field} {why}")));
+    let reject = |reason: &str| Err(Error::new(format!("Invalid Token: {field} {reason}")));
     if check_uuid(chosen).is_err() {
-        return refuse("- not a valid UUID");
+        return reject("- not a valid UUID");
     }
     if is_reserved_id(chosen) {
-        return refuse(&format!("- UUIDs with the prefix {} are reserved", go_quote(RESERVED_ID_PREFIX)));
+        return reject(&format!("- UUIDs with the prefix {} are reserved", go_quote(RESERVED_ID_PREFIX)));
     }
     if is_token_id(&server.store().snapshot(), chosen) {
-        return refuse("is already in use");
+        return reject("is already in use");
     }
     Ok(chosen.to_owned())
 }
 
 /// Converts the TTL to an expiration time and checks it against the minimum and maximum.
-fn settle_end(server: &Server, token: &mut AclToken) -> Result<()> {
+fn resolve_expiration(server: &Server, token: &mut AclToken) -> Result<()> {
     let ttl = token.expiration_ttl;
     if ttl.0 < 0 {
         return Err(Error::new(format!("Token Expiration TTL '{ttl}' should be > 0")));
@@ -65,14 +65,14 @@ fn settle_end(server: &Server, token: &mut AclToken) -> Result<()> {
     if end < token.create_time {
         return Err(Error::new("ExpirationTime cannot be before CreateTime"));
     }
-    let life = end.since(token.create_time);
+    let lifetime = end.since(token.create_time);
     let config = server.config();
-    let (least, most) = (GoDuration::from(config.acl_token_ttl_min), GoDuration::from(config.acl_token_ttl_max));
-    if life > most {
-        return Err(Error::new(format!("ExpirationTime cannot be more than {most} in the future (was {life})")));
+    let (min, max) = (GoDuration::from(config.acl_token_ttl_min), GoDuration::from(config.acl_token_ttl_max));
+    if lifetime > max {
+        return Err(Error::new(format!("ExpirationTime cannot be more than {max} in the future (was {lifetime})")));
     }
-    if life < least {
-        return Err(Error::new(format!("ExpirationTime cannot be less than {least} in the future (was {life})")));
+    if lifetime < min {
+        return Err(Error::new(format!("ExpirationTime cannot be less than {min} in the future (was {lifetime})")));
     }
     Ok(())
 }
@@ -82,11 +82,11 @@ fn settle_end(server: &Server, token: &mut AclToken) -> Result<()> {
 /// # Errors
 /// Returns the errors listed in `spec/acl-and-tls.md` 9.3.
 pub(crate) async fn create(server: &Server, mut token: AclToken, origin: Origin) -> Result<AclToken> {
-    check_place(server, &token)?;
-    token.accessor_id = settle_id(server, &token.accessor_id, "AccessorID")?;
-    token.secret_id = settle_id(server, &token.secret_id, "SecretID")?;
+    check_writable(server, &token)?;
+    token.accessor_id = resolve_id(server, &token.accessor_id, "AccessorID")?;
+    token.secret_id = resolve_id(server, &token.secret_id, "SecretID")?;
     token.create_time = Timestamp::now();
-    settle_end(server, &mut token)?;
+    resolve_expiration(server, &mut token)?;
     if origin == Origin::Writer && !token.auth_method.is_empty() {
         return Err(Error::new("AuthMethod field is disallowed outside of login"));
     }
@@ -98,7 +98,7 @@ pub(crate) async fn create(server: &Server, mut token: AclToken, origin: Origin)
 /// # Errors
 /// Returns the errors listed in `spec/acl-and-tls.md` 9.3.
 pub(super) async fn update(server: &Server, mut token: AclToken) -> Result<AclToken> {
-    check_place(server, &token)?;
+    check_writable(server, &token)?;
     if check_uuid(&token.accessor_id).is_err() {
         return Err(Error::new("AccessorID is not a valid UUID"));
     }
@@ -106,7 +106,7 @@ pub(super) async fn update(server: &Server, mut token: AclToken) -> Result<AclTo
     let stored = server.store().snapshot().acl_token(&mut WatchSet::none(), accessor).1;
     let stored = stored.filter(|stored| !stored.is_expired(Timestamp::now()));
     let stored = stored.ok_or_else(|| Error::new(format!("Cannot find token {}", go_quote(accessor))))?;
-    let refuse = |what: &str| Err(Error::new(format!("Cannot {what} of {accessor}")));
+    let reject = |what: &str| Err(Error::new(format!("Cannot {what} of {accessor}")));
     if !token.secret_id.is_empty() && token.secret_id != stored.secret_id {
         return Err(Error::new("Changing a token's SecretID is not permitted"));
     }
@@ -114,11 +114,11 @@ pub(super) async fn update(server: &Server, mut token: AclToken) -> Result<AclTo
         return Err(Error::new(format!("Cannot toggle local mode of {accessor}")));
     }
     if !token.auth_method.is_empty() && token.auth_method != stored.auth_method {
-        return refuse("change AuthMethod");
+        return reject("change AuthMethod");
     }
     let end = token.expiration_time.filter(|end| !end.is_zero());
     if !token.expiration_ttl.is_zero() || (end.is_some() && end != stored.expiration_time) {
-        return refuse("change expiration time");
+        return reject("change expiration time");
     }
     token.accessor_id.clone_from(&stored.accessor_id);
     token.secret_id.clone_from(&stored.secret_id);
@@ -129,7 +129,7 @@ pub(super) async fn update(server: &Server, mut token: AclToken) -> Result<AclTo
 }
 
 async fn store(server: &Server, mut token: AclToken, origin: Origin) -> Result<AclToken> {
-    settle_token(&server.store().snapshot(), &mut token)?;
+    normalize_token(&server.store().snapshot(), &mut token)?;
     token.set_hash();
     let accessor = token.accessor_id.clone();
     let prohibit_unprivileged = origin == Origin::Login;

@@ -1,7 +1,7 @@
 //! The CA's stored state: initialization by the first leader, lookup for signing, root rotation and
 //! pruning.
 
-use super::provider::{Made, Signer, make, state_id};
+use super::provider::{RootWithKey, Signer, build_root, state_id};
 use super::settings::BuiltIn;
 use crate::Server;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tribune_types::ca::{CaConfiguration, CaOp, CaProviderState, CaRequest, CaRoo
 use tribune_types::{Error, GoDuration, Result, Timestamp};
 
 /// The active CA configuration, root and provider state.
-pub(super) struct Authority {
+pub(super) struct ActiveCa {
     pub config: Arc<CaConfiguration>,
     pub root: Arc<CaRoot>,
     pub state: Arc<CaProviderState>,
@@ -20,7 +20,7 @@ pub(super) struct Authority {
 ///
 /// # Errors
 /// Returns an error if the CA is not initialized yet.
-pub(super) fn active(server: &Server) -> Result<Authority> {
+pub(super) fn active(server: &Server) -> Result<ActiveCa> {
     let uninitialized = || Error::new("CA is uninitialized and unable to sign certificates yet: provider is nil");
     let snapshot = server.store().snapshot();
     let config = snapshot.ca_config().ok_or_else(uninitialized)?;
@@ -29,7 +29,7 @@ pub(super) fn active(server: &Server) -> Result<Authority> {
     let mut states = snapshot.ca_states().into_iter();
     let same = |state: &Arc<CaProviderState>| state.root_cert.trim_end() == root.root_cert.trim_end();
     let state = states.find(|state| same(state) && !state.private_key.is_empty());
-    Ok(Authority { config, state: state.ok_or_else(uninitialized)?, root })
+    Ok(ActiveCa { config, state: state.ok_or_else(uninitialized)?, root })
 }
 
 async fn change(server: &Server, request: CaRequest) -> Result<Outcome> {
@@ -45,7 +45,7 @@ pub(super) async fn serial(server: &Server) -> Result<u64> {
 }
 
 /// Stores the provider state.
-pub(super) async fn keep(server: &Server, state: CaProviderState) -> Result<()> {
+pub(super) async fn store_provider_state(server: &Server, state: CaProviderState) -> Result<()> {
     let request = CaRequest { op: CaOp::SetProviderState, provider_state: Some(state), ..CaRequest::default() };
     change(server, request).await.map(drop)
 }
@@ -73,16 +73,16 @@ pub(crate) async fn ensure(server: &Server) -> Result<()> {
     let stored = server.store().snapshot().ca_config();
     let config = match stored {
         Some(config) if !config.cluster_id.is_empty() => {
-            if let Some(wanted) = settings.cluster_id().filter(|wanted| *wanted != config.cluster_id) {
+            if let Some(requested) = settings.cluster_id().filter(|requested| *requested != config.cluster_id) {
                 tracing::warn!(
-                    target: "agent.server.connect", configured = %wanted, cluster_id = %config.cluster_id,
+                    target: "agent.server.connect", configured = %requested, cluster_id = %config.cluster_id,
                     "ignoring the configured cluster_id: the ID of an existing cluster cannot change"
                 );
             }
             CaConfiguration::clone(&config)
         }
         _ => {
-            let config = settings.first();
+            let config = settings.initial_config();
             store(server, Some(config.clone()), None).await?;
             config
         }
@@ -91,9 +91,9 @@ pub(crate) async fn ensure(server: &Server) -> Result<()> {
     if active(server).is_ok() {
         return Ok(());
     }
-    let made = new_root(server, &built_in, &config).await?;
+    let built = new_root(server, &built_in, &config).await?;
     // Roots whose key is lost remain trusted for the usual period.
-    let roots = succeeded(server, made.root);
+    let roots = rotate_roots(server, built.root);
     store(server, None, Some(roots)).await?;
     tracing::info!(
         target: "agent.server.connect",
@@ -104,16 +104,16 @@ pub(crate) async fn ensure(server: &Server) -> Result<()> {
 }
 
 /// Creates a root and stores its key.
-async fn new_root(server: &Server, settings: &BuiltIn, config: &CaConfiguration) -> Result<Made> {
+async fn new_root(server: &Server, settings: &BuiltIn, config: &CaConfiguration) -> Result<RootWithKey> {
     let serial = serial(server).await?;
     let now = Timestamp::now().unix();
-    let made = make(settings, &config.cluster_id, serial, now).map_err(Error::new)?;
-    keep(server, made.state.clone()).await?;
-    Ok(made)
+    let built = build_root(settings, &config.cluster_id, serial, now).map_err(Error::new)?;
+    store_provider_state(server, built.state.clone()).await?;
+    Ok(built)
 }
 
 /// Returns the roots with `new` as the active one and the previous one rotated out.
-fn succeeded(server: &Server, new: CaRoot) -> Vec<CaRoot> {
+fn rotate_roots(server: &Server, new: CaRoot) -> Vec<CaRoot> {
     let (_, before) = server.store().snapshot().ca_roots(&mut WatchSet::none());
     let mut roots: Vec<CaRoot> = before.iter().filter(|root| root.id != new.id).map(|root| (**root).clone()).collect();
     for root in roots.iter_mut().filter(|root| root.active) {
@@ -130,33 +130,33 @@ fn succeeded(server: &Server, new: CaRoot) -> Vec<CaRoot> {
 /// # Errors
 /// Returns an error if the configuration is invalid or was modified concurrently.
 pub(super) async fn reconfigure(server: &Server, config: CaConfiguration, force: bool) -> Result<()> {
-    let wanted = BuiltIn::read(&config).map_err(|text| match text.starts_with("could not initialize") {
-        true => Error::new(text),
-        false => Error::new(format!("error configuring provider: {text}")),
+    let requested = BuiltIn::read(&config).map_err(|message| match message.starts_with("could not initialize") {
+        true => Error::new(message),
+        false => Error::new(format!("error configuring provider: {message}")),
     })?;
     let before = active(server)?;
-    let kept = BuiltIn::read(&before.config).map_err(Error::new)?;
-    if state_id(&wanted, true) == state_id(&kept, true) {
+    let current = BuiltIn::read(&before.config).map_err(Error::new)?;
+    if state_id(&requested, true) == state_id(&current, true) {
         return store(server, Some(config), None).await;
     }
-    let mut made = new_root(server, &wanted, &before.config).await?;
-    if made.root.id != before.root.id {
+    let mut built = new_root(server, &requested, &before.config).await?;
+    if built.root.id != before.root.id {
         let number = serial(server).await?;
         let now = Timestamp::now().unix();
-        match Signer::of(&before.state, now).and_then(|signer| signer.cross_sign(&made.root, number, now)) {
-            Ok(cross) => made.root.intermediate_certs = Some(vec![cross]),
-            Err(why) if force => {
-                tracing::warn!(target: "agent.server.connect", error = %why, "failed to cross-sign the new CA root with the old one");
+        match Signer::of(&before.state, now).and_then(|signer| signer.cross_sign(&built.root, number, now)) {
+            Ok(cross) => built.root.intermediate_certs = Some(vec![cross]),
+            Err(reason) if force => {
+                tracing::warn!(target: "agent.server.connect", error = %reason, "failed to cross-sign the new CA root with the old one");
             }
-            Err(why) => {
+            Err(reason) => {
                 return Err(Error::new(format!(
-                    "The current root cannot cross-sign the new one: {why}. You can try again with \
+                    "The current root cannot cross-sign the new one: {reason}. You can try again with \
                      ForceWithoutCrossSigning, but connections may fail until all proxies have the new root"
                 )));
             }
         }
     }
-    let roots = succeeded(server, made.root);
+    let roots = rotate_roots(server, built.root);
     store(server, Some(config), Some(roots)).await?;
     tracing::info!(target: "agent.server.connect", provider = "consul", "CA rotated to new root under provider");
     Ok(())
@@ -167,14 +167,14 @@ pub(crate) async fn prune(server: &Server) -> Result<()> {
     let snapshot = server.store().snapshot();
     let Some(config) = snapshot.ca_config() else { return Ok(()) };
     let Ok(settings) = BuiltIn::read(&config) else { return Ok(()) };
-    let twice = GoDuration(settings.leaf_life.0.saturating_mul(2));
+    let twice = GoDuration(settings.leaf_ttl.0.saturating_mul(2));
     let (_, roots) = snapshot.ca_roots(&mut WatchSet::none());
     let now = Timestamp::now();
-    let over =
+    let expired =
         |root: &Arc<CaRoot>| !root.active && !root.rotated_out_at.is_zero() && now.since(root.rotated_out_at) > twice;
-    if !roots.iter().any(over) {
+    if !roots.iter().any(expired) {
         return Ok(());
     }
-    let left = roots.iter().filter(|root| !over(root)).map(|root| (**root).clone()).collect();
+    let left = roots.iter().filter(|root| !expired(root)).map(|root| (**root).clone()).collect();
     store(server, None, Some(left)).await
 }

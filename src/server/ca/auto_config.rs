@@ -1,8 +1,8 @@
 //! `AutoConfig.InitialConfiguration`: an agent authenticates with a JWT and receives its initial
 //! configuration, ACL token and certificate (`spec/acl-and-tls.md` 17).
 
-use super::auto_encrypt::welcome;
-use crate::{AnsweredBy, Endpoint, Server};
+use super::auto_encrypt::issue_bundle;
+use crate::{Endpoint, ServedBy, Server};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
@@ -38,14 +38,15 @@ impl AutoConfig {
     /// # Errors
     /// Returns an error if the JWT settings or an assertion are invalid.
     pub fn new(tokens: jwt::JwtConfig, assertions: Vec<String>, common: Config) -> Result<AutoConfig> {
-        let validator = jwt::Validator::of(tokens)
-            .map_err(|why| Error::new(format!("auto_config.authorization.static has invalid configuration: {why}")))?;
-        let (blank, example) = (validator.blank(), variables("node", "", ""));
+        let validator = jwt::Validator::from_config(tokens).map_err(|reason| {
+            Error::new(format!("auto_config.authorization.static has invalid configuration: {reason}"))
+        })?;
+        let (blank, example) = (validator.empty_identity(), variables("node", "", ""));
         for assertion in &assertions {
             let filled = interpolate(assertion, &example).and_then(|filled| blank.fields.matches(&filled));
-            filled.map_err(|why| {
-                let shown = go_quote(assertion);
-                Error::new(format!("auto_config.authorization.static.claim_assertion {shown} is invalid: {why}"))
+            filled.map_err(|reason| {
+                let quoted = go_quote(assertion);
+                Error::new(format!("auto_config.authorization.static.claim_assertion {quoted} is invalid: {reason}"))
             })?;
         }
         Ok(AutoConfig { validator, assertions, common })
@@ -58,7 +59,7 @@ impl AutoConfig {
             return Err(denied("Failed JWT authorization: the token is too long"));
         }
         let identity = self.validator.validate(&request.jwt).await;
-        let identity = identity.map_err(|why| denied(&format!("Failed JWT authorization: {why}")))?;
+        let identity = identity.map_err(|reason| denied(&format!("Failed JWT authorization: {reason}")))?;
         let variables = variables(&request.node, &request.segment, &request.partition);
         for assertion in &self.assertions {
             let held = interpolate(assertion, &variables).and_then(|filled| identity.fields.matches(&filled));
@@ -83,7 +84,7 @@ fn check_names(request: &AutoConfigRequest) -> Result<()> {
 
 /// Rejects a CSR for any identity other than the requesting agent.
 fn check_csr(request: &AutoConfigRequest) -> Result<()> {
-    let csr = Csr::from_pem(&request.csr).map_err(|why| Error::new(format!("Failed to parse CSR: {why}")))?;
+    let csr = Csr::from_pem(&request.csr).map_err(|reason| Error::new(format!("Failed to parse CSR: {reason}")))?;
     let uris = csr.names().uris();
     let [id] = uris[..] else {
         return Err(Error::new(format!("CSR SAN contains an invalid number of URIs: {}", uris.len())));
@@ -101,7 +102,7 @@ fn check_csr(request: &AutoConfigRequest) -> Result<()> {
 }
 
 /// Returns the server management token, or an empty string if ACLs are disabled.
-fn own_secret(server: &Server) -> String {
+fn server_management_secret(server: &Server) -> String {
     let entry = server.store().snapshot().system_metadata(SERVER_MANAGEMENT);
     entry.filter(|_| server.acl().enabled).map(|entry| entry.value.clone()).unwrap_or_default()
 }
@@ -115,7 +116,7 @@ async fn token(server: &Server, node: &str) -> Result<String> {
         node_identities: vec![NodeIdentity { node_name: node.to_owned(), datacenter: datacenter.clone() }],
         ..AclToken::default()
     };
-    let request = AclTokenSetRequest { datacenter, acl_token, create: true, token: own_secret(server) };
+    let request = AclTokenSetRequest { datacenter, acl_token, create: true, token: server_management_secret(server) };
     Ok(server.call_anywhere::<AclTokenSet>(request).await?.secret_id)
 }
 
@@ -128,7 +129,7 @@ fn join_addresses(server: &Server) -> Vec<String> {
 }
 
 impl Endpoint for AutoConfigInitialConfiguration {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Here;
+    const SERVED_BY: ServedBy = ServedBy::Here;
 
     fn serve(server: &Server, args: Protobuf) -> BoxFuture<'_, Result<Protobuf>> {
         Box::pin(async move {
@@ -169,11 +170,11 @@ async fn respond(server: &Server, settings: &AutoConfig, request: AutoConfigRequ
     let mut response = AutoConfigResponse { config: Some(config), ..AutoConfigResponse::default() };
     if !request.csr.is_empty() {
         let datacenter = server.config().datacenter.clone();
-        let sign = CaSignRequest { datacenter, csr: request.csr, token: own_secret(server) };
-        let welcome = welcome(server, sign).await?;
-        response.ca_roots = Some((&welcome.roots).into());
-        response.certificate = Some((&welcome.cert).into());
-        response.extra_ca_certificates = welcome.manual_roots;
+        let sign = CaSignRequest { datacenter, csr: request.csr, token: server_management_secret(server) };
+        let bundle = issue_bundle(server, sign).await?;
+        response.ca_roots = Some((&bundle.roots).into());
+        response.certificate = Some((&bundle.cert).into());
+        response.extra_ca_certificates = bundle.manual_roots;
     }
     Ok(response)
 }
@@ -183,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn assertions_are_checked_before_anybody_comes() {
+    fn claim_assertions_are_validated_at_startup() {
         let tokens = || jwt::JwtConfig {
             jwks_url: "http://127.0.0.1:1/keys".into(),
             claim_mappings: BTreeMap::from([("node".to_owned(), "node".to_owned())]),
@@ -193,19 +194,19 @@ mod tests {
         assert!(with("value.node == \"${node}\" and \"${partition}\" == \"${segment}\"").is_err());
         assert!(with("value.node == \"${node}\"").is_ok());
         for bad in ["value.other == \"${node}\" (", "value.node == \"${place}\"", "nope == 1"] {
-            let error = with(bad).err().expect("rejected").text;
+            let error = with(bad).err().expect("rejected").message;
             assert!(error.starts_with("auto_config.authorization.static.claim_assertion "), "{error}");
         }
         let error = AutoConfig::new(jwt::JwtConfig::default(), Vec::new(), Config::default()).err().expect("rejected");
-        assert!(error.text.starts_with("auto_config.authorization.static has invalid configuration: "), "{error}");
+        assert!(error.message.starts_with("auto_config.authorization.static has invalid configuration: "), "{error}");
     }
 
     #[test]
-    fn names_that_could_end_a_quotation_are_refused() {
+    fn names_that_could_inject_syntax_are_rejected() {
         let node = |node: &str| check_names(&AutoConfigRequest { node: node.into(), ..AutoConfigRequest::default() });
         assert!(node("web-1").is_ok());
         for bad in ["", "a b", "a\" or \"a\" == \"a", "a'b", "a`b", "a\\", "a\nb"] {
-            let error = node(bad).expect_err(bad).text;
+            let error = node(bad).expect_err(bad).message;
             assert_eq!(error, format!("Invalid request field. node = `{bad}`"));
         }
     }

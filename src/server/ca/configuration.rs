@@ -3,7 +3,7 @@
 
 use super::authority::reconfigure;
 use super::settings::PRIVATE_KEY;
-use crate::{AnsweredBy, Endpoint, Server};
+use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use serde_json::Value;
 use tribune_acl::{Access, Resource};
@@ -23,7 +23,7 @@ impl Endpoint for ConnectCaConfigurationGet {
             let stored = server.store().snapshot().ca_config();
             let mut config = stored.map(|config| CaConfiguration::clone(&config)).unwrap_or_default();
             if let Some(key) = config.config.as_mut().and_then(|settings| settings.get_mut(PRIVATE_KEY))
-                && key.as_str().is_some_and(|text| !text.is_empty())
+                && key.as_str().is_some_and(|message| !message.is_empty())
             {
                 *key = Value::from(HIDDEN);
             }
@@ -33,7 +33,7 @@ impl Endpoint for ConnectCaConfigurationGet {
 }
 
 impl Endpoint for ConnectCaConfigurationSet {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
+    const SERVED_BY: ServedBy = ServedBy::LeaderAlways;
 
     fn serve(server: &Server, args: CaRequest) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
@@ -46,8 +46,8 @@ impl Endpoint for ConnectCaConfigurationSet {
             let stored = server.store().snapshot().ca_config();
             let stored = stored.map(|stored| CaConfiguration::clone(&stored)).unwrap_or_default();
             if config.state.as_ref().is_some_and(|state| stored.state.as_ref() != Some(state)) {
-                let text = "Provider State is read-only. It must be omitted or identical to the current value";
-                return Err(Error::bad_request(text));
+                let message = "Provider State is read-only. It must be omitted or identical to the current value";
+                return Err(Error::bad_request(message));
             }
             config.state.clone_from(&stored.state);
             config.cluster_id.clone_from(&stored.cluster_id);

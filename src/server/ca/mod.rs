@@ -9,8 +9,8 @@ mod authority;
 mod auto_config;
 mod auto_encrypt;
 mod configuration;
-mod lifetime;
-mod pace;
+mod expiry;
+mod limiter;
 mod provider;
 mod roots;
 mod secondary;
@@ -19,8 +19,8 @@ mod sign;
 mod trust;
 
 pub(super) use authority::{ensure, prune};
-pub(super) use lifetime::{report, rotate_in_time, warn};
-pub(super) use pace::Pace;
+pub(super) use expiry::{report, rotate_if_due, warn};
+pub(super) use limiter::SigningLimiter;
 pub(super) use provider::trust_domain;
 pub(super) use secondary::{adopted_trust_domain, follow_primary};
 pub(super) use sign::server_certificate;
@@ -46,7 +46,7 @@ impl Server {
     }
 
     /// Returns true if auto-encrypt issues certificates to agents that have none.
-    fn hands_out_certificates(&self) -> bool {
+    fn allows_auto_encrypt(&self) -> bool {
         self.config().auto_encrypt
     }
 }

@@ -1,21 +1,21 @@
 //! The built-in CA provider: root generation, signing and cross-signing (`spec/mesh.md` 4.2, 4.3).
 
-use super::lifetime::Life;
+use super::expiry::Validity;
 use super::settings::BuiltIn;
 use rand::RngExt;
 use tribune_tls::pem;
-use tribune_tls::x509::{Issuer, Key, Parsed, Request, Usage, pem_text, sha1_id};
+use tribune_tls::x509::{Issuer, Key, ParsedCert, Request, Usage, encode_pem, sha1_id};
 use tribune_types::Timestamp;
 use tribune_types::ca::{CaConfiguration, CaProviderState, CaRoot};
 
 /// Seconds by which certificates are backdated to allow for clock skew.
-pub(super) const EARLY: i64 = 60;
+pub(super) const BACKDATE_SECS: i64 = 60;
 
 /// Display name of a root.
 const NAME: &str = "Consul CA Primary Cert";
 
 /// A root with its private key.
-pub(super) struct Made {
+pub(super) struct RootWithKey {
     pub root: CaRoot,
     pub state: CaProviderState,
 }
@@ -27,8 +27,8 @@ pub(crate) fn trust_domain(cluster_id: &str) -> String {
 
 /// Hashes the settings that identify a root. Consul uses this hash as the ID of the provider state.
 pub(super) fn state_id(settings: &BuiltIn, primary: bool) -> String {
-    let text = format!("{},{},{primary}", settings.private_key, settings.root_cert);
-    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    let source = format!("{},{},{primary}", settings.private_key, settings.root_cert);
+    let digest = ring::digest::digest(&ring::digest::SHA256, source.as_bytes());
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
 }
 
@@ -41,36 +41,36 @@ fn common_name(prefix: &str, cluster_id: &str) -> String {
 }
 
 /// Converts a TTL to whole seconds.
-pub(super) fn seconds(life: tribune_types::GoDuration) -> i64 {
-    life.0 / 1_000_000_000
+pub(super) fn seconds(ttl: tribune_types::GoDuration) -> i64 {
+    ttl.0 / 1_000_000_000
 }
 
 /// Returns the first certificate in a PEM string, as DER.
-fn certificate(text: &str) -> Result<Vec<u8>, String> {
-    let mut found = pem::certificates(text.as_bytes()).map_err(|_| "no PEM-encoded data found".to_owned())?;
+fn certificate(source: &str) -> Result<Vec<u8>, String> {
+    let mut found = pem::certificates(source.as_bytes()).map_err(|_| "no PEM-encoded data found".to_owned())?;
     Ok(found.swap_remove(0).to_vec())
 }
 
 /// Returns the validity period of a PEM certificate, or `None` if it does not parse.
-pub(super) fn life_of(text: &str) -> Option<Life> {
-    let der = certificate(text).ok()?;
-    let parsed = Parsed::of(&der).ok()?;
-    Some(Life { from: parsed.not_before, to: parsed.not_after })
+pub(super) fn validity_of(source: &str) -> Option<Validity> {
+    let der = certificate(source).ok()?;
+    let parsed = ParsedCert::from_der(&der).ok()?;
+    Some(Validity { from: parsed.not_before, to: parsed.not_after })
 }
 
 /// Returns the subject key identifier of a PEM certificate.
-pub(super) fn key_id(text: &str) -> Result<String, String> {
-    Ok(Parsed::of(&certificate(text)?)?.key_id_text())
+pub(super) fn key_id(source: &str) -> Result<String, String> {
+    Ok(ParsedCert::from_der(&certificate(source)?)?.key_id_hex())
 }
 
 /// Builds a root from the operator-supplied key and certificate, generating whichever is missing.
 ///
 /// # Errors
 /// Returns an error if the key or certificate is invalid, or if they do not match.
-pub(super) fn make(settings: &BuiltIn, cluster_id: &str, serial: u64, now: i64) -> Result<Made, String> {
+pub(super) fn build_root(settings: &BuiltIn, cluster_id: &str, serial: u64, now: i64) -> Result<RootWithKey, String> {
     let (key, key_pem) = match settings.private_key.as_str() {
         "" => Key::generate()?,
-        text => (Key::from_pem(text.as_bytes())?, text.to_owned()),
+        source => (Key::from_pem(source.as_bytes())?, source.to_owned()),
     };
     let root_cert = match settings.root_cert.as_str() {
         "" => {
@@ -78,11 +78,11 @@ pub(super) fn make(settings: &BuiltIn, cluster_id: &str, serial: u64, now: i64) 
                 common_name: common_name("pri", cluster_id),
                 serial: serial.to_be_bytes().to_vec(),
                 uris: vec![format!("spiffe://{}", trust_domain(cluster_id))],
-                ..Request::new(Usage::Authority(None), now, now + seconds(settings.root_life))
+                ..Request::new(Usage::Authority(None), now, now + seconds(settings.root_ttl))
             };
-            pem_text("CERTIFICATE", &request.self_signed(&key)?)
+            encode_pem("CERTIFICATE", &request.self_signed(&key)?)
         }
-        text => text.to_owned(),
+        source => source.to_owned(),
     };
     // Fail early if the key does not match the certificate.
     Issuer::new(&certificate(&root_cert)?, key)?;
@@ -92,20 +92,20 @@ pub(super) fn make(settings: &BuiltIn, cluster_id: &str, serial: u64, now: i64) 
         root_cert: root_cert.clone(),
         ..CaProviderState::default()
     };
-    Ok(Made { root: row(&root_cert, cluster_id)?, state })
+    Ok(RootWithKey { root: row(&root_cert, cluster_id)?, state })
 }
 
 /// Builds the active `CaRoot` for a root certificate.
 fn row(root_cert: &str, cluster_id: &str) -> Result<CaRoot, String> {
     let der = certificate(root_cert)?;
-    let parsed = Parsed::of(&der)?;
+    let parsed = ParsedCert::from_der(&der)?;
     let (private_key_type, private_key_bits) = parsed.key_kind().unwrap_or_default();
     let low = parsed.serial.iter().fold(0u64, |number, byte| number << 8 | u64::from(*byte));
     Ok(CaRoot {
         id: sha1_id(&der),
         name: NAME.into(),
         serial_number: low,
-        signing_key_id: parsed.key_id_text(),
+        signing_key_id: parsed.key_id_hex(),
         external_trust_domain: cluster_id.to_owned(),
         not_before: Timestamp::from_unix(parsed.not_before),
         not_after: Timestamp::from_unix(parsed.not_after),
@@ -132,12 +132,12 @@ impl Signer {
     /// Returns an error if the stored key or certificate is invalid, or the certificate has
     /// expired.
     pub fn of(state: &CaProviderState, now: i64) -> Result<Signer, String> {
-        let (what, text) = match state.intermediate_cert.as_str() {
+        let (what, source) = match state.intermediate_cert.as_str() {
             "" => ("root", &state.root_cert),
             _ => ("intermediate", &state.intermediate_cert),
         };
-        let der = certificate(text)?;
-        let parsed = Parsed::of(&der)?;
+        let der = certificate(source)?;
+        let parsed = ParsedCert::from_der(&der)?;
         let (not_before, not_after) = (parsed.not_before, parsed.not_after);
         if not_after <= now {
             let end = Timestamp::from_unix(not_after);
@@ -148,7 +148,7 @@ impl Signer {
     }
 
     /// Returns true during the first half of the validity period.
-    pub fn is_young(&self, now: i64) -> bool {
+    pub fn is_before_half_life(&self, now: i64) -> bool {
         now - self.not_before < (self.not_after - self.not_before) / 2
     }
 
@@ -158,7 +158,7 @@ impl Signer {
     /// Returns an error if signing fails.
     pub fn sign(&self, request: &mut Request, public: &[u8]) -> Result<String, String> {
         request.not_after = request.not_after.min(self.not_after);
-        Ok(pem_text("CERTIFICATE", &self.issuer.issue(request, public)?))
+        Ok(encode_pem("CERTIFICATE", &self.issuer.issue(request, public)?))
     }
 
     /// Cross-signs a new root, so clients that trust only this root accept the new one for as long
@@ -169,14 +169,14 @@ impl Signer {
     /// Returns an error if the new root cannot be parsed.
     pub fn cross_sign(&self, root: &CaRoot, serial: u64, now: i64) -> Result<String, String> {
         let der = certificate(&root.root_cert)?;
-        let parsed = Parsed::of(&der)?;
+        let parsed = ParsedCert::from_der(&der)?;
         let mut request = Request {
             raw_subject: Some(parsed.subject.to_vec()),
             // Leaves carry this as their authority key identifier, and OpenSSL and BoringSSL match the two.
             key_id: parsed.key_id.map(<[u8]>::to_vec),
             serial: serial.to_be_bytes().to_vec(),
             uris: parsed.uris().into_iter().map(str::to_owned).collect(),
-            ..Request::new(Usage::Authority(None), now - EARLY, parsed.not_after)
+            ..Request::new(Usage::Authority(None), now - BACKDATE_SECS, parsed.not_after)
         };
         self.sign(&mut request, parsed.public)
     }
@@ -197,7 +197,11 @@ impl Signer {
             common_name: common_name("sec", &config.cluster_id),
             serial: serial.to_be_bytes().to_vec(),
             uris: vec![format!("spiffe://{}", trust_domain(&config.cluster_id))],
-            ..Request::new(Usage::Authority(Some(0)), now - EARLY, now - EARLY + seconds(settings.intermediate_life))
+            ..Request::new(
+                Usage::Authority(Some(0)),
+                now - BACKDATE_SECS,
+                now - BACKDATE_SECS + seconds(settings.intermediate_ttl),
+            )
         };
         self.sign(&mut request, public)
     }
@@ -207,7 +211,7 @@ impl Signer {
 mod tests {
     use super::*;
     use std::sync::Arc;
-    use tribune_tls::verify::proves_role;
+    use tribune_tls::verify::verify_role;
 
     const CLUSTER: &str = "21626125-3ba0-baeb-7914-e8e3e5a0732a";
 
@@ -221,42 +225,43 @@ mod tests {
     }
 
     #[test]
-    fn the_reference_finds_the_row_of_the_provider_by_its_id() {
+    fn provider_state_id_matches_consul() {
         // Taken from a recorded Consul snapshot.
         let id = "07:80:c8:de:f6:41:86:29:8f:9c:b8:17:d6:48:c2:d5:c5:5c:7f:0c:03:f7:cf:97:5a:a7:c1:68:aa:23:ae:81";
         assert_eq!(state_id(&settings(), true), id);
     }
 
     #[test]
-    fn a_root_says_what_its_certificate_says() {
-        let made = make(&settings(), CLUSTER, 9, now()).expect("a root");
-        let der = certificate(&made.root.root_cert).expect("a certificate");
-        let parsed = Parsed::of(&der).expect("a certificate");
+    fn root_fields_match_its_certificate() {
+        let built = build_root(&settings(), CLUSTER, 9, now()).expect("a root");
+        let der = certificate(&built.root.root_cert).expect("a certificate");
+        let parsed = ParsedCert::from_der(&der).expect("a certificate");
         assert_eq!(parsed.uris(), [format!("spiffe://{CLUSTER}.consul")]);
-        assert_eq!((made.root.serial_number, made.root.active), (9, true));
-        assert_eq!((made.root.private_key_type.as_str(), made.root.private_key_bits), ("ec", 256));
-        assert_eq!(made.root.signing_key_id.len(), 32 * 3 - 1);
-        assert_eq!(made.root.not_after.since(made.root.not_before), settings().root_life);
-        assert_eq!(made.state.root_cert, made.root.root_cert);
+        assert_eq!((built.root.serial_number, built.root.active), (9, true));
+        assert_eq!((built.root.private_key_type.as_str(), built.root.private_key_bits), ("ec", 256));
+        assert_eq!(built.root.signing_key_id.len(), 32 * 3 - 1);
+        assert_eq!(built.root.not_after.since(built.root.not_before), settings().root_ttl);
+        assert_eq!(built.state.root_cert, built.root.root_cert);
     }
 
     #[test]
-    fn those_who_trust_the_old_root_trust_leaves_of_the_new_one_through_the_cross_signed_certificate() {
-        let old = make(&settings(), CLUSTER, 1, now()).expect("a root");
-        let new = make(&settings(), CLUSTER, 2, now()).expect("a root");
+    fn cross_signing_lets_old_root_verify_new_leaves() {
+        let old = build_root(&settings(), CLUSTER, 1, now()).expect("a root");
+        let new = build_root(&settings(), CLUSTER, 2, now()).expect("a root");
         let cross = Signer::of(&old.state, now()).and_then(|signer| signer.cross_sign(&new.root, 3, now()));
         let cross = cross.expect("a certificate");
         let (key, _) = Key::generate().expect("a key");
-        let mut wanted = Request { dns: vec!["web".into()], ..Request::new(Usage::Mesh, now() - EARLY, now() + 3600) };
+        let mut request =
+            Request { dns: vec!["web".into()], ..Request::new(Usage::Mesh, now() - BACKDATE_SECS, now() + 3600) };
         let signer = Signer::of(&new.state, now()).expect("a signer");
-        let leaf = signer.sign(&mut wanted, key.public()).expect("a leaf");
+        let leaf = signer.sign(&mut request, key.public()).expect("a leaf");
         let chain = pem::certificates(format!("{leaf}{cross}").as_bytes()).expect("two certificates");
-        let trusting = |made: &Made| {
-            Arc::new(pem::store(&pem::certificates(made.root.root_cert.as_bytes()).expect("a certificate")))
+        let trusting = |built: &RootWithKey| {
+            Arc::new(pem::store(&pem::certificates(built.root.root_cert.as_bytes()).expect("a certificate")))
         };
-        assert_eq!(proves_role(&chain, &trusting(&old), "web"), Ok(()));
-        assert_eq!(proves_role(&chain[..1], &trusting(&new), "web"), Ok(()));
-        assert!(proves_role(&chain[..1], &trusting(&old), "web").is_err());
+        assert_eq!(verify_role(&chain, &trusting(&old), "web"), Ok(()));
+        assert_eq!(verify_role(&chain[..1], &trusting(&new), "web"), Ok(()));
+        assert!(verify_role(&chain[..1], &trusting(&old), "web").is_err());
     }
 
     #[test]
@@ -267,41 +272,41 @@ mod tests {
         let request = Request {
             common_name: "operator".into(),
             key_id: Some(id.to_vec()),
-            ..Request::new(Usage::Authority(None), now() - EARLY, now() + 3600)
+            ..Request::new(Usage::Authority(None), now() - BACKDATE_SECS, now() + 3600)
         };
-        let root_cert = pem_text("CERTIFICATE", &request.self_signed(&key).expect("a root"));
-        let new = make(&BuiltIn { private_key, root_cert, ..settings() }, CLUSTER, 2, now()).expect("a root");
-        let old = make(&settings(), CLUSTER, 1, now()).expect("a root");
-        let signer = |made: &Made| Signer::of(&made.state, now()).expect("a signer");
+        let root_cert = encode_pem("CERTIFICATE", &request.self_signed(&key).expect("a root"));
+        let new = build_root(&BuiltIn { private_key, root_cert, ..settings() }, CLUSTER, 2, now()).expect("a root");
+        let old = build_root(&settings(), CLUSTER, 1, now()).expect("a root");
+        let signer = |built: &RootWithKey| Signer::of(&built.state, now()).expect("a signer");
         let cross = signer(&old).cross_sign(&new.root, 3, now()).expect("a cross-signed certificate");
         let (leaf_key, _) = Key::generate().expect("a key");
         let mut request = Request { dns: vec!["web".into()], ..Request::new(Usage::Mesh, now(), now() + 60) };
         let leaf = signer(&new).sign(&mut request, leaf_key.public()).expect("a leaf");
         let ders = [cross, leaf].map(|pem| certificate(&pem).expect("PEM"));
-        let [cross, leaf] = ders.each_ref().map(|der| Parsed::of(der).expect("a certificate"));
+        let [cross, leaf] = ders.each_ref().map(|der| ParsedCert::from_der(der).expect("a certificate"));
         assert_eq!((cross.key_id, leaf.issuer_key_id), (Some(&id[..]), Some(&id[..])));
-        assert_eq!(cross.issuer_key_id_text(), old.root.signing_key_id);
+        assert_eq!(cross.issuer_key_id_hex(), old.root.signing_key_id);
     }
 
     #[test]
-    fn a_key_that_the_operator_brings_needs_its_own_root() {
-        let (one, other) = (make(&settings(), CLUSTER, 1, now()), make(&settings(), CLUSTER, 2, now()));
+    fn operator_key_must_match_its_root() {
+        let (one, other) = (build_root(&settings(), CLUSTER, 1, now()), build_root(&settings(), CLUSTER, 2, now()));
         let (one, other) = (one.expect("a root"), other.expect("a root"));
-        let bring = |key: &Made, root: &Made| BuiltIn {
+        let bring = |key: &RootWithKey, root: &RootWithKey| BuiltIn {
             private_key: key.state.private_key.clone(),
             root_cert: root.root.root_cert.clone(),
             ..settings()
         };
-        let made = make(&bring(&one, &one), CLUSTER, 3, now()).expect("its own");
-        assert_eq!(made.root.id, one.root.id);
-        let wrong = make(&bring(&one, &other), CLUSTER, 3, now()).err();
+        let built = build_root(&bring(&one, &one), CLUSTER, 3, now()).expect("its own");
+        assert_eq!(built.root.id, one.root.id);
+        let wrong = build_root(&bring(&one, &other), CLUSTER, 3, now()).err();
         assert_eq!(wrong.as_deref(), Some("x509: provided PrivateKey doesn't match parent's PublicKey"));
     }
 
     #[test]
-    fn an_authority_whose_time_is_over_signs_nothing() {
-        let made = make(&settings(), CLUSTER, 1, 1_000_000_000).expect("a root");
-        let error = Signer::of(&made.state, now()).err().expect("rejected");
+    fn expired_ca_cannot_sign() {
+        let built = build_root(&settings(), CLUSTER, 1, 1_000_000_000).expect("a root");
+        let error = Signer::of(&built.state, now()).err().expect("rejected");
         assert_eq!(error, "root expired: certificate expired, expiration date: 2011-09-07T01:46:40Z");
     }
 }

@@ -1,7 +1,7 @@
 //! `ConnectCA.Roots`: lists the trusted CA roots. Requires no ACL permission.
 
 use super::provider::trust_domain;
-use crate::endpoints::catalog::at;
+use crate::endpoints::catalog::meta_at;
 use crate::{ReadContext, ReadEndpoint};
 use tribune_rpc::method::ConnectCaRoots;
 use tribune_types::Result;
@@ -18,7 +18,7 @@ impl ReadEndpoint for ConnectCaRoots {
             active_root_id: active.map(|root| root.id.clone()).unwrap_or_default(),
             trust_domain: active.and(domain).unwrap_or_default(),
             roots,
-            meta: at(index),
+            meta: meta_at(index),
         })
     }
 }

@@ -1,11 +1,11 @@
 //! The CA of a secondary datacenter, which signs with an intermediate issued by the primary
 //! (`spec/mesh.md` 4.2).
 
-use super::authority::{Authority, active, keep, serial, store};
+use super::authority::{ActiveCa, active, serial, store, store_provider_state};
 use super::provider::{Signer, key_id, state_id, trust_domain};
 use super::settings::BuiltIn;
 use crate::leader::rollback::{self, Replicated};
-use crate::{AnsweredBy, Endpoint, Server};
+use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use tribune_acl::{Access, Resource};
 use tribune_rpc::method::{ConnectCaRoots, ConnectCaSignIntermediate};
@@ -17,10 +17,10 @@ use tribune_types::{Error, GoDuration, Index, QueryOptions, Result, Timestamp};
 
 /// Wait time of the blocking query for the primary's roots. The intermediate's age is checked after
 /// each query.
-const WAIT: GoDuration = GoDuration::secs(600);
+const ROOTS_QUERY_WAIT: GoDuration = GoDuration::secs(600);
 
 impl Endpoint for ConnectCaSignIntermediate {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
+    const SERVED_BY: ServedBy = ServedBy::LeaderAlways;
 
     fn serve(server: &Server, args: CaSignRequest) -> BoxFuture<'_, Result<String>> {
         Box::pin(async move {
@@ -53,12 +53,12 @@ impl Endpoint for ConnectCaSignIntermediate {
 /// Returns an error if the primary datacenter is unreachable or rejects a request.
 pub(crate) async fn follow_primary(server: &Server, seen: &mut Index) -> Result<()> {
     let token = server.acl().tokens.replication();
-    let wait = if *seen > 0 { WAIT } else { GoDuration::ZERO };
+    let wait = if *seen > 0 { ROOTS_QUERY_WAIT } else { GoDuration::ZERO };
     let query = QueryOptions { min_query_index: *seen, max_query_time: wait, token, ..QueryOptions::default() };
-    let roots = server.ask_primary::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
+    let roots = server.call_primary::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
     let index = roots.meta.index;
     // a primary that lists the root in use has at least reached the rotation to it
-    let loses_data = |_| adopted(server).is_some_and(|ours| !roots.roots.iter().any(|root| root.id == ours.root.id));
+    let loses_data = |_| adopted(server).is_some_and(|local| !roots.roots.iter().any(|root| root.id == local.root.id));
     rollback::verify(server, Replicated::CaRoots, index, loses_data).await?;
     ensure(server, &roots).await?;
     *seen = if index < *seen { 0 } else { index.max(1) };
@@ -66,7 +66,7 @@ pub(crate) async fn follow_primary(server: &Server, seen: &mut Index) -> Result<
 }
 
 /// Returns the CA if it signs with an intermediate certificate from a primary datacenter.
-fn adopted(server: &Server) -> Option<Authority> {
+fn adopted(server: &Server) -> Option<ActiveCa> {
     active(server).ok().filter(|authority| !authority.state.intermediate_cert.is_empty())
 }
 
@@ -77,11 +77,11 @@ pub(crate) fn adopted_trust_domain(server: &Server) -> Option<String> {
 
 /// Returns true if the current intermediate was issued by `root` and is in the first half of its
 /// validity period.
-fn is_good(server: &Server, root: &CaRoot) -> bool {
+fn has_fresh_intermediate(server: &Server, root: &CaRoot) -> bool {
     let now = Timestamp::now().unix();
     let Ok(authority) = active(server) else { return false };
     let same = authority.root.id == root.id && !authority.state.intermediate_cert.is_empty();
-    same && Signer::of(&authority.state, now).is_ok_and(|signer| signer.is_young(now))
+    same && Signer::of(&authority.state, now).is_ok_and(|signer| signer.is_before_half_life(now))
 }
 
 async fn ensure(server: &Server, primary: &IndexedCaRoots) -> Result<()> {
@@ -93,12 +93,12 @@ async fn ensure(server: &Server, primary: &IndexedCaRoots) -> Result<()> {
     let config = match stored {
         Some(config) if config.cluster_id == cluster_id => CaConfiguration::clone(&config),
         _ => {
-            let config = CaConfiguration { cluster_id, ..settings.first() };
+            let config = CaConfiguration { cluster_id, ..settings.initial_config() };
             store(server, Some(config.clone()), None).await?;
             config
         }
     };
-    if !is_good(server, root) {
+    if !has_fresh_intermediate(server, root) {
         renew(server, &config, root).await?;
     }
     adopt(server, primary).await
@@ -115,7 +115,7 @@ async fn renew(server: &Server, config: &CaConfiguration, root: &CaRoot) -> Resu
     let csr = Csr::make(&key, &names).map_err(Error::new)?;
     let token = server.acl().tokens.replication();
     let request = CaSignRequest { csr, token, ..CaSignRequest::default() };
-    let intermediate_cert = server.ask_primary::<ConnectCaSignIntermediate>(request).await?;
+    let intermediate_cert = server.call_primary::<ConnectCaSignIntermediate>(request).await?;
     let state = CaProviderState {
         id: state_id(&settings, false),
         private_key: key_pem,
@@ -125,7 +125,7 @@ async fn renew(server: &Server, config: &CaConfiguration, root: &CaRoot) -> Resu
     };
     // Fail early if the certificate does not match the key.
     Signer::of(&state, Timestamp::now().unix()).map_err(Error::new)?;
-    keep(server, state).await?;
+    store_provider_state(server, state).await?;
     tracing::info!(target: "agent.server.connect", "received new intermediate certificate from primary datacenter");
     Ok(())
 }
@@ -146,10 +146,10 @@ async fn adopt(server: &Server, primary: &IndexedCaRoots) -> Result<()> {
         row.intermediate_certs = (!all.is_empty()).then_some(all);
         row
     };
-    let wanted: Vec<CaRoot> = primary.roots.iter().map(|root| with_own(root)).collect();
+    let desired: Vec<CaRoot> = primary.roots.iter().map(|root| with_own(root)).collect();
     let (_, known) = snapshot.ca_roots(&mut WatchSet::none());
     let same =
         |a: &CaRoot, b: &CaRoot| (&a.id, a.active, &a.intermediate_certs) == (&b.id, b.active, &b.intermediate_certs);
-    let kept = wanted.len() == known.len() && wanted.iter().all(|root| known.iter().any(|row| same(row, root)));
-    if kept { Ok(()) } else { store(server, None, Some(wanted)).await }
+    let unchanged = desired.len() == known.len() && desired.iter().all(|root| known.iter().any(|row| same(row, root)));
+    if unchanged { Ok(()) } else { store(server, None, Some(desired)).await }
 }

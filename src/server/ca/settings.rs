@@ -35,10 +35,11 @@ pub(super) const PRIVATE_KEY: &str = "PrivateKey";
 pub(super) const ROOT_CERT: &str = "RootCert";
 
 /// Default certificate TTLs.
-const LIVES: [(&str, &str); 3] = [("LeafCertTTL", "72h"), ("IntermediateCertTTL", "8760h"), ("RootCertTTL", "87600h")];
+const DEFAULT_TTLS: [(&str, &str); 3] =
+    [("LeafCertTTL", "72h"), ("IntermediateCertTTL", "8760h"), ("RootCertTTL", "87600h")];
 
 /// Default number of CSRs signed per second.
-const PER_SECOND: f64 = 50.0;
+const DEFAULT_CSR_PER_SECOND: f64 = 50.0;
 
 const HOUR: GoDuration = GoDuration::secs(3600);
 const YEAR: GoDuration = GoDuration::secs(8760 * 3600);
@@ -62,7 +63,7 @@ impl CaSettings {
             known.map_or_else(|| key.clone(), |(_, api)| (*api).to_owned())
         };
         let mut config: BTreeMap<String, Value> =
-            LIVES.iter().map(|(key, life)| ((*key).to_owned(), Value::from(*life))).collect();
+            DEFAULT_TTLS.iter().map(|(key, ttl)| ((*key).to_owned(), Value::from(*ttl))).collect();
         let given = connect.get("ca_config").and_then(Value::as_object).into_iter().flatten();
         config.extend(given.map(|(key, value)| (named(key), value.clone())));
         CaSettings { provider: provider.unwrap_or(BUILT_IN).to_owned(), config }
@@ -74,7 +75,7 @@ impl CaSettings {
     }
 
     /// Returns the CA configuration for a new cluster.
-    pub(super) fn first(&self) -> CaConfiguration {
+    pub(super) fn initial_config(&self) -> CaConfiguration {
         CaConfiguration {
             cluster_id: self.cluster_id().unwrap_or_else(|| tribune_env::uuid().to_string()),
             provider: self.provider.clone(),
@@ -87,9 +88,9 @@ impl CaSettings {
 /// Validated settings of the built-in provider.
 #[derive(Clone, derive_more::Debug, PartialEq)]
 pub(super) struct BuiltIn {
-    pub leaf_life: GoDuration,
-    pub intermediate_life: GoDuration,
-    pub root_life: GoDuration,
+    pub leaf_ttl: GoDuration,
+    pub intermediate_ttl: GoDuration,
+    pub root_ttl: GoDuration,
     /// Signed requests per second; 0 for no limit.
     pub per_second: f64,
     /// Maximum concurrent signings if there is no rate limit; 0 for no limit.
@@ -122,14 +123,14 @@ impl Reader<'_> {
     }
 
     /// Reads a duration given as a string or as nanoseconds.
-    fn life(&self, key: &str) -> Result<GoDuration, String> {
+    fn ttl(&self, key: &str) -> Result<GoDuration, String> {
         match self.0.get(key) {
             Some(Value::Number(nanos)) => Ok(GoDuration(nanos.as_f64().unwrap_or(0.0) as i64)),
             Some(Value::String(text)) => {
                 text.parse().map_err(|error: String| format!("error decoding config: {error}"))
             }
             _ => {
-                let known = LIVES.iter().find(|(name, _)| *name == key).map_or("0s", |(_, life)| *life);
+                let known = DEFAULT_TTLS.iter().find(|(name, _)| *name == key).map_or("0s", |(_, ttl)| *ttl);
                 known.parse()
             }
         }
@@ -152,23 +153,23 @@ impl BuiltIn {
         let empty = BTreeMap::new();
         let reader = Reader(config.config.as_ref().unwrap_or(&empty));
         let read = BuiltIn {
-            leaf_life: reader.life("LeafCertTTL")?,
-            intermediate_life: reader.life("IntermediateCertTTL")?,
-            root_life: reader.life("RootCertTTL")?,
-            per_second: reader.number("CSRMaxPerSecond").unwrap_or(PER_SECOND),
+            leaf_ttl: reader.ttl("LeafCertTTL")?,
+            intermediate_ttl: reader.ttl("IntermediateCertTTL")?,
+            root_ttl: reader.ttl("RootCertTTL")?,
+            per_second: reader.number("CSRMaxPerSecond").unwrap_or(DEFAULT_CSR_PER_SECOND),
             concurrent: reader.number("CSRMaxConcurrent").unwrap_or(0.0) as usize,
             private_key: reader.text(PRIVATE_KEY),
             root_cert: reader.text(ROOT_CERT),
         };
         if !reader.flag("SkipValidate") {
-            read.check_lives()?;
+            read.check_ttls()?;
         }
         read.check_key(&reader)?;
         Ok(read)
     }
 
-    fn check_lives(&self) -> Result<(), String> {
-        let (leaf, intermediate, root) = (self.leaf_life, self.intermediate_life, self.root_life);
+    fn check_ttls(&self) -> Result<(), String> {
+        let (leaf, intermediate, root) = (self.leaf_ttl, self.intermediate_ttl, self.root_ttl);
         let thrice = GoDuration(leaf.0.saturating_mul(3));
         if leaf < HOUR {
             return Err(format!("leaf cert TTL must be greater or equal than {HOUR}"));
@@ -224,29 +225,29 @@ mod tests {
     }
 
     #[test]
-    fn files_and_the_api_name_the_same_settings() {
+    fn file_and_api_setting_names_are_equivalent() {
         let connect =
             json!({ "enabled": true, "ca_config": { "leaf_cert_ttl": "2h", "PrivateKeyType": "ec", "other": 1 } });
-        let first = CaSettings::of(connect.as_object().expect("an object")).first();
+        let first = CaSettings::of(connect.as_object().expect("an object")).initial_config();
         let config = serde_json::to_value(&first.config).expect("JSON");
         let expected = json!({ "IntermediateCertTTL": "8760h", "LeafCertTTL": "2h", "PrivateKeyType": "ec",
                                "RootCertTTL": "87600h", "other": 1 });
         assert_eq!((first.provider.as_str(), config), (BUILT_IN, expected));
         assert_eq!(first.cluster_id.len(), 36);
         let connect = json!({ "ca_config": { "cluster_id": "2B3C3ABF-C4B0-4D48-8D40-2C26FD0C2E11" } });
-        let given = CaSettings::of(connect.as_object().expect("an object")).first();
+        let given = CaSettings::of(connect.as_object().expect("an object")).initial_config();
         assert_eq!(given.cluster_id, "2b3c3abf-c4b0-4d48-8d40-2c26fd0c2e11");
     }
 
     #[test]
-    fn nothing_said_is_what_the_reference_does() {
+    fn defaults_match_consul() {
         let read = BuiltIn::read(&configured(json!({}))).expect("good");
-        assert_eq!((read.leaf_life, read.per_second), (GoDuration::secs(72 * 3600), 50.0));
-        assert_eq!((read.intermediate_life, read.root_life), (YEAR, GoDuration::secs(87600 * 3600)));
+        assert_eq!((read.leaf_ttl, read.per_second), (GoDuration::secs(72 * 3600), 50.0));
+        assert_eq!((read.intermediate_ttl, read.root_ttl), (YEAR, GoDuration::secs(87600 * 3600)));
     }
 
     #[test]
-    fn settings_that_do_not_fit_are_refused() {
+    fn invalid_settings_are_rejected() {
         let cases = [
             (json!({ "LeafCertTTL": "1m" }), "leaf cert TTL must be greater or equal than 1h0m0s"),
             (json!({ "LeafCertTTL": "8761h" }), "leaf cert TTL must be less than 8760h0m0s"),

@@ -1,16 +1,16 @@
 //! `ConnectCA.Sign`: certificates of services, agents, gateways and servers (`spec/mesh.md` 4.4).
 
-use super::authority::{Authority, active};
-use super::provider::{EARLY, Signer, seconds, trust_domain};
+use super::authority::{ActiveCa, active};
+use super::provider::{BACKDATE_SECS, Signer, seconds, trust_domain};
 use super::settings::BuiltIn;
-use crate::{AnsweredBy, Endpoint, Server};
+use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use std::net::IpAddr;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::ConnectCaSign;
 use tribune_state::{Command, Outcome};
 use tribune_telemetry::limits;
-use tribune_tls::x509::{Csr, Key, Names, Parsed, Request, Usage};
+use tribune_tls::x509::{Csr, Key, Names, ParsedCert, Request, Usage};
 use tribune_types::ca::{CaLeafRequest, CaSignRequest, IssuedCert};
 use tribune_types::spiffe::{SpiffeId, Subject};
 use tribune_types::{Error, Result, Timestamp};
@@ -19,7 +19,7 @@ use tribune_types::{Error, Result, Timestamp};
 const MAX_NAMES: usize = 64;
 
 /// The validated SANs of a CSR.
-struct Wanted {
+struct ValidatedSans {
     id: SpiffeId,
     dns: Vec<String>,
     ips: Vec<IpAddr>,
@@ -30,8 +30,8 @@ struct Wanted {
 fn is_server_name(name: &str, domain: &str, datacenters: &[String]) -> bool {
     let name = name.trim_end_matches('.').to_lowercase();
     let Some(below) = name.strip_suffix(domain).and_then(|rest| rest.strip_suffix('.')) else { return name == "*" };
-    let stands_for = |known: &String| below.strip_prefix("*.") == Some(&known.to_lowercase());
-    below == "*" || below.rsplit('.').nth(1) == Some("server") || datacenters.iter().any(stands_for)
+    let wildcard_covers = |known: &String| below.strip_prefix("*.") == Some(&known.to_lowercase());
+    below == "*" || below.rsplit('.').nth(1) == Some("server") || datacenters.iter().any(wildcard_covers)
 }
 
 /// Returns true for a host name (RFC 1123 2.1), optionally with a wildcard first label or a port.
@@ -55,17 +55,17 @@ fn identity(names: &Names) -> Result<SpiffeId> {
 }
 
 /// Checks that the caller has write permission on the subject of the SPIFFE ID.
-fn permit(who: &Authorizer, subject: &Subject) -> Result<()> {
+fn permit(authorizer: &Authorizer, subject: &Subject) -> Result<()> {
     match subject {
-        Subject::Service(name) => who.check(Resource::Service, Access::Write, name),
-        Subject::Agent(node) => who.check(Resource::Node, Access::Write, node),
-        Subject::MeshGateway => who.check(Resource::Mesh, Access::Write, ""),
-        Subject::Server => who.check(Resource::Acl, Access::Write, ""),
+        Subject::Service(name) => authorizer.check(Resource::Service, Access::Write, name),
+        Subject::Agent(node) => authorizer.check(Resource::Node, Access::Write, node),
+        Subject::MeshGateway => authorizer.check(Resource::Mesh, Access::Write, ""),
+        Subject::Server => authorizer.check(Resource::Acl, Access::Write, ""),
     }
 }
 
-impl Wanted {
-    fn of(server: &Server, csr: &Csr, domain: &str) -> Result<Wanted> {
+impl ValidatedSans {
+    fn of(server: &Server, csr: &Csr, domain: &str) -> Result<ValidatedSans> {
         let names = csr.names();
         let mut id = identity(names)?;
         let own = &server.config().datacenter;
@@ -73,12 +73,12 @@ impl Wanted {
             // An agent only learns the trust domain from its first certificate.
             domain.clone_into(&mut id.host);
         } else if !id.host.eq_ignore_ascii_case(domain) {
-            let text = format!("SPIFFE ID in CSR from a different trust domain: {}, we are {domain}", id.host);
-            return Err(Error::new(text));
+            let message = format!("SPIFFE ID in CSR from a different trust domain: {}, we are {domain}", id.host);
+            return Err(Error::new(message));
         }
         if id.datacenter != *own {
-            let text = format!("SPIFFE ID in CSR from a different datacenter: {}, we are {own}", id.datacenter);
-            return Err(Error::new(text));
+            let message = format!("SPIFFE ID in CSR from a different datacenter: {}, we are {own}", id.datacenter);
+            return Err(Error::new(message));
         }
         let dns: Vec<String> = names.dns().into_iter().map(str::to_owned).collect();
         let ips = names.ips();
@@ -98,13 +98,13 @@ impl Wanted {
         datacenters.push(own.clone());
         match dns.iter().find(|name| domains.iter().any(|domain| is_server_name(name, domain, &datacenters))) {
             Some(name) => Err(Error::new(format!("CSR SAN contains a name reserved for servers: {name}"))),
-            None => Ok(Wanted { id, dns, ips }),
+            None => Ok(ValidatedSans { id, dns, ips }),
         }
     }
 }
 
 impl Endpoint for ConnectCaSign {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
+    const SERVED_BY: ServedBy = ServedBy::LeaderAlways;
 
     fn serve(server: &Server, args: CaSignRequest) -> BoxFuture<'_, Result<IssuedCert>> {
         Box::pin(async move {
@@ -113,16 +113,16 @@ impl Endpoint for ConnectCaSign {
             // Authorize first, so that unauthorized callers learn nothing about the CA.
             permit(&server.resolve(&args.token).await?, &identity(csr.names())?.subject)?;
             let authority = active(server)?;
-            let wanted = Wanted::of(server, &csr, &trust_domain(&authority.config.cluster_id))?;
-            issue(server, &csr, wanted, &authority).await
+            let sans = ValidatedSans::of(server, &csr, &trust_domain(&authority.config.cluster_id))?;
+            issue(server, &csr, sans, &authority).await
         })
     }
 }
 
 /// Issues a leaf certificate for a validated CSR.
-async fn issue(server: &Server, csr: &Csr, wanted: Wanted, authority: &Authority) -> Result<IssuedCert> {
+async fn issue(server: &Server, csr: &Csr, sans: ValidatedSans, authority: &ActiveCa) -> Result<IssuedCert> {
     let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
-    let Some(_turn) = server.inner.ca_pace.turn(settings.per_second, settings.concurrent).await else {
+    let Some(_permit) = server.inner.ca_limiter.acquire(settings.per_second, settings.concurrent).await else {
         limits::CA_SIGNING.exceeded();
         return Err(Error::signing_busy());
     };
@@ -134,24 +134,24 @@ async fn issue(server: &Server, csr: &Csr, wanted: Wanted, authority: &Authority
     };
     let mut request = Request {
         serial: serial.to_be_bytes().to_vec(),
-        dns: wanted.dns,
-        ips: wanted.ips,
-        uris: vec![wanted.id.uri()],
-        ..Request::new(Usage::Mesh, now - EARLY, now - EARLY + seconds(settings.leaf_life))
+        dns: sans.dns,
+        ips: sans.ips,
+        uris: vec![sans.id.uri()],
+        ..Request::new(Usage::Mesh, now - BACKDATE_SECS, now - BACKDATE_SECS + seconds(settings.leaf_ttl))
     };
     let mut cert_pem = signer.sign(&mut request, csr.public()).map_err(Error::new)?;
-    for below in authority.root.intermediate_certs.iter().flatten() {
-        cert_pem.push_str(below);
+    for intermediate in authority.root.intermediate_certs.iter().flatten() {
+        cert_pem.push_str(intermediate);
     }
     let index = server.store().snapshot().ca_leaf_index();
     Ok(IssuedCert {
-        serial_number: Parsed::serial_of(&request.serial),
+        serial_number: ParsedCert::serial_of(&request.serial),
         cert_pem,
         valid_after: Timestamp::from_unix(request.not_before),
         valid_before: Timestamp::from_unix(request.not_after),
         create_index: index,
         modify_index: index,
-        ..named(wanted.id)
+        ..named(sans.id)
     })
 }
 
@@ -173,11 +173,11 @@ pub fn server_certificate(server: &Server, name: &str) -> Result<(String, String
         serial: tribune_env::uuid().into_bytes().to_vec(),
         dns: vec![name.to_owned()],
         uris: vec![SpiffeId { host, datacenter, subject: Subject::Server }.uri()],
-        ..Request::new(Usage::Mesh, now - EARLY, now - EARLY + seconds(settings.leaf_life))
+        ..Request::new(Usage::Mesh, now - BACKDATE_SECS, now - BACKDATE_SECS + seconds(settings.leaf_ttl))
     };
     let mut chain = signer.sign(&mut request, key.public()).map_err(Error::new)?;
-    for below in authority.root.intermediate_certs.iter().flatten() {
-        chain.push_str(below);
+    for intermediate in authority.root.intermediate_certs.iter().flatten() {
+        chain.push_str(intermediate);
     }
     Ok((chain, key_pem))
 }
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_servers_are_told_from_others() {
+    fn server_names_are_recognized() {
         let is_server = |name| is_server_name(name, "consul", &["dc1".into(), "Dc2".into()]);
         for name in [
             "server.dc1.consul",
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_are_for_names_of_hosts() {
+    fn dns_sans_must_be_host_names() {
         for name in ["localhost", "*.ingress.consul", "web.example.com.", "a_b.example:8080", "*"] {
             assert!(is_host_name(name), "{name}");
         }

@@ -6,21 +6,21 @@ use std::time::Duration;
 use tribune_tls::{Certificate, pem};
 
 /// Delay before retrying after a failure, such as a file that is being replaced.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Watches the CA roots and applies them to the server's TLS configuration.
 pub(crate) async fn follow(server: Server) {
     let mut known: Vec<Certificate> = Vec::new();
     loop {
         let ((_, roots), watch) = server.store().read(|state, watch| state.ca_roots(watch));
-        let found = pem::readable(roots.iter().map(|root| &root.root_cert));
+        let found = pem::valid_certificates(roots.iter().map(|root| &root.root_cert));
         if found != known {
             let updated = server.config().tls.update_auto(|auto| auto.connect_roots.clone_from(&found));
             match updated {
                 Ok(()) => known = found,
                 Err(error) => {
                     tracing::error!(target: "agent.server.connect", ?error, "failed to update CA roots");
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                     continue;
                 }
             }

@@ -1,11 +1,11 @@
 //! `Catalog.*`: registration, deregistration and queries of nodes and services (`spec/semantics.md`
 //! 5).
 
-use crate::endpoints::near::{sort_by_distance, sort_key_near};
+use crate::endpoints::near::{sort_by_distance, sorts_by_distance};
 use crate::endpoints::owners::Owners;
-use crate::mesh::complete;
+use crate::mesh::merge_central_config;
 use crate::peering::of_peer;
-use crate::{AnsweredBy, Endpoint, ReadContext, ReadEndpoint, Server};
+use crate::{Endpoint, ReadContext, ReadEndpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl Endpoint for CatalogRegister {
             }
             prepare(&mut args)?;
             let state = server.store().snapshot();
-            vet_register(&args, &Owners { state: &state, who: &authorizer })?;
+            authorize_register(&args, &Owners { state: &state, authorizer: &authorizer })?;
             let is_empty = args.service.is_none() && args.checks.iter().flatten().next().is_none();
             if is_empty && !authorizer.allows(Resource::Node, Access::Write, &args.node) {
                 // It passed only because it leaves the node as it is. Consul accepts that too, but it needs no log entry.
@@ -79,7 +79,7 @@ fn belongs(check: &HealthCheck, args: &RegisterRequest) -> bool {
 }
 
 /// Checks a complete register request against what is stored and against the caller's permissions.
-fn vet_register(args: &RegisterRequest, owners: &Owners<'_>) -> Result<()> {
+fn authorize_register(args: &RegisterRequest, owners: &Owners<'_>) -> Result<()> {
     let node = &args.node;
     if let Some(service) = &args.service {
         owners.service(node, service)?;
@@ -95,7 +95,7 @@ fn vet_register(args: &RegisterRequest, owners: &Owners<'_>) -> Result<()> {
             )));
         }
         if check.service_id.is_empty() {
-            owners.who.check(Resource::Node, Access::Write, node)?;
+            owners.authorizer.check(Resource::Node, Access::Write, node)?;
         } else if !belongs(check, args) && !owners.may_update_status(node, check) {
             let Some(service) = owners.state.instance(node, &check.service_id) else {
                 let (service, check) = (&check.service_id, &check.check_id);
@@ -128,8 +128,8 @@ fn check_service_meta(args: &RegisterRequest) -> Result<()> {
     let Some(meta) = &service.meta else { return Ok(()) };
     match validate::service_meta_error(&service.kind, meta) {
         None => Ok(()),
-        Some(why) => Err(Error::new(format!(
-            "failed inserting service: Invalid Service Meta for node {} and serviceID {}: {why}",
+        Some(reason) => Err(Error::new(format!(
+            "failed inserting service: Invalid Service Meta for node {} and serviceID {}: {reason}",
             args.node, service.id
         ))),
     }
@@ -143,7 +143,7 @@ impl Endpoint for CatalogDeregister {
                 return Err(Error::new("Must provide node"));
             }
             let authorizer = server.resolve(&args.token).await?;
-            vet_deregister(&args, &Owners { state: &server.store().snapshot(), who: &authorizer })?;
+            authorize_deregister(&args, &Owners { state: &server.store().snapshot(), authorizer: &authorizer })?;
             args.token.clear();
             let result = server.apply(Command::Deregister(args), "").await;
             DEREGISTER.since(start);
@@ -153,8 +153,8 @@ impl Endpoint for CatalogDeregister {
 }
 
 /// Requires `node:write`, or else `service:write` on the service of the instance or check.
-fn vet_deregister(args: &DeregisterRequest, owners: &Owners<'_>) -> Result<()> {
-    if owners.who.allows(Resource::Node, Access::Write, &args.node) {
+fn authorize_deregister(args: &DeregisterRequest, owners: &Owners<'_>) -> Result<()> {
+    if owners.authorizer.allows(Resource::Node, Access::Write, &args.node) {
         return Ok(());
     }
     if !args.service_id.is_empty() {
@@ -171,11 +171,11 @@ fn vet_deregister(args: &DeregisterRequest, owners: &Owners<'_>) -> Result<()> {
             return owners.stored(Resource::Service, &check.service_name);
         }
     }
-    owners.who.check(Resource::Node, Access::Write, &args.node)
+    owners.authorizer.check(Resource::Node, Access::Write, &args.node)
 }
 
 impl Endpoint for CatalogListDatacenters {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Here;
+    const SERVED_BY: ServedBy = ServedBy::Here;
 
     fn serve(server: &Server, _args: DcRequest) -> BoxFuture<'_, Result<Vec<String>>> {
         Box::pin(async move { Ok(server.router().datacenters()) })
@@ -189,14 +189,16 @@ impl ReadEndpoint for CatalogListNodes {
         }
         let (index, mut nodes) = cx.state.nodes(cx.watch, &args.node_meta_filters);
         let all = cx.reads_all(Resource::Node);
-        cx.permit(&mut nodes, all, |who, node| who.allows(Resource::Node, Access::Read, &node.node));
+        cx.filter_by_acl(&mut nodes, all, |authorizer, node| {
+            authorizer.allows(Resource::Node, Access::Read, &node.node)
+        });
         cx.filter::<Node, _>(&args.query.filter, &mut nodes)?;
         sort_by_distance(cx, &args.source, &mut nodes, |node| &node.node);
-        Ok(IndexedNodes { nodes, meta: at(index) })
+        Ok(IndexedNodes { nodes, meta: meta_at(index) })
     }
 
     fn shareable(args: &DcRequest) -> bool {
-        !sort_key_near(&args.source)
+        !sorts_by_distance(&args.source)
     }
 }
 
@@ -207,7 +209,7 @@ impl ReadEndpoint for CatalogListServices {
         if let Some(reply) = of_peer::<Self>(cx, args) {
             return reply;
         }
-        let readable = |who: &Authorizer, name: &str| who.allows(Resource::Service, Access::Read, name);
+        let readable = |authorizer: &Authorizer, name: &str| authorizer.allows(Resource::Service, Access::Read, name);
         let all = cx.reads_all(Resource::Service);
         if args.query.filter.is_empty() {
             let (index, mut services) = cx.state.services(cx.watch, &args.node_meta_filters);
@@ -215,10 +217,10 @@ impl ReadEndpoint for CatalogListServices {
                 services.retain(|name, _| readable(cx.authorizer, name));
                 cx.filtered = true;
             }
-            return Ok(IndexedServices { services, meta: at(index) });
+            return Ok(IndexedServices { services, meta: meta_at(index) });
         }
         let (index, mut rows) = cx.state.all_service_nodes(cx.watch, &args.node_meta_filters);
-        cx.permit(&mut rows, all, |who, row| readable(who, &row.service_name));
+        cx.filter_by_acl(&mut rows, all, |authorizer, row| readable(authorizer, &row.service_name));
         cx.filter::<ServiceNode, _>(&args.query.filter, &mut rows)?;
         let mut services = ServiceTags::new();
         let mut seen = HashSet::new();
@@ -226,12 +228,12 @@ impl ReadEndpoint for CatalogListServices {
             let new = row.service_tags.iter().filter(|tag| seen.insert((&row.service_name, *tag)));
             services.entry(row.service_name.clone()).or_default().extend(new.cloned());
         }
-        Ok(IndexedServices { services, meta: at(index) })
+        Ok(IndexedServices { services, meta: meta_at(index) })
     }
 }
 
 /// Returns the tags to filter by: the list, or the single tag that old clients send.
-pub(crate) fn wanted_tags(args: &ServiceRequest) -> Vec<String> {
+pub(crate) fn filter_tags(args: &ServiceRequest) -> Vec<String> {
     match (args.tag_filter, args.service_tags.is_empty(), args.service_tag.is_empty()) {
         (false, _, _) | (true, true, true) => Vec::new(),
         (true, true, false) => vec![args.service_tag.clone()],
@@ -244,8 +246,8 @@ pub(crate) fn wanted_tags(args: &ServiceRequest) -> Vec<String> {
 }
 
 /// Returns true if `meta` contains every pair in `required`.
-fn meta_matches(meta: &StringMap, wanted: &BTreeMap<String, String>) -> bool {
-    wanted.iter().all(|(key, value)| meta.as_ref().and_then(|meta| meta.get(key)) == Some(value))
+fn meta_matches(meta: &StringMap, required: &BTreeMap<String, String>) -> bool {
+    required.iter().all(|(key, value)| meta.as_ref().and_then(|meta| meta.get(key)) == Some(value))
 }
 
 /// Returns true if `address` is the instance's address or one of its tagged addresses.
@@ -256,8 +258,8 @@ fn has_address(row: &ServiceNode, address: &str) -> bool {
 
 /// Records metrics for a service lookup as Consul does, except that unknown names and tags get no
 /// labels of their own. Any DNS client could otherwise cause unbounded label cardinality.
-pub(crate) fn count_service_query(room: &ServiceMetrics, args: &ServiceRequest, empty: bool) {
-    let names = if args.connect { &room.connect } else { &room.service };
+pub(crate) fn count_service_query(metrics: &ServiceMetrics, args: &ServiceRequest, empty: bool) {
+    let names = if args.connect { &metrics.connect } else { &metrics.service };
     let service = ("service", args.service_name.as_str());
     let known = !empty || has_counter(names[0], &[service]);
     let labels = if known { &[service][..] } else { &[] };
@@ -312,14 +314,14 @@ impl ReadEndpoint for CatalogServiceNodes {
         let meta = &args.node_meta_filters;
         let by_address = !args.connect && !args.service_address.is_empty();
         if !by_address && !cx.allows(Resource::Service, Access::Read, &args.service_name) {
-            return Ok(IndexedServiceNodes { meta: at(cx.hide()), ..IndexedServiceNodes::default() });
+            return Ok(IndexedServiceNodes { meta: meta_at(cx.hide()), ..IndexedServiceNodes::default() });
         }
         let (mut index, mut rows) = if args.connect {
             cx.state.connect_service_nodes(cx.watch, &args.service_name)
         } else if !args.service_address.is_empty() {
             cx.state.all_service_nodes(cx.watch, meta)
         } else {
-            cx.state.service_nodes(cx.watch, &args.service_name, &wanted_tags(args), meta)
+            cx.state.service_nodes(cx.watch, &args.service_name, &filter_tags(args), meta)
         };
         if !args.service_address.is_empty() {
             rows.retain(|row| has_address(row, &args.service_address));
@@ -328,20 +330,20 @@ impl ReadEndpoint for CatalogServiceNodes {
             rows.retain(|row| meta_matches(&row.node_meta, meta));
         }
         let all = cx.reads_all(Resource::Node) && (!(by_address || args.connect) || cx.reads_all(Resource::Service));
-        cx.permit(&mut rows, all, |who, row| {
-            who.allows(Resource::Node, Access::Read, &row.node) && may_see_service(who, &row.service_name)
+        cx.filter_by_acl(&mut rows, all, |authorizer, row| {
+            authorizer.allows(Resource::Node, Access::Read, &row.node) && may_see_service(authorizer, &row.service_name)
         });
         if args.merge_central_config {
-            complete(cx, &mut index, &mut rows)?;
+            merge_central_config(cx, &mut index, &mut rows)?;
         }
         cx.filter::<ServiceNode, _>(&args.query.filter, &mut rows)?;
         sort_by_distance(cx, &args.source, &mut rows, |row| &row.node);
         cx.empty = rows.is_empty();
-        Ok(IndexedServiceNodes { service_nodes: rows, meta: at(index) })
+        Ok(IndexedServiceNodes { service_nodes: rows, meta: meta_at(index) })
     }
 
     fn shareable(args: &ServiceRequest) -> bool {
-        !sort_key_near(&args.source)
+        !sorts_by_distance(&args.source)
     }
 
     fn count(args: &ServiceRequest, empty: bool) {
@@ -350,10 +352,10 @@ impl ReadEndpoint for CatalogServiceNodes {
 }
 
 /// A node with its instances.
-type Present = (Arc<Node>, Vec<Arc<NodeService>>);
+type NodeWithServices = (Arc<Node>, Vec<Arc<NodeService>>);
 
 /// Returns a node and its instances, filtered by ACLs.
-fn visible_node_services(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result<(Index, Option<Present>)> {
+fn visible_node_services(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result<(Index, Option<NodeWithServices>)> {
     if args.node.is_empty() {
         return Err(Error::new("Must provide node"));
     }
@@ -364,9 +366,11 @@ fn visible_node_services(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result
         return Ok((if cx.reads_all(Resource::Node) { index } else { cx.hide() }, None));
     };
     let all = cx.reads_all(Resource::Service);
-    cx.permit(&mut services, all, |who, service| who.allows(Resource::Service, Access::Read, &service.service));
+    cx.filter_by_acl(&mut services, all, |authorizer, service| {
+        authorizer.allows(Resource::Service, Access::Read, &service.service)
+    });
     if args.merge_central_config {
-        complete(cx, &mut index, &mut services)?;
+        merge_central_config(cx, &mut index, &mut services)?;
     }
     cx.filter::<NodeService, _>(&args.query.filter, &mut services)?;
     Ok((index, Some((node, services))))
@@ -382,7 +386,7 @@ impl ReadEndpoint for CatalogNodeServices {
             node: Some(node),
             services: Some(services.into_iter().map(|service| (service.id.clone(), service)).collect()),
         });
-        Ok(IndexedNodeServices { node_services, meta: at(index) })
+        Ok(IndexedNodeServices { node_services, meta: meta_at(index) })
     }
 }
 
@@ -397,21 +401,21 @@ impl ReadEndpoint for CatalogNodeServiceList {
             None if args.query.filter.is_empty() => NodeServiceList::default(),
             None => NodeServiceList { node: None, services: Some(Vec::new()) },
         };
-        Ok(IndexedNodeServiceList { node_services, meta: at(index) })
+        Ok(IndexedNodeServiceList { node_services, meta: meta_at(index) })
     }
 }
 
 /// Returns query metadata with this index.
-pub(crate) fn at(index: Index) -> QueryMeta {
+pub(crate) fn meta_at(index: Index) -> QueryMeta {
     QueryMeta { index, ..QueryMeta::default() }
 }
 
 /// Returns true if the caller may read the check's node and, if it has one, its service.
-pub(crate) fn may_see_check(who: &Authorizer, check: &HealthCheck) -> bool {
-    who.allows(Resource::Node, Access::Read, &check.node) && may_see_service(who, &check.service_name)
+pub(crate) fn may_see_check(authorizer: &Authorizer, check: &HealthCheck) -> bool {
+    authorizer.allows(Resource::Node, Access::Read, &check.node) && may_see_service(authorizer, &check.service_name)
 }
 
 /// Returns true if the caller may read the service. An empty name means no service and is allowed.
-pub(crate) fn may_see_service(who: &Authorizer, name: &str) -> bool {
-    name.is_empty() || who.allows(Resource::Service, Access::Read, name)
+pub(crate) fn may_see_service(authorizer: &Authorizer, name: &str) -> bool {
+    name.is_empty() || authorizer.allows(Resource::Service, Access::Read, name)
 }

@@ -1,8 +1,8 @@
 //! `Coordinate.*`: network coordinates (`spec/semantics.md` 16). The leader writes updates in
 //! batches.
 
-use crate::endpoints::catalog::at;
-use crate::{AnsweredBy, Endpoint, ReadContext, ReadEndpoint, Server};
+use crate::endpoints::catalog::meta_at;
+use crate::{Endpoint, ReadContext, ReadEndpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -69,14 +69,14 @@ pub(crate) async fn write_updates(server: Server) {
         }
         for batch in batches {
             if let Err(error) = server.apply(Command::CoordinateBatch(batch), "").await {
-                tracing::warn!(target: "agent.server.coordinate", error = %error.text, "Batch update failed");
+                tracing::warn!(target: "agent.server.coordinate", error = %error.message, "Batch update failed");
             }
         }
     }
 }
 
 impl Endpoint for CoordinateListDatacenters {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Here;
+    const SERVED_BY: ServedBy = ServedBy::Here;
 
     fn serve(server: &Server, _args: DcRequest) -> BoxFuture<'_, Result<Vec<DatacenterMap>>> {
         Box::pin(async move { Ok(server.router().coordinates()) })
@@ -87,8 +87,10 @@ impl ReadEndpoint for CoordinateListNodes {
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<IndexedCoordinates> {
         let (index, mut coordinates) = cx.state.coordinates(cx.watch);
         let all = cx.reads_all(Resource::Node);
-        cx.permit(&mut coordinates, all, |who, row| who.allows(Resource::Node, Access::Read, &row.node));
-        Ok(IndexedCoordinates { coordinates, meta: at(index) })
+        cx.filter_by_acl(&mut coordinates, all, |authorizer, row| {
+            authorizer.allows(Resource::Node, Access::Read, &row.node)
+        });
+        Ok(IndexedCoordinates { coordinates, meta: meta_at(index) })
     }
 }
 
@@ -99,10 +101,10 @@ impl ReadEndpoint for CoordinateNode {
         if coordinates.is_empty() {
             cx.found = crate::Found::Nothing;
         }
-        Ok(IndexedCoordinates { coordinates, meta: at(index) })
+        Ok(IndexedCoordinates { coordinates, meta: meta_at(index) })
     }
 
-    fn nothing(_args: &NodeRequest, reply: &IndexedCoordinates) -> bool {
+    fn is_not_found(_args: &NodeRequest, reply: &IndexedCoordinates) -> bool {
         reply.coordinates.is_empty()
     }
 }
@@ -113,7 +115,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn only_the_newest_update_of_a_node_is_kept_and_the_surplus_is_dropped() {
+    fn latest_update_wins_and_excess_is_dropped() {
         let pending = Pending::default();
         let update = |node: &str, height: f64| NodeCoordinate {
             node: node.into(),

@@ -1,6 +1,6 @@
 //! `FederationState.*`: the mesh gateways of each datacenter (`spec/semantics.md` 23.5).
 
-use crate::endpoints::catalog::at;
+use crate::endpoints::catalog::meta_at;
 use crate::endpoints::health::may_see_instance;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
@@ -46,10 +46,10 @@ impl ReadEndpoint for FederationStateGet {
         if state.is_none() {
             cx.found = Found::Nothing;
         }
-        Ok(FederationStateResponse { state, meta: at(index) })
+        Ok(FederationStateResponse { state, meta: meta_at(index) })
     }
 
-    fn nothing(_args: &FederationStateQuery, reply: &FederationStateResponse) -> bool {
+    fn is_not_found(_args: &FederationStateQuery, reply: &FederationStateResponse) -> bool {
         reply.state.is_none()
     }
 }
@@ -58,7 +58,7 @@ impl ReadEndpoint for FederationStateList {
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<IndexedFederationStates> {
         cx.authorizer.check(Resource::Operator, Access::Read, "")?;
         let (index, states) = cx.state.federation_states(cx.watch);
-        Ok(IndexedFederationStates { states, meta: at(index) })
+        Ok(IndexedFederationStates { states, meta: meta_at(index) })
     }
 }
 
@@ -70,11 +70,11 @@ impl ReadEndpoint for FederationStateListMeshGateways {
         let mut datacenter_nodes = BTreeMap::new();
         for state in states {
             let mut gateways = state.mesh_gateways.clone();
-            cx.permit(&mut gateways, all, may_see_instance);
+            cx.filter_by_acl(&mut gateways, all, may_see_instance);
             if !gateways.is_empty() {
                 datacenter_nodes.insert(state.datacenter.clone(), gateways);
             }
         }
-        Ok(DatacenterIndexedCheckServiceNodes { datacenter_nodes, meta: at(index) })
+        Ok(DatacenterIndexedCheckServiceNodes { datacenter_nodes, meta: meta_at(index) })
     }
 }

@@ -1,8 +1,10 @@
 //! `Health.*`: checks, and service instances with the checks that decide their health.
 
-use crate::endpoints::catalog::{ServiceMetrics, at, count_service_query, may_see_check, may_see_service, wanted_tags};
-use crate::endpoints::near::{sort_by_distance, sort_key_near};
-use crate::mesh::complete;
+use crate::endpoints::catalog::{
+    ServiceMetrics, count_service_query, filter_tags, may_see_check, may_see_service, meta_at,
+};
+use crate::endpoints::near::{sort_by_distance, sorts_by_distance};
+use crate::mesh::merge_central_config;
 use crate::peering::of_peer;
 use crate::{ReadContext, ReadEndpoint};
 use std::sync::Arc;
@@ -36,10 +38,10 @@ fn checks(
     source: &QuerySource,
 ) -> Result<IndexedHealthChecks> {
     let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
-    cx.permit(&mut rows, all, |who, check| may_see_check(who, check));
+    cx.filter_by_acl(&mut rows, all, |authorizer, check| may_see_check(authorizer, check));
     cx.filter::<HealthCheck, _>(filter, &mut rows)?;
     sort_by_distance(cx, source, &mut rows, |check| &check.node);
-    Ok(IndexedHealthChecks { health_checks: rows, meta: at(index) })
+    Ok(IndexedHealthChecks { health_checks: rows, meta: meta_at(index) })
 }
 
 impl ReadEndpoint for HealthChecksInState {
@@ -52,7 +54,7 @@ impl ReadEndpoint for HealthChecksInState {
     }
 
     fn shareable(args: &StateRequest) -> bool {
-        !sort_key_near(&args.source)
+        !sorts_by_distance(&args.source)
     }
 }
 
@@ -62,7 +64,7 @@ impl ReadEndpoint for HealthNodeChecks {
             return reply;
         }
         if !cx.allows(Resource::Node, Access::Read, &args.node) {
-            return Ok(IndexedHealthChecks { meta: at(cx.hide()), ..IndexedHealthChecks::default() });
+            return Ok(IndexedHealthChecks { meta: meta_at(cx.hide()), ..IndexedHealthChecks::default() });
         }
         let (index, rows) = cx.state.node_checks(cx.watch, &args.node);
         checks(cx, index, rows, &args.query.filter, &QuerySource::default())
@@ -78,24 +80,24 @@ impl ReadEndpoint for HealthServiceChecks {
             return Err(Error::new("Tag filtering is not supported"));
         }
         if !may_see_service(cx.authorizer, &args.service_name) {
-            return Ok(IndexedHealthChecks { meta: at(cx.hide()), ..IndexedHealthChecks::default() });
+            return Ok(IndexedHealthChecks { meta: meta_at(cx.hide()), ..IndexedHealthChecks::default() });
         }
         let (index, rows) = cx.state.service_checks(cx.watch, &args.service_name, &args.node_meta_filters);
         checks(cx, index, rows, &args.query.filter, &args.source)
     }
 
     fn shareable(args: &ServiceRequest) -> bool {
-        !sort_key_near(&args.source)
+        !sorts_by_distance(&args.source)
     }
 }
 
 /// Returns true if the caller may read the instance's node and service.
-pub(crate) fn may_see_instance(who: &Authorizer, row: &CheckServiceNode) -> bool {
-    who.allows(Resource::Node, Access::Read, &row.node.node) && may_see_service(who, &row.service.service)
+pub(crate) fn may_see_instance(authorizer: &Authorizer, row: &CheckServiceNode) -> bool {
+    authorizer.allows(Resource::Node, Access::Read, &row.node.node) && may_see_service(authorizer, &row.service.service)
 }
 
 /// Whether an instance is healthy enough for the filter of a request.
-fn is_wanted(filter: i64, row: &CheckServiceNode) -> bool {
+fn passes_health_filter(filter: i64, row: &CheckServiceNode) -> bool {
     let mut checks = row.checks.iter().map(|check| check.status.as_str());
     match filter {
         1 => checks.all(|status| status != "critical"),
@@ -115,7 +117,7 @@ impl ReadEndpoint for HealthServiceNodes {
             return Err(Error::new("Must provide service name"));
         }
         if !cx.allows(Resource::Service, Access::Read, &args.service_name) {
-            return Ok(IndexedCheckServiceNodes { meta: at(cx.hide()), ..IndexedCheckServiceNodes::default() });
+            return Ok(IndexedCheckServiceNodes { meta: meta_at(cx.hide()), ..IndexedCheckServiceNodes::default() });
         }
         let (name, meta) = (&args.service_name, &args.node_meta_filters);
         let (mut index, mut nodes) = if args.ingress {
@@ -123,23 +125,23 @@ impl ReadEndpoint for HealthServiceNodes {
         } else if args.connect {
             cx.state.connect_check_service_nodes(cx.watch, name, &[], meta)
         } else {
-            cx.state.check_service_nodes(cx.watch, name, &wanted_tags(args), meta)
+            cx.state.check_service_nodes(cx.watch, name, &filter_tags(args), meta)
         };
         let by_name = !args.connect && !args.ingress;
         let all = cx.reads_all(Resource::Node) && (by_name || cx.reads_all(Resource::Service));
-        cx.permit(&mut nodes, all, may_see_instance);
-        nodes.retain(|row| is_wanted(args.health_filter_type, row));
+        cx.filter_by_acl(&mut nodes, all, may_see_instance);
+        nodes.retain(|row| passes_health_filter(args.health_filter_type, row));
         if args.merge_central_config {
-            complete(cx, &mut index, &mut nodes)?;
+            merge_central_config(cx, &mut index, &mut nodes)?;
         }
         cx.filter::<CheckServiceNode, _>(&args.query.filter, &mut nodes)?;
         sort_by_distance(cx, &args.source, &mut nodes, |row| &row.node.node);
         cx.empty = nodes.is_empty();
-        Ok(IndexedCheckServiceNodes { nodes, meta: at(index) })
+        Ok(IndexedCheckServiceNodes { nodes, meta: meta_at(index) })
     }
 
     fn shareable(args: &ServiceRequest) -> bool {
-        !sort_key_near(&args.source)
+        !sorts_by_distance(&args.source)
     }
 
     fn count(args: &ServiceRequest, empty: bool) {

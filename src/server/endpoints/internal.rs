@@ -1,6 +1,6 @@
 //! `Internal.*`: queries for the web UI (`spec/http-api.md` 3.15).
 
-use crate::endpoints::catalog::{at, may_see_check};
+use crate::endpoints::catalog::{may_see_check, meta_at};
 use crate::endpoints::health::may_see_instance;
 use crate::endpoints::overview::overview;
 use crate::mesh::{exported, may_see_link};
@@ -21,12 +21,12 @@ fn permit(cx: &mut ReadContext<'_>, dump: &mut Vec<NodeInfo>) {
         return;
     }
     let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
-    cx.permit(dump, all, |who, info| who.allows(Resource::Node, Access::Read, &info.node));
+    cx.filter_by_acl(dump, all, |authorizer, info| authorizer.allows(Resource::Node, Access::Read, &info.node));
     for info in dump {
-        cx.permit(&mut info.services, all, |who, service| {
-            who.allows(Resource::Service, Access::Read, &service.service)
+        cx.filter_by_acl(&mut info.services, all, |authorizer, service| {
+            authorizer.allows(Resource::Service, Access::Read, &service.service)
         });
-        cx.permit(&mut info.checks, all, |who, check| may_see_check(who, check));
+        cx.filter_by_acl(&mut info.checks, all, |authorizer, check| may_see_check(authorizer, check));
     }
 }
 
@@ -41,10 +41,10 @@ impl ReadEndpoint for InternalNodeInfo {
         if dump.is_empty() {
             cx.found = Found::Nothing;
         }
-        Ok(IndexedNodeDump { dump, meta: at(index), ..IndexedNodeDump::default() })
+        Ok(IndexedNodeDump { dump, meta: meta_at(index), ..IndexedNodeDump::default() })
     }
 
-    fn nothing(_args: &NodeRequest, reply: &IndexedNodeDump) -> bool {
+    fn is_not_found(_args: &NodeRequest, reply: &IndexedNodeDump) -> bool {
         reply.dump.is_empty()
     }
 }
@@ -66,7 +66,7 @@ impl ReadEndpoint for InternalNodeDump {
                 imported_dump.extend(found.dump);
             }
         }
-        Ok(IndexedNodeDump { dump, imported_dump, meta: at(index) })
+        Ok(IndexedNodeDump { dump, imported_dump, meta: meta_at(index) })
     }
 }
 
@@ -88,7 +88,7 @@ impl ReadEndpoint for InternalOverview {
             cx.filtered = true;
         }
         let datacenter = cx.server.config().datacenter.clone();
-        Ok(IndexedOverview { overview: Overview { datacenter, servers, ..overview(&dump) }, meta: at(index) })
+        Ok(IndexedOverview { overview: Overview { datacenter, servers, ..overview(&dump) }, meta: meta_at(index) })
     }
 }
 
@@ -102,7 +102,7 @@ impl ReadEndpoint for InternalCheckTimes {
             cx.state.node_checks(cx.watch, &args.node)
         };
         let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
-        cx.permit(&mut rows, all, |who, check| may_see_check(who, check));
+        cx.filter_by_acl(&mut rows, all, |authorizer, check| may_see_check(authorizer, check));
         rows.retain(|check| !check.since.is_zero());
         // Instances on the same node share the node's checks, so deduplicate.
         let times: BTreeMap<_, _> = rows.iter().map(|check| ((&check.node, &check.check_id), check.since)).collect();
@@ -111,7 +111,7 @@ impl ReadEndpoint for InternalCheckTimes {
             check_id: check_id.clone(),
             since,
         };
-        Ok(IndexedCheckTimes { checks: times.into_iter().map(time).collect(), meta: at(index) })
+        Ok(IndexedCheckTimes { checks: times.into_iter().map(time).collect(), meta: meta_at(index) })
     }
 }
 
@@ -124,8 +124,8 @@ impl ReadEndpoint for InternalServiceDump {
         let (index, mut nodes) = cx.state.service_dump(cx.watch, kind);
         let (changed, mut gateways) = cx.state.gateway_services(cx.watch, None);
         let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
-        cx.permit(&mut nodes, all, may_see_instance);
-        cx.permit(&mut gateways, all, may_see_link);
+        cx.filter_by_acl(&mut nodes, all, may_see_instance);
+        cx.filter_by_acl(&mut gateways, all, may_see_link);
         cx.filter::<CheckServiceNode, _>(&args.query.filter, &mut nodes)?;
         let mut index = index.max(changed);
         // A query by kind is for routing. Only a query for all kinds is for display and includes
@@ -139,7 +139,7 @@ impl ReadEndpoint for InternalServiceDump {
                 nodes.extend(found.nodes);
             }
         }
-        let meta = at(index);
+        let meta = meta_at(index);
         Ok(IndexedNodesWithGateways { nodes, gateways, meta, ..IndexedNodesWithGateways::default() })
     }
 }
@@ -153,7 +153,9 @@ impl ReadEndpoint for InternalExportedServicesForPeer {
         let to_peer = found.into_values().filter(|(_, peers)| peers.contains(&args.peer_name));
         let mut services: Vec<ServiceName> = to_peer.map(|(name, _)| ServiceName { name }).collect();
         let all = cx.reads_all(Resource::Service);
-        cx.permit(&mut services, all, |who, service| who.allows(Resource::Service, Access::Read, &service.name));
-        Ok(IndexedServiceList { services, meta: at(index) })
+        cx.filter_by_acl(&mut services, all, |authorizer, service| {
+            authorizer.allows(Resource::Service, Access::Read, &service.name)
+        });
+        Ok(IndexedServiceList { services, meta: meta_at(index) })
     }
 }

@@ -1,7 +1,7 @@
 //! `Internal.KeyringOperation`: manages the gossip encryption keys of all pools in all datacenters
 //! (`spec/gossip.md` 6.7).
 
-use crate::{AnsweredBy, Endpoint, Server};
+use crate::{Endpoint, ServedBy, Server};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
@@ -47,7 +47,7 @@ impl Operation {
 }
 
 impl Endpoint for InternalKeyringOperation {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Datacenter;
+    const SERVED_BY: ServedBy = ServedBy::Datacenter;
 
     fn serve(server: &Server, args: KeyringRequest) -> BoxFuture<'_, Result<KeyringResponses>> {
         Box::pin(async move {
@@ -70,8 +70,8 @@ impl Endpoint for InternalKeyringOperation {
             }
             if everywhere {
                 let others = server.router().other_datacenters();
-                let answers = join_all(others.into_iter().map(|datacenter| forward(server, &args, datacenter)));
-                responses.extend(answers.await.into_iter().flatten());
+                let remote = join_all(others.into_iter().map(|datacenter| forward(server, &args, datacenter)));
+                responses.extend(remote.await.into_iter().flatten());
             }
             Ok(KeyringResponses { responses, ..KeyringResponses::default() })
         })
@@ -82,9 +82,9 @@ impl Endpoint for InternalKeyringOperation {
 /// datacenter's response.
 async fn forward(server: &Server, args: &KeyringRequest, datacenter: String) -> Vec<KeyringResponse> {
     let request = KeyringRequest { datacenter: datacenter.clone(), forwarded: true, ..args.clone() };
-    match server.ask_datacenter::<InternalKeyringOperation>(datacenter.clone(), &request).await {
-        Ok(answer) => answer.responses,
-        Err(error) => vec![KeyringResponse { datacenter, error: error.text, ..KeyringResponse::default() }],
+    match server.call_datacenter::<InternalKeyringOperation>(datacenter.clone(), &request).await {
+        Ok(reply) => reply.responses,
+        Err(error) => vec![KeyringResponse { datacenter, error: error.message, ..KeyringResponse::default() }],
     }
 }
 

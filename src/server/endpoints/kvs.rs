@@ -1,6 +1,6 @@
 //! `KVS.*`: keys and locks (`spec/semantics.md` 6).
 
-use crate::endpoints::catalog::at;
+use crate::endpoints::catalog::meta_at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
@@ -80,10 +80,10 @@ impl ReadEndpoint for KvsGet {
         if entry.is_none() {
             cx.found = Found::Absent;
         }
-        Ok(IndexedDirEntries { entries: entry.map(|entry| vec![entry]), meta: at(index) })
+        Ok(IndexedDirEntries { entries: entry.map(|entry| vec![entry]), meta: meta_at(index) })
     }
 
-    fn nothing(_args: &KeyRequest, reply: &IndexedDirEntries) -> bool {
+    fn is_not_found(_args: &KeyRequest, reply: &IndexedDirEntries) -> bool {
         reply.entries.iter().flatten().next().is_none()
     }
 }
@@ -104,22 +104,24 @@ fn list_index(cx: &mut ReadContext<'_>, all: bool, index: Index) -> Index {
 
 impl ReadEndpoint for KvsList {
     /// Recursive reads are rarely repeated, and caching large ones would duplicate the stored data.
-    const KEPT_BYTES: usize = 64 << 10;
+    const MAX_CACHED_BYTES: usize = 64 << 10;
 
     fn read(cx: &mut ReadContext<'_>, args: &KeyRequest) -> Result<IndexedDirEntries> {
         check_list(cx, &args.key)?;
         let all = cx.authorizer.allows_below(Resource::Key, Access::Read, &args.key);
         let (index, mut entries) = cx.state.kv_list(cx.watch, &args.key);
         let index = list_index(cx, all, index);
-        cx.permit(&mut entries, all, |who, entry| who.allows(Resource::Key, Access::Read, &entry.key));
+        cx.filter_by_acl(&mut entries, all, |authorizer, entry| {
+            authorizer.allows(Resource::Key, Access::Read, &entry.key)
+        });
         if entries.is_empty() {
             cx.found = Found::Nothing;
         }
         let entries = Some(entries).filter(|entries| !entries.is_empty());
-        Ok(IndexedDirEntries { entries, meta: at(index) })
+        Ok(IndexedDirEntries { entries, meta: meta_at(index) })
     }
 
-    fn nothing(_args: &KeyRequest, reply: &IndexedDirEntries) -> bool {
+    fn is_not_found(_args: &KeyRequest, reply: &IndexedDirEntries) -> bool {
         reply.entries.iter().flatten().next().is_none()
     }
 }
@@ -127,9 +129,9 @@ impl ReadEndpoint for KvsList {
 impl ReadEndpoint for KvsDescribe {
     fn read(cx: &mut ReadContext<'_>, args: &KeyDescribeRequest) -> Result<IndexedKeyDescriptions> {
         check_list(cx, &args.prefix)?;
-        let who = cx.authorizer;
-        let all = who.allows_below(Resource::Key, Access::Read, &args.prefix);
-        let may_see = |key: &str| who.allows(Resource::Key, Access::Read, key);
+        let authorizer = cx.authorizer;
+        let all = authorizer.allows_below(Resource::Key, Access::Read, &args.prefix);
+        let may_see = |key: &str| authorizer.allows(Resource::Key, Access::Read, key);
         let (index, keys) = if args.session.is_empty() {
             cx.state.kv_describe(cx.watch, &args.prefix, &args.separator, may_see)
         } else {
@@ -139,7 +141,7 @@ impl ReadEndpoint for KvsDescribe {
         };
         let index = list_index(cx, all, index);
         cx.filtered |= !all;
-        Ok(IndexedKeyDescriptions { keys, meta: at(index) })
+        Ok(IndexedKeyDescriptions { keys, meta: meta_at(index) })
     }
 }
 
@@ -148,38 +150,38 @@ fn names(
     cx: &mut ReadContext<'_>,
     prefix: &str,
     separator: &str,
-    mut wanted: impl FnMut(&str) -> bool,
+    mut matches: impl FnMut(&str) -> bool,
 ) -> Result<IndexedKeyList> {
     check_list(cx, prefix)?;
     // ACLs are checked first, and against full keys rather than names cut at the separator.
-    let who = cx.authorizer;
-    let all = who.allows_below(Resource::Key, Access::Read, prefix);
-    let is_shown = |key: &str| who.allows(Resource::Key, Access::Read, key) && wanted(key);
+    let authorizer = cx.authorizer;
+    let all = authorizer.allows_below(Resource::Key, Access::Read, prefix);
+    let is_shown = |key: &str| authorizer.allows(Resource::Key, Access::Read, key) && matches(key);
     let (index, keys) = cx.state.kv_keys(cx.watch, prefix, separator, is_shown);
     let index = list_index(cx, all, index);
     cx.filtered |= !all;
     if keys.is_empty() && !prefix.is_empty() {
         cx.found = Found::Nothing;
     }
-    Ok(IndexedKeyList { keys, meta: at(index) })
+    Ok(IndexedKeyList { keys, meta: meta_at(index) })
 }
 
 /// Maximum number of keys that a search returns.
-const SEARCH_RESULTS: usize = 1000;
+const MAX_SEARCH_RESULTS: usize = 1000;
 
 impl ReadEndpoint for KvsSearchKeys {
     fn read(cx: &mut ReadContext<'_>, args: &KeySearchRequest) -> Result<IndexedKeyList> {
-        let words = args.words()?;
+        let terms = args.terms()?;
         let mut found = 0;
         names(cx, &args.prefix, &args.separator, |key| {
-            let fits = |key: &str| words.iter().all(|word| key.contains(word));
-            let is_wanted = found < SEARCH_RESULTS && fits(&folded(key));
-            found += usize::from(is_wanted);
-            is_wanted
+            let fits = |key: &str| terms.iter().all(|word| key.contains(word));
+            let is_match = found < MAX_SEARCH_RESULTS && fits(&folded(key));
+            found += usize::from(is_match);
+            is_match
         })
     }
 
-    fn nothing(args: &KeySearchRequest, reply: &IndexedKeyList) -> bool {
+    fn is_not_found(args: &KeySearchRequest, reply: &IndexedKeyList) -> bool {
         reply.keys.is_empty() && !args.prefix.is_empty()
     }
 }
@@ -189,7 +191,7 @@ impl ReadEndpoint for KvsListKeys {
         names(cx, &args.prefix, &args.seperator, |_| true)
     }
 
-    fn nothing(args: &KeyListRequest, reply: &IndexedKeyList) -> bool {
+    fn is_not_found(args: &KeyListRequest, reply: &IndexedKeyList) -> bool {
         reply.keys.is_empty() && !args.prefix.is_empty()
     }
 }

@@ -7,7 +7,7 @@ use tribune_types::QuerySource;
 
 /// Returns true if the request sorts by distance. Such results are not shared, because coordinates
 /// change constantly without triggering watches.
-pub(crate) fn sort_key_near(source: &QuerySource) -> bool {
+pub(crate) fn sorts_by_distance(source: &QuerySource) -> bool {
     !source.node.is_empty()
 }
 
@@ -50,15 +50,15 @@ pub(crate) fn sort_nodes<T>(
 
 /// Moves row `order[i].1` to position `i`.
 fn permute<T>(rows: &mut [T], order: &[(f64, usize)]) {
-    let mut place: Vec<usize> = vec![0; rows.len()];
+    let mut target: Vec<usize> = vec![0; rows.len()];
     for (to, (_, from)) in order.iter().enumerate() {
-        place[*from] = to;
+        target[*from] = to;
     }
-    for at in 0..place.len() {
-        while place[at] != at {
-            let to = place[at];
+    for at in 0..target.len() {
+        while target[at] != at {
+            let to = target[at];
             rows.swap(at, to);
-            place.swap(at, to);
+            target.swap(at, to);
         }
     }
 }
@@ -68,7 +68,7 @@ mod tests {
     use super::permute;
 
     #[test]
-    fn rows_land_in_the_order_that_was_sorted() {
+    fn permute_applies_the_sorted_order() {
         let mut rows = vec!["a", "b", "c", "d"];
         permute(&mut rows, &[(0.0, 2), (0.1, 0), (0.2, 3), (f64::INFINITY, 1)]);
         assert_eq!(rows, ["c", "a", "d", "b"]);

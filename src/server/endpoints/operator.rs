@@ -73,14 +73,14 @@ impl Endpoint for OperatorRaftRemovePeerByAddress {
 async fn remove_peer(server: &Server, args: RaftRemovePeerRequest) -> Result<()> {
     server.permit_operator(args.token(), Access::Write).await?;
     let by_id = !args.id.is_empty();
-    let (kind, wanted) = if by_id { ("id", &args.id) } else { ("address", &args.address) };
+    let (kind, requested) = if by_id { ("id", &args.id) } else { ("address", &args.address) };
     let (_, peers) = server.raft().configuration();
     let matches = |peer: &Peer| match by_id {
-        true => peer.id == *wanted,
-        false => server.address_of(peer) == *wanted || peer.address == *wanted,
+        true => peer.id == *requested,
+        false => server.address_of(peer) == *requested || peer.address == *requested,
     };
     let Some(peer) = peers.into_iter().find(matches) else {
-        return Err(Error::new(format!("{kind} {wanted:?} was not found in the Raft configuration")));
+        return Err(Error::new(format!("{kind} {requested:?} was not found in the Raft configuration")));
     };
     server.raft().remove_peer(&peer.id).await?;
     tracing::warn!(target: "agent.server.operator", id = %peer.id, address = %peer.address, "Removed Raft peer");
@@ -99,7 +99,7 @@ impl Endpoint for OperatorRaftTransferLeader {
 }
 
 /// A server that has not responded to the leader for this long is not a transfer target.
-const CONTACT: Duration = Duration::from_secs(1);
+const MAX_CONTACT_AGE: Duration = Duration::from_secs(1);
 
 impl Server {
     /// Transfers leadership to the given server, or to the responsive voter with the longest log.
@@ -111,17 +111,17 @@ impl Server {
             return Err(Error::no_leader());
         }
         let (contacts, indexes) = (raft.peer_contacts(), raft.peer_indexes());
-        let answers = |id: &str| contacts.get(id).is_some_and(|contact| *contact < CONTACT);
+        let is_responsive = |id: &str| contacts.get(id).is_some_and(|contact| *contact < MAX_CONTACT_AGE);
         if let Some(id) = id {
             let known = raft.configuration().1.iter().any(|peer| peer.id == id && peer.voter);
-            if known && id != self.config().node_id && !answers(id) {
+            if known && id != self.config().node_id && !is_responsive(id) {
                 return Err(Error::new(format!("server {id} is not responding and cannot take over")));
             }
             return raft.transfer_leader(Some(id)).await;
         }
         let (_, peers) = raft.configuration();
         let candidates =
-            peers.iter().filter(|peer| peer.voter && peer.id != self.config().node_id && answers(&peer.id));
+            peers.iter().filter(|peer| peer.voter && peer.id != self.config().node_id && is_responsive(&peer.id));
         let best = candidates.max_by_key(|peer| indexes.get(&peer.id).copied());
         let best = best.ok_or_else(|| Error::new("cannot find peer"))?;
         raft.transfer_leader(Some(&best.id)).await

@@ -9,19 +9,19 @@ use tribune_types::requests::NodeInfo;
 use tribune_types::{CheckStatus, HealthCheck, NodeService, Timestamp};
 
 /// Maximum number of problems listed.
-const PROBLEMS: usize = 200;
+const MAX_PROBLEMS: usize = 200;
 /// Maximum number of occurrences listed per problem.
-const PLACES: usize = 10;
+const MAX_OCCURRENCES: usize = 10;
 /// Maximum number of affected services listed per problem.
-const AFFECTED: usize = 50;
+const MAX_AFFECTED: usize = 50;
 /// Maximum length of the summary line of a check's output.
-const LINE_BYTES: usize = 300;
+const MAX_LINE_BYTES: usize = 300;
 /// How much of the output is searched for that line.
 const READ_BYTES: usize = 4096;
 /// Maximum number of tags per service, and of values per metadata key.
-const VALUES: usize = 50;
+const MAX_VALUES: usize = 50;
 /// Maximum number of maintenance reasons per service.
-const REASONS: usize = 3;
+const MAX_REASONS: usize = 3;
 
 /// State of a node, an instance or a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,27 +35,27 @@ enum State {
 
 /// A state with the time at which it began.
 #[derive(Clone, Copy, Debug, Default)]
-struct Standing {
+struct TimedState {
     state: State,
     since: Timestamp,
 }
 
-impl Standing {
+impl TimedState {
     /// Returns the state of a check. An unknown status counts as a warning, because it does not
     /// exclude an instance.
-    fn of(check: &HealthCheck) -> Standing {
+    fn of(check: &HealthCheck) -> TimedState {
         let state = match check.known_status() {
             _ if check.is_maintenance() => State::Maintenance,
             Some(CheckStatus::Passing) => State::Passing,
             Some(CheckStatus::Critical) => State::Critical,
             Some(CheckStatus::Warning) | None => State::Warning,
         };
-        Standing { state, since: check.since }
+        TimedState { state, since: check.since }
     }
 
     /// Combines two states that apply to the same node or instance. Maintenance wins, because it
     /// explains other failures.
-    fn and(self, other: Standing) -> Standing {
+    fn and(self, other: TimedState) -> TimedState {
         match (self.state, other.state) {
             (State::Maintenance, State::Maintenance) => self.worse(other),
             (State::Maintenance, _) => self,
@@ -66,13 +66,13 @@ impl Standing {
 
     /// Returns the worse state. For equal states, passing dates from the last recovery and the
     /// others from the first failure.
-    fn worse(self, other: Standing) -> Standing {
+    fn worse(self, other: TimedState) -> TimedState {
         if self.state != other.state {
             return if self.state > other.state { self } else { other };
         }
         let since =
             if self.state == State::Passing { self.since.max(other.since) } else { self.since.min(other.since) };
-        Standing { since, ..self }
+        TimedState { since, ..self }
     }
 }
 
@@ -94,38 +94,38 @@ fn is_down(counts: &StateCounts) -> bool {
 /// Accumulates the instances of one service.
 #[derive(Default)]
 struct Tally<'a> {
-    shown: ServiceHealth,
-    standing: Standing,
+    summary: ServiceHealth,
+    health: TimedState,
     tags: BTreeSet<&'a str>,
     meta: BTreeMap<&'a str, BTreeSet<&'a str>>,
 }
 
 impl<'a> Tally<'a> {
-    fn add(&mut self, info: &'a NodeInfo, service: &'a NodeService, standing: Standing) {
-        let shown = &mut self.shown;
-        if shown.instances.total == 0 {
-            (shown.name, shown.kind) = (service.service.clone(), service.kind.clone());
+    fn add(&mut self, info: &'a NodeInfo, service: &'a NodeService, health: TimedState) {
+        let summary = &mut self.summary;
+        if summary.instances.total == 0 {
+            (summary.name, summary.kind) = (service.service.clone(), service.kind.clone());
         }
-        count(&mut shown.instances, standing.state);
-        if shown.nodes.last() != Some(&info.node) {
-            shown.nodes.push(info.node.clone());
+        count(&mut summary.instances, health.state);
+        if summary.nodes.last() != Some(&info.node) {
+            summary.nodes.push(info.node.clone());
         }
         let host = if service.address.is_empty() { &info.address } else { &service.address };
-        shown.addresses.push(format!("{host}:{}", service.port));
+        summary.addresses.push(format!("{host}:{}", service.port));
         let keep = |values: &mut BTreeSet<&'a str>, value: &'a str| {
-            if values.len() < VALUES {
+            if values.len() < MAX_VALUES {
                 values.insert(value);
             }
         };
         service.tags.iter().flatten().for_each(|tag| keep(&mut self.tags, tag));
         service.meta.iter().flatten().for_each(|(key, value)| keep(self.meta.entry(key).or_default(), value));
-        self.standing = self.standing.worse(standing);
+        self.health = self.health.worse(health);
     }
 
     fn explain(&mut self, info: &NodeInfo, check: &HealthCheck) {
-        let reason = Reason { node: info.node.clone(), text: line(&check.notes) };
-        if self.shown.reasons.len() < REASONS && !self.shown.reasons.contains(&reason) {
-            self.shown.reasons.push(reason);
+        let reason = MaintenanceReason { node: info.node.clone(), text: line(&check.notes) };
+        if self.summary.reasons.len() < MAX_REASONS && !self.summary.reasons.contains(&reason) {
+            self.summary.reasons.push(reason);
         }
     }
 
@@ -134,8 +134,8 @@ impl<'a> Tally<'a> {
         ServiceHealth {
             tags: self.tags.into_iter().map(str::to_owned).collect(),
             meta: pairs.collect(),
-            since: self.standing.since,
-            ..self.shown
+            since: self.health.since,
+            ..self.summary
         }
     }
 }
@@ -154,15 +154,15 @@ fn rank(counts: &StateCounts) -> u8 {
 /// Accumulates the occurrences of one problem. Services are indexes into
 /// `OverviewBuilder::services`.
 #[derive(Default)]
-struct Trouble<'a> {
-    places: Vec<(&'a HealthCheck, &'a str)>,
+struct ProblemBuilder<'a> {
+    occurrences: Vec<(&'a HealthCheck, &'a str)>,
     down: BTreeMap<usize, usize>,
 }
 
-impl Trouble<'_> {
+impl ProblemBuilder<'_> {
     fn finish(mut self, state: State, services: &[Tally<'_>]) -> Problem {
-        self.places.sort_by_key(|(check, node)| (Reverse(check.since), *node));
-        let place = |(check, node): &(&HealthCheck, &str)| Place {
+        self.occurrences.sort_by_key(|(check, node)| (Reverse(check.since), *node));
+        let occurrence = |(check, node): &(&HealthCheck, &str)| FailingCheck {
             node: (*node).to_owned(),
             check_id: check.check_id.clone(),
             service_id: check.service_id.clone(),
@@ -170,116 +170,115 @@ impl Trouble<'_> {
             since: check.since,
         };
         let affected = |(service, down): (&usize, &usize)| {
-            let shown = &services[*service].shown;
+            let summary = &services[*service].summary;
             (
-                !is_down(&shown.instances),
-                Affected { service: shown.name.clone(), down: *down, total: shown.instances.total },
+                !is_down(&summary.instances),
+                AffectedService { service: summary.name.clone(), down: *down, total: summary.instances.total },
             )
         };
-        let mut affects: Vec<(bool, Affected)> = self.down.iter().map(affected).collect();
+        let mut affects: Vec<(bool, AffectedService)> = self.down.iter().map(affected).collect();
         affects.sort_by(|a, b| (a.0, &a.1.service).cmp(&(b.0, &b.1.service)));
-        let (first, _) = self.places[0];
+        let (first, _) = self.occurrences[0];
         Problem {
             status: if state == State::Critical { CheckStatus::Critical } else { CheckStatus::Warning }.to_string(),
             name: first.name.clone(),
             service: first.service_name.clone(),
-            since: self.places.iter().map(|(check, _)| check.since).min().unwrap_or_default(),
-            count: self.places.len(),
-            places: self.places.iter().take(PLACES).map(place).collect(),
-            more_affected: affects.len().saturating_sub(AFFECTED),
-            affects: affects.into_iter().take(AFFECTED).map(|(_, affected)| affected).collect(),
+            since: self.occurrences.iter().map(|(check, _)| check.since).min().unwrap_or_default(),
+            count: self.occurrences.len(),
+            places: self.occurrences.iter().take(MAX_OCCURRENCES).map(occurrence).collect(),
+            more_affected: affects.len().saturating_sub(MAX_AFFECTED),
+            affects: affects.into_iter().take(MAX_AFFECTED).map(|(_, affected)| affected).collect(),
         }
     }
 }
 
 /// Returns the first line that contains a letter or digit, truncated.
 fn line(text: &str) -> String {
-    let says = |line: &&str| line.contains(char::is_alphanumeric);
-    let text = uncoloured(cut(text, READ_BYTES));
-    cut(text.lines().find(says).unwrap_or_default().trim(), LINE_BYTES).to_owned()
+    let has_content = |line: &&str| line.contains(char::is_alphanumeric);
+    let text = strip_ansi(truncate(text, READ_BYTES));
+    truncate(text.lines().find(has_content).unwrap_or_default().trim(), MAX_LINE_BYTES).to_owned()
 }
 
 /// Removes ANSI escape sequences.
-fn uncoloured(text: &str) -> String {
-    let words = |part| {
+fn strip_ansi(text: &str) -> String {
+    let after_sequence = |part| {
         let codes = str::strip_prefix(part, '[')?;
         Some(codes.split_once(|letter| ('@'..='~').contains(&letter))?.1)
     };
     let mut parts = text.split('\u{1b}');
     let first = parts.next();
-    first.into_iter().chain(parts.map(|part| words(part).unwrap_or(part))).collect()
+    first.into_iter().chain(parts.map(|part| after_sequence(part).unwrap_or(part))).collect()
 }
 
 /// Truncates to at most `bytes` at a character boundary.
-fn cut(text: &str, bytes: usize) -> &str {
+fn truncate(text: &str, bytes: usize) -> &str {
     let mut ends = (0..=bytes.min(text.len())).rev();
     ends.find_map(|end| text.split_at_checked(end)).map_or("", |(start, _)| start)
 }
 
 /// Accumulates nodes, services and problems for the overview.
 #[derive(Default)]
-struct Census<'a> {
+struct OverviewBuilder<'a> {
     nodes: StateCounts,
     services: Vec<Tally<'a>>,
     /// Indexes into `services`.
     by_name: HashMap<Cow<'a, str>, usize>,
     /// Keyed by state, check name and service.
-    troubles: HashMap<(State, &'a str, Cow<'a, str>), Trouble<'a>>,
+    groups: HashMap<(State, &'a str, Cow<'a, str>), ProblemBuilder<'a>>,
 }
 
-impl<'a> Census<'a> {
+impl<'a> OverviewBuilder<'a> {
     fn add(&mut self, info: &'a NodeInfo) {
-        let mut node = Standing::default();
-        let mut instances: HashMap<Cow<'a, str>, Standing> = HashMap::new();
+        let mut node = TimedState::default();
+        let mut instances: HashMap<Cow<'a, str>, TimedState> = HashMap::new();
         for check in &info.checks {
             let of = match check.service_id.as_str() {
                 "" => &mut node,
                 id => instances.entry(folded(id)).or_default(),
             };
-            *of = of.and(Standing::of(check));
+            *of = of.and(TimedState::of(check));
         }
         count(&mut self.nodes, node.state);
         let mut numbers: HashMap<Cow<'a, str>, usize> = HashMap::with_capacity(info.services.len());
         for service in &info.services {
             let id = folded(&service.id);
-            let standing = instances.get(&id).map_or(node, |own| own.and(node));
+            let health = instances.get(&id).map_or(node, |own| own.and(node));
             let number = *self.by_name.entry(folded(&service.service)).or_insert(self.services.len());
             if number == self.services.len() {
                 self.services.push(Tally::default());
             }
-            self.services[number].add(info, service, standing);
+            self.services[number].add(info, service, health);
             numbers.insert(id, number);
         }
-        for check in info.checks.iter().filter(|check| Standing::of(check).state != State::Passing) {
+        for check in info.checks.iter().filter(|check| TimedState::of(check).state != State::Passing) {
             let id = folded(&check.service_id);
             let concerned: Vec<usize> = match id.is_empty() {
                 true => numbers.values().copied().collect(),
                 false => numbers.get(&id).copied().into_iter().collect(),
             };
-            let is_explained = |standing: &Standing| standing.state == State::Maintenance;
+            let is_explained = |health: &TimedState| health.state == State::Maintenance;
             if check.is_maintenance() {
                 concerned.iter().for_each(|number| self.services[*number].explain(info, check));
             } else if !is_explained(&node) && !instances.get(&id).is_some_and(is_explained) {
-                let key = (Standing::of(check).state, check.name.as_str(), folded(&check.service_name));
-                let trouble = self.troubles.entry(key).or_default();
-                trouble.places.push((check, &info.node));
-                concerned.iter().for_each(|number| *trouble.down.entry(*number).or_default() += 1);
+                let key = (TimedState::of(check).state, check.name.as_str(), folded(&check.service_name));
+                let group = self.groups.entry(key).or_default();
+                group.occurrences.push((check, &info.node));
+                concerned.iter().for_each(|number| *group.down.entry(*number).or_default() += 1);
             }
         }
     }
 
     fn finish(self) -> Overview {
         let services = self.services;
-        let mut troubles: Vec<_> = self.troubles.into_iter().collect();
-        troubles.sort_by_cached_key(|((state, name, service), trouble)| {
-            let ends = trouble.down.keys().any(|number| is_down(&services[*number].shown.instances));
-            let newest = trouble.places.iter().map(|(check, _)| check.since).max();
+        let mut groups: Vec<_> = self.groups.into_iter().collect();
+        groups.sort_by_cached_key(|((state, name, service), group)| {
+            let ends = group.down.keys().any(|number| is_down(&services[*number].summary.instances));
+            let newest = group.occurrences.iter().map(|(check, _)| check.since).max();
             let is_partial = *state == State::Critical && !ends;
             (Reverse(*state), is_partial, Reverse(newest), (*name).to_owned(), service.to_string())
         });
-        let more_problems = troubles.len().saturating_sub(PROBLEMS);
-        let problems =
-            troubles.into_iter().take(PROBLEMS).map(|((state, ..), trouble)| trouble.finish(state, &services));
+        let more_problems = groups.len().saturating_sub(MAX_PROBLEMS);
+        let problems = groups.into_iter().take(MAX_PROBLEMS).map(|((state, ..), group)| group.finish(state, &services));
         let problems = problems.collect();
         let mut services: Vec<ServiceHealth> = services.into_iter().map(Tally::finish).collect();
         services.sort_by(|a, b| (rank(&a.instances), &a.name).cmp(&(rank(&b.instances), &b.name)));
@@ -289,7 +288,7 @@ impl<'a> Census<'a> {
 
 /// Builds the overview from a node dump.
 pub fn overview(dump: &[NodeInfo]) -> Overview {
-    let mut found = Census::default();
+    let mut found = OverviewBuilder::default();
     dump.iter().for_each(|info| found.add(info));
     found.finish()
 }
@@ -344,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_node_comes_first_with_what_it_takes_down() {
+    fn dead_node_is_listed_with_the_affected_services() {
         let found = overview(&dump(&[
             ("db-1", &["db/0", "web/1", "web/2"], &[("serf", "", "critical", 5), ("pool", "0", "critical", 9)]),
             ("db-2", &["web/3"], &[("serf", "", "passing", 1)]),
@@ -364,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_check_is_said_once_since_its_first_failure() {
+    fn same_check_is_grouped_and_dated_from_first_failure() {
         let found = overview(&dump(&[
             ("a", &["web/1"], &[("http", "1", "critical", 3)]),
             ("b", &["web/1"], &[("http", "1", "critical", 8)]),
@@ -377,24 +376,24 @@ mod tests {
     }
 
     #[test]
-    fn maintenance_explains_what_fails_there() {
+    fn maintenance_suppresses_other_problems() {
         let checks = [("Node Maintenance", "", "off", 4), ("serf", "", "critical", 5), ("http", "1", "critical", 6)];
         let found = overview(&dump(&[("a", &["web/1", "web/2"], &checks), ("b", &["web/1"], &[])]));
         assert!(found.problems.is_empty(), "{found:?}");
         let [web] = &found.services[..] else { panic!("{found:?}") };
         let counts = StateCounts { total: 3, passing: 1, maintenance: 2, ..StateCounts::default() };
         assert_eq!((web.instances, web.since, found.nodes.maintenance), (counts, at(4), 1));
-        assert_eq!(web.reasons, [Reason { node: "a".into(), text: "a new disk".into() }]);
+        assert_eq!(web.reasons, [MaintenanceReason { node: "a".into(), text: "a new disk".into() }]);
     }
 
     #[test]
-    fn colours_are_no_words() {
+    fn ansi_sequences_are_stripped() {
         assert_eq!(line("\u{1b}[2K--\n \u{1b}[1;31mred\u{1b}[0m alert\n"), "red alert");
         assert_eq!(line("a\u{1b}"), "a");
     }
 
     #[test]
-    fn an_overview_stays_small_whatever_fails() {
+    fn overview_size_is_bounded() {
         let names: Vec<String> = (0..300).map(|number| format!("check {number:03}")).collect();
         let mut nodes: Vec<Given<'_>> = vec![("z", &["web/1"], &[]); 40];
         nodes.iter_mut().for_each(|(.., checks)| *checks = &[("all", "1", "critical", 1)]);
@@ -416,13 +415,13 @@ mod tests {
             info
         }));
         let found = overview(&rows);
-        assert_eq!((found.problems.len(), found.more_problems), (PROBLEMS, 301 - PROBLEMS));
+        assert_eq!((found.problems.len(), found.more_problems), (MAX_PROBLEMS, 301 - MAX_PROBLEMS));
         let all = &found.problems[0];
-        assert_eq!((all.name.as_str(), all.count, all.places.len()), ("all", 80, PLACES));
-        assert_eq!(all.places[0].output.len(), LINE_BYTES);
+        assert_eq!((all.name.as_str(), all.count, all.places.len()), ("all", 80, MAX_OCCURRENCES));
+        assert_eq!(all.places[0].output.len(), MAX_LINE_BYTES);
         let one = &found.problems[1];
-        assert_eq!((one.affects.len(), one.more_affected), (AFFECTED, 90 - AFFECTED));
+        assert_eq!((one.affects.len(), one.more_affected), (MAX_AFFECTED, 90 - MAX_AFFECTED));
         let web = found.services.iter().find(|service| service.name == "web").expect("listed");
-        assert_eq!(web.meta.len(), VALUES);
+        assert_eq!(web.meta.len(), MAX_VALUES);
     }
 }

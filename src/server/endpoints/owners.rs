@@ -12,13 +12,13 @@ use tribune_types::{Error, HealthCheck, NodeService, Result};
 /// Authorizes a caller's catalog writes against the stored rows.
 pub(crate) struct Owners<'a> {
     pub(crate) state: &'a Snapshot,
-    pub(crate) who: &'a Authorizer,
+    pub(crate) authorizer: &'a Authorizer,
 }
 
 impl Owners<'_> {
     /// Requires write permission on a stored name. The error does not reveal that name.
     pub(crate) fn stored(&self, resource: Resource, name: &str) -> Result<()> {
-        match self.who.allows(resource, Access::Write, name) {
+        match self.authorizer.allows(resource, Access::Write, name) {
             true => Ok(()),
             false => Err(Error::denied("")),
         }
@@ -27,16 +27,16 @@ impl Owners<'_> {
     /// Requires `node:write` on `name` and on the node that currently has `id`, which the write
     /// would remove with all of its services and checks.
     pub(crate) fn node(&self, name: &str, id: &str) -> Result<()> {
-        self.who.check(Resource::Node, Access::Write, name)?;
+        self.authorizer.check(Resource::Node, Access::Write, name)?;
         self.state.node_with_id(id).map_or(Ok(()), |holder| self.stored(Resource::Node, &holder.node))
     }
 
     /// Requires `service:write` on the service, on the service of the instance being replaced and,
     /// for a proxy, on its destination.
     pub(crate) fn service(&self, node: &str, service: &NodeService) -> Result<()> {
-        self.who.check(Resource::Service, Access::Write, &service.service)?;
+        self.authorizer.check(Resource::Service, Access::Write, &service.service)?;
         if service.kind == "connect-proxy" {
-            self.who.check(Resource::Service, Access::Write, &service.proxy.destination_service_name)?;
+            self.authorizer.check(Resource::Service, Access::Write, &service.proxy.destination_service_name)?;
         }
         let stored = self.state.instance(node, &service.id);
         stored.map_or(Ok(()), |stored| self.stored(Resource::Service, &stored.service))
@@ -48,13 +48,13 @@ impl Owners<'_> {
     /// An agent needs this once the token of a service is gone. `node:write` already decides the health of every instance on
     /// the node, because it may remove their checks and add failing node checks.
     pub(crate) fn may_update_status(&self, node: &str, check: &HealthCheck) -> bool {
-        self.who.allows(Resource::Node, Access::Write, node)
+        self.authorizer.allows(Resource::Node, Access::Write, node)
             && self.state.check(node, &check.check_id).is_some_and(|stored| {
                 let (status, output) = (check.status.clone(), check.output.clone());
                 let updated = HealthCheck { status, output, ..HealthCheck::clone(&stored) };
                 // `same_check` ignores these fields
                 let displayed = |row: &HealthCheck| (row.interval.clone(), row.timeout.clone(), row.exposed_port);
-                self.who.allows(Resource::Service, Access::Read, &stored.service_name)
+                self.authorizer.allows(Resource::Service, Access::Read, &stored.service_name)
                     && same_check(check, &updated)
                     && displayed(check) == displayed(&stored)
                     && (stored.kind.is_empty() || check.kind == stored.kind)
@@ -66,7 +66,7 @@ impl Owners<'_> {
     pub(crate) fn check(&self, node: &str, id: &str) -> Result<()> {
         let Some(stored) = self.state.check(node, id) else { return Ok(()) };
         match stored.service_id.as_str() {
-            _ if self.who.allows(Resource::Node, Access::Write, node) => Ok(()),
+            _ if self.authorizer.allows(Resource::Node, Access::Write, node) => Ok(()),
             "" => self.stored(Resource::Node, node),
             _ => self.stored(Resource::Service, &stored.service_name),
         }

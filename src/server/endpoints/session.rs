@@ -1,7 +1,7 @@
 //! `Session.*`: sessions and their renewal (`spec/semantics.md` 7).
 
-use crate::endpoints::catalog::at;
-use crate::{AnsweredBy, Endpoint, Found, ReadContext, ReadEndpoint, Server};
+use crate::endpoints::catalog::meta_at;
+use crate::{Endpoint, Found, ReadContext, ReadEndpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,7 +90,8 @@ fn check_ttl(ttl: &str, min: Duration) -> Result<()> {
     if ttl.is_empty() {
         return Ok(());
     }
-    let parsed: GoDuration = ttl.parse().map_err(|why| Error::new(format!("Session TTL '{ttl}' invalid: {why}")))?;
+    let parsed: GoDuration =
+        ttl.parse().map_err(|reason| Error::new(format!("Session TTL '{ttl}' invalid: {reason}")))?;
     let min = GoDuration::from(min);
     if parsed.is_zero() || (min..=TTL_MAX).contains(&parsed) {
         return Ok(());
@@ -108,7 +109,7 @@ impl ReadEndpoint for SessionGet {
         Ok(reply)
     }
 
-    fn nothing(_args: &SessionSpecificRequest, reply: &IndexedSessions) -> bool {
+    fn is_not_found(_args: &SessionSpecificRequest, reply: &IndexedSessions) -> bool {
         reply.sessions.is_empty()
     }
 }
@@ -129,12 +130,14 @@ impl ReadEndpoint for SessionNodeSessions {
 
 fn visible(cx: &mut ReadContext<'_>, index: u64, mut sessions: Vec<Arc<Session>>) -> IndexedSessions {
     let all = cx.reads_all(Resource::Session);
-    cx.permit(&mut sessions, all, |who, session| who.allows(Resource::Session, Access::Read, &session.node));
-    IndexedSessions { sessions, meta: at(index) }
+    cx.filter_by_acl(&mut sessions, all, |authorizer, session| {
+        authorizer.allows(Resource::Session, Access::Read, &session.node)
+    });
+    IndexedSessions { sessions, meta: meta_at(index) }
 }
 
 impl Endpoint for SessionRenew {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
+    const SERVED_BY: ServedBy = ServedBy::LeaderAlways;
 
     fn serve(server: &Server, args: SessionSpecificRequest) -> BoxFuture<'_, Result<IndexedSessions>> {
         Box::pin(async move {
@@ -142,7 +145,7 @@ impl Endpoint for SessionRenew {
             let authorizer = server.resolve(&args.query.token).await?;
             let (index, session) = server.store().snapshot().session(&mut WatchSet::none(), args.id());
             let Some(session) = session else {
-                return Ok(IndexedSessions { sessions: Vec::new(), meta: at(index) });
+                return Ok(IndexedSessions { sessions: Vec::new(), meta: meta_at(index) });
             };
             authorizer.check(Resource::Session, Access::Write, &session.node)?;
             server.inner.session_timers.reset(&session);
@@ -157,11 +160,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_to_live_are_refused_in_the_words_of_the_reference() {
-        let text = |ttl: &str| check_ttl(ttl, Duration::from_secs(10)).expect_err("rejected").text;
-        assert_eq!(text("x"), "Session TTL 'x' invalid: time: invalid duration \"x\"");
-        assert_eq!(text("1s"), "Invalid Session TTL '1000000000', must be between [10s=24h0m0s]");
-        assert_eq!(text("25h"), "Invalid Session TTL '90000000000000', must be between [10s=24h0m0s]");
+    fn invalid_ttls_fail_with_consul_error_messages() {
+        let message = |ttl: &str| check_ttl(ttl, Duration::from_secs(10)).expect_err("rejected").message;
+        assert_eq!(message("x"), "Session TTL 'x' invalid: time: invalid duration \"x\"");
+        assert_eq!(message("1s"), "Invalid Session TTL '1000000000', must be between [10s=24h0m0s]");
+        assert_eq!(message("25h"), "Invalid Session TTL '90000000000000', must be between [10s=24h0m0s]");
         for fine in ["", "0", "0s", "10s", "24h"] {
             check_ttl(fine, Duration::from_secs(10)).expect(fine);
         }

@@ -2,7 +2,7 @@
 //! including when the request is forwarded.
 
 use crate::Server;
-use crate::endpoint::AnsweredBy;
+use crate::endpoint::ServedBy;
 use crate::routing::forward::{Addressed, Target};
 use futures::future::BoxFuture;
 use std::future::ready;
@@ -37,8 +37,8 @@ impl Server {
                 Target::Elsewhere(datacenter) => self.router().route(&datacenter)?.destination(),
             };
             let archive = (request.op == SnapshotOp::Restore).then_some(archive);
-            let (answer, archive) = self.connections().snapshot(to, &request, archive).await?;
-            Ok(SnapshotReply { meta: answer.meta, archive: (request.op == SnapshotOp::Save).then_some(archive) })
+            let (response, archive) = self.connections().snapshot(to, &request, archive).await?;
+            Ok(SnapshotReply { meta: response.meta, archive: (request.op == SnapshotOp::Save).then_some(archive) })
         })
     }
 
@@ -46,8 +46,8 @@ impl Server {
     async fn snapshot_target(&self, request: &SnapshotRequest) -> Result<Target> {
         let options = QueryOptions { allow_stale: request.allow_stale, ..QueryOptions::default() };
         let query = (request.op == SnapshotOp::Save).then_some(&options);
-        let addressed = Addressed { answered_by: AnsweredBy::Leader, datacenter: &request.datacenter, query };
-        self.persist(addressed, |target, _| ready(Ok(target))).await
+        let addressed = Addressed { served_by: ServedBy::Leader, datacenter: &request.datacenter, query };
+        self.with_retries(addressed, |target, _| ready(Ok(target))).await
     }
 
     async fn snapshot_here(&self, request: &SnapshotRequest, archive: Archive) -> Result<SnapshotReply> {
@@ -60,7 +60,7 @@ impl Server {
         // A new cluster may not have raised its version yet, and would reject an archive that it can read.
         crate::cluster_version::raise(self).await;
         self.raft().restore_snapshot(archive).await?;
-        self.restart_duties();
+        self.restart_leader_tasks();
         Ok(SnapshotReply { meta: QueryMeta::default(), archive: None })
     }
 }

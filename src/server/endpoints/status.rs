@@ -1,6 +1,6 @@
 //! `Status.*`: this server's view of the Raft cluster. Requests are not forwarded to the leader.
 
-use crate::{AnsweredBy, Endpoint, Server};
+use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use tribune_raft::Peer;
 use tribune_rpc::method::*;
@@ -9,7 +9,7 @@ use tribune_types::cluster::{Empty, RaftStats};
 use tribune_types::requests::DcRequest;
 
 impl Endpoint for StatusLeader {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Datacenter;
+    const SERVED_BY: ServedBy = ServedBy::Datacenter;
 
     fn serve(server: &Server, _args: DcRequest) -> BoxFuture<'_, Result<String>> {
         Box::pin(async move { Ok(server.leader_address()) })
@@ -17,7 +17,7 @@ impl Endpoint for StatusLeader {
 }
 
 impl Endpoint for StatusPeers {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Datacenter;
+    const SERVED_BY: ServedBy = ServedBy::Datacenter;
 
     fn serve(server: &Server, _args: DcRequest) -> BoxFuture<'_, Result<Vec<String>>> {
         Box::pin(
@@ -27,7 +27,7 @@ impl Endpoint for StatusPeers {
 }
 
 impl Endpoint for StatusPing {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Here;
+    const SERVED_BY: ServedBy = ServedBy::Here;
 
     fn serve(_server: &Server, _args: Empty) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move { Ok(()) })
@@ -35,7 +35,7 @@ impl Endpoint for StatusPing {
 }
 
 impl Endpoint for StatusRaftStats {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::Here;
+    const SERVED_BY: ServedBy = ServedBy::Here;
 
     fn serve(server: &Server, _args: Empty) -> BoxFuture<'_, Result<RaftStats>> {
         Box::pin(async move {

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::*;
-use tribune_state::{Command, Outcome, Snapshot, WatchSet, absent, is_write};
+use tribune_state::{Command, Outcome, Snapshot, WatchSet, is_write, not_found_message};
 use tribune_telemetry::limits;
 use tribune_telemetry::metrics::Sample;
-use tribune_types::requests::shown_index;
+use tribune_types::requests::reported_index;
 use tribune_types::txn::{
     CatalogVerb, TxnError, TxnOp, TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse, TxnResult, check_op_count,
 };
@@ -36,7 +36,7 @@ impl Endpoint for TxnApply {
             let start = Instant::now();
             check_size(&args.ops)?;
             let authorizer = server.resolve(&args.token).await?;
-            let owners = Owners { state: &server.store().snapshot(), who: &authorizer };
+            let owners = Owners { state: &server.store().snapshot(), authorizer: &authorizer };
             let errors = precheck(server, &owners, &mut args.ops);
             if !errors.is_empty() {
                 return Ok(TxnResponse { results: None, errors: Some(errors) });
@@ -48,7 +48,7 @@ impl Endpoint for TxnApply {
                 // No write permission has been checked, so nothing may enter the log.
                 server.admit(Consistency::Quorum).await?;
                 let state = server.store().snapshot();
-                return evaluate(&Owners { state: &state, who: &authorizer }, &args.ops, Snapshot::txn_try);
+                return evaluate(&Owners { state: &state, authorizer: &authorizer }, &args.ops, Snapshot::txn_try);
             }
             if args.ops.iter().filter(|op| returns_rows(op)).count() > MAX_OVERLAP {
                 evaluate(&owners, &args.ops, Snapshot::txn_try)?;
@@ -73,7 +73,7 @@ impl Endpoint for TxnRead {
             let start = Instant::now();
             check_size(&args.ops)?;
             let authorizer = server.resolve(&args.query.token).await?;
-            let owners = Owners { state: &server.store().snapshot(), who: &authorizer };
+            let owners = Owners { state: &server.store().snapshot(), authorizer: &authorizer };
             let errors = precheck(server, &owners, &mut args.ops);
             let response = match errors.is_empty() {
                 true => evaluate(&owners, &args.ops, Snapshot::txn_read)?,
@@ -81,7 +81,7 @@ impl Endpoint for TxnRead {
             };
             READ.since(start);
             let filtered = !args.ops.iter().all(|op| sees_all(&authorizer, op));
-            let meta = server.meta(shown_index(0), filtered, &args.query.token);
+            let meta = server.meta(reported_index(0), filtered, &args.query.token);
             Ok(TxnReadResponse { results: response.results, errors: response.errors, meta })
         })
     }
@@ -123,7 +123,7 @@ fn returns_rows(op: &TxnOp) -> bool {
 /// Returns an error with status 413 if the results repeat more than [`MAX_REPEATED_BYTES`].
 fn evaluate(owners: &Owners<'_>, ops: &[TxnOp], run: fn(&Snapshot, &[TxnOp]) -> TxnResponse) -> Result<TxnResponse> {
     let mut response = fail_hidden(owners, ops).unwrap_or_else(|| run(owners.state, ops));
-    permit(owners.who, &mut response.results);
+    permit(owners.authorizer, &mut response.results);
     fn address<T>(row: &Option<Arc<T>>) -> Option<usize> {
         row.as_ref().map(|row| Arc::as_ptr(row).addr())
     }
@@ -147,22 +147,22 @@ fn evaluate(owners: &Owners<'_>, ops: &[TxnOp], run: fn(&Snapshot, &[TxnOp]) -> 
 /// Validates and authorizes the operations before the Raft apply. Returns every error with its
 /// operation index.
 fn precheck(server: &Server, owners: &Owners<'_>, ops: &mut [TxnOp]) -> Vec<TxnError> {
-    let refusal = |(op_index, op)| {
+    let rejection = |(op_index, op)| {
         let error = precheck_op(server, owners, op).err()?;
-        Some(TxnError { op_index, what: error.text })
+        Some(TxnError { op_index, what: error.message })
     };
-    ops.iter_mut().enumerate().filter_map(refusal).collect()
+    ops.iter_mut().enumerate().filter_map(rejection).collect()
 }
 
 fn precheck_op(server: &Server, owners: &Owners<'_>, op: &mut TxnOp) -> Result<()> {
-    if let Some(refusal) = &op.unknown {
-        return Err(Error::new(refusal.clone()));
+    if let Some(rejection) = &op.unknown {
+        return Err(Error::new(rejection.clone()));
     }
     if let TxnOp { kv: None, node: None, service: None, check: None, session: None, .. } = op {
         return Err(Error::new("no operation specified"));
     }
     if let Some(op) = &op.kv {
-        return match precheck_kv(server, owners.who, op.verb, &op.dir_ent)? {
+        return match precheck_kv(server, owners.authorizer, op.verb, &op.dir_ent)? {
             Precheck::Pass => Ok(()),
             Precheck::LockDelay => {
                 Err(Error::new(format!("failed to lock key {:?} due to lock delay", op.dir_ent.key)))
@@ -197,11 +197,11 @@ fn precheck_op(server: &Server, owners: &Owners<'_>, op: &mut TxnOp) -> Result<(
 /// authorized separately.
 fn precheck_check(owners: &Owners<'_>, check: &HealthCheck) -> Result<()> {
     if check.service_id.is_empty() {
-        owners.who.check(Resource::Node, Access::Write, &check.node)?;
+        owners.authorizer.check(Resource::Node, Access::Write, &check.node)?;
     } else if let Some(service) = owners.state.instance(&check.node, &check.service_id) {
         owners.stored(Resource::Service, &service.service)?;
     } else {
-        owners.who.check(Resource::Service, Access::Write, &check.service_name)?;
+        owners.authorizer.check(Resource::Service, Access::Write, &check.service_name)?;
     }
     owners.check(&check.node, &check.check_id)
 }
@@ -209,9 +209,9 @@ fn precheck_check(owners: &Owners<'_>, check: &HealthCheck) -> Result<()> {
 /// Fails a transaction that reads rows hidden by ACLs, with the same errors as if those rows did
 /// not exist.
 fn fail_hidden(owners: &Owners<'_>, ops: &[TxnOp]) -> Option<TxnResponse> {
-    let is_hidden = |op: &TxnOp| stored(owners.state, op).is_some_and(|row| !may_see(owners.who, &row));
+    let is_hidden = |op: &TxnOp| stored(owners.state, op).is_some_and(|row| !may_see(owners.authorizer, &row));
     let hidden = ops.iter().enumerate().filter(|(_, op)| is_hidden(op));
-    let mut errors: BTreeMap<usize, String> = hidden.map(|(at, op)| (at, absent(op))).collect();
+    let mut errors: BTreeMap<usize, String> = hidden.map(|(at, op)| (at, not_found_message(op))).collect();
     if errors.is_empty() {
         return None;
     }
@@ -244,20 +244,20 @@ fn stored(state: &Snapshot, op: &TxnOp) -> Option<TxnResult> {
 }
 
 /// Returns true if the caller may read everything that the operation could return.
-fn sees_all(who: &Authorizer, op: &TxnOp) -> bool {
-    let all = |resource| who.allows_all(resource, Access::Read);
+fn sees_all(authorizer: &Authorizer, op: &TxnOp) -> bool {
+    let all = |resource| authorizer.allows_all(resource, Access::Read);
     match op {
         TxnOp { kv: Some(op), .. } if op.verb == KvOp::GetTree => {
-            who.allows_below(Resource::Key, Access::Read, &op.dir_ent.key)
+            authorizer.allows_below(Resource::Key, Access::Read, &op.dir_ent.key)
         }
-        TxnOp { kv: Some(op), .. } => who.allows(Resource::Key, Access::Read, &op.dir_ent.key),
+        TxnOp { kv: Some(op), .. } => authorizer.allows(Resource::Key, Access::Read, &op.dir_ent.key),
         TxnOp { node: Some(_), .. } => all(Resource::Node),
         _ => all(Resource::Node) && all(Resource::Service),
     }
 }
 
-fn may_see(who: &Authorizer, result: &TxnResult) -> bool {
-    let read = |resource, name: &str| who.allows(resource, Access::Read, name);
+fn may_see(authorizer: &Authorizer, result: &TxnResult) -> bool {
+    let read = |resource, name: &str| authorizer.allows(resource, Access::Read, name);
     if let Some(entry) = &result.kv {
         read(Resource::Key, &entry.key)
     } else if let Some(node) = &result.node {
@@ -275,8 +275,8 @@ fn may_see(who: &Authorizer, result: &TxnResult) -> bool {
 }
 
 /// Drops results that the caller may not see.
-fn permit(who: &Authorizer, results: &mut Option<Vec<TxnResult>>) {
-    if let Some(results) = results.as_mut().filter(|_| !who.allows_everything()) {
-        results.retain(|result| may_see(who, result));
+fn permit(authorizer: &Authorizer, results: &mut Option<Vec<TxnResult>>) {
+    if let Some(results) = results.as_mut().filter(|_| !authorizer.allows_everything()) {
+        results.retain(|result| may_see(authorizer, result));
     }
 }

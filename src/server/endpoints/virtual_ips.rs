@@ -1,7 +1,7 @@
 //! `Catalog.VirtualIPForService` and `Internal.AssignManualServiceVIPs`: virtual IPs of mesh
 //! services (`spec/mesh.md` 15.1).
 
-use crate::peering::abroad;
+use crate::peering::peer_authorizer;
 use crate::{Endpoint, Server};
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
@@ -14,13 +14,13 @@ use tribune_types::virtual_ip::{ManualVipsRequest, ManualVipsResponse, PeeredSer
 use tribune_types::{Error, Result};
 
 /// Maximum number of manual virtual IPs per service.
-const MOST_MANUAL: usize = 8;
+const MAX_MANUAL_VIPS: usize = 8;
 
 impl Endpoint for CatalogVirtualIpForService {
     fn serve(server: &Server, args: ServiceRequest) -> BoxFuture<'_, Result<String>> {
         Box::pin(async move {
             let authorizer = server.resolve(&args.query.token).await?;
-            let authorizer = if args.peer_name.is_empty() { authorizer } else { abroad(&authorizer) };
+            let authorizer = if args.peer_name.is_empty() { authorizer } else { peer_authorizer(&authorizer) };
             authorizer.check(Resource::Service, Access::Read, &args.service_name)?;
             let state = server.store().snapshot();
             let (_, found) = state.virtual_ip(&mut WatchSet::none(), &args.peer_name, &args.service_name);
@@ -33,18 +33,19 @@ impl Endpoint for InternalAssignManualVips {
     fn serve(server: &Server, args: ManualVipsRequest) -> BoxFuture<'_, Result<ManualVipsResponse>> {
         Box::pin(async move {
             server.resolve(&args.token).await?.check(Resource::Mesh, Access::Write, "")?;
-            let given: BTreeSet<String> = args.manual_vips.into_iter().flatten().collect();
-            if given.len() > MOST_MANUAL {
-                let text = format!("cannot associate more than {MOST_MANUAL} manual virtual IPs with the same service");
-                return Err(Error::new(text));
+            let requested: BTreeSet<String> = args.manual_vips.into_iter().flatten().collect();
+            if requested.len() > MAX_MANUAL_VIPS {
+                let message =
+                    format!("cannot associate more than {MAX_MANUAL_VIPS} manual virtual IPs with the same service");
+                return Err(Error::new(message));
             }
-            if let Some(bad) = given.iter().find(|ip| ip.parse::<Ipv4Addr>().is_err()) {
+            if let Some(bad) = requested.iter().find(|ip| ip.parse::<Ipv4Addr>().is_err()) {
                 return Err(Error::new(format!("{bad:?} is not a valid IPv4 address")));
             }
             let service = PeeredServiceName::local(&args.service);
-            let manual_ips = Some(given.into_iter().collect());
-            let wanted = ServiceVirtualIp { service, manual_ips, ..ServiceVirtualIp::default() };
-            match server.apply(Command::ManualVirtualIps(wanted), "").await? {
+            let manual_ips = Some(requested.into_iter().collect());
+            let assignment = ServiceVirtualIp { service, manual_ips, ..ServiceVirtualIp::default() };
+            match server.apply(Command::ManualVirtualIps(assignment), "").await? {
                 Outcome::ManualIps(response) => Ok(response),
                 other => Err(Error::new(format!("unexpected response to a virtual IP assignment: {other:?}"))),
             }

@@ -1,7 +1,7 @@
 //! Autopilot (`spec/semantics.md` 14): initializes its configuration, promotes new servers and
 //! schedules dead server cleanup.
 
-use super::dead::{self, Missing};
+use super::dead::{self, MissingServers};
 use super::{health, reconcile};
 use crate::Server;
 use std::collections::{BTreeMap, HashMap};
@@ -19,21 +19,21 @@ pub(super) async fn run(server: Server) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut progress = HashMap::new();
     let mut healthy_since = BTreeMap::new();
-    let mut missing = Missing::new(started);
+    let mut missing = MissingServers::new(started);
     let mut prune_at = started + server.config().autopilot_interval;
     loop {
         let added = tokio::select! {
             _ = ticks.tick() => false,
-            () = server.inner.health.looked_for() => true,
+            () = server.inner.health.check_requested() => true,
         };
         ensure_config(&server).await;
         let settings = server.store().snapshot().autopilot_config();
         let settings = settings.map_or_else(|| server.config().autopilot.clone(), |settings| (*settings).clone());
-        health::ask(&server, &mut progress).await;
+        health::fetch_progress(&server, &mut progress).await;
         let health = health::assess(&server, &settings, &progress, &server.inner.health.current());
         server.inner.health.publish(health.clone());
-        tell(&server, missing.voter_target(&server)).await;
-        dead::look(&server, &mut missing);
+        replicate_summary(&server, missing.voter_target(&server)).await;
+        dead::track_missing_servers(&server, &mut missing);
         track_learners(&mut healthy_since, &health);
         let promoted = promote(&server, &settings, &health, &healthy_since, started.elapsed()).await;
         let prune = added || promoted || Instant::now() >= prune_at;
@@ -47,14 +47,14 @@ pub(super) async fn run(server: Server) {
 }
 
 /// Replicates the server health summary if it has changed, which wakes blocking overview queries.
-async fn tell(server: &Server, voter_target: u64) {
+async fn replicate_summary(server: &Server, voter_target: u64) {
     let summary = ServerSummary { voter_target, ..server.inner.health.summary(server) };
-    let (modify_index, told) = server.store().snapshot().servers(&mut WatchSet::none());
-    if told.is_some_and(|told| *told == ServerSummary { modify_index, ..summary.clone() }) {
+    let (modify_index, stored) = server.store().snapshot().servers(&mut WatchSet::none());
+    if stored.is_some_and(|stored| *stored == ServerSummary { modify_index, ..summary.clone() }) {
         return;
     }
     if let Err(error) = server.apply(Command::Servers(summary), "").await {
-        tracing::warn!(target: "agent.server.autopilot", error = %error.text, "failed to replicate the server health summary");
+        tracing::warn!(target: "agent.server.autopilot", error = %error.message, "failed to replicate the server health summary");
     }
 }
 
@@ -68,7 +68,7 @@ async fn ensure_config(server: &Server) {
         ..AutopilotSetRequest::default()
     };
     if let Err(error) = server.apply(Command::Autopilot(request), "").await {
-        tracing::error!(target: "agent.server.autopilot", error = %error.text, "failed to initialize config");
+        tracing::error!(target: "agent.server.autopilot", error = %error.message, "failed to initialize config");
     }
 }
 
@@ -91,14 +91,14 @@ async fn promote(
     running: Duration,
 ) -> bool {
     let stabilization = settings.server_stabilization_time.to_std();
-    let young = running < stabilization + stabilization / 10;
+    let recently_elected = running < stabilization + stabilization / 10;
     let known = server.inner.directory.servers();
     let mut promoted = false;
     for ready in health.servers.iter().filter(|health| !health.voter && health.healthy) {
-        let never =
+        let non_voter =
             known.get(&ready.id).and_then(|member| member.server.as_ref()).is_none_or(|details| details.non_voter);
         let stable = healthy_since.get(&ready.id).is_some_and(|since| since.elapsed() >= stabilization);
-        if never || !(young || stable) {
+        if non_voter || !(recently_elected || stable) {
             continue;
         }
         tracing::info!(
@@ -114,7 +114,7 @@ async fn promote(
                 tracing::warn!(
                     target: "agent.server.autopilot",
                     id = %ready.id,
-                    error = %error.text,
+                    error = %error.message,
                     "failed to promote server",
                 );
             }

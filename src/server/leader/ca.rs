@@ -7,17 +7,17 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Interval between root expiry checks.
-const LOOK: Duration = Duration::from_secs(3600);
+const POLL_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Backoff schedule. The last delay repeats.
-const RETRY: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(5), Duration::from_secs(30)];
+const RETRY_DELAYS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(5), Duration::from_secs(30)];
 
 /// Counts consecutive failures to select a delay from `RETRY_DELAYS`.
-struct Pauses(usize);
+struct Backoff(usize);
 
-impl Pauses {
+impl Backoff {
     async fn wait(&mut self) {
-        sleep(RETRY[self.0.min(RETRY.len() - 1)]).await;
+        sleep(RETRY_DELAYS[self.0.min(RETRY_DELAYS.len() - 1)]).await;
         self.0 += 1;
     }
 }
@@ -27,45 +27,45 @@ pub(super) async fn run(server: Server) {
     if server.config().connect.is_none() {
         return std::future::pending().await;
     }
-    let keep = async {
+    let maintain = async {
         match server.acl().is_primary() {
             true => primary(&server).await,
             false => secondary(&server).await,
         }
     };
-    tokio::join!(keep, ca::warn(&server));
+    tokio::join!(maintain, ca::warn(&server));
 }
 
 async fn primary(server: &Server) {
-    let mut pauses = Pauses(0);
+    let mut backoff = Backoff(0);
     while let Err(error) = ca::ensure(server).await {
-        tracing::error!(target: "agent.server.connect", error = %error.text, "Failed to initialize Connect CA");
-        pauses.wait().await;
+        tracing::error!(target: "agent.server.connect", error = %error.message, "Failed to initialize Connect CA");
+        backoff.wait().await;
     }
     loop {
-        if let Err(error) = ca::rotate_in_time(server).await {
-            tracing::error!(target: "agent.server.connect", error = %error.text, "error replacing the CA root");
+        if let Err(error) = ca::rotate_if_due(server).await {
+            tracing::error!(target: "agent.server.connect", error = %error.message, "error replacing the CA root");
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         if let Err(error) = ca::prune(server).await {
-            tracing::error!(target: "agent.server.connect", error = %error.text, "error pruning CA roots");
+            tracing::error!(target: "agent.server.connect", error = %error.message, "error pruning CA roots");
         }
     }
 }
 
 async fn secondary(server: &Server) {
-    let (mut pauses, mut seen) = (Pauses(0), 0);
+    let (mut backoff, mut seen) = (Backoff(0), 0);
     loop {
         match ca::follow_primary(server, &mut seen).await {
-            Ok(()) => pauses = Pauses(0),
+            Ok(()) => backoff = Backoff(0),
             Err(error) => {
                 // the index may belong to a state that the primary has lost
                 seen = 0;
                 if rollback::wait_if_paused(server, Replicated::CaRoots).await {
                     continue;
                 }
-                tracing::error!(target: "agent.server.connect", error = %error.text, "Failed to initialize Connect CA");
-                pauses.wait().await;
+                tracing::error!(target: "agent.server.connect", error = %error.message, "Failed to initialize Connect CA");
+                backoff.wait().await;
             }
         }
     }

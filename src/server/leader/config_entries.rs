@@ -1,8 +1,8 @@
 //! Bootstraps the configured config entries in the primary datacenter, and replicates config
 //! entries to secondaries (`spec/mesh.md` 1).
 
-use super::copies::Copies;
-use super::pace::Pace;
+use super::rate_limit::RateLimiter;
+use super::replication::Replicator;
 use super::rollback::{self, Replicated};
 use crate::Server;
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ pub(super) async fn bootstrap(server: &Server) {
                 target: "agent.server",
                 kind = kind.name(),
                 name,
-                error = %error.text,
+                error = %error.message,
                 "Failed to apply configuration entry"
             );
         }
@@ -44,43 +44,43 @@ pub(super) async fn bootstrap(server: &Server) {
 }
 
 /// Replicates config entries from the primary datacenter.
-pub(super) const COPIES: Copies = Copies {
+pub(super) const REPLICATOR: Replicator = Replicator {
     kind: Replicated::ConfigEntries,
     status: &STATUS,
     index: &INDEX,
     round: |server, last, apply| Box::pin(round(server, last, apply)),
-    matters: |_| true,
+    is_used: |_| true,
 };
 
 /// Returns the primary's entries.
 pub(super) async fn list(server: &Server, query: QueryOptions) -> Result<<ConfigEntryListAll as Method>::Reply> {
     let kinds = Kind::ALL.iter().map(|kind| kind.name().to_owned()).collect();
     let datacenter = server.acl().primary_datacenter.clone();
-    server.ask_primary::<ConfigEntryListAll>(ConfigEntryListAllRequest { datacenter, kinds, query }).await
+    server.call_primary::<ConfigEntryListAll>(ConfigEntryListAllRequest { datacenter, kinds, query }).await
 }
 
 /// Runs one replication round and returns the replicated index.
-async fn round(server: &Server, last: Index, apply: &mut Pace) -> Result<Index> {
+async fn round(server: &Server, last: Index, apply: &mut RateLimiter) -> Result<Index> {
     let token = server.acl().tokens.replication();
-    let theirs = list(server, QueryOptions { token, min_query_index: last, ..QueryOptions::default() }).await?;
-    if theirs.meta.results_filtered_by_acls {
+    let remote = list(server, QueryOptions { token, min_query_index: last, ..QueryOptions::default() }).await?;
+    if remote.meta.results_filtered_by_acls {
         return Err(Error::new("the replication token may not read all config entries"));
     }
-    let ours = server.store().snapshot().config_entries(&mut WatchSet::none(), None).1;
-    let loses_data = |highest| loses_data(&ours, &theirs.entries, highest);
-    rollback::verify(server, Replicated::ConfigEntries, theirs.meta.index, loses_data).await?;
-    make(server, difference(&ours, &theirs.entries), apply).await?;
-    Ok(theirs.meta.index)
+    let local = server.store().snapshot().config_entries(&mut WatchSet::none(), None).1;
+    let loses_data = |highest| loses_data(&local, &remote.entries, highest);
+    rollback::verify(server, Replicated::ConfigEntries, remote.meta.index, loses_data).await?;
+    apply_changes(server, difference(&local, &remote.entries), apply).await?;
+    Ok(remote.meta.index)
 }
 
 /// Returns whether replication would delete an entry, or store one that was last written at or before `highest`.
-fn loses_data(ours: &[Arc<ConfigEntry>], theirs: &[Arc<ConfigEntry>], highest: Index) -> bool {
-    let (ours, theirs) = (by_name(ours), by_name(theirs));
-    ours.keys().any(|name| !theirs.contains_key(name))
-        || theirs.iter().filter(|(_, entry)| entry.modify_index() <= highest).any(|(name, entry)| {
+fn loses_data(local: &[Arc<ConfigEntry>], remote: &[Arc<ConfigEntry>], highest: Index) -> bool {
+    let (local, remote) = (by_name(local), by_name(remote));
+    local.keys().any(|name| !remote.contains_key(name))
+        || remote.iter().filter(|(_, entry)| entry.modify_index() <= highest).any(|(name, entry)| {
             let mut entry = ConfigEntry::clone(entry);
-            entry.seal();
-            !ours.get(name).is_some_and(|copy| copy.is_same(&entry))
+            entry.update_hash();
+            !local.get(name).is_some_and(|copy| copy.is_same(&entry))
         })
 }
 
@@ -91,14 +91,14 @@ fn by_name(entries: &[Arc<ConfigEntry>]) -> BTreeMap<(Kind, String), &Arc<Config
 }
 
 /// Returns the writes that bring the local entries in line with the primary's.
-fn difference(ours: &[Arc<ConfigEntry>], theirs: &[Arc<ConfigEntry>]) -> Vec<ConfigEntryRequest> {
-    let (ours, theirs) = (by_name(ours), by_name(theirs));
-    let gone = ours.iter().filter(|(name, _)| !theirs.contains_key(*name));
+fn difference(local: &[Arc<ConfigEntry>], remote: &[Arc<ConfigEntry>]) -> Vec<ConfigEntryRequest> {
+    let (local, remote) = (by_name(local), by_name(remote));
+    let gone = local.iter().filter(|(name, _)| !remote.contains_key(*name));
     let gone = gone.map(|(_, entry)| ConfigEntryRequest::new(ConfigEntryOp::Delete, ConfigEntry::clone(entry)));
-    let changed = theirs.iter().filter_map(|(name, entry)| {
-        let copy = ours.get(name).map(|copy| copy.as_ref());
+    let changed = remote.iter().filter_map(|(name, entry)| {
+        let copy = local.get(name).map(|copy| copy.as_ref());
         let mut entry = ConfigEntry::clone(entry);
-        entry.seal();
+        entry.update_hash();
         if copy.is_some_and(|copy| copy.is_same(&entry)) {
             return None;
         }
@@ -112,19 +112,19 @@ fn difference(ours: &[Arc<ConfigEntry>], theirs: &[Arc<ConfigEntry>]) -> Vec<Con
 
 /// Applies the changes. One may depend on another, so rejected changes are retried as long as any
 /// succeeds.
-async fn make(server: &Server, mut changes: Vec<ConfigEntryRequest>, apply: &mut Pace) -> Result<()> {
+async fn apply_changes(server: &Server, mut changes: Vec<ConfigEntryRequest>, apply: &mut RateLimiter) -> Result<()> {
     while !changes.is_empty() {
-        let (before, mut refused, mut why) = (changes.len(), Vec::new(), None);
+        let (before, mut rejected, mut last_error) = (changes.len(), Vec::new(), None);
         for change in changes {
             apply.wait(1).await;
             if let Err(error) = server.apply(Command::ConfigEntry(Box::new(change.clone())), "").await {
-                refused.push(change);
-                why = Some(error);
+                rejected.push(change);
+                last_error = Some(error);
             }
         }
-        match why {
-            Some(error) if refused.len() == before => return Err(error),
-            _ => changes = refused,
+        match last_error {
+            Some(error) if rejected.len() == before => return Err(error),
+            _ => changes = rejected,
         }
     }
     Ok(())
@@ -137,25 +137,25 @@ mod tests {
 
     fn entry(kind: &str, name: &str, protocol: &str) -> Arc<ConfigEntry> {
         let mut entry = ConfigEntry::read(json!({"Kind": kind, "Name": name, "Meta": {"protocol": protocol}})).unwrap();
-        entry.settle();
+        entry.normalize();
         Arc::new(entry)
     }
 
     #[test]
-    fn only_what_is_new_changed_or_gone_is_touched() {
-        let ours = [
+    fn diff_contains_only_new_changed_and_deleted_entries() {
+        let local = [
             entry("service-defaults", "same", "http"),
             entry("service-defaults", "changed", "http"),
             entry("service-resolver", "gone", ""),
             entry("exported-services", "default", ""),
         ];
-        let mut indexed = ConfigEntry::clone(&ours[0]);
+        let mut indexed = ConfigEntry::clone(&local[0]);
         indexed.set_indexes(5, 6);
-        let theirs =
+        let remote =
             [Arc::new(indexed), entry("service-defaults", "changed", "grpc"), entry("service-resolver", "new", "")];
-        let changes = difference(&ours, &theirs);
-        let told: Vec<_> = changes.iter().map(|change| (change.op, change.entry.name())).collect();
+        let changes = difference(&local, &remote);
+        let ops: Vec<_> = changes.iter().map(|change| (change.op, change.entry.name())).collect();
         use ConfigEntryOp::{Delete, Upsert};
-        assert_eq!(told, [(Delete, "gone"), (Upsert, "changed"), (Upsert, "new")]);
+        assert_eq!(ops, [(Delete, "gone"), (Upsert, "changed"), (Upsert, "new")]);
     }
 }

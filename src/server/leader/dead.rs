@@ -15,7 +15,7 @@ use tribune_types::operator::AutopilotConfig;
 use tribune_types::{Index, Result};
 
 /// A server that responded to this leader within this time is not dead, whatever gossip reports: it may just have moved.
-const CONTACT: Duration = Duration::from_secs(5);
+const MAX_CONTACT_AGE: Duration = Duration::from_secs(5);
 
 /// Smallest voter target. Two voters tolerate no failure either, so removing one of three early gains nothing.
 const MIN_VOTER_TARGET: usize = 3;
@@ -74,7 +74,7 @@ impl ClusterSize {
 }
 
 /// The leader's record of missing servers. Losing it in an election only restarts timers.
-pub(super) struct Missing {
+pub(super) struct MissingServers {
     elected: Instant,
     /// When each missing server last responded, by ID.
     since: BTreeMap<String, Instant>,
@@ -84,9 +84,9 @@ pub(super) struct Missing {
     configuration: (Index, Instant),
 }
 
-impl Missing {
-    pub(super) fn new(elected: Instant) -> Missing {
-        Missing { elected, since: BTreeMap::new(), removed: BTreeSet::new(), configuration: (0, elected) }
+impl MissingServers {
+    pub(super) fn new(elected: Instant) -> MissingServers {
+        MissingServers { elected, since: BTreeMap::new(), removed: BTreeSet::new(), configuration: (0, elected) }
     }
 
     /// Records which servers are missing now.
@@ -105,7 +105,7 @@ impl Missing {
     }
 
     /// Returns the `surplus` voters that have been missing longest, and the servers whose `timeout` has expired.
-    fn given_up(
+    fn removable(
         &self,
         now: Instant,
         candidates: &[Candidate],
@@ -150,18 +150,18 @@ impl Missing {
 /// Selects the servers to remove from a cluster of `voters` voters. Servers unknown to gossip come
 /// before failed ones, and non-voters come first in each group. A group never removes half or more
 /// of the voters, and `min_quorum` is respected.
-fn doomed(mut candidates: Vec<Candidate>, mut voters: usize, min_quorum: usize) -> Vec<Candidate> {
+fn select_removals(mut candidates: Vec<Candidate>, mut voters: usize, min_quorum: usize) -> Vec<Candidate> {
     candidates.sort_by(|a, b| {
         let batch = |candidate: &Candidate| (candidate.name.is_some(), candidate.voter);
         batch(a).cmp(&batch(b)).then_with(|| a.id.cmp(&b.id))
     });
     let mut chosen = Vec::new();
     for batch in candidates.chunk_by(|a, b| (a.name.is_some(), a.voter) == (b.name.is_some(), b.voter)) {
-        let at_most = voters.saturating_sub(1) / 2;
+        let max_removals = voters.saturating_sub(1) / 2;
         let mut removed = 0;
         for candidate in batch {
             if candidate.voter {
-                if removed == at_most || voters <= min_quorum {
+                if removed == max_removals || voters <= min_quorum {
                     continue;
                 }
                 removed += 1;
@@ -179,10 +179,10 @@ fn candidates(server: &Server, elected: Instant) -> Vec<Candidate> {
     let known = server.inner.directory.servers();
     let contacts = server.raft().peer_contacts();
     let silence = |id: &String| contacts.get(id).copied().unwrap_or_else(|| elected.elapsed());
-    let others = peers.iter().filter(|peer| peer.id != server.config().node_id && silence(&peer.id) > CONTACT);
+    let others = peers.iter().filter(|peer| peer.id != server.config().node_id && silence(&peer.id) > MAX_CONTACT_AGE);
     let candidates = others.filter_map(|peer| {
         let name = match known.get(&peer.id) {
-            Some(member) if member.status.is_here() => return None,
+            Some(member) if member.status.is_active() => return None,
             // Reconciliation removes servers that left.
             Some(member) if member.status == MemberStatus::Left => return None,
             Some(member) => Some(member.name.clone()),
@@ -195,7 +195,7 @@ fn candidates(server: &Server, elected: Instant) -> Vec<Candidate> {
 
 /// Returns the failed servers that are not in the Raft configuration, because they were removed or
 /// never added.
-fn outsiders(server: &Server) -> Vec<Candidate> {
+fn failed_non_peers(server: &Server) -> Vec<Candidate> {
     let (_, peers) = server.raft().configuration();
     let known = server.inner.directory.servers();
     let failed = known.values().filter(|member| member.status == MemberStatus::Failed);
@@ -208,22 +208,27 @@ fn outsiders(server: &Server) -> Vec<Candidate> {
 }
 
 /// Records which servers are missing.
-pub(super) fn look(server: &Server, missing: &mut Missing) {
-    let all: Vec<Candidate> = candidates(server, missing.elected).into_iter().chain(outsiders(server)).collect();
+pub(super) fn track_missing_servers(server: &Server, missing: &mut MissingServers) {
+    let all: Vec<Candidate> = candidates(server, missing.elected).into_iter().chain(failed_non_peers(server)).collect();
     missing.update(Instant::now(), &all);
 }
 
 /// Removes dead servers from Raft and force-leaves them in gossip.
 ///
 /// Servers without a replacement are only removed if `overdue_too` is set.
-pub(super) async fn remove(server: &Server, settings: &AutopilotConfig, missing: &mut Missing, overdue_too: bool) {
+pub(super) async fn remove(
+    server: &Server,
+    settings: &AutopilotConfig,
+    missing: &mut MissingServers,
+    overdue_too: bool,
+) {
     let timeout = overdue_too.then(|| server.config().dead_server_timeout);
     let size = missing.cluster_size(server);
     let surplus = size.voters.saturating_sub(size.target());
     let min_quorum = usize::try_from(settings.min_quorum).unwrap_or(usize::MAX);
     let now = Instant::now();
-    let given_up = missing.given_up(now, &candidates(server, missing.elected), surplus, timeout);
-    for candidate in doomed(given_up, size.voters, min_quorum) {
+    let removable = missing.removable(now, &candidates(server, missing.elected), surplus, timeout);
+    for candidate in select_removals(removable, size.voters, min_quorum) {
         let Candidate { id, name, .. } = &candidate;
         tracing::info!(
             target: "agent.server.autopilot",
@@ -236,11 +241,11 @@ pub(super) async fn remove(server: &Server, settings: &AutopilotConfig, missing:
                 missing.removed.insert(candidate.id);
             }
             Err(error) => {
-                tracing::warn!(target: "agent.server.autopilot", %id, error = %error.text, "failed to remove server");
+                tracing::warn!(target: "agent.server.autopilot", %id, error = %error.message, "failed to remove server");
             }
         }
     }
-    for Candidate { id, name, .. } in outsiders(server) {
+    for Candidate { id, name, .. } in failed_non_peers(server) {
         let Some(name) = name.filter(|name| !has_sessions(server, name)) else { continue };
         if !missing.removed.contains(&id) && !timeout.is_some_and(|timeout| missing.is_overdue(now, &id, timeout)) {
             continue;
@@ -249,7 +254,7 @@ pub(super) async fn remove(server: &Server, settings: &AutopilotConfig, missing:
             tracing::warn!(
                 target: "agent.server.autopilot",
                 %name,
-                error = %error.text,
+                error = %error.message,
                 "failed to force-leave a server",
             );
         }
@@ -282,13 +287,13 @@ mod tests {
 
     /// Parses candidates such as `v1` (failed voter), `s2` (stale voter) and `n3` (failed
     /// non-voter).
-    fn candidates(words: &[&str]) -> Vec<Candidate> {
+    fn candidates(specs: &[&str]) -> Vec<Candidate> {
         let parse = |word: &&str| {
             let (kind, id) = word.split_at(1);
             let name = (kind != "s" && kind != "t").then(|| id.to_owned());
             Candidate { id: id.to_owned(), voter: kind == "v" || kind == "s", name, silence: Duration::ZERO }
         };
-        words.iter().map(parse).collect()
+        specs.iter().map(parse).collect()
     }
 
     fn ids(candidates: Vec<Candidate>) -> Vec<String> {
@@ -296,8 +301,8 @@ mod tests {
     }
 
     #[test]
-    fn dead_servers_go_as_long_as_a_quorum_is_safe() {
-        for (dead, voters, min_quorum, wanted) in [
+    fn dead_servers_are_removed_only_while_quorum_is_safe() {
+        for (dead, voters, min_quorum, expected) in [
             (&["v1"][..], 3, 0, &["1"][..]),
             (&["v1"], 2, 0, &[]),
             (&["v1", "v2"], 3, 0, &["1"]),
@@ -309,29 +314,29 @@ mod tests {
             (&["v1", "s2"], 3, 0, &["2"]),
             (&["v1", "v2"], 5, 4, &["1"]),
         ] {
-            let chosen = ids(doomed(candidates(dead), voters, min_quorum));
-            assert_eq!(chosen, wanted, "{dead:?} of {voters} voters, at least {min_quorum}");
+            let chosen = ids(select_removals(candidates(dead), voters, min_quorum));
+            assert_eq!(chosen, expected, "{dead:?} of {voters} voters, at least {min_quorum}");
         }
     }
 
     #[test]
-    fn a_failed_voter_is_kept_until_it_is_replaced_or_overdue() {
+    fn failed_voter_stays_until_replaced_or_overdue() {
         let (start, timeout) = (Instant::now(), Some(Duration::from_secs(300)));
         let at = |seconds: u64| start + Duration::from_secs(seconds);
-        let mut missing = Missing::new(start);
+        let mut missing = MissingServers::new(start);
         let one = candidates(&["v2"]);
         missing.update(at(10), &one);
-        assert!(missing.given_up(at(27), &one, 0, timeout).is_empty(), "a short silence");
-        assert_eq!(ids(missing.given_up(at(310), &one, 0, timeout)), ["2"]);
-        assert!(missing.given_up(at(310), &one, 0, None).is_empty(), "gossip is incomplete");
+        assert!(missing.removable(at(27), &one, 0, timeout).is_empty(), "a short silence");
+        assert_eq!(ids(missing.removable(at(310), &one, 0, timeout)), ["2"]);
+        assert!(missing.removable(at(310), &one, 0, None).is_empty(), "gossip is incomplete");
         let three = candidates(&["n0", "v1", "v2"]);
         missing.update(at(20), &three);
-        assert_eq!(ids(missing.given_up(at(40), &three, 1, timeout)), ["2"], "missing longest");
-        assert_eq!(ids(missing.given_up(at(40), &three, 2, None)), ["2", "1"]);
+        assert_eq!(ids(missing.removable(at(40), &three, 1, timeout)), ["2"], "missing longest");
+        assert_eq!(ids(missing.removable(at(40), &three, 2, None)), ["2", "1"]);
         // The timeout restarts for a server that came back in between.
         missing.update(at(50), &[]);
         missing.update(at(60), &one);
-        assert!(missing.given_up(at(320), &one, 0, timeout).is_empty());
+        assert!(missing.removable(at(320), &one, 0, timeout).is_empty());
     }
 
     #[test]

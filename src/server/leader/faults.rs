@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tribune_rpc::ANY_NODE;
 use tribune_rpc::method::StatusPing;
-use tribune_state::{Snapshot, Unanswered, Used, Vain, WatchSet};
+use tribune_state::{Snapshot, UnreachableReason, UnreachableService, UpstreamUse, WatchSet};
 use tribune_tls::GOSSIP_STREAM;
 use tribune_types::cluster::Empty;
 use tribune_types::federation::exposes_servers;
@@ -19,14 +19,14 @@ use tribune_types::overview::Fault;
 use tribune_types::service::{MESH_GATEWAY, TERMINATING_GATEWAY, Upstream};
 
 /// Interval between checks.
-const PAUSE: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Timeout for pinging a server in another datacenter.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of faults reported.
-const MOST: usize = 20;
+const MAX_FAULTS: usize = 20;
 
 /// Leader task: checks for faults periodically.
-pub(super) async fn look(server: Server) {
+pub(super) async fn run(server: Server) {
     let read =
         || server.store().read(|state, watch| (gateways(&server, state, watch), dead_ends(&server, state, watch)));
     let ((mut gateways, mut dead_ends), mut watch) = read();
@@ -34,21 +34,23 @@ pub(super) async fn look(server: Server) {
         if !watch.is_current() {
             ((gateways, dead_ends), watch) = read();
         }
-        let mut found: Vec<Fault> = own_name(&server).into_iter().collect();
+        let mut found: Vec<Fault> = check_own_certificate(&server).into_iter().collect();
         found.extend(crate::cluster_version::faults(&server));
         found.extend(cluster_tag::conflicts(&server));
         found.extend(server.replication_pauses().faults());
         found.extend(primary(&server).await);
         let others = server.router().other_datacenters();
-        found.extend(join_all(others.iter().map(|other| reach(&server, other))).await.into_iter().flatten());
+        found.extend(
+            join_all(others.iter().map(|other| check_reachability(&server, other))).await.into_iter().flatten(),
+        );
         found.extend(gateways.clone());
         let is_known =
             |datacenter: &Option<String>| datacenter.as_ref().is_some_and(|name| server.router().knows(name));
         let lost = dead_ends.iter().filter(|(datacenter, _)| !is_known(datacenter));
-        found.extend(lost.take(MOST).map(|(_, fault)| fault.clone()));
-        found.truncate(MOST);
-        server.inner.health.blame(found);
-        sleep(PAUSE).await;
+        found.extend(lost.take(MAX_FAULTS).map(|(_, fault)| fault.clone()));
+        found.truncate(MAX_FAULTS);
+        server.inner.health.set_faults(found);
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -57,7 +59,7 @@ fn fault(text: String, remedy: impl Into<String>) -> Fault {
 }
 
 /// Returns the remedy for untrusted server certificates in a datacenter.
-fn certificate_of(datacenter: &str) -> String {
+fn certificate_remedy(datacenter: &str) -> String {
     format!(
         "give the servers of {datacenter} certificates with their name, signed by the shared CA: tls cert create -server \
          -dc={datacenter}"
@@ -65,12 +67,13 @@ fn certificate_of(datacenter: &str) -> String {
 }
 
 /// Reports a fault if this server's certificate would fail server hostname verification.
-fn own_name(server: &Server) -> Option<Fault> {
+fn check_own_certificate(server: &Server) -> Option<Fault> {
     let (config, through_gateways) = (server.config(), server.config().connections.gateways.is_some());
-    let error = config.tls.proves_itself().err().filter(|_| through_gateways || config.tls.verifies_names())?;
+    let error =
+        config.tls.verify_own_server_cert().err().filter(|_| through_gateways || config.tls.verifies_names())?;
     let datacenter = &config.datacenter;
     let text = format!("other datacenters reject the servers of {datacenter}: {error}");
-    Some(fault(text, format!("correct datacenter = {datacenter:?}, or {}", certificate_of(datacenter))))
+    Some(fault(text, format!("correct datacenter = {datacenter:?}, or {}", certificate_remedy(datacenter))))
 }
 
 /// Reports a fault if the primary datacenter is unknown.
@@ -92,7 +95,7 @@ async fn primary(server: &Server) -> Option<Fault> {
 /// Returns the remedy for unreachable servers in a datacenter.
 fn remedy(datacenter: &str, error: &str, through_gateways: bool) -> String {
     match (error.contains("tls: ") || error.contains("x509: "), through_gateways) {
-        (true, _) => certificate_of(datacenter),
+        (true, _) => certificate_remedy(datacenter),
         (_, true) => format!(
             "{datacenter} needs a running mesh gateway that is registered with -expose-servers and reachable at its -wan-address; \
              primary_gateways names those of the primary datacenter"
@@ -105,18 +108,18 @@ fn remedy(datacenter: &str, error: &str, through_gateways: bool) -> String {
 
 /// Reports a fault if servers that are alive in gossip do not respond to RPC. Failed servers are
 /// not a misconfiguration.
-async fn reach(server: &Server, datacenter: &str) -> Option<Fault> {
+async fn check_reachability(server: &Server, datacenter: &str) -> Option<Fault> {
     let mut servers = server.router().servers(datacenter);
     servers.retain(|server| server.alive);
     // Sort so that the message is stable between checks.
     servers.sort_by(|a, b| a.name.cmp(&b.name));
-    let ask = async |other: &Arc<RemoteServer>| {
-        let asked = server.connections().call::<StatusPing>(other.destination(), &Empty {}, PATIENCE).await;
+    let ping = async |other: &Arc<RemoteServer>| {
+        let result = server.connections().call::<StatusPing>(other.destination(), &Empty {}, PING_TIMEOUT).await;
         // Strip the prefix that all connection failures share.
-        let why = |text: String| text.rsplit("failed to get conn: ").next().unwrap_or_default().to_owned();
-        asked.err().map(|error| (other.name.clone(), why(error.to_string())))
+        let reason = |text: String| text.rsplit("failed to get conn: ").next().unwrap_or_default().to_owned();
+        result.err().map(|error| (other.name.clone(), reason(error.to_string())))
     };
-    let failures: Vec<_> = join_all(servers.iter().map(ask)).await.into_iter().flatten().collect();
+    let failures: Vec<_> = join_all(servers.iter().map(ping)).await.into_iter().flatten().collect();
     let (name, error) = failures.first()?;
     let text = format!(
         "{} of {} servers of the datacenter {datacenter} are unreachable: {name}: {error}",
@@ -130,40 +133,45 @@ async fn reach(server: &Server, datacenter: &str) -> Option<Fault> {
 fn gateways(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Option<Fault> {
     server.config().connections.gateways.as_ref()?;
     let gateways = state.service_dump(watch, Some(MESH_GATEWAY)).1;
-    let why = match gateways.first() {
+    let reason = match gateways.first() {
         None => "there is no mesh gateway".to_owned(),
         Some(_) if gateways.iter().any(|gateway| exposes_servers(&gateway.service)) => return None,
-        Some(one) => format!("the mesh gateway {} on {} does not expose the servers", one.service.service, one.node.node),
+        Some(one) => {
+            format!("the mesh gateway {} on {} does not expose the servers", one.service.service, one.node.node)
+        }
     };
     let remedy = "register a mesh gateway with -expose-servers, or with consul-wan-federation = \"1\" in its meta";
-    Some(fault(format!("servers of other datacenters cannot reach this one: {why}"), remedy))
+    Some(fault(format!("servers of other datacenters cannot reach this one: {reason}"), remedy))
 }
 
 /// Finds upstreams and gateway services that cannot be reached. A fault paired with a datacenter
 /// applies only while that datacenter is unknown.
 fn dead_ends(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Vec<(Option<String>, Fault)> {
     let own = &server.config().datacenter;
-    let told = |used: &Used| {
+    let to_fault = |used: &UpstreamUse| {
         let (datacenter, fault) = upstream(state, own, used)?;
-        Some((datacenter, Fault { services: concerned(used), ..fault }))
+        Some((datacenter, Fault { services: affected_services(used), ..fault }))
     };
-    let in_vain = state.upstreams(watch).into_iter().filter(|used| upstream(state, own, used).is_some());
+    let broken = state.upstreams(watch).into_iter().filter(|used| upstream(state, own, used).is_some());
     let mut found: Vec<_> =
-        in_vain.flat_map(|used| state.users_by_service(&used, MOST)).filter_map(|used| told(&used)).collect();
-    found.extend(state.led_in_vain(own).into_iter().map(|Vain { kind, gateway, service, why }| {
-        let subject = format!("the {kind} {gateway} routes to {service}");
-        let outside = kind == TERMINATING_GATEWAY;
-        let remedy = || format!("correct the entry of the gateway, or register {service} with its address and port");
-        let told = nobody(&subject, &service, &why);
-        let remedy = if outside { remedy() } else { told.remedy };
-        (None, Fault { remedy, services: vec![gateway, service], ..told })
-    }));
+        broken.flat_map(|used| state.users_by_service(&used, MAX_FAULTS)).filter_map(|used| to_fault(&used)).collect();
+    found.extend(state.unreachable_gateway_services(own).into_iter().map(
+        |UnreachableService { kind, gateway, service, reason }| {
+            let subject = format!("the {kind} {gateway} routes to {service}");
+            let outside = kind == TERMINATING_GATEWAY;
+            let remedy =
+                || format!("correct the entry of the gateway, or register {service} with its address and port");
+            let base = unreachable_service(&subject, &service, &reason);
+            let remedy = if outside { remedy() } else { base.remedy };
+            (None, Fault { remedy, services: vec![gateway, service], ..base })
+        },
+    ));
     found
 }
 
 /// Returns the services that a fault affects: the proxy's service, the proxy, and the upstream if
 /// it is local.
-fn concerned(used: &Used) -> Vec<String> {
+fn affected_services(used: &UpstreamUse) -> Vec<String> {
     let Upstream { destination_name, destination_peer, datacenter, .. } = &used.upstream;
     let is_near = used.upstream.is_service() && destination_peer.is_empty() && datacenter.is_empty();
     let own = [&used.proxy.proxy.destination_service_name, &used.proxy.service];
@@ -171,7 +179,7 @@ fn concerned(used: &Used) -> Vec<String> {
 }
 
 /// Returns the fault of a proxy's upstream, if it has one.
-fn upstream(state: &Snapshot, own: &str, used: &Used) -> Option<(Option<String>, Fault)> {
+fn upstream(state: &Snapshot, own: &str, used: &UpstreamUse) -> Option<(Option<String>, Fault)> {
     let Upstream { destination_name: name, destination_peer: peer, datacenter, .. } = &used.upstream;
     let subject = format!("{} on {} uses", used.proxy.id, used.node.node);
     if !datacenter.is_empty() && datacenter != own {
@@ -179,7 +187,7 @@ fn upstream(state: &Snapshot, own: &str, used: &Used) -> Option<(Option<String>,
         let remedy = "correct the datacenter of the upstream, or join one of its servers: join -wan ADDRESS";
         return Some((Some(datacenter.clone()), fault(text, remedy)));
     }
-    let told = if !peer.is_empty() {
+    let found = if !peer.is_empty() {
         if state.is_imported(peer, name) {
             return None;
         }
@@ -196,28 +204,28 @@ fn upstream(state: &Snapshot, own: &str, used: &Used) -> Option<(Option<String>,
             fault(format!("{subject} {name} of the peer {peer}, which is unknown here"), remedy)
         }
     } else if used.upstream.is_service() {
-        nobody(&format!("{subject} {name}"), name, &state.unanswered(name, own)?)
+        unreachable_service(&format!("{subject} {name}"), name, &state.unreachable_reason(name, own)?)
     } else if matches!(state.resolve_query(name, ""), Ok(None)) {
         let remedy = "correct destination_name of the upstream, or create the query: PUT /v1/query";
         fault(format!("{subject} the prepared query {name}, which does not exist"), remedy)
     } else {
         return None;
     };
-    Some((None, told))
+    Some((None, found))
 }
 
 /// Builds the fault for a service, or the target that config entries redirect it to, that is
 /// unregistered or has no proxy.
-fn nobody(subject: &str, service: &str, why: &Unanswered) -> Fault {
-    let (Unanswered::Unknown(end) | Unanswered::Outside(end)) = why;
-    let way = if is_same(end, service) { String::new() } else { format!(", and from there to {end}") };
-    match why {
-        Unanswered::Unknown(_) => fault(
-            format!("{subject}{way}, which is not registered"),
+fn unreachable_service(subject: &str, service: &str, reason: &UnreachableReason) -> Fault {
+    let (UnreachableReason::Unknown(end) | UnreachableReason::NotInMesh(end)) = reason;
+    let via = if is_same(end, service) { String::new() } else { format!(", and from there to {end}") };
+    match reason {
+        UnreachableReason::Unknown(_) => fault(
+            format!("{subject}{via}, which is not registered"),
             format!("correct the name, or register {end} with connect {{ sidecar_service {{}} }}"),
         ),
-        Unanswered::Outside(_) => fault(
-            format!("{subject}{way}, which has no proxy"),
+        UnreachableReason::NotInMesh(_) => fault(
+            format!("{subject}{via}, which has no proxy"),
             format!(
                 "register {end} with connect {{ sidecar_service {{}} }}, or run a terminating gateway whose entry names it"
             ),

@@ -2,8 +2,8 @@
 //! leader reports its mesh gateways to the primary and replicates the states of the other
 //! datacenters.
 
-use super::copies::{Copies, sees_nothing};
-use super::pace::{Backoff, NO_TOKEN, Pace};
+use super::rate_limit::{Backoff, RateLimiter, TOKEN_POLL_INTERVAL};
+use super::replication::{Replicator, lacks_replication_token};
 use super::rollback::{self, Replicated};
 use crate::Server;
 use std::collections::BTreeMap;
@@ -22,19 +22,19 @@ static STATUS: Gauge = Gauge::new("leader.replication.federation-state.status");
 static INDEX: Gauge = Gauge::new("leader.replication.federation-state.index");
 
 /// Rate limit for anti-entropy syncs: interval and burst.
-const TELL: (Duration, u32) = (Duration::from_secs(5), 3);
+const SYNC_RATE: (Duration, u32) = (Duration::from_secs(5), 3);
 /// How long to wait for a synced state to be replicated back before syncing it again.
-const ECHO: Duration = Duration::from_secs(30);
+const ECHO_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks for datacenters that no longer exist.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Replicates federation states from the primary datacenter.
-pub(super) const COPIES: Copies = Copies {
+pub(super) const REPLICATOR: Replicator = Replicator {
     kind: Replicated::FederationStates,
     status: &STATUS,
     index: &INDEX,
     round: |server, last, apply| Box::pin(round(server, last, apply)),
-    matters: are_used,
+    is_used: are_used,
 };
 
 /// Returns true if servers use federation states to reach other datacenters. The states are synced
@@ -52,34 +52,34 @@ async fn apply(server: &Server, op: FederationStateOp, state: FederationState) -
 }
 
 /// Leader task: keeps this datacenter's federation state in sync with its catalog.
-pub(super) async fn tell(server: Server) {
+pub(super) async fn sync_federation_state(server: Server) {
     let datacenter = server.config().datacenter.as_str();
-    let (mut pace, mut failures) = (Pace::new(TELL.0, TELL.1), Backoff::default());
+    let (mut limiter, mut failures) = (RateLimiter::new(SYNC_RATE.0, SYNC_RATE.1), Backoff::default());
     loop {
-        if !server.acl().is_primary() && sees_nothing(&server) {
-            sleep(NO_TOKEN).await;
+        if !server.acl().is_primary() && lacks_replication_token(&server) {
+            sleep(TOKEN_POLL_INTERVAL).await;
             continue;
         }
-        let (news, watch) = server.store().read(|state, watch| {
+        let (changed, watch) = server.store().read(|state, watch| {
             let known = state.federation_state(watch, datacenter).1;
             let gateways = state.service_dump(watch, Some(MESH_GATEWAY)).1;
-            known.is_none_or(|known| !known.says(&gateways)).then_some(gateways)
+            known.is_none_or(|known| !known.has_same_gateways(&gateways)).then_some(gateways)
         });
-        let Some(gateways) = news else {
+        let Some(gateways) = changed else {
             watch.changed().await;
             continue;
         };
-        pace.wait(1).await;
-        match tell_once(&server, gateways).await {
+        limiter.wait(1).await;
+        match sync_once(&server, gateways).await {
             Ok(()) => {
                 failures = Backoff::default();
-                let _ = timeout(ECHO, watch.changed()).await;
+                let _ = timeout(ECHO_TIMEOUT, watch.changed()).await;
             }
             Err(error) => {
-                let (error, text) = (&error.text, "error performing anti-entropy sync of federation state");
+                let (error, message) = (&error.message, "error performing anti-entropy sync of federation state");
                 match are_used(&server) {
-                    true => tracing::warn!(target: "agent.server", error, "{text}"),
-                    false => tracing::debug!(target: "agent.server", error, "{text}"),
+                    true => tracing::warn!(target: "agent.server", error, "{message}"),
+                    false => tracing::debug!(target: "agent.server", error, "{message}"),
                 }
                 failures.wait().await;
             }
@@ -87,7 +87,7 @@ pub(super) async fn tell(server: Server) {
     }
 }
 
-async fn tell_once(server: &Server, mesh_gateways: Vec<CheckServiceNode>) -> Result<()> {
+async fn sync_once(server: &Server, mesh_gateways: Vec<CheckServiceNode>) -> Result<()> {
     let datacenter = server.config().datacenter.clone();
     let updated_at = Timestamp::now();
     let state = FederationState { datacenter, mesh_gateways, updated_at, ..FederationState::default() };
@@ -97,45 +97,45 @@ async fn tell_once(server: &Server, mesh_gateways: Vec<CheckServiceNode>) -> Res
     }
     let request =
         FederationStateRequest { token: acl.tokens.replication(), ..request(FederationStateOp::Upsert, state) };
-    server.ask_primary::<FederationStateApply>(request).await.map(drop)
+    server.call_primary::<FederationStateApply>(request).await.map(drop)
 }
 
 /// Runs one replication round and returns the replicated index.
-async fn round(server: &Server, last: Index, pace: &mut Pace) -> Result<Index> {
+async fn round(server: &Server, last: Index, limiter: &mut RateLimiter) -> Result<Index> {
     let acl = &server.config().acl;
     let token = acl.tokens.replication();
     let query = QueryOptions { token, min_query_index: last, ..QueryOptions::default() };
     let args = DcRequest { datacenter: acl.primary_datacenter.clone(), query, ..DcRequest::default() };
-    let theirs = server.ask_datacenter::<FederationStateList>(acl.primary_datacenter.clone(), &args).await?;
-    let ours = server.store().snapshot().federation_states(&mut WatchSet::none()).1;
-    let changes = difference(&ours, &theirs.states);
+    let remote = server.call_datacenter::<FederationStateList>(acl.primary_datacenter.clone(), &args).await?;
+    let local = server.store().snapshot().federation_states(&mut WatchSet::none()).1;
+    let changes = difference(&local, &remote.states);
     let loses_data = |_| changes.iter().any(|(op, _)| matches!(op, FederationStateOp::Delete));
-    rollback::verify(server, Replicated::FederationStates, theirs.meta.index, loses_data).await?;
+    rollback::verify(server, Replicated::FederationStates, remote.meta.index, loses_data).await?;
     for (op, state) in changes {
-        pace.wait(1).await;
+        limiter.wait(1).await;
         apply(server, op, state).await?;
     }
-    Ok(theirs.meta.index)
+    Ok(remote.meta.index)
 }
 
 /// Returns the writes that bring the local states in line with the primary's.
 fn difference(
-    ours: &[Arc<FederationState>],
-    theirs: &[Arc<FederationState>],
+    local: &[Arc<FederationState>],
+    remote: &[Arc<FederationState>],
 ) -> Vec<(FederationStateOp, FederationState)> {
     let by_name = |states: &[Arc<FederationState>]| -> BTreeMap<String, Arc<FederationState>> {
         states.iter().map(|state| (state.datacenter.to_lowercase(), state.clone())).collect()
     };
-    let (ours, theirs) = (by_name(ours), by_name(theirs));
-    let gone = ours.iter().filter(|(name, _)| !theirs.contains_key(*name));
+    let (local, remote) = (by_name(local), by_name(remote));
+    let gone = local.iter().filter(|(name, _)| !remote.contains_key(*name));
     let gone = gone.map(|(_, state)| {
         let datacenter = state.datacenter.clone();
         (FederationStateOp::Delete, FederationState { datacenter, ..FederationState::default() })
     });
     let version = |copy: &FederationState| (copy.primary_modify_index, copy.updated_at);
-    let changed = theirs.iter().filter_map(|(name, state)| {
+    let changed = remote.iter().filter_map(|(name, state)| {
         let fresh = FederationState { primary_modify_index: state.modify_index, ..FederationState::clone(state) };
-        let known = ours.get(name).is_some_and(|copy| version(copy) == version(&fresh));
+        let known = local.get(name).is_some_and(|copy| version(copy) == version(&fresh));
         (!known).then_some((FederationStateOp::Upsert, fresh))
     });
     gone.chain(changed).collect()
@@ -154,7 +154,7 @@ pub(super) async fn prune(server: Server) {
             tracing::info!(target: "agent.server", %datacenter, "pruning stale federation state");
             let gone = FederationState { datacenter, ..FederationState::default() };
             if let Err(error) = apply(&server, FederationStateOp::Delete, gone).await {
-                tracing::error!(target: "agent.server", error = %error.text, "error pruning stale federation states");
+                tracing::error!(target: "agent.server", error = %error.message, "error pruning stale federation states");
             }
         }
     }
@@ -170,15 +170,15 @@ mod tests {
     }
 
     #[test]
-    fn copies_follow_the_indexes_of_the_primary() {
-        let ours = [state("same", 5, 90), state("changed", 6, 91), state("gone", 7, 92)];
-        let theirs = [state("same", 5, 5), state("changed", 8, 8), state("new", 9, 9)];
-        let told: Vec<_> = difference(&ours, &theirs)
+    fn replicas_track_the_primary_modify_index() {
+        let local = [state("same", 5, 90), state("changed", 6, 91), state("gone", 7, 92)];
+        let remote = [state("same", 5, 5), state("changed", 8, 8), state("new", 9, 9)];
+        let ops: Vec<_> = difference(&local, &remote)
             .into_iter()
             .map(|(op, state)| (op, state.datacenter, state.primary_modify_index))
             .collect();
         use FederationStateOp::{Delete, Upsert};
         let row = |op, name: &str, index| (op, name.to_owned(), index);
-        assert_eq!(told, [row(Delete, "gone", 0), row(Upsert, "changed", 8), row(Upsert, "new", 9)]);
+        assert_eq!(ops, [row(Delete, "gone", 0), row(Upsert, "changed", 8), row(Upsert, "new", 9)]);
     }
 }

@@ -45,7 +45,7 @@ impl From<RaftStats> for Progress {
 pub(crate) struct Health {
     current: RwLock<ClusterHealth>,
     /// Wakes autopilot before its next tick.
-    soon: Notify,
+    wakeup: Notify,
     /// When this server became leader.
     leads_since: Mutex<Timestamp>,
     /// The detected misconfigurations.
@@ -91,11 +91,12 @@ impl Health {
 
     /// Replaces the faults, unless they differ only in addresses. Gateways are tried in random
     /// order, and every change is replicated to all servers.
-    pub(super) fn blame(&self, faults: Vec<Fault>) {
+    pub(super) fn set_faults(&self, faults: Vec<Fault>) {
         let port = |word: &str| word.trim_end_matches(':').rsplit_once(':')?.1.parse::<u16>().ok();
-        let words = |fault: &Fault| fault.text.split(' ').filter(|word| port(word).is_none()).collect::<String>();
+        let without_addresses =
+            |fault: &Fault| fault.text.split(' ').filter(|word| port(word).is_none()).collect::<String>();
         let mut known = self.faults.lock();
-        if !known.iter().map(words).eq(faults.iter().map(words)) {
+        if !known.iter().map(without_addresses).eq(faults.iter().map(without_addresses)) {
             *known = faults;
         }
     }
@@ -107,7 +108,7 @@ impl Health {
     }
 
     /// Clears the health after a loss of leadership.
-    pub(super) fn forget(&self) {
+    pub(super) fn clear(&self) {
         *self.current.write() = ClusterHealth::default();
         self.faults.lock().clear();
         HEALTHY.set(f64::NAN);
@@ -115,32 +116,32 @@ impl Health {
     }
 
     /// Triggers an immediate health check, after a server was added.
-    pub(super) fn look_soon(&self) {
-        self.soon.notify_one();
+    pub(super) fn request_check(&self) {
+        self.wakeup.notify_one();
     }
 
-    pub(super) async fn looked_for(&self) {
-        self.soon.notified().await;
+    pub(super) async fn check_requested(&self) {
+        self.wakeup.notified().await;
     }
 }
 
 /// Fetches the Raft stats of all servers concurrently. A server that times out retains its previous
 /// stats.
-pub(super) async fn ask(server: &Server, last: &mut HashMap<String, Progress>) {
+pub(super) async fn fetch_progress(server: &Server, last: &mut HashMap<String, Progress>) {
     let (_, peers) = server.raft().configuration();
     last.retain(|id, _| peers.iter().any(|peer| peer.id == *id));
     let limit = server.config().server_health_interval / 2;
     let own = &server.config().node_id;
-    let asked = peers
+    let targets = peers
         .iter()
         .filter(|peer| peer.id != *own)
         .filter_map(|peer| Some((peer.id.clone(), server.inner.directory.address(&peer.id)?)));
-    let answers = join_all(asked.map(|(id, address)| async move {
+    let responses = join_all(targets.map(|(id, address)| async move {
         let call = server.connections().call::<StatusRaftStats>(address, &Empty {}, limit);
         (id, tokio::time::timeout(limit, call).await)
     }));
-    for (id, answer) in answers.await {
-        if let Ok(Ok(stats)) = answer {
+    for (id, response) in responses.await {
+        if let Ok(Ok(stats)) = response {
             last.insert(id, stats.into());
         }
     }
@@ -179,7 +180,7 @@ fn server_health(
     let raft = server.raft();
     let status = member.map_or(MemberStatus::Left, |member| member.status);
     let Progress { contact, term, index } = progress.unwrap_or(Progress { contact: NEVER, term: 0, index: 0 });
-    let healthy = status.is_here()
+    let healthy = status.is_active()
         && !raft.is_excluded(&peer.id)
         && (GoDuration::ZERO..=settings.last_contact_threshold).contains(&contact)
         && term == raft.last_log_term()
@@ -221,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tolerance_is_what_can_be_lost_above_a_majority() {
+    fn failure_tolerance_counts_healthy_voters_beyond_quorum() {
         let servers = |healthy: &[bool]| {
             healthy.iter().map(|&healthy| ServerHealth { healthy, voter: true, ..ServerHealth::default() }).collect()
         };
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contact_that_never_was_is_below_every_limit() {
+    fn last_contact_is_parsed_including_never() {
         let contact =
             |text: &str| Progress::from(RaftStats { last_contact: text.into(), ..RaftStats::default() }).contact;
         assert_eq!(contact("0"), GoDuration::ZERO);

@@ -6,20 +6,20 @@ mod api_gateways;
 mod autopilot;
 mod ca;
 mod config_entries;
-mod copies;
 mod dead;
 mod faults;
 mod federation;
 mod health;
-mod pace;
+mod rate_limit;
 mod reconcile;
+mod replication;
 pub(crate) mod rollback;
 mod servers;
 mod sessions;
 mod tombstones;
 
 pub(super) use health::Health;
-pub(super) use pace::Pace;
+pub(super) use rate_limit::RateLimiter;
 pub(super) use sessions::SessionTimers;
 
 use crate::{Server, endpoints::coordinate, peering};
@@ -37,7 +37,7 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(120);
 /// User event of a new leader; its payload is the leader's name.
 const NEW_LEADER: &str = "consul:new-leader";
 /// Delay before retrying after the leader tasks failed to start.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Starts and stops the leader tasks as leadership changes.
 pub(super) async fn watch_leadership(server: Server) {
@@ -58,7 +58,7 @@ pub(super) async fn watch_leadership(server: Server) {
             tokio::select! {
                 changed = leadership.changed() => break changed.is_err(),
                 () = server.inner.restart.notified() => {}
-                () = lead(&server) => sleep(RETRY).await,
+                () = lead(&server) => sleep(RETRY_DELAY).await,
             }
         };
         step_down(&server);
@@ -76,7 +76,7 @@ async fn lead(server: &Server) {
     match timeout(BARRIER_TIMEOUT, server.raft().barrier()).await {
         Ok(Ok(())) => BARRIER.since(start),
         Ok(Err(error)) => {
-            tracing::error!(target: "agent.server", error = %error.text, "failed to wait for barrier");
+            tracing::error!(target: "agent.server", error = %error.message, "failed to wait for barrier");
             return;
         }
         Err(_) => {
@@ -85,7 +85,7 @@ async fn lead(server: &Server) {
         }
     }
     if let Err(error) = acl::initialize(server).await {
-        tracing::error!(target: "agent.server", error = %error.text, "failed to initialize acls");
+        tracing::error!(target: "agent.server", error = %error.message, "failed to initialize acls");
         return;
     }
     // A lone server need not wait for other servers, so its clients never see an old cluster version.
@@ -94,28 +94,28 @@ async fn lead(server: &Server) {
     }
     config_entries::bootstrap(server).await;
     server.replication_pauses().clear();
-    let mut duties = JoinSet::new();
+    let mut tasks = JoinSet::new();
     server.inner.session_timers.start(&server.store().snapshot());
-    duties.spawn(settle(server.clone()));
-    duties.spawn(sessions::expire(server.clone()));
-    duties.spawn(tombstones::collect(server.clone()));
-    duties.spawn(autopilot::run(server.clone()));
-    duties.spawn(faults::look(server.clone()));
-    duties.spawn(crate::cluster_version::run(server.clone()));
-    duties.spawn(crate::replica_check::run(server.clone()));
-    duties.spawn(reconcile::run(server.clone()));
-    duties.spawn(coordinate::write_updates(server.clone()));
-    duties.spawn(ca::run(server.clone()));
-    duties.spawn(acl::reap(server.clone()));
-    duties.spawn(acl::replicate(server.clone()));
-    duties.spawn(config_entries::COPIES.keep(server.clone()));
-    duties.spawn(federation::COPIES.keep(server.clone()));
-    duties.spawn(federation::tell(server.clone()));
-    duties.spawn(federation::prune(server.clone()));
-    duties.spawn(api_gateways::run(server.clone()));
-    duties.spawn(peering::run(server.clone()));
+    tasks.spawn(finish_membership_change(server.clone()));
+    tasks.spawn(sessions::expire(server.clone()));
+    tasks.spawn(tombstones::collect(server.clone()));
+    tasks.spawn(autopilot::run(server.clone()));
+    tasks.spawn(faults::run(server.clone()));
+    tasks.spawn(crate::cluster_version::run(server.clone()));
+    tasks.spawn(crate::replica_check::run(server.clone()));
+    tasks.spawn(reconcile::run(server.clone()));
+    tasks.spawn(coordinate::write_updates(server.clone()));
+    tasks.spawn(ca::run(server.clone()));
+    tasks.spawn(acl::reap(server.clone()));
+    tasks.spawn(acl::replicate(server.clone()));
+    tasks.spawn(config_entries::REPLICATOR.run(server.clone()));
+    tasks.spawn(federation::REPLICATOR.run(server.clone()));
+    tasks.spawn(federation::sync_federation_state(server.clone()));
+    tasks.spawn(federation::prune(server.clone()));
+    tasks.spawn(api_gateways::run(server.clone()));
+    tasks.spawn(peering::run(server.clone()));
     server.inner.ready.send_replace(true);
-    if let Some(Err(error)) = duties.join_next().await {
+    if let Some(Err(error)) = tasks.join_next().await {
         tracing::error!(target: "agent.server", %error, "leader task ended unexpectedly");
     }
 }
@@ -125,19 +125,19 @@ async fn announce(server: &Server) {
     let Some(pool) = &server.gossip().lan else { return };
     let name = Bytes::copy_from_slice(server.config().node_name.as_bytes());
     if let Err(error) = pool.user_event(NEW_LEADER, name, false).await {
-        tracing::warn!(target: "agent.server", error = %error.text, "failed to broadcast new leader event");
+        tracing::warn!(target: "agent.server", error = %error.message, "failed to broadcast new leader event");
     }
 }
 
 /// Completes a Raft membership change that the previous leader left unfinished.
-async fn settle(server: Server) {
+async fn finish_membership_change(server: Server) {
     while let Err(error) = server.raft().finish_change().await {
         tracing::warn!(
             target: "agent.server",
-            error = %error.text,
+            error = %error.message,
             "failed to finish a Raft configuration change",
         );
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
     std::future::pending().await
 }
@@ -145,14 +145,14 @@ async fn settle(server: Server) {
 fn step_down(server: &Server) {
     server.inner.ready.send_replace(false);
     server.inner.session_timers.stop();
-    server.inner.health.forget();
+    server.inner.health.clear();
     IS_LEADER.set(0.0);
     tracing::info!(target: "agent.server", "cluster leadership lost");
 }
 
 impl Server {
     /// Restarts the leader tasks after a snapshot restore has invalidated their in-memory state.
-    pub(super) fn restart_duties(&self) {
+    pub(super) fn restart_leader_tasks(&self) {
         self.inner.restart.notify_one();
     }
 }

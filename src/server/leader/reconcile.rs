@@ -23,7 +23,7 @@ const SERF_CHECK_NAME: &str = "Serf Health Status";
 const ALIVE: &str = "Agent alive and reachable";
 const FAILED: &str = "Agent not live or unreachable";
 /// Delay before retrying a pass that had failures.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Time after startup during which the gossip member list may be incomplete.
 const GOSSIP_GRACE: Duration = Duration::from_secs(30);
@@ -41,14 +41,14 @@ pub(super) async fn run(server: Server) {
         changes.borrow_and_update();
         let members = server.members().list();
         let complete = if Instant::now() >= full {
-            let complete = pass(&server, &members).await;
+            let complete = reconcile_all(&server, &members).await;
             full = Instant::now() + next_pass(&server, complete);
             complete
         } else {
-            changed(&server, &members, &seen).await
+            reconcile_changed(&server, &members, &seen).await
         };
         if !complete {
-            full = full.min(Instant::now() + RETRY);
+            full = full.min(Instant::now() + RETRY_DELAY);
         }
         seen = members.into_iter().map(|member| (member.name.clone(), member)).collect();
         tokio::select! {
@@ -62,7 +62,7 @@ pub(super) async fn run(server: Server) {
 fn next_pass(server: &Server, complete: bool) -> Duration {
     let interval = server.config().reconcile_interval;
     if !complete {
-        return RETRY.min(interval);
+        return RETRY_DELAY.min(interval);
     }
     let grace = GOSSIP_GRACE.saturating_sub(server.inner.started.elapsed());
     if grace.is_zero() || server.gossip().lan.is_none() { interval } else { grace.min(interval) }
@@ -75,11 +75,11 @@ pub(super) fn gossip_is_complete(server: &Server) -> bool {
 
 /// Reconciles every member, then reaps nodes that gossip no longer knows. Returns false if anything
 /// failed.
-async fn pass(server: &Server, members: &[Arc<Member>]) -> bool {
+async fn reconcile_all(server: &Server, members: &[Arc<Member>]) -> bool {
     let start = Instant::now();
     let mut complete = true;
     for member in members {
-        complete &= look_at(server, member).await;
+        complete &= reconcile_member(server, member).await;
     }
     if gossip_is_complete(server) {
         for node in vanished(server, members) {
@@ -91,15 +91,15 @@ async fn pass(server: &Server, members: &[Arc<Member>]) -> bool {
 }
 
 /// Reconciles the members that changed or disappeared since the previous pass.
-async fn changed(server: &Server, members: &[Arc<Member>], seen: &Seen) -> bool {
+async fn reconcile_changed(server: &Server, members: &[Arc<Member>], seen: &Seen) -> bool {
     let mut complete = true;
     let mut known = HashSet::with_capacity(members.len());
     let mut free = HashSet::new();
     for member in members {
         known.insert(member.name.as_str());
         if seen.get(&member.name).is_none_or(|before| !Arc::ptr_eq(before, member) && before != member) {
-            complete &= look_at(server, member).await;
-            if !member.status.is_here() {
+            complete &= reconcile_member(server, member).await;
+            if !member.status.is_active() {
                 free.insert(member.id.as_str());
             }
         }
@@ -109,13 +109,13 @@ async fn changed(server: &Server, members: &[Arc<Member>], seen: &Seen) -> bool 
         free.insert(&member.id);
     }
     // A member that was waiting for a departed member's node ID can register now.
-    for member in members.iter().filter(|member| member.status.is_here() && free.contains(member.id.as_str())) {
-        complete &= look_at(server, member).await;
+    for member in members.iter().filter(|member| member.status.is_active() && free.contains(member.id.as_str())) {
+        complete &= reconcile_member(server, member).await;
     }
     complete
 }
 
-async fn look_at(server: &Server, member: &Member) -> bool {
+async fn reconcile_member(server: &Server, member: &Member) -> bool {
     let start = Instant::now();
     let result = reconcile(server, member).await;
     RECONCILE_MEMBER.since(start);
@@ -152,7 +152,7 @@ fn logged(member: &str, result: Result<()>) -> bool {
         // Retrying cannot fix a permission error; only an operator can.
         Err(error) if error.is(ErrorKind::PermissionDenied) => true,
         Err(error) => {
-            tracing::error!(target: "agent.server", %member, error = %error.text, "failed to reconcile member");
+            tracing::error!(target: "agent.server", %member, error = %error.message, "failed to reconcile member");
             false
         }
     }
@@ -203,8 +203,8 @@ fn former_name(server: &Server, member: &Member) -> Option<Arc<Node>> {
 
 /// Returns true if the agent of a catalog node is a live member.
 fn is_here(server: &Server, node: &Node) -> bool {
-    let is = |member: &Member| member.name.eq_ignore_ascii_case(&node.node) && !is_of_another(node, member);
-    server.members().list().iter().any(|member| member.status.is_here() && is(member))
+    let is = |member: &Member| member.name.eq_ignore_ascii_case(&node.node) && !has_different_id(node, member);
+    server.members().list().iter().any(|member| member.status.is_active() && is(member))
 }
 
 /// Returns a member's catalog node and its `serfHealth` check.
@@ -235,14 +235,13 @@ async fn alive(server: &Server, member: &Member) -> Result<()> {
         ..NodeService::default()
     });
     let (node, check) = stored(server, &member.name);
-    let of_another = node.as_ref().filter(|node| is_of_another(node, member));
-    let same_node =
-        of_another.is_none() && node.as_ref().is_some_and(|node| node.address == member.address.to_string());
+    let previous = node.as_ref().filter(|node| has_different_id(node, member));
+    let same_node = previous.is_none() && node.as_ref().is_some_and(|node| node.address == member.address.to_string());
     let passing = check.is_some_and(|check| check.known_status() == Some(CheckStatus::Passing));
     if same_node && passing && service.as_ref().is_none_or(|service| is_stored(server, member, service)) {
         return Ok(());
     }
-    if let Some(node) = of_another {
+    if let Some(node) = previous {
         release(server, member, node).await?;
     }
     tracing::info!(target: "agent.server", member = %member.name, "member joined, marking health alive");
@@ -252,7 +251,7 @@ async fn alive(server: &Server, member: &Member) -> Result<()> {
 
 /// Returns true if the node was registered under a different node ID, as after a rebuild of the
 /// machine or a snapshot restore.
-fn is_of_another(node: &Node, member: &Member) -> bool {
+fn has_different_id(node: &Node, member: &Member) -> bool {
     !node.id.is_empty() && !member.id.is_empty() && !node.id.eq_ignore_ascii_case(&member.id)
 }
 
@@ -303,7 +302,7 @@ fn alive_request(
         datacenter: datacenter.to_owned(),
         id: member.id.clone(),
         node: member.name.clone(),
-        skip_node_update: node.is_none_or(|node| node.address == address && !is_of_another(node, member)),
+        skip_node_update: node.is_none_or(|node| node.address == address && !has_different_id(node, member)),
         address,
         tagged_addresses,
         node_meta,
@@ -364,7 +363,7 @@ mod tests {
     use tribune_state::Store;
 
     #[test]
-    fn a_node_that_its_agent_registers_meanwhile_keeps_its_addresses() {
+    fn concurrent_agent_registration_keeps_tagged_addresses() {
         let member = Member {
             name: "n1".into(),
             id: "a5dd4b9a-28e8-4e6f-9ad7-c22e4b8ccba6".into(),
@@ -395,10 +394,10 @@ mod tests {
         let node = store.snapshot().node_by_name("n1").expect("registered");
         assert_eq!((node.address.as_str(), &node.tagged_addresses), ("127.0.0.3", &lan));
 
-        let anew = Member { id: "0c4f2f6e-5a70-4a3c-8f7a-0e3b8a8f5d10".into(), ..moved };
-        assert!(is_of_another(&node, &anew));
-        assert!(!alive_request("dc1", &anew, Some(&node), None).skip_node_update, "the id is new");
-        let nameless = Member { id: String::new(), ..anew };
-        assert!(!is_of_another(&node, &nameless), "a member without an id, as those of Serf");
+        let rebuilt = Member { id: "0c4f2f6e-5a70-4a3c-8f7a-0e3b8a8f5d10".into(), ..moved };
+        assert!(has_different_id(&node, &rebuilt));
+        assert!(!alive_request("dc1", &rebuilt, Some(&node), None).skip_node_update, "the id is new");
+        let nameless = Member { id: String::new(), ..rebuilt };
+        assert!(!has_different_id(&node, &nameless), "a member without an id, as those of Serf");
     }
 }

@@ -139,13 +139,13 @@ async fn record(server: &Server, name: &str, value: Option<String>) -> Result<()
 
 /// Returns whether the error means that the primary has the service mesh turned off.
 fn is_mesh_disabled(error: &Error) -> bool {
-    error.first_words().starts_with("Connect must be enabled")
+    error.root_message().starts_with("Connect must be enabled")
 }
 
 /// Returns the primary's trust domain, or `None` if it has no CA.
 async fn trust_domain(server: &Server) -> Result<Option<String>> {
     // without a token, because an empty primary does not know the replication token
-    match server.ask_primary::<ConnectCaRoots>(DcRequest::default()).await {
+    match server.call_primary::<ConnectCaRoots>(DcRequest::default()).await {
         Ok(roots) if !roots.trust_domain.is_empty() => Ok(Some(roots.trust_domain)),
         Ok(_) if expected(server, TRUST_DOMAIN).is_some() => {
             Err(Error::new("the CA of the primary datacenter is not ready"))
@@ -171,7 +171,7 @@ async fn anonymous_token_time(server: &Server) -> Result<Option<String>> {
         query: QueryOptions { token: server.acl().tokens.replication(), ..QueryOptions::default() },
         ..AclTokenGetRequest::default()
     };
-    match server.ask_primary::<AclTokenRead>(request).await {
+    match server.call_primary::<AclTokenRead>(request).await {
         Ok(response) => {
             let token = response.token.ok_or_else(|| Error::new("the primary datacenter has not initialized ACLs"))?;
             Ok(Some(creation_time(&token)))
@@ -327,9 +327,9 @@ async fn current_index(server: &Server, kind: Replicated) -> Result<Index> {
         }
         Replicated::ConfigEntries => super::config_entries::list(server, query).await.map(|list| list.meta.index),
         Replicated::FederationStates => {
-            server.ask_primary::<FederationStateList>(request).await.map(|list| list.meta.index)
+            server.call_primary::<FederationStateList>(request).await.map(|list| list.meta.index)
         }
-        Replicated::CaRoots => server.ask_primary::<ConnectCaRoots>(request).await.map(|roots| roots.meta.index),
+        Replicated::CaRoots => server.call_primary::<ConnectCaRoots>(request).await.map(|roots| roots.meta.index),
     };
     index.or_else(|error| match error.kind {
         Some(ErrorKind::PermissionDenied | ErrorKind::AclDisabled | ErrorKind::UnknownMethod) => Ok(0),

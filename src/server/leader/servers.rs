@@ -37,7 +37,7 @@ pub(super) async fn ensure(server: &Server, member: &Member) -> Result<()> {
     remove_at(server, &server.raft().configuration().1, &address).await?;
     tracing::info!(target: "agent.server", id = %member.id, %address, "adding server");
     server.raft().add_peer(&member.id, &address, false).await?;
-    server.inner.health.look_soon();
+    server.inner.health.request_check();
     Ok(())
 }
 
@@ -49,7 +49,7 @@ async fn may_join(server: &Server, member: &Member, address: &str) -> Result<boo
     if affiliation == Affiliation::Compatible {
         return Ok(true);
     }
-    if let Some(other) = rival(server, member) {
+    if let Some(other) = other_bootstrapper(server, member) {
         tracing::error!(
             target: "agent.server",
             node_to_add = %member.name,
@@ -74,28 +74,28 @@ async fn may_join(server: &Server, member: &Member, address: &str) -> Result<boo
 }
 
 /// Returns another live server in bootstrap mode, if `member` is in bootstrap mode too.
-fn rival(server: &Server, member: &Member) -> Option<String> {
+fn other_bootstrapper(server: &Server, member: &Member) -> Option<String> {
     let bootstraps = |member: &Member| member.server.as_ref().is_some_and(|details| details.bootstrap);
     if !bootstraps(member) {
         return None;
     }
     let members = server.members().list();
     let other =
-        |other: &&std::sync::Arc<Member>| other.name != member.name && other.status.is_here() && bootstraps(other);
+        |other: &&std::sync::Arc<Member>| other.name != member.name && other.status.is_active() && bootstraps(other);
     members.iter().find(other).map(|other| other.name.clone())
 }
 
 /// Removes Raft peers whose address now belongs to a different server.
 async fn remove_at(server: &Server, peers: &[Peer], address: &str) -> Result<()> {
-    let doomed: Vec<&Peer> = peers.iter().filter(|peer| peer.address == address && is_gone(server, peer)).collect();
+    let stale: Vec<&Peer> = peers.iter().filter(|peer| peer.address == address && is_gone(server, peer)).collect();
     let voters = peers.iter().filter(|peer| peer.voter).count();
-    let removed = doomed.iter().filter(|peer| peer.voter).count();
+    let removed = stale.iter().filter(|peer| peer.voter).count();
     if removed > voters.saturating_sub(1) / 2 {
         return Err(Error::new(
             "Preventing server addition that would require removal of too many servers and cause cluster instability",
         ));
     }
-    for peer in doomed {
+    for peer in stale {
         tracing::info!(target: "agent.server", id = %peer.id, %address, "removing server with duplicate address");
         server.raft().remove_peer(&peer.id).await?;
     }
@@ -105,7 +105,7 @@ async fn remove_at(server: &Server, peers: &[Peer], address: &str) -> Result<()>
 /// Returns true unless gossip has the peer alive at its Raft address.
 fn is_gone(server: &Server, peer: &Peer) -> bool {
     server.inner.directory.server(&peer.id).is_none_or(|member| {
-        !member.status.is_here() || member.server_address().is_none_or(|address| address.to_string() != peer.address)
+        !member.status.is_active() || member.server_address().is_none_or(|address| address.to_string() != peer.address)
     })
 }
 

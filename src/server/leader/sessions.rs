@@ -22,7 +22,7 @@ const TTL_FACTOR: u32 = 2;
 /// Maximum number of attempts to destroy an expired session.
 const ATTEMPTS: u32 = 6;
 /// Initial backoff after a failed attempt. It doubles each time.
-const RETRY: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Sleep while there is no timer at all.
 const IDLE: Duration = Duration::from_secs(3600);
 
@@ -160,8 +160,8 @@ async fn end(server: Server, id: String) {
                 return;
             }
             Err(error) => {
-                tracing::error!(target: "agent.server", error = %error.text, session = %id, "Invalidation failed");
-                sleep(RETRY * 2u32.pow(attempt)).await;
+                tracing::error!(target: "agent.server", error = %error.message, session = %id, "Invalidation failed");
+                sleep(RETRY_DELAY * 2u32.pow(attempt)).await;
             }
         }
     }

@@ -55,7 +55,7 @@ pub(super) async fn collect(server: Server) {
             tracing::error!(
                 target: "agent.server",
                 index,
-                error = %error.text,
+                error = %error.message,
                 "failed to reap tombstones up to index",
             );
         }
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deletes_of_one_slot_are_reaped_together_when_their_time_is_over() {
+    fn deletes_in_one_interval_are_reaped_together() {
         let start = Instant::now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         let mut schedule = Schedule::new(Duration::from_secs(900));

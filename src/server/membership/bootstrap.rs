@@ -14,16 +14,16 @@ use tribune_rpc::method::StatusPeers;
 use tribune_types::requests::DcRequest;
 
 /// Attempts and initial backoff for querying a server's Raft peers. The backoff doubles.
-const ASK: (u32, Duration) = (6, Duration::from_secs(1));
+const PEERS_RETRY: (u32, Duration) = (6, Duration::from_secs(1));
 /// Timeout for that query.
-const ANSWER: Duration = Duration::from_secs(5);
+const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before retrying a round that failed for a reason other than the member list.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a server waits for each server ahead of it to bootstrap the cluster.
-const TURN: Duration = Duration::from_secs(10);
+const TURN_DELAY: Duration = Duration::from_secs(10);
 
 /// Interval at which the reason for waiting is logged again.
-const REMIND: Duration = Duration::from_secs(30);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a server with `bootstrap` and join addresses looks for an existing cluster.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,9 +37,9 @@ const DISCOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why there is no cluster yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Obstacle {
+enum BootstrapBlocker {
     /// Too few servers are known.
-    Few(String),
+    TooFewServers(String),
     /// The servers' settings conflict, and an operator must change them.
     Conflict(String),
 }
@@ -49,7 +49,7 @@ enum Round {
     /// A cluster exists, or another server will create it.
     Over,
     /// The member list must change first.
-    Wait(Obstacle),
+    Wait(BootstrapBlocker),
     /// Retry after this delay, because another server goes first or one did not respond.
     Later(Duration),
 }
@@ -59,19 +59,19 @@ enum Round {
 pub(crate) async fn expect(server: Server) {
     let mut changes = server.members().changes();
     let mut waited = Duration::ZERO;
-    let mut said = None;
+    let mut last_logged = None;
     loop {
         changes.borrow_and_update();
         match round(&server, waited).await {
             Round::Over => return,
-            Round::Wait(obstacle) => {
+            Round::Wait(blocker) => {
                 waited = Duration::ZERO;
-                let remind = say(obstacle, &mut said, Instant::now());
+                let remind = log_blocker(blocker, &mut last_logged, Instant::now());
                 sleep_or_change(&mut changes, remind).await;
             }
-            Round::Later(pause) => {
-                sleep_or_change(&mut changes, pause.min(Duration::from_secs(1))).await;
-                waited += pause.min(Duration::from_secs(1));
+            Round::Later(delay) => {
+                sleep_or_change(&mut changes, delay.min(Duration::from_secs(1))).await;
+                waited += delay.min(Duration::from_secs(1));
             }
         }
     }
@@ -98,7 +98,7 @@ pub(crate) async fn unless_cluster_exists(server: Server) {
         changes.borrow_and_update();
         let mut others = server.members().list();
         others.retain(|member| member.server.is_some() && !member.id.is_empty() && member.id != config.node_id);
-        let (alive, missing): (Vec<_>, Vec<_>) = others.into_iter().partition(|member| member.status.is_here());
+        let (alive, missing): (Vec<_>, Vec<_>) = others.into_iter().partition(|member| member.status.is_active());
         let responses = join_all(alive.iter().map(|member| peers_of(&server, member))).await;
         let mut all_empty = true;
         for (member, response) in alive.iter().zip(responses) {
@@ -144,7 +144,7 @@ pub(crate) async fn unless_cluster_exists(server: Server) {
                 Err(error) => tracing::warn!(target: "agent.server", %error, "Failed to bootstrap cluster"),
             }
         }
-        let interval = if all_empty { DISCOVERY_POLL_INTERVAL } else { AGAIN };
+        let interval = if all_empty { DISCOVERY_POLL_INTERVAL } else { RETRY_DELAY };
         sleep_or_change(&mut changes, if remaining.is_zero() { interval } else { interval.min(remaining) }).await;
     }
 }
@@ -159,7 +159,7 @@ fn may_find_cluster(server: &Server, queried: &[Arc<Member>]) -> bool {
         && server.inner.started.elapsed() < JOIN_TIMEOUT;
     let is_new = |member: &Arc<Member>| {
         let is_other_server = member.server.is_some() && !member.id.is_empty() && member.id != config.node_id;
-        is_other_server && member.status.is_here() && !queried.iter().any(|known| known.id == member.id)
+        is_other_server && member.status.is_active() && !queried.iter().any(|known| known.id == member.id)
     };
     joining || server.raft().is_addressed_as_member() || server.members().list().iter().any(is_new)
 }
@@ -167,7 +167,7 @@ fn may_find_cluster(server: &Server, queried: &[Arc<Member>]) -> bool {
 /// Returns the addresses in a server's Raft configuration; none if it belongs to no cluster.
 pub(crate) async fn peers_of(server: &Server, member: &Member) -> Result<Vec<String>, CallError> {
     let Some(address) = member.server_address() else { return Ok(Vec::new()) };
-    server.connections().call::<StatusPeers>(address, &DcRequest::default(), ANSWER).await
+    server.connections().call::<StatusPeers>(address, &DcRequest::default(), PEERS_TIMEOUT).await
 }
 
 fn peer(member: &Member, voter: bool) -> Option<Peer> {
@@ -176,24 +176,28 @@ fn peer(member: &Member, voter: bool) -> Option<Peer> {
 
 /// Logs the blocker if it has changed or a reminder is due. Returns the time until the next
 /// reminder.
-fn say(obstacle: Obstacle, said: &mut Option<(Obstacle, Instant)>, now: Instant) -> Duration {
-    if let Some((before, at)) = said
-        && *before == obstacle
-        && now < *at + REMIND
+fn log_blocker(
+    blocker: BootstrapBlocker,
+    last_logged: &mut Option<(BootstrapBlocker, Instant)>,
+    now: Instant,
+) -> Duration {
+    if let Some((before, at)) = last_logged
+        && *before == blocker
+        && now < *at + REMINDER_INTERVAL
     {
-        return *at + REMIND - now;
+        return *at + REMINDER_INTERVAL - now;
     }
-    match &obstacle {
-        Obstacle::Few(text) => tracing::info!(target: "agent.server", "{text}"),
-        Obstacle::Conflict(text) => tracing::error!(target: "agent.server", "{text}"),
+    match &blocker {
+        BootstrapBlocker::TooFewServers(message) => tracing::info!(target: "agent.server", "{message}"),
+        BootstrapBlocker::Conflict(message) => tracing::error!(target: "agent.server", "{message}"),
     }
-    *said = Some((obstacle, now));
-    REMIND
+    *last_logged = Some((blocker, now));
+    REMINDER_INTERVAL
 }
 
-async fn sleep_or_change(changes: &mut watch::Receiver<u64>, pause: Duration) {
+async fn sleep_or_change(changes: &mut watch::Receiver<u64>, delay: Duration) {
     // If the member list can no longer change, wait for the timeout.
-    let _ = timeout(pause, async {
+    let _ = timeout(delay, async {
         if changes.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -207,13 +211,13 @@ async fn round(server: &Server, waited: Duration) -> Round {
         return Round::Over;
     }
     let config = server.config();
-    let servers = match gathered(server.members().list(), config.bootstrap_expect) {
+    let servers = match compatible_servers(server.members().list(), config.bootstrap_expect) {
         Ok(servers) => servers,
-        Err(conflict) => return Round::Wait(Obstacle::Conflict(conflict)),
+        Err(conflict) => return Round::Wait(BootstrapBlocker::Conflict(conflict)),
     };
     let voters: Vec<&Arc<Member>> = servers.iter().filter(|member| votes(member)).collect();
     if voters.len() < config.bootstrap_expect as usize {
-        return Round::Wait(Obstacle::Few(missing(&voters, config.bootstrap_expect)));
+        return Round::Wait(BootstrapBlocker::TooFewServers(missing(&voters, config.bootstrap_expect)));
     }
     for member in servers.iter().filter(|member| member.id != config.node_id) {
         match has_peers(server, member).await {
@@ -227,14 +231,14 @@ async fn round(server: &Server, waited: Duration) -> Round {
                 );
                 return Round::Over;
             }
-            None => return Round::Later(AGAIN),
+            None => return Round::Later(RETRY_DELAY),
         }
     }
     // Only one server bootstraps, because two with different member lists would create different
     // clusters.
     let turn = voters.iter().filter(|member| member.id < config.node_id).count() as u32;
-    if waited < TURN * turn {
-        return Round::Later(TURN * turn - waited);
+    if waited < TURN_DELAY * turn {
+        return Round::Later(TURN_DELAY * turn - waited);
     }
     if may_find_cluster(server, &servers) {
         return Round::Later(DISCOVERY_POLL_INTERVAL);
@@ -260,17 +264,17 @@ fn missing(voters: &[&Arc<Member>], expected: u32) -> String {
 ///
 /// # Errors
 /// Returns an error if a server is in bootstrap mode or has a conflicting `bootstrap_expect`.
-fn gathered(members: Vec<Arc<Member>>, expected: u32) -> Result<Vec<Arc<Member>>, String> {
+fn compatible_servers(members: Vec<Arc<Member>>, expected: u32) -> Result<Vec<Arc<Member>>, String> {
     let mut servers = Vec::new();
     for member in members {
         let Some(details) = &member.server else { continue };
-        if !member.status.is_here() || member.id.is_empty() {
+        if !member.status.is_active() || member.id.is_empty() {
             continue;
         }
-        let (name, theirs) = (&member.name, details.expect);
-        if theirs != 0 && theirs != expected {
+        let (name, their_expect) = (&member.name, details.expect);
+        if their_expect != 0 && their_expect != expected {
             return Err(format!(
-                "Member {name} has a conflicting expect value: it expects {theirs} servers, this one {expected}. All nodes \
+                "Member {name} has a conflicting expect value: it expects {their_expect} servers, this one {expected}. All nodes \
                  should expect the same number."
             ));
         }
@@ -284,7 +288,7 @@ fn gathered(members: Vec<Arc<Member>>, expected: u32) -> Result<Vec<Arc<Member>>
 
 /// Returns whether a server belongs to a cluster, or `None` if it does not respond.
 async fn has_peers(server: &Server, member: &Member) -> Option<bool> {
-    let (tries, mut pause) = ASK;
+    let (tries, mut delay) = PEERS_RETRY;
     for attempt in 1..=tries {
         match peers_of(server, member).await {
             Ok(peers) => return Some(!peers.is_empty()),
@@ -293,15 +297,15 @@ async fn has_peers(server: &Server, member: &Member) -> Option<bool> {
                 tracing::error!(
                     target: "agent.server",
                     server = %name,
-                    nextRetryInterval = ?pause,
+                    nextRetryInterval = ?delay,
                     %error,
                     "Failed to confirm peer status for server (will retry).",
                 );
             }
         }
         if attempt < tries {
-            sleep(pause).await;
-            pause *= 2;
+            sleep(delay).await;
+            delay *= 2;
         }
     }
     None
@@ -318,8 +322,8 @@ async fn form(server: &Server, servers: &[Arc<Member>]) -> Round {
     match server.raft().bootstrap(&peers).await {
         Ok(()) => Round::Over,
         Err(error) => {
-            tracing::error!(target: "agent.server", error = %error.text, "Failed to bootstrap cluster");
-            Round::Later(AGAIN)
+            tracing::error!(target: "agent.server", error = %error.message, "Failed to bootstrap cluster");
+            Round::Later(RETRY_DELAY)
         }
     }
 }
@@ -343,22 +347,36 @@ mod tests {
     }
 
     #[test]
-    fn it_is_said_for_whom_a_cluster_waits_and_why_it_cannot_form() {
-        let few = gathered(vec![server("s1", 3, false), server("s2", 0, false)], 3).expect("they fit together");
-        let text = missing(&few.iter().collect::<Vec<_>>(), 3);
-        assert!(text.starts_with("2 of 3 servers known (s1, s2)"), "{text}");
-        let other = gathered(vec![server("s1", 3, false), server("s2", 5, false)], 3).expect_err("they do not");
+    fn messages_name_known_servers_and_conflicts() {
+        let few =
+            compatible_servers(vec![server("s1", 3, false), server("s2", 0, false)], 3).expect("they fit together");
+        let message = missing(&few.iter().collect::<Vec<_>>(), 3);
+        assert!(message.starts_with("2 of 3 servers known (s1, s2)"), "{message}");
+        let other =
+            compatible_servers(vec![server("s1", 3, false), server("s2", 5, false)], 3).expect_err("they do not");
         assert!(other.contains("s2") && other.contains("expects 5 servers, this one 3"), "{other}");
-        assert!(gathered(vec![server("s1", 0, true)], 3).is_err());
+        assert!(compatible_servers(vec![server("s1", 0, true)], 3).is_err());
     }
 
     #[test]
-    fn it_is_said_again_from_time_to_time() {
-        let few = |text: &str| Obstacle::Few(text.to_owned());
-        let (mut said, start) = (None, Instant::now());
-        assert_eq!(say(few("1 of 3"), &mut said, start), REMIND);
-        assert_eq!(say(few("1 of 3"), &mut said, start + REMIND / 3), REMIND * 2 / 3, "already logged");
-        assert_eq!(say(few("2 of 3"), &mut said, start + REMIND / 2), REMIND, "changed");
-        assert_eq!(say(few("2 of 3"), &mut said, start + REMIND * 2), REMIND, "reminder is due");
+    fn unchanged_blocker_is_logged_at_intervals() {
+        let few = |message: &str| BootstrapBlocker::TooFewServers(message.to_owned());
+        let (mut last_logged, start) = (None, Instant::now());
+        assert_eq!(log_blocker(few("1 of 3"), &mut last_logged, start), REMINDER_INTERVAL);
+        assert_eq!(
+            log_blocker(few("1 of 3"), &mut last_logged, start + REMINDER_INTERVAL / 3),
+            REMINDER_INTERVAL * 2 / 3,
+            "already logged"
+        );
+        assert_eq!(
+            log_blocker(few("2 of 3"), &mut last_logged, start + REMINDER_INTERVAL / 2),
+            REMINDER_INTERVAL,
+            "changed"
+        );
+        assert_eq!(
+            log_blocker(few("2 of 3"), &mut last_logged, start + REMINDER_INTERVAL * 2),
+            REMINDER_INTERVAL,
+            "reminder is due"
+        );
     }
 }

@@ -10,7 +10,7 @@ pub(crate) async fn announce(server: &Server) {
     let Some(id) = *server.raft().cluster_id().borrow() else { return };
     for pool in server.gossip().lan.iter().chain(&server.gossip().wan) {
         if let Err(error) = pool.set_cluster_id(id.to_string()).await {
-            tracing::warn!(target: "agent.server", error = %error.text, "failed to announce the cluster ID");
+            tracing::warn!(target: "agent.server", error = %error.message, "failed to announce the cluster ID");
         }
     }
 }
@@ -33,10 +33,10 @@ pub(crate) fn conflicts(server: &Server) -> Vec<Fault> {
     for (pool, network) in [(&server.gossip().lan, "LAN"), (&server.gossip().wan, "WAN")] {
         let Some(pool) = pool else { continue };
         let (local, members) = (pool.local(), pool.members());
-        let ours = members.iter().filter(|member| {
+        let local_members = members.iter().filter(|member| {
             member.is_alive() && member.tag("dc") == server.config().datacenter && !member.is_foreign_to(&local)
         });
-        for member in ours {
+        for member in local_members {
             let conflict = member.cluster_conflict().filter(|(id, _)| Some(*id) != local.cluster_id());
             let Some((id, address)) = conflict else { continue };
             faults.entry(id.to_owned()).or_insert_with(|| Fault {

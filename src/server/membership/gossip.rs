@@ -49,8 +49,8 @@ impl GossipMembers {
     }
 
     fn translate(&self, member: &serf::Member) -> Option<Arc<Member>> {
-        let ours = matches!(member.tag("role"), "consul" | "node") && member.tag("dc") == self.datacenter;
-        Member::from_gossip(member).filter(|_| ours).map(Arc::new)
+        let is_local = matches!(member.tag("role"), "consul" | "node") && member.tag("dc") == self.datacenter;
+        Member::from_gossip(member).filter(|_| is_local).map(Arc::new)
     }
 }
 

@@ -12,7 +12,7 @@ use tribune_types::requests::DcRequest;
 const REMOVAL: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(100));
 
 /// How long shutdown waits for RPC connections to close.
-const PORT_END: Duration = Duration::from_secs(1);
+const PORT_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Server {
     /// Leaves the cluster gracefully: transfers leadership, leaves both gossip pools, drains RPC
@@ -29,7 +29,7 @@ impl Server {
                 if let Some(pool) = pool
                     && let Err(error) = pool.leave().await
                 {
-                    tracing::error!(target: "agent.server", error = %error.text, "failed to leave {name} Serf cluster");
+                    tracing::error!(target: "agent.server", error = %error.message, "failed to leave {name} Serf cluster");
                 }
             }
             self.inner.leaving.send_replace(true);
@@ -59,16 +59,16 @@ impl Server {
             return;
         };
         if !self.raft().is_leader() {
-            tracing::info!(target: "agent.server", error = %error.text, "another server took the leadership");
+            tracing::info!(target: "agent.server", error = %error.message, "another server took the leadership");
             return;
         }
         tracing::error!(
             target: "agent.server",
-            error = %error.text,
+            error = %error.message,
             "failed to transfer leadership, removing the server",
         );
         if let Err(error) = self.raft().remove_peer(&self.config().node_id).await {
-            tracing::error!(target: "agent.server", error = %error.text, "failed to remove ourself as raft peer");
+            tracing::error!(target: "agent.server", error = %error.message, "failed to remove ourself as raft peer");
         }
     }
 
@@ -91,12 +91,12 @@ impl Server {
     async fn is_removed(&self) -> bool {
         let own = self.config().address.to_string();
         let servers = self.inner.directory.servers();
-        let others = servers.values().filter(|member| member.id != self.config().node_id && member.status.is_here());
-        let asked = others.filter_map(|member| member.server_address()).map(|address| async move {
+        let others = servers.values().filter(|member| member.id != self.config().node_id && member.status.is_active());
+        let calls = others.filter_map(|member| member.server_address()).map(|address| async move {
             self.connections().call::<StatusPeers>(address, &DcRequest::default(), Duration::from_secs(1)).await
         });
         let lists_others = |peers: &Vec<String>| !peers.is_empty() && !peers.contains(&own);
-        futures::future::join_all(asked).await.into_iter().flatten().any(|peers| lists_others(&peers))
+        futures::future::join_all(calls).await.into_iter().flatten().any(|peers| lists_others(&peers))
     }
 
     /// Stops all tasks and Raft. The state on disk is complete when this returns.
@@ -105,7 +105,7 @@ impl Server {
             // Close the RPC port first, so that callers see a broken connection and retry elsewhere
             // where that is safe. An error caused by the shutdown would look like a real response.
             self.inner.stop_port.send_replace(true);
-            if timeout(PORT_END, self.inner.stop_port.closed()).await.is_err() {
+            if timeout(PORT_CLOSE_TIMEOUT, self.inner.stop_port.closed()).await.is_err() {
                 tracing::warn!(target: "agent.server", "RPC connections are still open at shutdown");
             }
             self.inner.leaving.send_replace(true);

@@ -2,7 +2,7 @@
 
 pub mod bootstrap;
 pub mod cluster_tag;
-pub mod detour;
+pub mod gateway_transport;
 pub mod gossip;
 mod leave;
 pub mod members;

@@ -20,7 +20,7 @@ pub(crate) async fn flood(server: Server, wan: Pool) {
             if let Err(error) = wan.join(&missing).await {
                 tracing::debug!(
                     target: "agent.server",
-                    error = %error.text,
+                    error = %error.message,
                     "Failed to flood-join servers at addresses",
                 );
             }
@@ -42,8 +42,8 @@ fn missing(server: &Server, wan: &Pool) -> Vec<String> {
     let address = |member: &Member| {
         let port = member.server.as_ref()?.wan_join_port?;
         let name = format!("{}.{datacenter}", member.name);
-        let wanted = member.status == MemberStatus::Alive && !known.contains(name.as_str());
-        wanted.then(|| format!("{name}/{}", SocketAddr::new(member.address, port)))
+        let needs_join = member.status == MemberStatus::Alive && !known.contains(name.as_str());
+        needs_join.then(|| format!("{name}/{}", SocketAddr::new(member.address, port)))
     };
     server.members().list().iter().filter_map(|member| address(member)).collect()
 }

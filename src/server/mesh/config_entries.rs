@@ -1,9 +1,9 @@
 //! `ConfigEntry.*` (`spec/mesh.md` 1, 3).
 
 use super::access::{check_read, check_write};
-use super::{kind, refused, stored};
-use crate::endpoints::catalog::at;
-use crate::reads::costly::beside_others;
+use super::{kind, stored, validation_error};
+use crate::endpoints::catalog::meta_at;
+use crate::reads::offload::run_offloaded;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use std::borrow::Borrow;
@@ -22,7 +22,7 @@ static APPLY: Sample = Sample::new("config_entry.apply");
 static DELETE: Sample = Sample::new("config_entry.delete");
 
 /// The kinds known to Consul 1.8, whose servers do not list the kinds that they support.
-const OLDEST: [Kind; 7] = [
+const LEGACY_KINDS: [Kind; 7] = [
     Kind::ServiceDefaults,
     Kind::ProxyDefaults,
     Kind::ServiceRouter,
@@ -39,7 +39,7 @@ fn goes_to_primary(args: &ConfigEntryRequest) -> bool {
 }
 
 /// Checks that this is the primary datacenter and, for intentions, that Connect is enabled.
-fn check_place(server: &Server, kind: Kind) -> Result<()> {
+fn check_writable(server: &Server, kind: Kind) -> Result<()> {
     if !server.acl().is_primary() {
         return Err(Error::new(
             "exported-services writes in secondary datacenters must target the primary datacenter explicitly.",
@@ -62,11 +62,11 @@ impl Endpoint for ConfigEntryApply {
         Box::pin(async move {
             let _timer = APPLY.timer();
             let mut entry = args.entry;
-            check_place(server, entry.kind())?;
+            check_writable(server, entry.kind())?;
             let authorizer = server.resolve(&args.token).await?;
             check_write(&authorizer, &entry)?;
             match budget::is_costly(&entry) {
-                true => beside_others(|| validate(&mut entry)).await?,
+                true => run_offloaded(|| validate(&mut entry)).await?,
                 false => validate(&mut entry)?,
             }
             for warning in entry.warnings() {
@@ -85,9 +85,9 @@ impl Endpoint for ConfigEntryApply {
 
 /// Normalizes and validates an entry. Normalization changes no name that authorization depends on.
 fn validate(entry: &mut ConfigEntry) -> Result<()> {
-    entry.settle();
+    entry.normalize();
     budget::check(entry)?;
-    entry.check().map_err(refused)
+    entry.check().map_err(validation_error)
 }
 
 async fn apply(server: &Server, op: ConfigEntryOp, entry: ConfigEntry) -> Result<bool> {
@@ -105,14 +105,14 @@ impl Endpoint for ConfigEntryDelete {
     fn serve(server: &Server, args: ConfigEntryRequest) -> BoxFuture<'_, Result<ConfigEntryDeleteResponse>> {
         Box::pin(async move {
             let _timer = DELETE.timer();
-            check_place(server, args.entry.kind())?;
+            check_writable(server, args.entry.kind())?;
             let authorizer = server.resolve(&args.token).await?;
             // Only the kind and the name identify what is deleted: the rest stays out of the log.
             let mut entry = args.entry.kind().empty();
             entry.set_name(args.entry.name());
             entry.set_indexes(0, args.entry.modify_index());
             check_write(&authorizer, &entry)?;
-            entry.check_name().map_err(refused)?;
+            entry.check_name().map_err(validation_error)?;
             if stored(server, entry.kind(), entry.name()).is_none() {
                 return Ok(ConfigEntryDeleteResponse { deleted: true });
             }
@@ -130,10 +130,10 @@ impl ReadEndpoint for ConfigEntryGet {
         if entry.is_none() {
             cx.found = Found::Absent;
         }
-        Ok(ConfigEntryResponse { entry, meta: at(index) })
+        Ok(ConfigEntryResponse { entry, meta: meta_at(index) })
     }
 
-    fn nothing(_args: &ConfigEntryQuery, reply: &ConfigEntryResponse) -> bool {
+    fn is_not_found(_args: &ConfigEntryQuery, reply: &ConfigEntryResponse) -> bool {
         reply.entry.is_none()
     }
 }
@@ -150,7 +150,7 @@ impl Borrow<ServiceDefaults> for Defaults {
 /// Drops the entries that the caller may not see.
 fn permit(cx: &mut ReadContext<'_>, entries: &mut Vec<Arc<ConfigEntry>>) {
     let all = entries.iter().all(|entry| check_read(cx.authorizer, entry.kind(), entry.name()).is_ok());
-    cx.permit(entries, all, |who, entry| check_read(who, entry.kind(), entry.name()).is_ok());
+    cx.filter_by_acl(entries, all, |authorizer, entry| check_read(authorizer, entry.kind(), entry.name()).is_ok());
 }
 
 impl ReadEndpoint for ConfigEntryList {
@@ -170,7 +170,7 @@ impl ReadEndpoint for ConfigEntryList {
         if entries.is_empty() {
             cx.found = Found::Absent;
         }
-        Ok(IndexedConfigEntries { kind: args.kind.clone(), entries, meta: at(index) })
+        Ok(IndexedConfigEntries { kind: args.kind.clone(), entries, meta: meta_at(index) })
     }
 }
 
@@ -178,12 +178,12 @@ impl ReadEndpoint for ConfigEntryListAll {
     fn read(cx: &mut ReadContext<'_>, args: &ConfigEntryListAllRequest) -> Result<IndexedGenericConfigEntries> {
         let (index, mut entries) = cx.state.config_entries(cx.watch, None);
         permit(cx, &mut entries);
-        let wanted = |kind: Kind| match args.kinds.is_empty() {
-            true => OLDEST.contains(&kind),
+        let is_requested = |kind: Kind| match args.kinds.is_empty() {
+            true => LEGACY_KINDS.contains(&kind),
             false => args.kinds.iter().any(|name| name == kind.name()),
         };
-        entries.retain(|entry| wanted(entry.kind()));
-        Ok(IndexedGenericConfigEntries { entries, meta: at(index) })
+        entries.retain(|entry| is_requested(entry.kind()));
+        Ok(IndexedGenericConfigEntries { entries, meta: meta_at(index) })
     }
 }
 
@@ -196,6 +196,6 @@ impl ReadEndpoint for ConfigEntryResolveServiceConfig {
         if !found {
             cx.found = Found::Absent;
         }
-        Ok(ServiceConfigResponse { config, meta: at(index) })
+        Ok(ServiceConfigResponse { config, meta: meta_at(index) })
     }
 }

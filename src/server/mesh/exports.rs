@@ -1,6 +1,6 @@
 //! `ConfigEntry.ResolvedExportedServices`: the services exported to peers (`spec/mesh.md` 16.6).
 
-use crate::endpoints::catalog::at;
+use crate::endpoints::catalog::meta_at;
 use crate::{ReadContext, ReadEndpoint};
 use std::collections::{BTreeMap, BTreeSet};
 use tribune_acl::{Access, Resource};
@@ -51,6 +51,6 @@ impl ReadEndpoint for ConfigEntryResolvedExports {
             service,
             consumers: ExportConsumers { peers: peers.into_iter().collect() },
         };
-        Ok(ResolvedExports { services: found.into_values().map(export).collect(), meta: at(index) })
+        Ok(ResolvedExports { services: found.into_values().map(export).collect(), meta: meta_at(index) })
     }
 }

@@ -1,13 +1,13 @@
 //! Services linked to gateways: `Catalog.GatewayServices`, and the related queries of the UI and of
 //! gateway proxies (`spec/mesh.md` 14).
 
-use crate::endpoints::catalog::at;
+use crate::endpoints::catalog::meta_at;
 use crate::endpoints::health::may_see_instance;
 use crate::{ReadContext, ReadEndpoint};
 use std::collections::BTreeSet;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_mesh::Kind;
-use tribune_mesh::intention::{IndexedIntentions, Intention, to};
+use tribune_mesh::intention::{IndexedIntentions, Intention, by_destination};
 use tribune_rpc::method::*;
 use tribune_state::MetaFilter;
 use tribune_types::mesh::*;
@@ -15,39 +15,39 @@ use tribune_types::requests::{DcRequest, IndexedCheckServiceNodes, ServiceReques
 use tribune_types::{Error, Index, Result};
 
 /// Returns true if the caller may read both the gateway and the linked service.
-pub(crate) fn may_see_link(who: &Authorizer, row: &GatewayService) -> bool {
-    [&row.gateway, &row.service].iter().all(|service| who.allows(Resource::Service, Access::Read, &service.name))
+pub(crate) fn may_see_link(authorizer: &Authorizer, row: &GatewayService) -> bool {
+    [&row.gateway, &row.service].iter().all(|service| authorizer.allows(Resource::Service, Access::Read, &service.name))
 }
 
 /// Returns the services linked to a gateway, filtered by ACLs.
-fn behind(cx: &mut ReadContext<'_>, gateway: &str) -> Result<(Index, Vec<GatewayService>)> {
+fn linked_services(cx: &mut ReadContext<'_>, gateway: &str) -> Result<(Index, Vec<GatewayService>)> {
     if gateway.is_empty() {
         return Err(Error::new("Must provide gateway name"));
     }
     cx.authorizer.check(Resource::Service, Access::Read, gateway)?;
     let (index, mut rows) = cx.state.gateway_services(cx.watch, Some(gateway));
     let all = cx.reads_all(Resource::Service);
-    cx.permit(&mut rows, all, may_see_link);
+    cx.filter_by_acl(&mut rows, all, may_see_link);
     Ok((index, rows))
 }
 
 impl ReadEndpoint for CatalogGatewayServices {
     fn read(cx: &mut ReadContext<'_>, args: &ServiceRequest) -> Result<IndexedGatewayServices> {
-        let (index, services) = behind(cx, &args.service_name)?;
-        Ok(IndexedGatewayServices { services, meta: at(index) })
+        let (index, services) = linked_services(cx, &args.service_name)?;
+        Ok(IndexedGatewayServices { services, meta: meta_at(index) })
     }
 }
 
 impl ReadEndpoint for InternalGatewayServiceDump {
     fn read(cx: &mut ReadContext<'_>, args: &ServiceRequest) -> Result<IndexedServiceDump> {
-        let (mut index, rows) = behind(cx, &args.service_name)?;
+        let (mut index, rows) = linked_services(cx, &args.service_name)?;
         let mut dump = Vec::new();
         let all = cx.reads_all(Resource::Node);
         for row in rows {
             let name = &row.service.name;
             let (changed, mut instances) = cx.state.check_service_nodes(cx.watch, name, &[], &MetaFilter::new());
             index = index.max(changed);
-            cx.permit(&mut instances, all, may_see_instance);
+            cx.filter_by_acl(&mut instances, all, may_see_instance);
             let info =
                 |node, service, checks| ServiceInfo { node, service, checks, gateway_service: Some(row.clone()) };
             match instances.is_empty() {
@@ -57,7 +57,7 @@ impl ReadEndpoint for InternalGatewayServiceDump {
                 }
             }
         }
-        Ok(IndexedServiceDump { dump, meta: at(index) })
+        Ok(IndexedServiceDump { dump, meta: meta_at(index) })
     }
 }
 
@@ -71,8 +71,8 @@ impl ReadEndpoint for InternalServiceGateways {
             if args.service_kind.is_empty() { Kind::TerminatingGateway } else { super::kind(&args.service_kind)? };
         let (index, mut nodes) = cx.state.gateway_nodes(cx.watch, kind, &args.service_name, &args.node_meta_filters);
         let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
-        cx.permit(&mut nodes, all, may_see_instance);
-        Ok(IndexedCheckServiceNodes { nodes, meta: at(index) })
+        cx.filter_by_acl(&mut nodes, all, may_see_instance);
+        Ok(IndexedCheckServiceNodes { nodes, meta: meta_at(index) })
     }
 }
 
@@ -84,18 +84,18 @@ impl ReadEndpoint for InternalGatewayIntentions {
         let [gateway] = names else {
             return Err(Error::new(format!("Expected 1 gateway name, got {}", names.len())));
         };
-        let (index, rows) = behind(cx, &gateway.name)?;
+        let (index, rows) = linked_services(cx, &gateway.name)?;
         let (changed, mut intentions) = cx.state.with_config_entries(cx.watch, |entries| {
             let mut seen = BTreeSet::new();
-            let found = rows.iter().flat_map(|row| to(entries, &row.service.name));
+            let found = rows.iter().flat_map(|row| by_destination(entries, &row.service.name));
             let names = |one: &Intention| {
                 [&one.source_peer, &one.source_name, &one.destination_name].map(|name| name.to_lowercase())
             };
             found.filter(|one| seen.insert(names(one))).collect::<Vec<_>>()
         });
         let all = cx.reads_all(Resource::Intention);
-        cx.permit(&mut intentions, all, super::intentions::may_see);
-        Ok(IndexedIntentions { intentions, data_origin: String::new(), meta: at(index.max(changed)) })
+        cx.filter_by_acl(&mut intentions, all, super::intentions::may_see);
+        Ok(IndexedIntentions { intentions, data_origin: String::new(), meta: meta_at(index.max(changed)) })
     }
 }
 
@@ -103,8 +103,8 @@ impl ReadEndpoint for CatalogServiceList {
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<IndexedServiceList> {
         let (index, mut names) = cx.state.service_names(cx.watch);
         let all = cx.reads_all(Resource::Service);
-        cx.permit(&mut names, all, |who, name| who.allows(Resource::Service, Access::Read, name));
+        cx.filter_by_acl(&mut names, all, |authorizer, name| authorizer.allows(Resource::Service, Access::Read, name));
         let services = names.into_iter().map(|name| ServiceName { name }).collect();
-        Ok(IndexedServiceList { services, meta: at(index) })
+        Ok(IndexedServiceList { services, meta: meta_at(index) })
     }
 }

@@ -1,9 +1,9 @@
 //! `Intention.*` (`spec/mesh.md` 8). An intention is one source of a `service-intentions` entry;
 //! the legacy endpoints also give it an ID.
 
-use super::{refused, stored};
-use crate::endpoints::catalog::at;
-use crate::reads::costly::beside_others;
+use super::{stored, validation_error};
+use crate::endpoints::catalog::meta_at;
+use crate::reads::offload::run_offloaded;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use tribune_acl::{Access, Authorizer, Base, Resource};
@@ -28,14 +28,14 @@ const MAX_MATCH_NAMES: usize = 256;
 const ORIGIN: &str = "config";
 
 /// Returns true if the caller may read intentions of the source or the destination.
-pub(super) fn may_see(who: &Authorizer, intention: &Intention) -> bool {
-    let sees = |name: &str| !name.is_empty() && who.allows(Resource::Intention, Access::Read, name);
+pub(super) fn may_see(authorizer: &Authorizer, intention: &Intention) -> bool {
+    let sees = |name: &str| !name.is_empty() && authorizer.allows(Resource::Intention, Access::Read, name);
     (intention.source_peer.is_empty() && sees(&intention.source_name)) || sees(&intention.destination_name)
 }
 
 /// Requires `intention:write` on the destination. The error does not name the missing permission.
-fn check_write(who: &Authorizer, destination: &str) -> Result<()> {
-    match !destination.is_empty() && who.allows(Resource::Intention, Access::Write, destination) {
+fn check_write(authorizer: &Authorizer, destination: &str) -> Result<()> {
+    match !destination.is_empty() && authorizer.allows(Resource::Intention, Access::Write, destination) {
         true => Ok(()),
         false => Err(Error::denied("")),
     }
@@ -43,20 +43,20 @@ fn check_write(who: &Authorizer, destination: &str) -> Result<()> {
 
 /// Validates that an intention ID is a UUID.
 fn check_id(id: &str) -> Result<()> {
-    let why = match check_uuid(id) {
+    let reason = match check_uuid(id) {
         Ok(()) => return Ok(()),
         Err(_) if id.len() != 36 => "UUID must be 36 characters".to_owned(),
-        Err(why) => format!("Invalid UUID: {why}"),
+        Err(reason) => format!("Invalid UUID: {reason}"),
     };
-    Err(Error::new(format!("failed config entry lookup: index error: {why}")))
+    Err(Error::new(format!("failed config entry lookup: index error: {reason}")))
 }
 
 /// Looks up an intention by ID and checks that the caller may modify it.
-fn with_id(server: &Server, who: &Authorizer, id: &str, what: &str) -> Result<Intention> {
+fn with_id(server: &Server, authorizer: &Authorizer, id: &str, what: &str) -> Result<Intention> {
     check_id(id).map_err(|error| error.prefixed("Intention lookup failed: "))?;
     let found = server.store().snapshot().intention(&mut WatchSet::none(), id).1;
     let found = found.ok_or_else(|| Error::new(format!("Cannot {what} non-existent intention: '{id}'")))?;
-    check_write(who, &found.destination_name)?;
+    check_write(authorizer, &found.destination_name)?;
     Ok(found)
 }
 
@@ -78,68 +78,73 @@ fn named(name: &str) -> ServiceName {
 
 /// Validates and authorizes a request and builds its Raft mutation. Returns `None` if there is
 /// nothing to do.
-fn mutation(server: &Server, who: &Authorizer, op: IntentionOp, mut asked: Intention) -> Result<Option<Mutation>> {
-    if asked.source_type.is_empty() {
-        asked.source_type = CONSUL.into();
+fn mutation(
+    server: &Server,
+    authorizer: &Authorizer,
+    op: IntentionOp,
+    mut intention: Intention,
+) -> Result<Option<Mutation>> {
+    if intention.source_type.is_empty() {
+        intention.source_type = CONSUL.into();
     }
-    let (source, destination) = (named(&asked.source_name), named(&asked.destination_name));
+    let (source, destination) = (named(&intention.source_name), named(&intention.destination_name));
     match op {
         IntentionOp::Nothing => Err(Error::new("Invalid Intention operation: ")),
         IntentionOp::Create => {
-            check_write(who, &asked.destination_name)?;
-            if !asked.id.is_empty() {
+            check_write(authorizer, &intention.destination_name)?;
+            if !intention.id.is_empty() {
                 return Err(Error::new("ID must be empty when creating a new intention"));
             }
-            asked.id = fresh_id(server);
-            (asked.created_at, asked.updated_at) = (Timestamp::now(), Timestamp::now());
-            asked.check_legacy().map_err(refused)?;
+            intention.id = fresh_id(server);
+            (intention.created_at, intention.updated_at) = (Timestamp::now(), Timestamp::now());
+            intention.check_legacy().map_err(validation_error)?;
             Ok(Some(Mutation {
-                id: asked.id.clone(),
+                id: intention.id.clone(),
                 destination,
-                value: Some(asked.source(true)),
+                value: Some(intention.source(true)),
                 ..Mutation::default()
             }))
         }
         IntentionOp::Update => {
-            let before = with_id(server, who, &asked.id, "modify")?;
-            if before.destination_name != asked.destination_name {
+            let before = with_id(server, authorizer, &intention.id, "modify")?;
+            if before.destination_name != intention.destination_name {
                 return Err(Error::new(
                     "Cannot modify Destination partition/namespace/name for an intention once it exists.",
                 ));
             }
-            asked.updated_at = Timestamp::now();
-            asked.check_legacy().map_err(refused)?;
-            Ok(Some(Mutation { id: asked.id.clone(), value: Some(asked.source(true)), ..Mutation::default() }))
+            intention.updated_at = Timestamp::now();
+            intention.check_legacy().map_err(validation_error)?;
+            Ok(Some(Mutation { id: intention.id.clone(), value: Some(intention.source(true)), ..Mutation::default() }))
         }
         IntentionOp::Upsert => {
-            if !asked.id.is_empty() {
+            if !intention.id.is_empty() {
                 return Err(Error::new("ID must not be specified"));
             }
-            check_write(who, &asked.destination_name)?;
-            check_meta(server, &asked)?;
-            let value = asked.source(false);
+            check_write(authorizer, &intention.destination_name)?;
+            check_meta(server, &intention)?;
+            let value = intention.source(false);
             Ok(Some(Mutation { source, destination, value: Some(value), ..Mutation::default() }))
         }
-        IntentionOp::Delete if asked.id.is_empty() => {
-            check_write(who, &asked.destination_name)?;
-            let entry = stored(server, Kind::ServiceIntentions, &asked.destination_name);
+        IntentionOp::Delete if intention.id.is_empty() => {
+            check_write(authorizer, &intention.destination_name)?;
+            let entry = stored(server, Kind::ServiceIntentions, &intention.destination_name);
             Ok(entry.map(|_| Mutation { source, destination, ..Mutation::default() }))
         }
         IntentionOp::Delete => {
-            with_id(server, who, &asked.id, "delete")?;
-            Ok(Some(Mutation { id: asked.id, ..Mutation::default() }))
+            with_id(server, authorizer, &intention.id, "delete")?;
+            Ok(Some(Mutation { id: intention.id, ..Mutation::default() }))
         }
     }
 }
 
 /// Metadata belongs to the whole config entry, so a request must omit it or leave it unchanged.
-fn check_meta(server: &Server, asked: &Intention) -> Result<()> {
-    if asked.meta.is_empty() {
+fn check_meta(server: &Server, intention: &Intention) -> Result<()> {
+    if intention.meta.is_empty() {
         return Ok(());
     }
-    match stored(server, Kind::ServiceIntentions, &asked.destination_name) {
+    match stored(server, Kind::ServiceIntentions, &intention.destination_name) {
         None => Err(Error::new("Meta must not be specified")),
-        Some(entry) if *entry.meta() == asked.meta => Ok(()),
+        Some(entry) if *entry.meta() == intention.meta => Ok(()),
         Some(_) => Err(Error::new("Meta must not be specified, or should be unchanged during an update.")),
     }
 }
@@ -158,25 +163,25 @@ impl Endpoint for IntentionApply {
             if args.mutation.is_some() {
                 return Err(Error::new("Mutation field is internal only and must not be set via RPC"));
             }
-            let asked = args.intention.unwrap_or_default();
-            if !asked.source_peer.is_empty() {
+            let intention = args.intention.unwrap_or_default();
+            if !intention.source_peer.is_empty() {
                 return Err(Error::new(
                     "SourcePeer field is not supported on this endpoint. Use config entries instead",
                 ));
             }
             let wrong =
                 |(side, name): (&str, &String)| Some(Error::bad_request(format!("{side} {}", entry_name_error(name)?)));
-            let names = [("SourceName", &asked.source_name), ("DestinationName", &asked.destination_name)];
+            let names = [("SourceName", &intention.source_name), ("DestinationName", &intention.destination_name)];
             if let Some(error) = names.into_iter().find_map(wrong).filter(|_| args.op != IntentionOp::Delete) {
                 return Err(error);
             }
             let authorizer = server.resolve(&args.token).await?;
-            let Some(mutation) = mutation(server, &authorizer, args.op, asked)? else { return Ok(String::new()) };
+            let Some(mutation) = mutation(server, &authorizer, args.op, intention)? else { return Ok(String::new()) };
             let written = mutation.value.as_ref().filter(|_| args.op == IntentionOp::Upsert);
             if let Some(source) = written.filter(|source| !source.permissions.is_empty()) {
-                beside_others(|| {
+                run_offloaded(|| {
                     budget::check_source(source)?;
-                    source.check_readable("").map_err(refused)
+                    source.check_matchers("").map_err(validation_error)
                 })
                 .await?;
             }
@@ -194,7 +199,7 @@ impl ReadEndpoint for IntentionGet {
         let (index, found) = match &args.exact {
             Some(names) if args.intention_id.is_empty() => {
                 let (index, found) = cx.state.with_config_entries(cx.watch, |entries| exact(entries, names));
-                (index, found.map_err(refused)?)
+                (index, found.map_err(validation_error)?)
             }
             _ => {
                 check_id(&args.intention_id)?;
@@ -205,7 +210,7 @@ impl ReadEndpoint for IntentionGet {
         if !may_see(cx.authorizer, &found) {
             return Err(Error::denied(""));
         }
-        Ok(IndexedIntentions { intentions: vec![found], data_origin: String::new(), meta: at(index) })
+        Ok(IndexedIntentions { intentions: vec![found], data_origin: String::new(), meta: meta_at(index) })
     }
 }
 
@@ -217,9 +222,9 @@ impl ReadEndpoint for IntentionList {
             intentions.clear();
         }
         let all = cx.reads_all(Resource::Intention);
-        cx.permit(&mut intentions, all, may_see);
+        cx.filter_by_acl(&mut intentions, all, may_see);
         cx.filter::<Intention, _>(&args.query.filter, &mut intentions)?;
-        Ok(IndexedIntentions { intentions, data_origin: ORIGIN.into(), meta: at(index) })
+        Ok(IndexedIntentions { intentions, data_origin: ORIGIN.into(), meta: meta_at(index) })
     }
 }
 
@@ -228,26 +233,26 @@ impl ReadEndpoint for IntentionMatch {
 
     fn read(cx: &mut ReadContext<'_>, args: &IntentionQueryRequest) -> Result<IndexedIntentionMatches> {
         cx.server.ca_settings()?;
-        let asked = args.matching.clone().unwrap_or_default();
-        for name in asked.entries.iter().map(|entry| &entry.name).filter(|name| !name.is_empty()) {
+        let query = args.matching.clone().unwrap_or_default();
+        for name in query.entries.iter().map(|entry| &entry.name).filter(|name| !name.is_empty()) {
             cx.authorizer.check(Resource::Intention, Access::Read, name)?;
         }
-        if asked.entries.len() > MAX_MATCH_NAMES {
+        if query.entries.len() > MAX_MATCH_NAMES {
             return Err(Error::bad_request(format!("cannot match more than {MAX_MATCH_NAMES} names in one request")));
         }
         let size = |intention: &Intention| {
             let Intention { description, meta, permissions, .. } = intention;
             size_of::<Intention>() + description.len() + meta.heap_bytes() + permissions.heap_bytes()
         };
-        let find = match asked.side.as_str() {
-            "source" => from,
-            "destination" => to,
+        let find = match query.side.as_str() {
+            "source" => by_source,
+            "destination" => by_destination,
             side => return Err(Error::new(format!("invalid intention match type: {side}"))),
         };
         let (index, matches) = cx.state.with_config_entries(cx.watch, |entries| {
             // A request can repeat a name. The first list is always returned, however large it is.
             let (mut matches, mut bytes) = (Vec::new(), 0);
-            for entry in &asked.entries {
+            for entry in &query.entries {
                 if bytes > MAX_REPEATED_BYTES {
                     return Err(Exceeded::Repeated("the intentions for each name"));
                 }
@@ -261,7 +266,7 @@ impl ReadEndpoint for IntentionMatch {
         if matches.iter().all(Vec::is_empty) {
             cx.found = Found::Absent;
         }
-        Ok(IndexedIntentionMatches { matches, meta: at(index) })
+        Ok(IndexedIntentionMatches { matches, meta: meta_at(index) })
     }
 }
 
@@ -269,17 +274,17 @@ impl Endpoint for IntentionCheck {
     fn serve(server: &Server, args: IntentionQueryRequest) -> BoxFuture<'_, Result<IntentionQueryCheckResponse>> {
         Box::pin(async move {
             server.ca_settings()?;
-            let asked = args.check.ok_or_else(|| Error::new("Check must be specified on args"))?;
+            let query = args.check.ok_or_else(|| Error::new("Check must be specified on args"))?;
             let authorizer = server.resolve(&args.query.token).await?;
-            if asked.source_type != CONSUL {
-                return Err(Error::new(format!("unsupported SourceType: {}", go_quote(&asked.source_type))));
+            if query.source_type != CONSUL {
+                return Err(Error::new(format!("unsupported SourceType: {}", go_quote(&query.source_type))));
             }
-            if !asked.destination_name.is_empty() {
-                authorizer.check(Resource::Service, Access::Read, &asked.destination_name)?;
+            if !query.destination_name.is_empty() {
+                authorizer.check(Resource::Service, Access::Read, &query.destination_name)?;
             }
             let state = server.store().snapshot();
             let (_, found) = state.with_config_entries(&mut WatchSet::none(), |entries| {
-                deciding(entries, &asked.source_name, &asked.destination_name)
+                best_match(entries, &query.source_name, &query.destination_name)
             });
             // An L7 intention is decided per request and does not count as allowed.
             let allowed = found.map_or_else(|| server.allows_by_default(), |found| found.action == "allow");

@@ -4,7 +4,7 @@
 use crate::ReadContext;
 use std::sync::Arc;
 use tribune_mesh::budget::{Exceeded, MAX_REPEATED_BYTES};
-use tribune_mesh::resolve::{check_size, merge, question, resolve};
+use tribune_mesh::resolve::{check_size, config_request, merge, resolve};
 use tribune_types::{CheckServiceNode, Index, NodeService, Result, ServiceNode};
 
 /// Central configuration that each proxy in a response may have without counting towards [`MAX_REPEATED_BYTES`], in bytes.
@@ -53,18 +53,22 @@ impl Registered for ServiceNode {
 
 /// Merges central configuration into the rows, and raises `index` to the latest config entry
 /// change.
-pub(crate) fn complete<T: Registered>(cx: &mut ReadContext<'_>, index: &mut Index, rows: &mut [T]) -> Result<()> {
+pub(crate) fn merge_central_config<T: Registered>(
+    cx: &mut ReadContext<'_>,
+    index: &mut Index,
+    rows: &mut [T],
+) -> Result<()> {
     let mut repeated_bytes = 0;
     for row in rows {
         let Some(proxy) = row.proxy() else { continue };
-        let asked = question(&proxy);
+        let request = config_request(&proxy);
         // The first proxy is always completed, however large its entries are.
         if repeated_bytes > MAX_REPEATED_BYTES {
             return Err(Exceeded::Repeated("the central configuration for each proxy").into());
         }
-        let bytes = cx.state.with_config_entries(cx.watch, |entries| check_size(entries, &asked)).1?;
+        let bytes = cx.state.with_config_entries(cx.watch, |entries| check_size(entries, &request)).1?;
         repeated_bytes += bytes.saturating_sub(FREE_BYTES_PER_PROXY);
-        let (changed, (config, _)) = cx.state.with_config_entries(cx.watch, |entries| resolve(entries, &asked));
+        let (changed, (config, _)) = cx.state.with_config_entries(cx.watch, |entries| resolve(entries, &request));
         *index = changed.max(*index);
         row.complete(merge(&config, &proxy));
     }

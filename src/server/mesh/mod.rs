@@ -16,7 +16,7 @@ mod topology;
 pub use access::check_write as check_entry_write;
 pub(crate) use exports::exported;
 pub(crate) use gateways::may_see_link;
-pub(crate) use merge::complete;
+pub(crate) use merge::merge_central_config;
 
 use crate::Server;
 use std::sync::Arc;
@@ -44,13 +44,13 @@ pub(crate) async fn propose_checked(server: &Server, mut command: Command) -> Re
 }
 
 /// Wraps a config entry validation message in an error.
-fn refused(text: String) -> Error {
-    Error::new(text)
+fn validation_error(message: String) -> Error {
+    Error::new(message)
 }
 
 /// Parses a config entry kind.
 fn kind(name: &str) -> Result<Kind> {
-    Kind::parse(name).map_err(refused)
+    Kind::parse(name).map_err(validation_error)
 }
 
 /// Returns the stored config entry with this kind and name.

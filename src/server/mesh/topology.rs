@@ -1,11 +1,11 @@
 //! `Internal.ServiceTopology` and `Internal.IntentionUpstreams`: the upstreams and downstreams of a
 //! service (`spec/http-api.md` 3.15).
 
-use crate::endpoints::catalog::at;
+use crate::endpoints::catalog::meta_at;
 use crate::endpoints::health::may_see_instance;
 use crate::{ReadContext, ReadEndpoint};
 use tribune_acl::{Access, Resource};
-use tribune_mesh::topology::{Asked, Neighbour, Source, allowed_upstreams, topology};
+use tribune_mesh::topology::{RelatedService, Source, TopologyQuery, allowed_upstreams, topology};
 use tribune_rpc::method::{InternalIntentionUpstreams, InternalServiceTopology};
 use tribune_state::MetaFilter;
 use tribune_types::mesh::{IndexedServiceList, IndexedServiceTopology, ServiceName, ServiceTopology};
@@ -15,7 +15,7 @@ use tribune_types::service::CONNECT_PROXY;
 use tribune_types::{CheckServiceNode, Error, Index, Result};
 
 /// Gateway kinds that have a topology, as services do.
-const WAYS_IN: [&str; 2] = ["ingress-gateway", "api-gateway"];
+const INGRESS_KINDS: [&str; 2] = ["ingress-gateway", "api-gateway"];
 
 /// Instances of a service and its proxies that the caller may see.
 fn instances(cx: &mut ReadContext<'_>, index: &mut Index, name: &str) -> Vec<CheckServiceNode> {
@@ -28,34 +28,34 @@ fn instances(cx: &mut ReadContext<'_>, index: &mut Index, name: &str) -> Vec<Che
     let is_proxy = |row: &CheckServiceNode| is_same(&row.service.proxy.destination_service_name, name);
     found.extend(more.into_iter().filter(is_proxy));
     let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
-    cx.permit(&mut found, all, may_see_instance);
+    cx.filter_by_acl(&mut found, all, may_see_instance);
     found
 }
 
 /// Returns the instances of the linked services, and the services to display: those with instances
 /// or a routing configuration.
-fn shown(
+fn with_instances(
     cx: &mut ReadContext<'_>,
     index: &mut Index,
-    neighbours: Vec<Neighbour>,
-) -> (Vec<CheckServiceNode>, Vec<Neighbour>) {
-    let (mut rows, mut kept) = (Vec::new(), Vec::new());
-    for mut neighbour in neighbours {
-        let found = instances(cx, index, &neighbour.name);
-        if found.is_empty() && !neighbour.is_routed {
+    links: Vec<RelatedService>,
+) -> (Vec<CheckServiceNode>, Vec<RelatedService>) {
+    let (mut rows, mut visible) = (Vec::new(), Vec::new());
+    for mut link in links {
+        let found = instances(cx, index, &link.name);
+        if found.is_empty() && !link.is_routed {
             continue;
         }
         if found.is_empty() {
-            neighbour.source = Source::Routing;
+            link.source = Source::Routing;
         }
         // Proxies may use a different case, so take the service's own name.
         if let Some(own) = found.iter().find(|row| row.service.kind != CONNECT_PROXY) {
-            neighbour.name.clone_from(&own.service.service);
+            link.name.clone_from(&own.service.service);
         }
         rows.extend(found);
-        kept.push(neighbour);
+        visible.push(link);
     }
-    (rows, kept)
+    (rows, visible)
 }
 
 impl ReadEndpoint for InternalServiceTopology {
@@ -64,36 +64,39 @@ impl ReadEndpoint for InternalServiceTopology {
         if name.is_empty() {
             return Err(Error::new("Must provide a service name"));
         }
-        if !kind.is_empty() && !WAYS_IN.contains(&kind) {
+        if !kind.is_empty() && !INGRESS_KINDS.contains(&kind) {
             return Err(Error::new(format!("unsupported kind {kind:?}")));
         }
         cx.authorizer.check(Resource::Service, Access::Read, name)?;
         let (datacenter, default_allow) = (cx.server.config().datacenter.clone(), cx.server.allows_by_default());
         let (mut index, callers) = cx.state.callers(cx.watch);
-        let asked = Asked { service: name, kind, datacenter: &datacenter, default_allow };
+        let query = TopologyQuery { service: name, kind, datacenter: &datacenter, default_allow };
         let (changed, mut found) =
-            cx.state.with_config_entries(cx.watch, |entries| topology(entries, &callers, &asked));
+            cx.state.with_config_entries(cx.watch, |entries| topology(entries, &callers, &query));
         index = index.max(changed);
         let all = cx.reads_all(Resource::Service);
         for side in [&mut found.upstreams, &mut found.downstreams] {
-            cx.permit(side, all, |who, neighbour| who.allows(Resource::Service, Access::Read, &neighbour.name));
+            cx.filter_by_acl(side, all, |authorizer, link| {
+                authorizer.allows(Resource::Service, Access::Read, &link.name)
+            });
         }
-        let (upstreams, above) = shown(cx, &mut index, found.upstreams);
-        let (downstreams, below) = shown(cx, &mut index, found.downstreams);
+        let (upstreams, upstream_links) = with_instances(cx, &mut index, found.upstreams);
+        let (downstreams, downstream_links) = with_instances(cx, &mut index, found.downstreams);
         let sources =
-            |side: &[Neighbour]| side.iter().map(|one| (one.name.clone(), one.source.name().to_owned())).collect();
-        let decisions = |side: &[Neighbour]| side.iter().map(|one| (one.name.clone(), one.decision.clone())).collect();
+            |side: &[RelatedService]| side.iter().map(|one| (one.name.clone(), one.source.name().to_owned())).collect();
+        let decisions =
+            |side: &[RelatedService]| side.iter().map(|one| (one.name.clone(), one.decision.clone())).collect();
         let topology = ServiceTopology {
-            upstream_sources: sources(&above),
-            downstream_sources: sources(&below),
-            upstream_decisions: decisions(&above),
-            downstream_decisions: decisions(&below),
+            upstream_sources: sources(&upstream_links),
+            downstream_sources: sources(&downstream_links),
+            upstream_decisions: decisions(&upstream_links),
+            downstream_decisions: decisions(&downstream_links),
             upstreams,
             downstreams,
             metrics_protocol: found.protocol,
             transparent_proxy: found.transparent,
         };
-        let (filtered_by_acls, meta) = (cx.filtered, at(index));
+        let (filtered_by_acls, meta) = (cx.filtered, meta_at(index));
         Ok(IndexedServiceTopology { filtered_by_acls, service_topology: Some(topology), meta })
     }
 }
@@ -107,12 +110,12 @@ impl ReadEndpoint for InternalIntentionUpstreams {
         cx.authorizer.check(Resource::Service, Access::Read, &args.service_name)?;
         let (datacenter, default_allow) = (cx.server.config().datacenter.clone(), cx.server.allows_by_default());
         let (index, callers) = cx.state.callers(cx.watch);
-        let asked = Asked { service: &args.service_name, kind: "", datacenter: &datacenter, default_allow };
+        let query = TopologyQuery { service: &args.service_name, kind: "", datacenter: &datacenter, default_allow };
         let (changed, mut names) =
-            cx.state.with_config_entries(cx.watch, |entries| allowed_upstreams(entries, &callers, &asked));
+            cx.state.with_config_entries(cx.watch, |entries| allowed_upstreams(entries, &callers, &query));
         let all = cx.reads_all(Resource::Service);
-        cx.permit(&mut names, all, |who, name| who.allows(Resource::Service, Access::Read, name));
+        cx.filter_by_acl(&mut names, all, |authorizer, name| authorizer.allows(Resource::Service, Access::Read, name));
         let services = names.into_iter().map(|name| ServiceName { name }).collect();
-        Ok(IndexedServiceList { services, meta: at(index.max(changed)) })
+        Ok(IndexedServiceList { services, meta: meta_at(index.max(changed)) })
     }
 }

@@ -16,38 +16,38 @@ use tribune_types::service::CONSUL_SERVICE;
 use tribune_types::{Error, ErrorKind};
 
 /// Maximum length of an ID or secret from an unauthenticated peer.
-const TEXT_LENGTH: usize = 256;
+const MAX_CREDENTIAL_BYTES: usize = 256;
 
 /// Maximum length of a datacenter name.
-const DATACENTER_LENGTH: usize = 128;
+const MAX_DATACENTER_BYTES: usize = 128;
 
 /// Capacity of the outgoing message queue.
-const QUEUE: usize = 16;
+const QUEUE_CAPACITY: usize = 16;
 
-fn refusal(error: Error) -> PeerError {
+fn to_peer_error(error: Error) -> PeerError {
     let reason = match error.kind {
         Some(ErrorKind::PermissionDenied) => PeerReason::Denied,
         Some(ErrorKind::NotFound) => PeerReason::Invalid,
-        _ => PeerReason::Away,
+        _ => PeerReason::Unavailable,
     };
-    let text = error.text.strip_prefix("Permission denied: ").unwrap_or(&error.text);
+    let text = error.message.strip_prefix("Permission denied: ").unwrap_or(&error.message);
     PeerError::new(reason, text)
 }
 
 /// Compares secrets in constant time. An empty stored secret never matches.
-fn is_same(kept: &str, given: &str) -> bool {
-    !kept.is_empty() && kept.as_bytes().ct_eq(given.as_bytes()).into()
+fn is_same(stored: &str, given: &str) -> bool {
+    !stored.is_empty() && stored.as_bytes().ct_eq(given.as_bytes()).into()
 }
 
 impl Server {
     /// Admits a request from an unauthenticated peer. It must be within the rate and size limits,
     /// and this server must be the leader.
-    fn admit_peer(&self, method: &str, texts: [&str; 2]) -> Result<(), PeerError> {
+    fn admit_peer(&self, method: &str, credentials: [&str; 2]) -> Result<(), PeerError> {
         if !self.config().peering {
             return Err(PeerError::new(PeerReason::Invalid, "peering is disabled"));
         }
-        self.limit(method, None).map_err(refusal)?;
-        if texts.iter().any(|text| text.len() > TEXT_LENGTH) {
+        self.limit(method, None).map_err(to_peer_error)?;
+        if credentials.iter().any(|text| text.len() > MAX_CREDENTIAL_BYTES) {
             limits::PEER_INPUT.exceeded();
             return Err(PeerError::new(PeerReason::Invalid, "an id or a secret is too long"));
         }
@@ -114,12 +114,12 @@ impl Server {
         };
         let mut row = Peering::clone(&peering);
         let datacenter = open.remote.as_ref().map(|remote| remote.datacenter.clone()).unwrap_or_default();
-        let datacenter = if datacenter.len() > DATACENTER_LENGTH { String::new() } else { datacenter };
+        let datacenter = if datacenter.len() > MAX_DATACENTER_BYTES { String::new() } else { datacenter };
         row.remote = Some(Remote { datacenter, ..Remote::default() });
         row.set_state(PeeringState::Establishing);
         if change.is_some() || row != *peering {
             let write = PeeringWrite { peering: row.clone(), secrets: change };
-            self.apply(Command::Peering(Box::new(write)), "").await.map_err(refusal)?;
+            self.apply(Command::Peering(Box::new(write)), "").await.map_err(to_peer_error)?;
         }
         Ok(row)
     }
@@ -129,10 +129,10 @@ impl Peers for Server {
     fn exchange(&self, peer_id: String, establishment: String) -> BoxFuture<'_, Result<String, PeerError>> {
         Box::pin(async move {
             self.admit_peer("PeerStream.ExchangeSecret", [&peer_id, &establishment])?;
-            self.check_establishment(&peer_id, &establishment).map_err(refusal)?;
+            self.check_establishment(&peer_id, &establishment).map_err(to_peer_error)?;
             let stream = tribune_env::uuid().to_string();
             let change = SecretsChange { op: SecretsOp::Exchange, peer_id, establishment, stream: stream.clone() };
-            self.apply(Command::PeeringSecrets(change), "").await.map_err(refusal)?;
+            self.apply(Command::PeeringSecrets(change), "").await.map_err(to_peer_error)?;
             Ok(stream)
         })
     }
@@ -141,13 +141,13 @@ impl Peers for Server {
         Box::pin(async move {
             self.admit_peer("PeerStream.StreamResources", [&open.peer_id, &open.stream_secret])?;
             let peering = self.check_open(&open).await?;
-            let (outgoing, messages) = mpsc::channel::<ReplicationMessage>(QUEUE);
+            let (outgoing, messages) = mpsc::channel::<ReplicationMessage>(QUEUE_CAPACITY);
             let server = self.clone();
             tokio::spawn(async move {
                 let name = peering.name.clone();
                 match stream::run(&server, peering, Side::Accepts, incoming, outgoing).await {
-                    End::Lost(why) => {
-                        tracing::warn!(target: "agent.server.peering", peer = %name, error = %why, "connection lost")
+                    End::Lost(reason) => {
+                        tracing::warn!(target: "agent.server.peering", peer = %name, error = %reason, "connection lost")
                     }
                     end => tracing::info!(target: "agent.server.peering", peer = %name, ?end, "connection ended"),
                 }

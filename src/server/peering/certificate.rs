@@ -4,44 +4,44 @@
 use crate::{Server, ca};
 use std::time::Duration;
 use tokio::time::timeout;
-use tribune_tls::x509::Parsed;
+use tribune_tls::x509::ParsedCert;
 use tribune_tls::{Identity, pem};
 use tribune_types::{Error, Timestamp};
 
 /// Delay before retrying after a failure, such as an uninitialized CA.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A certificate is renewed after its remaining lifetime divided by this.
-const RENEWAL: u32 = 3;
+const RENEWAL_DIVISOR: u32 = 3;
 
 /// Issues and renews the certificate in the TLS configuration until the server stops.
 pub async fn keep(server: Server) {
     loop {
-        let (made, watch) = server.store().read(|state, watch| {
+        let (server_name, watch) = server.store().read(|state, watch| {
             state.ca_roots(watch);
-            server.own_name(state)
+            server.peering_server_name(state)
         });
-        let installed = made.and_then(|name| {
+        let installed = server_name.and_then(|name| {
             let (chain, key) = ca::server_certificate(&server, &name)?;
             let identity = pem::identity_of(chain.as_bytes(), key.as_bytes()).map_err(Error::new)?;
-            let life = life(&identity);
+            let ttl = remaining_lifetime(&identity);
             let tls = &server.config().tls;
             tls.serve_peers(&name, identity).map_err(Error::new)?;
-            Ok(life)
+            Ok(ttl)
         });
         match installed {
             // A root change triggers immediate renewal.
-            Ok(life) => drop(timeout(life / RENEWAL, watch.changed()).await),
+            Ok(ttl) => drop(timeout(ttl / RENEWAL_DIVISOR, watch.changed()).await),
             Err(error) => {
-                tracing::debug!(target: "agent.server.peering", error = %error.text, "failed to issue the peering server certificate");
-                let _ = timeout(RETRY, watch.changed()).await;
+                tracing::debug!(target: "agent.server.peering", error = %error.message, "failed to issue the peering server certificate");
+                let _ = timeout(RETRY_DELAY, watch.changed()).await;
             }
         }
     }
 }
 
 /// Returns the remaining lifetime of a certificate.
-fn life(identity: &Identity) -> Duration {
-    let end = identity.cert.first().and_then(|cert| Parsed::of(cert).ok()).map_or(0, |cert| cert.not_after);
-    Duration::from_secs(u64::try_from(end - Timestamp::now().unix()).unwrap_or(0)).max(RETRY)
+fn remaining_lifetime(identity: &Identity) -> Duration {
+    let end = identity.cert.first().and_then(|cert| ParsedCert::from_der(cert).ok()).map_or(0, |cert| cert.not_after);
+    Duration::from_secs(u64::try_from(end - Timestamp::now().unix()).unwrap_or(0)).max(RETRY_DELAY)
 }

@@ -1,8 +1,8 @@
 //! `Peering.*`: the operator API for peerings (`spec/mesh.md` 16.1).
 
-use super::{own_roots, server_addresses};
-use crate::endpoints::catalog::at;
-use crate::{AnsweredBy, Endpoint, Found, ReadContext, ReadEndpoint, Server};
+use super::{local_root_pems, server_addresses};
+use crate::endpoints::catalog::meta_at;
+use crate::{Endpoint, Found, ReadContext, ReadEndpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tribune_types::validate::meta_error;
 use tribune_types::{Error, ErrorKind, Result, Timestamp};
 
 /// Prefix of the error for a peering token that the peer rejects.
-pub const REFUSED_TOKEN: &str = "a new peering token must be generated: ";
+pub const REJECTED_TOKEN_PREFIX: &str = "a new peering token must be generated: ";
 
 /// Maximum number of user-supplied addresses.
 const MAX_ADDRESSES: usize = 32;
@@ -33,14 +33,14 @@ impl Server {
         partition: &str,
         meta: Option<&BTreeMap<String, String>>,
     ) -> Result<()> {
-        self.peers()?;
+        self.require_peering()?;
         self.resolve(token).await?.check(Resource::Peering, Access::Write, "")?;
         if !matches!(partition, "" | "default") {
             return Err(Error::new("Partitions are a Consul Enterprise feature"));
         }
         check_name(name).map_err(Error::new)?;
-        if let Some(why) = meta.and_then(|meta| meta_error(meta, false, "")) {
-            return Err(Error::new(format!("meta tags failed validation: {why}")));
+        if let Some(reason) = meta.and_then(|meta| meta_error(meta, false, "")) {
+            return Err(Error::new(format!("meta tags failed validation: {reason}")));
         }
         Ok(())
     }
@@ -57,11 +57,11 @@ impl Server {
             return Ok(Peering { id, name: name.to_owned(), meta: meta.unwrap_or_default(), ..Peering::default() });
         };
         if known.dials() != dials {
-            let why = match dials {
+            let reason = match dials {
                 true => "there is an existing peering expecting to be dialed",
                 false => "there is already an established peering",
             };
-            return Err(Error::new(format!("cannot create peering with name: {name:?}; {why}")));
+            return Err(Error::new(format!("cannot create peering with name: {name:?}; {reason}")));
         }
         if known.state() == PeeringState::Deleting {
             return Err(Error::new(format!("cannot create peering with name: {name:?}; it is being deleted")));
@@ -73,7 +73,7 @@ impl Server {
 }
 
 impl Endpoint for PeeringGenerateToken {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
+    const SERVED_BY: ServedBy = ServedBy::LeaderAlways;
 
     fn serve(server: &Server, args: GenerateTokenRequest) -> BoxFuture<'_, Result<GenerateTokenResponse>> {
         Box::pin(async move {
@@ -87,7 +87,7 @@ impl Endpoint for PeeringGenerateToken {
                 return Err(Error::new("TLS for gRPC must be enabled when generating peering tokens"));
             }
             let state = server.store().snapshot();
-            let server_name = server.own_name(&state)?;
+            let server_name = server.peering_server_name(&state)?;
             let addresses = server_addresses(&state, &mut WatchSet::none());
             if addresses.is_empty() {
                 return Err(Error::new("a grpc bind port must be specified in the configuration for all servers"));
@@ -103,7 +103,7 @@ impl Endpoint for PeeringGenerateToken {
                 ..SecretsChange::default()
             };
             let token = PeeringToken {
-                ca: Some(own_roots(&state, &mut WatchSet::none())),
+                ca: Some(local_root_pems(&state, &mut WatchSet::none())),
                 manual_server_addresses: manual,
                 server_addresses: Some(addresses),
                 server_name,
@@ -119,22 +119,24 @@ impl Endpoint for PeeringGenerateToken {
 }
 
 /// Converts a failed secret exchange into the error shown to the operator.
-fn refused(error: PeerError) -> Error {
+fn exchange_error(error: PeerError) -> Error {
     match error.reason {
-        PeerReason::Denied => Error::of(ErrorKind::PermissionDenied, format!("{REFUSED_TOKEN}{}", error.text)),
-        _ => Error::with_status(503, format!("the other cluster has not accepted the token: {}", error.text)),
+        PeerReason::Denied => {
+            Error::of(ErrorKind::PermissionDenied, format!("{REJECTED_TOKEN_PREFIX}{}", error.message))
+        }
+        _ => Error::with_status(503, format!("the other cluster has not accepted the token: {}", error.message)),
     }
 }
 
 impl Endpoint for PeeringEstablish {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
+    const SERVED_BY: ServedBy = ServedBy::LeaderAlways;
 
     /// Stores the peering only after the peer has accepted the token, so a failure leaves no state.
     fn serve(server: &Server, args: EstablishRequest) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             server.admit_peering(&args.token, &args.peer_name, &args.partition, args.meta.as_ref()).await?;
             let token = PeeringToken::decode(&args.peering_token).map_err(Error::new)?;
-            if server.own_name(&server.store().snapshot())? == token.server_name {
+            if server.peering_server_name(&server.store().snapshot())? == token.server_name {
                 return Err(Error::new(format!(
                     "cannot create a peering within the same cluster {:?}. Refer to the `exported-services` documentation if \
                      you want to export between partitions without peering",
@@ -152,7 +154,8 @@ impl Endpoint for PeeringEstablish {
             };
             peering.remote = Some(token.remote);
             peering.set_state(PeeringState::Establishing);
-            let stream = super::duties::exchange(&peering, &token.establishment_secret).await.map_err(refused)?;
+            let stream =
+                super::leader::exchange(&peering, &token.establishment_secret).await.map_err(exchange_error)?;
             let peer_id = peering.id.clone();
             let secrets = SecretsChange { op: SecretsOp::Establish, peer_id, stream, ..SecretsChange::default() };
             let write = PeeringWrite { peering, secrets: Some(secrets) };
@@ -162,12 +165,12 @@ impl Endpoint for PeeringEstablish {
 }
 
 impl Endpoint for PeeringDelete {
-    const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
+    const SERVED_BY: ServedBy = ServedBy::LeaderAlways;
 
     /// Marks the peering for deletion. The leader notifies the peer and then deletes it.
     fn serve(server: &Server, args: DeletePeeringRequest) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            server.peers()?;
+            server.require_peering()?;
             server.resolve(&args.token).await?.check(Resource::Peering, Access::Write, "")?;
             let known = server.store().snapshot().peering(&mut WatchSet::none(), &args.name).1;
             let Some(known) = known.filter(|row| row.state() != PeeringState::Deleting) else { return Ok(()) };
@@ -180,7 +183,7 @@ impl Endpoint for PeeringDelete {
 
 impl ReadEndpoint for PeeringList {
     fn read(cx: &mut ReadContext<'_>, args: &PeeringQuery) -> Result<IndexedPeerings> {
-        cx.server.peers()?;
+        cx.server.require_peering()?;
         cx.authorizer.check(Resource::Peering, Access::Read, "")?;
         let (index, rows) = match args.name.as_str() {
             "" => cx.state.peerings(cx.watch),
@@ -197,10 +200,10 @@ impl ReadEndpoint for PeeringList {
         if peerings.is_empty() && !args.name.is_empty() {
             cx.found = Found::Absent;
         }
-        Ok(IndexedPeerings { peerings, meta: at(index) })
+        Ok(IndexedPeerings { peerings, meta: meta_at(index) })
     }
 
-    fn nothing(args: &PeeringQuery, reply: &IndexedPeerings) -> bool {
+    fn is_not_found(args: &PeeringQuery, reply: &IndexedPeerings) -> bool {
         !args.name.is_empty() && reply.peerings.is_empty()
     }
 

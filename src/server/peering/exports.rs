@@ -1,7 +1,7 @@
 //! Computes what is sent to a peer: the exported services with one summary check per instance, and
 //! the mesh gateways through which their proxies are reached (`spec/mesh.md` 16.5).
 
-use super::{own_roots, server_addresses};
+use super::{local_root_pems, server_addresses};
 use crate::Server;
 use crate::mesh::exported;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,12 +28,12 @@ pub struct Exports {
     server: Server,
     /// Local name of the peer.
     peer: String,
-    told: BTreeMap<Item, Told>,
+    sent: BTreeMap<Item, SentResource>,
     hasher: RandomState,
     nonce: u64,
 }
 
-struct Told {
+struct SentResource {
     /// Hash of the bytes that were sent.
     hash: u64,
     /// Watches on the state that the resource was built from.
@@ -63,7 +63,7 @@ impl Item {
 impl Exports {
     /// Creates a tracker for a stream on which nothing has been sent.
     pub fn new(server: Server, peer: &str) -> Exports {
-        Exports { server, peer: peer.to_owned(), told: BTreeMap::new(), hasher: RandomState::new(), nonce: 0 }
+        Exports { server, peer: peer.to_owned(), sent: BTreeMap::new(), hasher: RandomState::new(), nonce: 0 }
     }
 
     /// Returns the services exported to the peer.
@@ -91,21 +91,21 @@ impl Exports {
                 }
             }
         }
-        self.told.retain(|item, _| items.contains(item));
+        self.sent.retain(|item, _| items.contains(item));
         (items, watch, services)
     }
 
     /// Returns an update for `item`, or `None` if it is unchanged since it was last sent.
-    pub fn news(&mut self, item: &Item) -> Option<Response> {
-        let told = self.told.get(item);
-        if told.is_some_and(|told| told.watch.is_current()) {
+    pub fn next_update(&mut self, item: &Item) -> Option<Response> {
+        let sent = self.sent.get(item);
+        if sent.is_some_and(|sent| sent.watch.is_current()) {
             return None;
         }
         let (resource, watch) = self.server.store().read(|state, watch| self.resource(state, watch, item));
         let bytes = resource?.encode();
         let hash = self.hasher.hash_one(&bytes);
-        let same = told.is_some_and(|told| told.hash == hash);
-        self.told.insert(item.clone(), Told { hash, watch });
+        let same = sent.is_some_and(|sent| sent.hash == hash);
+        self.sent.insert(item.clone(), SentResource { hash, watch });
         if same {
             return None;
         }
@@ -117,8 +117,8 @@ impl Exports {
         Some(match item.topic {
             Topic::Services => Resource::Services(self.services(state, watch)),
             Topic::Roots => Resource::Roots(TrustBundle {
-                trust_domain: self.server.own_domain(state).ok()?,
-                root_pems: own_roots(state, watch),
+                trust_domain: self.server.local_trust_domain(state).ok()?,
+                root_pems: local_root_pems(state, watch),
                 ..TrustBundle::default()
             }),
             Topic::Addresses => Resource::Addresses(server_addresses(state, watch)),
@@ -138,7 +138,7 @@ impl Exports {
             // An empty list retracts what was sent before.
             return Some(Vec::new());
         }
-        let domain = self.server.own_domain(state).ok()?;
+        let domain = self.server.local_trust_domain(state).ok()?;
         let datacenter = &self.server.config().datacenter;
         let identity = |subject| SpiffeId { host: domain.clone(), datacenter: datacenter.clone(), subject }.uri();
         let protocol =
@@ -166,7 +166,7 @@ impl Exports {
             };
             service.clone_into(&mut row.proxy.destination_service_name);
             row.proxy.destination_service_id = format!("{service}-instance-{number}");
-            shown(&gateway, row)
+            exported_instance(&gateway, row)
         };
         Some(gateways.into_iter().enumerate().map(proxy).collect())
     }
@@ -185,12 +185,12 @@ pub fn callees(state: &Snapshot, watch: &mut WatchSet, datacenter: &str, service
     let request = Request { service: service.to_owned(), datacenter: datacenter.to_owned(), ..Request::default() };
     let chain = |entries: &dyn tribune_mesh::Entries| {
         let kinds = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
-        let is_led = kinds.iter().any(|kind| entries.named(*kind, service).is_some());
-        if is_led { compile(entries, &request).ok() } else { None }
+        let has_routing = kinds.iter().any(|kind| entries.named(*kind, service).is_some());
+        if has_routing { compile(entries, &request).ok() } else { None }
     };
     let (index, chain) = state.with_config_entries(watch, chain);
     let names = match chain {
-        Some(chain) => chain.near_targets().map(|target| target.service.clone()).collect(),
+        Some(chain) => chain.local_targets().map(|target| target.service.clone()).collect(),
         None => BTreeSet::from([service.to_owned()]),
     };
     (index, names)
@@ -218,13 +218,13 @@ fn instances(state: &Snapshot, watch: &mut WatchSet, service: &str) -> Vec<Check
             locality: from.locality.clone(),
             ..NodeService::default()
         };
-        shown(row, service)
+        exported_instance(row, service)
     });
     stripped.collect()
 }
 
 /// Builds an exported instance, whose checks are replaced by one summary check.
-fn shown(row: &CheckServiceNode, service: NodeService) -> CheckServiceNode {
+fn exported_instance(row: &CheckServiceNode, service: NodeService) -> CheckServiceNode {
     let check = HealthCheck {
         node: row.node.node.clone(),
         check_id: format!("{}:overall-check", service.id),
@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_check_sums_up_all_others() {
+    fn overall_check_has_the_worst_status() {
         let check = |id: &str, status: &str| {
             Arc::new(HealthCheck { check_id: id.into(), status: status.into(), ..HealthCheck::default() })
         };

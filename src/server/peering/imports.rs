@@ -2,8 +2,8 @@
 //! and the state store keeps each peer's data separate.
 
 use crate::Server;
-use crate::leader::Pace;
-use crate::reads::costly::beside_others;
+use crate::leader::RateLimiter;
+use crate::reads::offload::run_offloaded;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use tribune_types::service::{CONNECT_PROXY, PROXY_SUFFIX};
 use tribune_types::{CheckServiceNode, HealthCheck, Node, NodeService};
 
 /// Maximum number of services per peer, including proxies.
-const SERVICES: usize = 8192;
+const MAX_SERVICES: usize = 8192;
 
 /// Maximum total size of a peer's services, as encoded on the wire.
-const BYTES: usize = 64 << 20;
+const MAX_IMPORTED_BYTES: usize = 64 << 20;
 
 /// Rate limit for a peer's writes: interval and burst. Excess writes are delayed.
-const WRITE: (Duration, u32) = (Duration::from_millis(5), 2000);
+const WRITE_RATE: (Duration, u32) = (Duration::from_millis(5), 2000);
 
 /// Maximum number of checks per instance. A peer normally sends one.
-const CHECKS: usize = 64;
+const MAX_CHECKS: usize = 64;
 
 /// Maximum size of the tags that the checks of one service copy from their instances, beyond the first check of each.
 const MAX_COPIED_TAG_BYTES: usize = 4 << 20;
@@ -38,36 +38,36 @@ const MAX_COPIED_TAG_BYTES: usize = 4 << 20;
 const INLINE_BYTES: usize = 64 << 10;
 
 /// Maximum number of roots, and of addresses.
-const ENTRIES: usize = 64;
+const MAX_ENTRIES: usize = 64;
 
 /// Maximum length of a service, node or instance name.
-const NAME_LENGTH: usize = 512;
+const MAX_NAME_BYTES: usize = 512;
 
 /// Maximum length of a trust domain, which is a host name.
-const DOMAIN_LENGTH: usize = 253;
+const MAX_DOMAIN_BYTES: usize = 253;
 
 /// Tracks the resources imported from one peer.
 pub struct Imports {
     server: Server,
     peering: Peering,
     /// Size and hash of each service.
-    kept: BTreeMap<String, (usize, u64)>,
+    imported: BTreeMap<String, (usize, u64)>,
     hasher: RandomState,
-    pace: Pace,
+    limiter: RateLimiter,
 }
 
 /// Returns an error if `found` exceeds the limit.
-fn within(what: &str, found: usize, most: usize) -> Result<(), String> {
-    if found <= most {
+fn check_limit(what: &str, found: usize, max: usize) -> Result<(), String> {
+    if found <= max {
         return Ok(());
     }
     limits::PEER_INPUT.exceeded();
-    Err(format!("{found} {what}, more than {most}"))
+    Err(format!("{found} {what}, more than {max}"))
 }
 
 /// Rejects names that are empty, too long or contain control characters.
-fn check_text(what: &str, name: &str) -> Result<(), String> {
-    within("bytes of a name", name.len(), NAME_LENGTH)?;
+fn validate_name(what: &str, name: &str) -> Result<(), String> {
+    check_limit("bytes of a name", name.len(), MAX_NAME_BYTES)?;
     match name.is_empty() || name.chars().any(char::is_control) {
         true => Err(format!("{name:?} is not the name of a {what}")),
         false => Ok(()),
@@ -76,7 +76,7 @@ fn check_text(what: &str, name: &str) -> Result<(), String> {
 
 /// Validates a trust domain, which is later embedded in RBAC rules.
 fn check_domain(name: &str) -> Result<(), String> {
-    within("bytes of a trust domain", name.len(), DOMAIN_LENGTH)?;
+    check_limit("bytes of a trust domain", name.len(), MAX_DOMAIN_BYTES)?;
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     match !name.is_empty() && name.bytes().all(fits) {
         true => Ok(()),
@@ -99,25 +99,31 @@ impl Imports {
             }
             rows.into_iter().map(|row| Resource::Service(vec![row]).encode().len()).sum::<usize>()
         };
-        let mut kept = BTreeMap::new();
+        let mut imported = BTreeMap::new();
         if !names.is_empty() {
             let sizes = names.iter().map(|name| (folded(name).into_owned(), (size(name), 0)));
-            beside_others(|| kept.extend(sizes)).await;
+            run_offloaded(|| imported.extend(sizes)).await;
         }
-        Imports { server, peering, kept, hasher: RandomState::new(), pace: Pace::new(WRITE.0, WRITE.1) }
+        Imports {
+            server,
+            peering,
+            imported,
+            hasher: RandomState::new(),
+            limiter: RateLimiter::new(WRITE_RATE.0, WRITE_RATE.1),
+        }
     }
 
     /// Validates and stores a resource.
     ///
     /// # Errors
     /// Returns the reason for rejecting it, which is sent to the peer in a NACK.
-    pub async fn take(&mut self, response: &Response) -> Result<(), String> {
+    pub async fn handle_update(&mut self, response: &Response) -> Result<(), String> {
         let bytes = response.resource.as_ref().map_or(&[][..], |any| &any.value);
-        let mark = (bytes.len(), self.hasher.hash_one(bytes));
+        let fingerprint = (bytes.len(), self.hasher.hash_one(bytes));
         let read = || Resource::read(response);
-        let resource = if bytes.len() > INLINE_BYTES { beside_others(read).await } else { read() };
+        let resource = if bytes.len() > INLINE_BYTES { run_offloaded(read).await } else { read() };
         match resource? {
-            Resource::Service(instances) => self.service(&response.id, instances, mark).await,
+            Resource::Service(instances) => self.service(&response.id, instances, fingerprint).await,
             Resource::Services(names) => self.services(names).await,
             Resource::Roots(bundle) => self.roots(bundle).await,
             Resource::Addresses(addresses) => self.addresses(addresses).await,
@@ -125,42 +131,43 @@ impl Imports {
     }
 
     async fn apply(&self, command: Command) -> Result<(), String> {
-        self.server.apply(command, "").await.map(drop).map_err(|error| error.text)
+        self.server.apply(command, "").await.map(drop).map_err(|error| error.message)
     }
 
     async fn service(
         &mut self,
         name: &str,
         instances: Vec<CheckServiceNode>,
-        mark: (usize, u64),
+        fingerprint: (usize, u64),
     ) -> Result<(), String> {
-        check_text("service", name)?;
+        validate_name("service", name)?;
         let key = folded(name).into_owned();
-        if self.kept.get(&key) == Some(&mark) {
+        if self.imported.get(&key) == Some(&fingerprint) {
             return Ok(());
         }
-        let others = self.kept.iter().filter(|(other, _)| **other != key);
-        let (count, bytes) = others.fold((1, mark.0), |(count, bytes), (_, (size, _))| (count + 1, bytes + size));
-        within("services", count, SERVICES)?;
-        within("bytes of services", bytes, BYTES)?;
-        let instances = instances.into_iter().map(|instance| cleaned(name, &instance));
+        let others = self.imported.iter().filter(|(other, _)| **other != key);
+        let (count, bytes) =
+            others.fold((1, fingerprint.0), |(count, bytes), (_, (size, _))| (count + 1, bytes + size));
+        check_limit("services", count, MAX_SERVICES)?;
+        check_limit("bytes of services", bytes, MAX_IMPORTED_BYTES)?;
+        let instances = instances.into_iter().map(|instance| sanitize(name, &instance));
         let mut instances = instances.collect::<Result<Vec<_>, _>>()?;
-        within("bytes of tags in checks", instances.iter().map(copied_tag_bytes).sum(), MAX_COPIED_TAG_BYTES)?;
+        check_limit("bytes of tags in checks", instances.iter().map(copied_tag_bytes).sum(), MAX_COPIED_TAG_BYTES)?;
         deduplicate_nodes(&mut instances);
         let is_gone = instances.is_empty();
-        if is_gone && !self.kept.contains_key(&key) {
+        if is_gone && !self.imported.contains_key(&key) {
             return Ok(());
         }
         self.import(name, instances).await?;
         match is_gone {
-            true => drop(self.kept.remove(&key)),
-            false => drop(self.kept.insert(key, mark)),
+            true => drop(self.imported.remove(&key)),
+            false => drop(self.imported.insert(key, fingerprint)),
         }
         Ok(())
     }
 
     async fn import(&mut self, service: &str, instances: Vec<CheckServiceNode>) -> Result<(), String> {
-        self.pace.wait(1).await;
+        self.limiter.wait(1).await;
         let (peer_id, service) = (self.peering.id.clone(), service.to_owned());
         let request = ImportRequest { peer_id, service, instances, ..ImportRequest::default() };
         self.apply(Command::Import(Box::new(request))).await
@@ -168,15 +175,15 @@ impl Imports {
 
     /// Deletes the imported services that are not in `names`, along with their proxies.
     async fn services(&mut self, names: Vec<String>) -> Result<(), String> {
-        within("services", names.len(), SERVICES)?;
+        check_limit("services", names.len(), MAX_SERVICES)?;
         let listed: BTreeSet<String> = names.iter().map(|name| folded(name).into_owned()).collect();
         let is_listed = |name: &String| {
             listed.contains(name) || name.strip_suffix(PROXY_SUFFIX).is_some_and(|service| listed.contains(service))
         };
-        let gone: Vec<String> = self.kept.keys().filter(|name| !is_listed(name)).cloned().collect();
+        let gone: Vec<String> = self.imported.keys().filter(|name| !is_listed(name)).cloned().collect();
         for name in gone {
             self.import(&name, Vec::new()).await?;
-            self.kept.remove(&name);
+            self.imported.remove(&name);
         }
         Ok(())
     }
@@ -194,13 +201,13 @@ impl Imports {
     }
 
     async fn roots(&mut self, bundle: TrustBundle) -> Result<(), String> {
-        within("roots", bundle.root_pems.len(), ENTRIES)?;
+        check_limit("roots", bundle.root_pems.len(), MAX_ENTRIES)?;
         check_domain(&bundle.trust_domain)?;
         if bundle.root_pems.is_empty() || bundle.root_pems.iter().any(|pem| pem::certificates(pem.as_bytes()).is_err())
         {
             return Err("the roots are not valid certificates".into());
         }
-        if bundle.trust_domain.eq_ignore_ascii_case(&self.own_domain()?) {
+        if bundle.trust_domain.eq_ignore_ascii_case(&self.local_trust_domain()?) {
             return Err("the peer claims the trust domain of this cluster".into());
         }
         let pems = bundle.root_pems.clone();
@@ -230,12 +237,12 @@ impl Imports {
         self.update(|row| row.peer_ca_pems = pems).await
     }
 
-    fn own_domain(&self) -> Result<String, String> {
-        self.server.own_domain(&self.server.store().snapshot()).map_err(|error| error.text)
+    fn local_trust_domain(&self) -> Result<String, String> {
+        self.server.local_trust_domain(&self.server.store().snapshot()).map_err(|error| error.message)
     }
 
     async fn addresses(&mut self, addresses: Vec<String>) -> Result<(), String> {
-        within("addresses", addresses.len(), ENTRIES)?;
+        check_limit("addresses", addresses.len(), MAX_ENTRIES)?;
         addresses.iter().try_for_each(|address| check_address(address))?;
         if !self.peering.dials() || addresses.is_empty() {
             return Ok(());
@@ -273,7 +280,7 @@ fn node_bytes(node: &Node) -> usize {
 }
 
 /// Validates and sanitizes an instance received from a peer.
-fn cleaned(service: &str, from: &CheckServiceNode) -> Result<CheckServiceNode, String> {
+fn sanitize(service: &str, from: &CheckServiceNode) -> Result<CheckServiceNode, String> {
     let row = &*from.service;
     if !is_same(&row.service, service) {
         return Err(format!("an instance of {:?} among those of {service:?}", row.service));
@@ -281,16 +288,16 @@ fn cleaned(service: &str, from: &CheckServiceNode) -> Result<CheckServiceNode, S
     if !matches!(row.kind.as_str(), "" | CONNECT_PROXY) {
         return Err(format!("unexpected kind of service {:?}", row.kind));
     }
-    check_text("node", &from.node.node)?;
-    within("bytes of a node", node_bytes(&from.node), REPEATED_BYTES)?;
-    check_text("service", &row.id)?;
-    within("checks of an instance", from.checks.len(), CHECKS)?;
+    validate_name("node", &from.node.node)?;
+    check_limit("bytes of a node", node_bytes(&from.node), REPEATED_BYTES)?;
+    validate_name("service", &row.id)?;
+    check_limit("checks of an instance", from.checks.len(), MAX_CHECKS)?;
     // Drop an invalid node ID, which the state store would otherwise treat as a real one.
     let id =
         if tribune_types::validate::check_uuid(&from.node.id).is_ok() { from.node.id.clone() } else { String::new() };
     let port = if (0..=65535).contains(&row.port) { row.port } else { 0 };
     let check = |check: &Arc<HealthCheck>| -> Result<Arc<HealthCheck>, String> {
-        check_text("check", &check.check_id)?;
+        validate_name("check", &check.check_id)?;
         Ok(Arc::new(HealthCheck {
             node: from.node.node.clone(),
             service_id: row.id.clone(),
@@ -338,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trust_domain_is_the_name_of_a_host() {
+    fn trust_domain_must_be_a_host_name() {
         for good in ["11111111-2222-3333-4444-555555555555.consul", "A_b.example"] {
             assert_eq!(check_domain(good), Ok(()));
         }
@@ -348,8 +355,8 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_says_nothing_of_other_nodes_and_services() {
-        let row = cleaned("web", &instance()).expect("an instance");
+    fn instance_cannot_affect_other_nodes_or_services() {
+        let row = sanitize("web", &instance()).expect("an instance");
         assert_eq!((row.node.id.as_str(), row.service.port), ("", 0));
         assert_eq!((row.checks[0].node.as_str(), row.checks[0].service_id.as_str()), ("n", "a"));
         let cases: [fn(&mut CheckServiceNode); 6] = [
@@ -363,7 +370,7 @@ mod tests {
         for change in cases {
             let mut bad = instance();
             change(&mut bad);
-            assert!(cleaned("web", &bad).is_err(), "{bad:?}");
+            assert!(sanitize("web", &bad).is_err(), "{bad:?}");
         }
     }
 }

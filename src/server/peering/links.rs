@@ -44,7 +44,7 @@ impl Links {
     }
 
     /// Removes the links of peerings that are not in `known`.
-    pub fn keep(&self, known: &[Arc<Peering>]) {
+    pub fn retain(&self, known: &[Arc<Peering>]) {
         self.0.lock().retain(|id, _| known.iter().any(|row| row.id == *id));
     }
 
@@ -82,7 +82,7 @@ impl Links {
 
 impl Link {
     /// Registers a new stream, which supersedes the previous one.
-    pub fn begin(&self) -> Turn<'_> {
+    pub fn begin(&self) -> StreamGuard<'_> {
         let mut number = 0;
         self.streams.send_modify(|streams| {
             streams.newest += 1;
@@ -90,7 +90,7 @@ impl Link {
             streams.open = Some(number);
         });
         self.seen.lock().tried = true;
-        Turn { link: self, number }
+        StreamGuard { link: self, number }
     }
 
     /// Returns when no stream is open.
@@ -124,19 +124,19 @@ impl Link {
 }
 
 /// Marks a stream as open until dropped.
-pub struct Turn<'a> {
+pub struct StreamGuard<'a> {
     link: &'a Link,
     number: u64,
 }
 
-impl Turn<'_> {
+impl StreamGuard<'_> {
     /// Waits until a newer stream supersedes this one.
-    pub async fn over(&self) {
+    pub async fn superseded(&self) {
         let _ = self.link.streams.subscribe().wait_for(|streams| streams.newest > self.number).await;
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for StreamGuard<'_> {
     fn drop(&mut self) {
         self.link.streams.send_if_modified(|streams| {
             let own = streams.open == Some(self.number);
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_of_a_peering_is_that_of_its_newest_stream() {
+    fn peering_state_follows_the_newest_stream() {
         let mut row = Peering { id: "p".into(), ..Peering::default() };
         row.set_state(PeeringState::Establishing);
         let (row, links) = (Arc::new(row), Links::default());
@@ -169,7 +169,7 @@ mod tests {
         let mut ended = Peering::clone(&row);
         ended.set_state(PeeringState::Terminated);
         assert_eq!(links.describe(&Arc::new(ended), Vec::new()).peering.state(), PeeringState::Terminated);
-        links.keep(&[]);
+        links.retain(&[]);
         assert_eq!(state(), PeeringState::Establishing);
     }
 }

@@ -16,20 +16,20 @@
 
 mod accept;
 mod certificate;
-mod duties;
 mod endpoints;
 mod exports;
 mod imports;
+mod leader;
 mod links;
 mod proxies;
 mod scope;
 mod stream;
 
 pub(super) use certificate::keep as keep_certificate;
-pub(super) use duties::run;
-pub use endpoints::REFUSED_TOKEN;
+pub use endpoints::REJECTED_TOKEN_PREFIX;
+pub(super) use leader::run;
 pub(super) use links::Links;
-pub(super) use scope::{abroad, of_peer};
+pub(super) use scope::{of_peer, peer_authorizer};
 
 use crate::{Server, ca};
 use std::collections::BTreeSet;
@@ -46,7 +46,7 @@ const WAN: &str = "wan";
 
 impl Server {
     /// Returns an error if peering is disabled.
-    fn peers(&self) -> Result<()> {
+    fn require_peering(&self) -> Result<()> {
         match self.config().peering {
             true => Ok(()),
             false => Err(Error::new("peering must be enabled to use this endpoint")),
@@ -57,7 +57,7 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the CA has not finished initializing.
-    fn own_domain(&self, state: &Snapshot) -> Result<String> {
+    fn local_trust_domain(&self, state: &Snapshot) -> Result<String> {
         // The configuration is committed before the first root, and a peering token without a root can never connect.
         let has_root = !state.ca_roots(&mut WatchSet::none()).1.is_empty();
         let config = state.ca_config().filter(|config| has_root && !config.cluster_id.is_empty());
@@ -69,8 +69,8 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the CA has not finished initializing.
-    fn own_name(&self, state: &Snapshot) -> Result<String> {
-        Ok(tribune_peering::server_name(&self.config().datacenter, &self.own_domain(state)?))
+    fn peering_server_name(&self, state: &Snapshot) -> Result<String> {
+        Ok(tribune_peering::server_name(&self.config().datacenter, &self.local_trust_domain(state)?))
     }
 }
 
@@ -88,6 +88,6 @@ fn server_addresses(state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
 }
 
 /// Returns the local CA roots as PEM.
-fn own_roots(state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
+fn local_root_pems(state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
     state.ca_roots(watch).1.iter().map(|root| root.root_cert.clone()).collect()
 }

@@ -3,7 +3,7 @@
 //! agents use the latter.
 
 use super::exports::{callees, services_for};
-use crate::endpoints::catalog::at;
+use crate::endpoints::catalog::meta_at;
 use crate::{ReadContext, ReadEndpoint};
 use std::collections::BTreeSet;
 use tribune_acl::{Access, Resource};
@@ -21,7 +21,7 @@ impl ReadEndpoint for InternalMeshPeers {
         let (mut index, bundles) = cx.state.trust_bundles(cx.watch);
         if !cx.authorizer.allows_any(Resource::Service, Access::Write) {
             cx.filtered = true;
-            return Ok(IndexedMeshPeers { peers: Vec::new(), meta: at(index) });
+            return Ok(IndexedMeshPeers { peers: Vec::new(), meta: meta_at(index) });
         }
         let datacenter = &cx.server.config().datacenter;
         let mut peers = Vec::with_capacity(bundles.len());
@@ -46,7 +46,7 @@ impl ReadEndpoint for InternalMeshPeers {
                 reached,
             });
         }
-        Ok(IndexedMeshPeers { peers, meta: at(index) })
+        Ok(IndexedMeshPeers { peers, meta: meta_at(index) })
     }
 }
 
@@ -54,17 +54,17 @@ impl ReadEndpoint for PeeringTrustBundles {
     /// Requires `service:write`, because the service's proxy uses the bundles to verify its
     /// callers.
     fn read(cx: &mut ReadContext<'_>, args: &TrustBundleQuery) -> Result<IndexedTrustBundles> {
-        cx.server.peers()?;
-        let who = cx.authorizer;
+        cx.server.require_peering()?;
+        let authorizer = cx.authorizer;
         match args.service.as_str() {
-            "" => who.check_any(Resource::Service, Access::Write)?,
-            service => who.check(Resource::Service, Access::Write, service)?,
+            "" => authorizer.check_any(Resource::Service, Access::Write)?,
+            service => authorizer.check(Resource::Service, Access::Write, service)?,
         }
         let (mut index, known) = cx.state.trust_bundles(cx.watch);
         let datacenter = &cx.server.config().datacenter;
         let mut bundles = Vec::new();
         for bundle in known {
-            let is_wanted = match args.service.as_str() {
+            let is_needed = match args.service.as_str() {
                 "" => bundle.peer_name == args.name,
                 _ if args.kind == MESH_GATEWAY => true,
                 service => {
@@ -77,10 +77,10 @@ impl ReadEndpoint for PeeringTrustBundles {
                     })
                 }
             };
-            if is_wanted {
+            if is_needed {
                 bundles.push((*bundle).clone());
             }
         }
-        Ok(IndexedTrustBundles { bundles, meta: at(index) })
+        Ok(IndexedTrustBundles { bundles, meta: meta_at(index) })
     }
 }

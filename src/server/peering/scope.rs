@@ -31,11 +31,11 @@ of_peer!(DcRequest ServiceRequest NodeRequest StateRequest ServiceDumpRequest);
 /// Returns the authorizer for imported data. ACL rules name only local services and nodes, so a
 /// caller may read imported ones if it can read all local ones, or can write any service and so may
 /// need them as upstreams.
-pub fn abroad(who: &Authorizer) -> Authorizer {
-    let reads_all = |resource| who.allows_all(resource, Access::Read);
-    let sees =
-        who.allows_any(Resource::Service, Access::Write) || (reads_all(Resource::Service) && reads_all(Resource::Node));
-    Authorizer::of_base(who.accessor(), if sees { Base::Allow } else { Base::Deny })
+pub fn peer_authorizer(authorizer: &Authorizer) -> Authorizer {
+    let reads_all = |resource| authorizer.allows_all(resource, Access::Read);
+    let sees = authorizer.allows_any(Resource::Service, Access::Write)
+        || (reads_all(Resource::Service) && reads_all(Resource::Node));
+    Authorizer::of_base(authorizer.accessor(), if sees { Base::Allow } else { Base::Deny })
 }
 
 /// Evaluates a read against a peer's catalog. Returns `None` if the request is for the local
@@ -50,8 +50,8 @@ where
     }
     let mut args = args.clone();
     let peer = std::mem::take(args.peer_mut());
-    let (catalog, authorizer) = (cx.state.of_peer(cx.watch, &peer), abroad(cx.authorizer));
-    let mut there = ReadContext {
+    let (catalog, authorizer) = (cx.state.of_peer(cx.watch, &peer), peer_authorizer(cx.authorizer));
+    let mut peer_cx = ReadContext {
         server: cx.server,
         state: &catalog,
         watch: &mut *cx.watch,
@@ -60,8 +60,8 @@ where
         empty: false,
         filtered: false,
     };
-    let reply = M::read(&mut there, &args);
+    let reply = M::read(&mut peer_cx, &args);
     // Keep `filtered` if an earlier read of the local catalog has set it.
-    (cx.found, cx.empty, cx.filtered) = (there.found, there.empty, cx.filtered || there.filtered);
+    (cx.found, cx.empty, cx.filtered) = (peer_cx.found, peer_cx.empty, cx.filtered || peer_cx.filtered);
     Some(reply)
 }

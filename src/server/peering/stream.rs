@@ -13,23 +13,23 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, interval, sleep, timeout};
 use tribune_peering::{Peering, PeeringState};
 use tribune_rpc::peerstream::Incoming;
-use tribune_rpc::peerstream::messages::{Nothing, Payload, Rejection, ReplicationMessage, Request, TOPICS, Topic};
+use tribune_rpc::peerstream::messages::{EmptyMessage, Payload, Rejection, ReplicationMessage, Request, TOPICS, Topic};
 use tribune_state::Command;
 
 /// Interval between heartbeats.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// How long the peer may be silent before the stream counts as lost.
-const SILENCE: Duration = Duration::from_secs(120);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Changes within this interval are sent together.
-const TOGETHER: Duration = Duration::from_millis(100);
+const COALESCE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long the peer has to read the termination message.
-const FAREWELL: Duration = Duration::from_secs(1);
+const TERMINATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Capacity of the queue of ACKs and NACKs.
-const ANSWERS: usize = 1024;
+const ACK_QUEUE_CAPACITY: usize = 1024;
 
 /// The gRPC status code `UNKNOWN`.
 const UNKNOWN: i32 = 2;
@@ -47,7 +47,7 @@ pub enum Side {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
     /// The peering is being deleted locally, and the peer has been notified.
-    Told,
+    Deleted,
     /// The peer has deleted the peering.
     Terminated,
     /// A newer stream superseded this one.
@@ -65,25 +65,25 @@ pub async fn run(
     outgoing: mpsc::Sender<ReplicationMessage>,
 ) -> End {
     let link = server.inner.peers.of(&peering.id);
-    let turn = link.begin();
+    let guard = link.begin();
     tracing::info!(target: "agent.server.peering", peer = %peering.name, ?side, "connected to another cluster");
-    let (answers, queue) = mpsc::channel(ANSWERS);
-    let (asked, wanted) = watch::channel(BTreeSet::new());
+    let (acks, queue) = mpsc::channel(ACK_QUEUE_CAPACITY);
+    let (subscribed, subscriptions) = watch::channel(BTreeSet::new());
     let mut readiness = server.readiness();
-    let reader = Reader { server, peering: &peering, incoming, answers, asked };
+    let reader = Reader { server, peering: &peering, incoming, acks, subscribed };
     let renewed = until(server, &peering, |row| row.is_some_and(|row| row.peer_id != peering.peer_id));
-    let writer = Writer { server, peering: &peering, side, outgoing, queue, wanted };
+    let writer = Writer { server, peering: &peering, side, outgoing, queue, subscriptions };
     let end = tokio::select! {
         end = reader.run() => end,
         end = writer.run() => end,
-        () = turn.over() => End::Replaced,
+        () = guard.superseded() => End::Replaced,
         () = renewed => End::Lost("the peering was re-established with a new token".into()),
         _ = readiness.wait_for(|ready| !ready) => End::Lost("this server is no longer the leader".into()),
     };
     // A peer closes the stream when it is notified of the deletion.
     let row = server.store().snapshot().peering_with_id(&peering.id);
     match end {
-        End::Lost(_) if row.is_none_or(|row| row.state() == PeeringState::Deleting) => End::Told,
+        End::Lost(_) if row.is_none_or(|row| row.state() == PeeringState::Deleting) => End::Deleted,
         end => end,
     }
 }
@@ -107,8 +107,8 @@ struct Reader<'a> {
     server: &'a Server,
     peering: &'a Peering,
     incoming: Incoming,
-    answers: mpsc::Sender<Request>,
-    asked: watch::Sender<BTreeSet<Topic>>,
+    acks: mpsc::Sender<Request>,
+    subscribed: watch::Sender<BTreeSet<Topic>>,
 }
 
 impl Reader<'_> {
@@ -116,24 +116,24 @@ impl Reader<'_> {
         let link = self.server.inner.peers.of(&self.peering.id);
         let mut imports = Imports::new(self.server.clone(), self.peering.clone()).await;
         loop {
-            let message = match timeout(SILENCE, self.incoming.next()).await {
+            let message = match timeout(HEARTBEAT_TIMEOUT, self.incoming.next()).await {
                 Err(_) => return End::Lost("heartbeat timeout".into()),
                 Ok(None) => return End::Lost("the other side closed the connection".into()),
-                Ok(Some(Err(error))) => return End::Lost(error.text),
+                Ok(Some(Err(error))) => return End::Lost(error.message),
                 Ok(Some(Ok(message))) => message,
             };
             link.received(matches!(message.payload, Some(Payload::Heartbeat(_))));
             match message.payload {
                 Some(Payload::Request(request)) => self.request(&request),
                 Some(Payload::Response(response)) => {
-                    let taken = imports.take(&response).await;
-                    if let Err(why) = &taken {
+                    let taken = imports.handle_update(&response).await;
+                    if let Err(reason) = &taken {
                         let (peer, resource) = (&self.peering.name, &response.id);
-                        tracing::warn!(target: "agent.server.peering", %peer, ?resource, error = %why, "rejected a resource from peer");
+                        tracing::warn!(target: "agent.server.peering", %peer, ?resource, error = %reason, "rejected a resource from peer");
                     }
                     let error = taken.err().map(|message| Rejection { code: UNKNOWN, message });
-                    let answer = Request { peer_id: String::new(), nonce: response.nonce, url: response.url, error };
-                    if self.answers.send(answer).await.is_err() {
+                    let ack = Request { peer_id: String::new(), nonce: response.nonce, url: response.url, error };
+                    if self.acks.send(ack).await.is_err() {
                         return End::Lost("failed to send on the stream".into());
                     }
                 }
@@ -151,7 +151,7 @@ impl Reader<'_> {
             let (peer, error) = (&self.peering.name, &error.message);
             tracing::warn!(target: "agent.server.peering", %peer, ?topic, ?error, "peer rejected a resource");
         }
-        self.asked.send_if_modified(|asked| asked.insert(topic));
+        self.subscribed.send_if_modified(|subscribed| subscribed.insert(topic));
     }
 }
 
@@ -160,7 +160,7 @@ async fn terminated(server: &Server, peering: &Peering) -> End {
     tracing::info!(target: "agent.server.peering", peer = %peering.name, "the other cluster has removed the peering");
     match server.apply(Command::PeeringTerminate(peering.id.clone()), "").await {
         Ok(_) => End::Terminated,
-        Err(error) => End::Lost(error.text),
+        Err(error) => End::Lost(error.message),
     }
 }
 
@@ -171,18 +171,18 @@ struct Writer<'a> {
     side: Side,
     outgoing: mpsc::Sender<ReplicationMessage>,
     queue: mpsc::Receiver<Request>,
-    wanted: watch::Receiver<BTreeSet<Topic>>,
+    subscriptions: watch::Receiver<BTreeSet<Topic>>,
 }
 
 impl Writer<'_> {
     async fn run(mut self) -> End {
-        if self.tell().await.is_err() {
+        if self.send_loop().await.is_err() {
             return End::Lost("failed to send on the stream".into());
         }
         // Half-close the stream. The peer closes it once it has read everything.
         drop(self.outgoing);
-        sleep(FAREWELL).await;
-        End::Told
+        sleep(TERMINATION_TIMEOUT).await;
+        End::Deleted
     }
 
     async fn send(&self, payload: Payload) -> Result<(), ()> {
@@ -192,7 +192,7 @@ impl Writer<'_> {
     }
 
     /// Sends subscriptions, updates, ACKs and heartbeats until the peering is deleted.
-    async fn tell(&mut self) -> Result<(), ()> {
+    async fn send_loop(&mut self) -> Result<(), ()> {
         for (topic, url) in TOPICS {
             // The accepting side does not need the peer's addresses.
             if self.side == Side::Accepts && topic == Topic::Addresses {
@@ -202,33 +202,33 @@ impl Writer<'_> {
             self.send(Payload::Request(Request { peer_id, url: url.to_owned(), ..Request::default() })).await?;
         }
         let mut exports = Exports::new(self.server.clone(), &self.peering.name);
-        let mut heartbeat = interval(HEARTBEAT);
+        let mut heartbeat = interval(HEARTBEAT_INTERVAL);
         heartbeat.reset();
         let is_removed = |row: Option<&Peering>| row.is_none_or(|row| row.state() == PeeringState::Deleting);
         let mut removed = pin!(until(self.server, self.peering, is_removed));
         loop {
-            let topics = self.wanted.borrow_and_update().clone();
+            let topics = self.subscriptions.borrow_and_update().clone();
             let (items, changes, services) = exports.items(&topics);
             self.server.inner.peers.of(&self.peering.id).exports(&services);
             for item in items {
-                if let Some(response) = exports.news(&item) {
+                if let Some(response) = exports.next_update(&item) {
                     self.send(Payload::Response(response)).await?;
                 }
-                while let Ok(answer) = self.queue.try_recv() {
-                    self.send(Payload::Request(answer)).await?;
+                while let Ok(ack) = self.queue.try_recv() {
+                    self.send(Payload::Request(ack)).await?;
                 }
             }
-            let told = Instant::now();
+            let sent_at = Instant::now();
             loop {
                 tokio::select! {
-                    () = &mut removed => return self.send(Payload::Terminated(Nothing {})).await,
+                    () = &mut removed => return self.send(Payload::Terminated(EmptyMessage {})).await,
                     () = changes.changed() => break,
-                    Ok(()) = self.wanted.changed() => break,
-                    Some(answer) = self.queue.recv() => self.send(Payload::Request(answer)).await?,
-                    _ = heartbeat.tick() => self.send(Payload::Heartbeat(Nothing {})).await?,
+                    Ok(()) = self.subscriptions.changed() => break,
+                    Some(ack) = self.queue.recv() => self.send(Payload::Request(ack)).await?,
+                    _ = heartbeat.tick() => self.send(Payload::Heartbeat(EmptyMessage {})).await?,
                 }
             }
-            sleep(TOGETHER.saturating_sub(told.elapsed())).await;
+            sleep(COALESCE_INTERVAL.saturating_sub(sent_at.elapsed())).await;
         }
     }
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tribune_acl::Authorizer;
-use tribune_rpc::Called;
-use tribune_telemetry::audit::{self, Auditor, EventType, Request, Trail};
+use tribune_rpc::CallOutcome;
+use tribune_telemetry::audit::{self, AuditedOperation, Auditor, EventType, Request};
 use tribune_types::{Error, Result, msgpack};
 
 /// Returns the caller's identity for the audit log.
@@ -28,7 +28,7 @@ pub struct Audited<'a> {
     secret: String,
     from: SocketAddr,
     /// Set if the start of the call has been logged.
-    trail: Option<Trail>,
+    trail: Option<AuditedOperation>,
 }
 
 impl<'a> Audited<'a> {
@@ -43,7 +43,7 @@ impl<'a> Audited<'a> {
     ) -> Option<Audited<'a>> {
         let auditor = audit::current().filter(|auditor| auditor.covers(EventType::Rpc))?;
         let mut audited = Audited { auditor, server, method, write, secret: secret(), from, trail: None };
-        if audited.auditor.follows(EventType::Rpc, write) {
+        if audited.auditor.logs_start(EventType::Rpc, write) {
             audited.trail = Some(audited.trail().await.begin());
         }
         Some(audited)
@@ -51,7 +51,7 @@ impl<'a> Audited<'a> {
 
     /// Logs the outcome of the call.
     pub async fn end(self, error: Option<&Error>) {
-        self.end_with(error.map_or("", |error| &error.text), error.is_some_and(Error::is_denial)).await;
+        self.end_with(error.map_or("", |error| &error.message), error.is_some_and(Error::is_denial)).await;
     }
 
     /// Logs the outcome. `error` is empty on success, and `denied` marks an ACL denial, which is
@@ -66,16 +66,16 @@ impl<'a> Audited<'a> {
     }
 
     /// Logs the outcome of a call that was served.
-    pub async fn end_called(self, called: &Called) {
+    pub async fn end_called(self, called: &CallOutcome) {
         match called {
-            Called::Reply(_) => self.end(None).await,
-            Called::Failed(error) => self.end(Some(error)).await,
-            Called::Undecodable(text) => self.end_with(text, false).await,
-            Called::Unknown => self.end_with("unknown method", false).await,
+            CallOutcome::Reply(_) => self.end(None).await,
+            CallOutcome::Failed(error) => self.end(Some(error)).await,
+            CallOutcome::Undecodable(message) => self.end_with(message, false).await,
+            CallOutcome::Unknown => self.end_with("unknown method", false).await,
         }
     }
 
-    async fn trail(&self) -> Trail {
+    async fn trail(&self) -> AuditedOperation {
         let request = Request {
             operation: if self.write { "write" } else { "read" }.to_owned(),
             endpoint: self.method.to_owned(),
@@ -84,7 +84,7 @@ impl<'a> Audited<'a> {
             host: String::new(),
             query_params: BTreeMap::new(),
         };
-        Trail::new(self.auditor.clone(), EventType::Rpc, self.server.accessor(&self.secret).await, request)
+        AuditedOperation::new(self.auditor.clone(), EventType::Rpc, self.server.accessor(&self.secret).await, request)
     }
 }
 
@@ -110,7 +110,7 @@ mod tests {
     use tribune_types::{KvRequest, QueryOptions};
 
     #[test]
-    fn the_token_is_found_in_reads_and_writes_and_in_nothing_else() {
+    fn token_is_extracted_from_reads_and_writes() {
         let query = QueryOptions { token: "some secret".into(), ..QueryOptions::default() };
         let read = msgpack::to_vec(&KeyRequest { key: "a".into(), query, ..KeyRequest::default() }).expect("encoded");
         let write = msgpack::to_vec(&KvRequest { token: "another".into(), ..KvRequest::default() }).expect("encoded");

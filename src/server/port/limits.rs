@@ -77,7 +77,7 @@ impl Default for RequestLimits {
 /// Takes a token from the bucket, whose burst equals `rate`. A negative rate is unlimited.
 fn pass(bucket: &mut Bucket, rate: f64, now: Instant) -> bool {
     // The burst is at least one, so that rates below one per second still admit requests.
-    rate < 0.0 || bucket.pass(rate, rate.max(1.0), now)
+    rate < 0.0 || bucket.try_acquire(rate, rate.max(1.0), now)
 }
 
 struct State {
@@ -175,23 +175,23 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_rate_lets_as_many_pass_at_once() {
+    fn burst_equals_the_rate() {
         let start = Instant::now();
         // Rate, how many of 20 pass immediately, and how many after two seconds.
-        for (rate, at_once, later) in [(10.0, 10, 10), (-1.0, 20, 20), (0.0, 0, 0), (0.5, 0, 1)] {
+        for (rate, burst, later) in [(10.0, 10, 10), (-1.0, 20, 20), (0.0, 0, 0), (0.5, 0, 1)] {
             let mut bucket = Bucket::full(rate, start);
             let mut passed = |now| (0..20).filter(|_| pass(&mut bucket, rate, now)).count();
-            assert_eq!((passed(start), passed(start + Duration::from_secs(2))), (at_once, later), "{rate}");
+            assert_eq!((passed(start), passed(start + Duration::from_secs(2))), (burst, later), "{rate}");
         }
     }
 
     #[test]
-    fn classes_have_buckets_of_their_own_and_some_methods_always_pass() {
+    fn classes_have_separate_buckets_and_some_are_exempt() {
         let limits = RequestLimits { mode: Mode::Enforcing, read_rate: 1.0, write_rate: 2.0 };
         let limiter = Limiter::new(limits);
         let now = Instant::now();
-        let refused = |class, count: usize| (0..count).filter(|_| limiter.exceeded(class, now).is_some()).count();
-        assert_eq!((refused(Class::Read, 3), refused(Class::Write, 3), refused(Class::Exempt, 3)), (2, 1, 0));
+        let rejected = |class, count: usize| (0..count).filter(|_| limiter.exceeded(class, now).is_some()).count();
+        assert_eq!((rejected(Class::Read, 3), rejected(Class::Write, 3), rejected(Class::Exempt, 3)), (2, 1, 0));
         limiter.configure(limits);
         assert!(limiter.exceeded(Class::Read, now).is_some(), "unchanged limits do not refill the bucket");
         limiter.configure(RequestLimits { mode: Mode::Disabled, ..limits });

@@ -5,7 +5,7 @@ use crate::Server;
 use crate::endpoint::{Encoding, Endpoint, ReadEndpoint};
 use crate::port::audit::{self, Audited};
 use crate::reads::{AnyRead, any_read};
-use crate::routing::forward::{Addressed, Answered, Attempt, Failure, Target};
+use crate::routing::forward::{Addressed, Attempt, CallResponse, Failure, Target};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -15,11 +15,11 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use tokio::time::Instant;
-use tribune_gossip::Carried;
+use tribune_gossip::TrafficKind;
 use tribune_raft::Raft;
 use tribune_rpc::method::*;
 use tribune_rpc::{
-    AnyStream, Archive, Called, HealthView, Method, Service, SnapshotOp, SnapshotReply, SnapshotRequest,
+    AnyStream, Archive, CallOutcome, HealthView, Method, Service, SnapshotOp, SnapshotReply, SnapshotRequest,
 };
 use tribune_telemetry::metrics::{Counter, measure_since_labels};
 use tribune_types::bounds::NOT_STORED;
@@ -31,7 +31,7 @@ static REQUESTS: Counter = Counter::new("rpc.request");
 static FAILED: Counter = Counter::new("rpc.request_error");
 
 /// Serves one call of a method.
-type Serve = for<'a> fn(&'a Server, Bytes) -> BoxFuture<'a, Called>;
+type Serve = for<'a> fn(&'a Server, Bytes) -> BoxFuture<'a, CallOutcome>;
 
 /// A served method.
 struct Row {
@@ -52,21 +52,21 @@ const fn call<M: Endpoint>() -> Row {
 }
 
 /// Registers a read-only method that does not use the shared result cache.
-const fn look<M: Endpoint>() -> Row {
+const fn read_only<M: Endpoint>() -> Row {
     Row { read: true, ..call::<M>() }
 }
 
 /// The served methods.
 const SERVED: &[Row] = &[
-    look::<StatusPing>(),
-    look::<StatusRaftStats>(),
-    look::<StatusClusterVersion>(),
-    look::<StatusReplicaHash>(),
-    look::<StatusLeader>(),
-    look::<StatusPeers>(),
+    read_only::<StatusPing>(),
+    read_only::<StatusRaftStats>(),
+    read_only::<StatusClusterVersion>(),
+    read_only::<StatusReplicaHash>(),
+    read_only::<StatusLeader>(),
+    read_only::<StatusPeers>(),
     call::<CatalogRegister>(),
     call::<CatalogDeregister>(),
-    look::<CatalogListDatacenters>(),
+    read_only::<CatalogListDatacenters>(),
     read::<CatalogListNodes>(),
     read::<CatalogListServices>(),
     read::<CatalogServiceNodes>(),
@@ -74,7 +74,7 @@ const SERVED: &[Row] = &[
     read::<CatalogNodeServiceList>(),
     read::<CatalogServiceList>(),
     read::<CatalogGatewayServices>(),
-    look::<CatalogVirtualIpForService>(),
+    read_only::<CatalogVirtualIpForService>(),
     read::<HealthChecksInState>(),
     read::<HealthNodeChecks>(),
     read::<HealthServiceChecks>(),
@@ -95,17 +95,17 @@ const SERVED: &[Row] = &[
     read::<SessionNodeSessions>(),
     call::<SessionRenew>(),
     call::<TxnApply>(),
-    look::<TxnRead>(),
+    read_only::<TxnRead>(),
     call::<CoordinateUpdate>(),
-    look::<CoordinateListDatacenters>(),
+    read_only::<CoordinateListDatacenters>(),
     read::<CoordinateListNodes>(),
     read::<CoordinateNode>(),
     call::<PreparedQueryApply>(),
     read::<PreparedQueryGet>(),
     read::<PreparedQueryList>(),
-    look::<PreparedQueryExplain>(),
-    look::<PreparedQueryExecute>(),
-    look::<PreparedQueryExecuteRemote>(),
+    read_only::<PreparedQueryExplain>(),
+    read_only::<PreparedQueryExecute>(),
+    read_only::<PreparedQueryExecuteRemote>(),
     read::<InternalNodeInfo>(),
     read::<InternalNodeDump>(),
     read::<InternalOverview>(),
@@ -121,17 +121,17 @@ const SERVED: &[Row] = &[
     call::<InternalEventFire>(),
     call::<InternalAssignManualVips>(),
     call::<InternalKeyringOperation>(),
-    look::<OperatorRaftGetConfiguration>(),
+    read_only::<OperatorRaftGetConfiguration>(),
     call::<OperatorRaftRemovePeer>(),
     call::<OperatorRaftRemovePeerByAddress>(),
     call::<OperatorRaftTransferLeader>(),
     call::<OperatorRaftVerify>(),
-    look::<OperatorAutopilotState>(),
-    look::<OperatorAutopilotGetConfiguration>(),
+    read_only::<OperatorAutopilotState>(),
+    read_only::<OperatorAutopilotGetConfiguration>(),
     call::<OperatorAutopilotSetConfiguration>(),
-    look::<OperatorServerHealth>(),
+    read_only::<OperatorServerHealth>(),
     call::<OperatorResumeReplication>(),
-    look::<OperatorUsage>(),
+    read_only::<OperatorUsage>(),
     call::<AclBootstrapTokens>(),
     read::<AclTokenRead>(),
     call::<AclTokenClone>(),
@@ -144,14 +144,14 @@ const SERVED: &[Row] = &[
     call::<AclPolicySet>(),
     call::<AclPolicyDelete>(),
     read::<AclPolicyList>(),
-    look::<AclPolicyResolve>(),
-    look::<AclReplicationStatusRead>(),
+    read_only::<AclPolicyResolve>(),
+    read_only::<AclReplicationStatusRead>(),
     read::<AclRoleRead>(),
     read::<AclRoleBatchRead>(),
     call::<AclRoleSet>(),
     call::<AclRoleDelete>(),
     read::<AclRoleList>(),
-    look::<AclRoleResolve>(),
+    read_only::<AclRoleResolve>(),
     read::<AclBindingRuleRead>(),
     call::<AclBindingRuleSet>(),
     call::<AclBindingRuleDelete>(),
@@ -160,20 +160,20 @@ const SERVED: &[Row] = &[
     call::<AclAuthMethodSet>(),
     call::<AclAuthMethodDelete>(),
     read::<AclAuthMethodList>(),
-    look::<AclAuthorize>(),
+    read_only::<AclAuthorize>(),
     call::<AclLogin>(),
     call::<AclLogout>(),
     read::<ConnectCaRoots>(),
     call::<ConnectCaSign>(),
     call::<ConnectCaSignIntermediate>(),
-    look::<ConnectCaConfigurationGet>(),
+    read_only::<ConnectCaConfigurationGet>(),
     call::<ConnectCaConfigurationSet>(),
     call::<ConfigEntryApply>(),
-    look::<ConfigEntryGet>(),
-    look::<ConfigEntryList>(),
-    look::<ConfigEntryListAll>(),
+    read_only::<ConfigEntryGet>(),
+    read_only::<ConfigEntryList>(),
+    read_only::<ConfigEntryListAll>(),
     call::<ConfigEntryDelete>(),
-    look::<ConfigEntryResolveServiceConfig>(),
+    read_only::<ConfigEntryResolveServiceConfig>(),
     read::<ConfigEntryResolvedExports>(),
     call::<FederationStateApply>(),
     read::<FederationStateGet>(),
@@ -188,15 +188,15 @@ const SERVED: &[Row] = &[
     read::<IntentionGet>(),
     read::<IntentionList>(),
     read::<IntentionMatch>(),
-    look::<IntentionCheck>(),
+    read_only::<IntentionCheck>(),
     read::<DiscoveryChainGet>(),
     call::<AutoEncryptSign>(),
     call::<AutoConfigInitialConfiguration>(),
 ];
 
 /// Decodes the request of a read method.
-fn decode_read<M: ReadEndpoint>(body: &[u8]) -> Result<Box<dyn AnyRead>, Called> {
-    let args = decode_request::<M>(body, true).map_err(|error| Called::Undecodable(error.to_string()))?;
+fn decode_read<M: ReadEndpoint>(body: &[u8]) -> Result<Box<dyn AnyRead>, CallOutcome> {
+    let args = decode_request::<M>(body, true).map_err(|error| CallOutcome::Undecodable(error.to_string()))?;
     Ok(any_read::encoded::<M>(args, &Encoding { name: "msgpack", encode: encode_rows::<M::Reply> }))
 }
 
@@ -265,25 +265,25 @@ fn encode_rows<R: Serialize>(reply: &R) -> Result<Bytes> {
     let (fields, mut at) = map_header(&bytes).ok_or(()).map_err(broken)?;
     let mut rows = BytesMut::with_capacity(bytes.len());
     rows.put_u32(0);
-    let mut kept = 0;
+    let mut count = 0;
     for _ in 0..fields {
         let name = msgpack::value_len(&bytes[at..]).map_err(|_| ()).map_err(broken)?;
         let value = msgpack::value_len(&bytes[at + name..]).map_err(|_| ()).map_err(broken)?;
         // Field names are shorter than 32 bytes, so their header is one byte.
         if !is_meta_field(&bytes[at + 1..at + name]) {
             rows.put_slice(&bytes[at..at + name + value]);
-            kept += 1u32;
+            count += 1u32;
         }
         at += name + value;
     }
-    rows[..4].copy_from_slice(&kept.to_be_bytes());
+    rows[..4].copy_from_slice(&count.to_be_bytes());
     Ok(rows.freeze())
 }
 
 /// Assembles a reply from its metadata and the output of [`encode_rows`].
 fn join_rows(meta: &QueryMeta, rows: &[u8]) -> Result<Bytes> {
-    let (kept, rows) = rows.split_at(4);
-    let fields = u32::from_be_bytes(kept.try_into().expect("four bytes")) + META_FIELDS;
+    let (count, rows) = rows.split_at(4);
+    let fields = u32::from_be_bytes(count.try_into().expect("four bytes")) + META_FIELDS;
     let mut reply = Vec::with_capacity(rows.len() + 128);
     match u8::try_from(fields) {
         Ok(few @ 0..16) => reply.push(0x80 | few),
@@ -293,7 +293,7 @@ fn join_rows(meta: &QueryMeta, rows: &[u8]) -> Result<Bytes> {
         }
     }
     let start = reply.len();
-    msgpack::to_end_of(&mut reply, meta).map_err(|error| Error::new(error.to_string()))?;
+    msgpack::append(&mut reply, meta).map_err(|error| Error::new(error.to_string()))?;
     debug_assert_eq!(reply[start], 0x80 | META_FIELDS as u8, "metadata has seven fields");
     reply.remove(start);
     reply.extend_from_slice(rows);
@@ -312,36 +312,36 @@ type Relayed = Result<(Bytes, Index), Failure>;
 
 impl Server {
     /// Serves a read from the shared result cache, or forwards it.
-    async fn serve_read(&self, read: Result<Box<dyn AnyRead>, Called>, mut body: Bytes) -> Called {
+    async fn serve_read(&self, read: Result<Box<dyn AnyRead>, CallOutcome>, mut body: Bytes) -> CallOutcome {
         let mut read = match read {
             Ok(read) => read,
-            Err(refused) => return refused,
+            Err(failure) => return failure,
         };
         if read.address(self) {
             body = match read.encode() {
                 Ok(body) => body,
-                Err(error) => return Called::Failed(error),
+                Err(error) => return CallOutcome::Failed(error),
             };
         }
-        called(self.answer_read(read, body).await)
+        called(self.route_read(read, body).await)
     }
 
-    async fn answer_read(&self, read: Box<dyn AnyRead>, body: Bytes) -> Result<Bytes> {
-        let asked = &*read;
-        let ask = |target, attempt| {
+    async fn route_read(&self, read: Box<dyn AnyRead>, body: Bytes) -> Result<Bytes> {
+        let request = &*read;
+        let send = |target, attempt| {
             let body = body.clone();
             async move {
                 if target == Target::Here {
                     return Ok(None);
                 }
-                self.relay_read(target, asked.about().name, body, asked.options(), attempt).await.map(Some)
+                self.relay_read(target, request.info().name, body, request.options(), attempt).await.map(Some)
             }
         };
-        if let Some(reply) = self.persist(Addressed::read(asked), ask).await? {
+        if let Some(reply) = self.with_retries(Addressed::read(request), send).await? {
             return Ok(reply);
         }
-        let answer = self.answer_here(read).await?;
-        join_rows(&answer.meta, &answer.body.into_bytes())
+        let response = self.read_local(read).await?;
+        join_rows(&response.meta, &response.body.into_bytes())
     }
 
     /// Forwards a read to another server. Identical blocking queries share one call.
@@ -356,7 +356,7 @@ impl Server {
         let Some(deadline) = self.shared_until(options) else {
             return self.relay(&target, method, body, attempt).await;
         };
-        let ask = |(target, method, body): &(Target, &'static str, Bytes)| -> BoxFuture<'static, Relayed> {
+        let send = |(target, method, body): &(Target, &'static str, Bytes)| -> BoxFuture<'static, Relayed> {
             let (server, target, method, body) = (self.clone(), target.clone(), *method, body.clone());
             Box::pin(async move {
                 let reply = server.relay(&target, method, body, attempt).await?;
@@ -366,9 +366,9 @@ impl Server {
         };
         let key = (target, method, body);
         let shared_calls = &self.inner.shared_calls;
-        let answer =
-            shared_calls.wait(key, options.min_query_index, deadline, ask, |(_, index): &(Bytes, Index)| *index);
-        answer.await.map(|(reply, _)| reply)
+        let response =
+            shared_calls.wait(key, options.min_query_index, deadline, send, |(_, index): &(Bytes, Index)| *index);
+        response.await.map(|(reply, _)| reply)
     }
 
     /// Serves a call locally or forwards it.
@@ -376,50 +376,50 @@ impl Server {
         &self,
         mut body: Bytes,
         encode: fn(&M::Args, &M::Reply) -> Result<Bytes>,
-    ) -> Called {
+    ) -> CallOutcome {
         let mut args = match decode_request::<M>(&body, is_read(M::NAME)) {
             Ok(args) => args,
-            Err(error) => return Called::Undecodable(error.to_string()),
+            Err(error) => return CallOutcome::Undecodable(error.to_string()),
         };
         if self.address::<M>(&mut args) {
             // Encoding writes out the fields that the caller omitted, so the result needs a limit too.
             let bounds = Bounds { bytes: request_limit(M::NAME), ..Bounds::ANY };
             let mut addressed = Vec::new();
-            if let Err(error) = msgpack::to_end_within(bounds, &mut addressed, &args) {
-                return Called::Failed(Error::bad_request(format!("{NOT_STORED}{}", error.0)));
+            if let Err(error) = msgpack::append_within(bounds, &mut addressed, &args) {
+                return CallOutcome::Failed(Error::bad_request(format!("{NOT_STORED}{}", error.0)));
             }
             body = addressed.into();
         }
-        called(match self.answer_call::<M>(&args, Some(&body)).await {
-            Ok(Answered::Here(reply)) => encode(&args, &reply),
-            Ok(Answered::There(reply)) => Ok(reply),
+        called(match self.route_call::<M>(&args, Some(&body)).await {
+            Ok(CallResponse::Local(reply)) => encode(&args, &reply),
+            Ok(CallResponse::Forwarded(reply)) => Ok(reply),
             Err(error) => Err(error),
         })
     }
 }
 
-fn called(result: Result<Bytes>) -> Called {
+fn called(result: Result<Bytes>) -> CallOutcome {
     match result {
-        Ok(reply) => Called::Reply(reply),
-        Err(error) => Called::Failed(error),
+        Ok(reply) => CallOutcome::Reply(reply),
+        Err(error) => CallOutcome::Failed(error),
     }
 }
 
 impl Service for Server {
-    fn call<'a>(&'a self, method: &'a str, body: Bytes, from: SocketAddr) -> BoxFuture<'a, Called> {
-        let Some(row) = TABLE.get(method) else { return Box::pin(std::future::ready(Called::Unknown)) };
+    fn call<'a>(&'a self, method: &'a str, body: Bytes, from: SocketAddr) -> BoxFuture<'a, CallOutcome> {
+        let Some(row) = TABLE.get(method) else { return Box::pin(std::future::ready(CallOutcome::Unknown)) };
         Box::pin(async move {
             REQUESTS.add(1);
             let start = Instant::now();
             let audited = Audited::begin(self, row.name, !row.read, || audit::secret(&body), from).await;
             let called = match self.limit(row.name, Some(from)) {
                 Ok(()) => (row.serve)(self, body).await,
-                Err(error) => Called::Failed(error),
+                Err(error) => CallOutcome::Failed(error),
             };
             if let Some(audited) = audited {
                 audited.end_called(&called).await;
             }
-            let failed = !matches!(called, Called::Reply(_));
+            let failed = !matches!(called, CallOutcome::Reply(_));
             if failed {
                 FAILED.add(1);
             }
@@ -458,7 +458,7 @@ impl Service for Server {
     }
 
     fn gossip(&self, stream: AnyStream, from: SocketAddr, packets: bool) -> BoxFuture<'_, ()> {
-        let carried = if packets { Carried::Packets } else { Carried::Stream };
+        let carried = if packets { TrafficKind::Packets } else { TrafficKind::Stream };
         Box::pin(async move {
             if let Some(wan) = &self.gossip().wan {
                 wan.serve(Box::new(stream), from, carried).await;
@@ -466,7 +466,7 @@ impl Service for Server {
         })
     }
 
-    fn met(&self, id: &str, address: SocketAddr) {
+    fn on_server_connected(&self, id: &str, address: SocketAddr) {
         self.inner.directory.met(id, address);
     }
 
@@ -481,8 +481,8 @@ impl Service for Server {
                 self.admit((&request.query).into()).await?;
             }
             let read = any_read::typed::<HealthServiceNodes>(request);
-            let answer = if elsewhere { self.answer_anywhere(read).await? } else { self.answer_here(read).await? };
-            Ok(HealthView { index: answer.meta.index, instances: answer.body.into_reply() })
+            let response = if elsewhere { self.read_anywhere(read).await? } else { self.read_local(read).await? };
+            Ok(HealthView { index: response.meta.index, instances: response.body.into_reply() })
         })
     }
 }

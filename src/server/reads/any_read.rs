@@ -5,7 +5,7 @@
 //! once.
 
 use super::blocking::{Evaluated, Use, evaluate};
-use crate::endpoint::{Answer, AnsweredBy, Encoding, Endpoint, ReadEndpoint};
+use crate::endpoint::{Encoding, Endpoint, ReadEndpoint, ReadResponse, ServedBy};
 use crate::{Server, port::wire};
 use bytes::Bytes;
 use foldhash::quality::RandomState;
@@ -64,13 +64,13 @@ impl Body {
 }
 
 /// Static properties of a read method.
-pub struct About {
+pub struct MethodInfo {
     /// Name on the wire.
     pub name: &'static str,
     /// Which server handles the method.
-    pub answered_by: AnsweredBy,
+    pub served_by: ServedBy,
     /// Maximum size of a result that is cached for later requests.
-    pub kept_bytes: usize,
+    pub max_cached_bytes: usize,
     /// See [`ReadEndpoint::CHEAP`].
     pub cheap: bool,
 }
@@ -78,7 +78,7 @@ pub struct About {
 /// A read request of any method.
 pub trait AnyRead: Any + Send + Sync {
     /// Returns the static properties of the method.
-    fn about(&self) -> &'static About;
+    fn info(&self) -> &'static MethodInfo;
 
     /// Returns the target datacenter, which is empty for the local one.
     fn datacenter(&self) -> &str;
@@ -117,7 +117,7 @@ pub trait AnyRead: Any + Send + Sync {
     ///
     /// # Errors
     /// Returns an error if the reply cannot be decoded or converted to the requested encoding.
-    fn decode(&self, reply: &[u8]) -> Result<Answer<Body>>;
+    fn decode(&self, reply: &[u8]) -> Result<ReadResponse<Body>>;
 
     /// Returns a hash that is equal for identical reads within this process.
     fn digest(&self) -> u64;
@@ -171,7 +171,7 @@ impl<R: Send + Sync + 'static> Form<R> {
         }
     }
 
-    fn keep(self, reply: R) -> Result<Body> {
+    fn to_body(self, reply: R) -> Result<Body> {
         match self {
             Form::Typed => Ok(Body::typed(reply)),
             Form::Encoded { encode, .. } => encode(&reply).map(Body::Encoded),
@@ -180,33 +180,37 @@ impl<R: Send + Sync + 'static> Form<R> {
 }
 
 /// The [`AnyRead`] implementation for method `M`.
-struct Asked<M: ReadEndpoint> {
+struct MethodRead<M: ReadEndpoint> {
     args: M::Args,
     form: Form<M::Reply>,
 }
 
 /// Creates a read that returns a typed reply.
 pub fn typed<M: ReadEndpoint>(args: M::Args) -> Box<dyn AnyRead> {
-    Box::new(Asked::<M> { args, form: Form::Typed })
+    Box::new(MethodRead::<M> { args, form: Form::Typed })
 }
 
 /// Creates a read that returns an encoded reply.
 pub fn encoded<M: ReadEndpoint>(args: M::Args, encoding: &Encoding<M::Reply>) -> Box<dyn AnyRead> {
     let form = Form::Encoded { name: encoding.name, encode: encoding.encode };
-    Box::new(Asked::<M> { args, form })
+    Box::new(MethodRead::<M> { args, form })
 }
 
 /// Process-wide, so that all digests are comparable.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
 
-impl<M: ReadEndpoint> Asked<M> {
-    const ABOUT: About =
-        About { name: M::NAME, answered_by: <M as Endpoint>::ANSWERED_BY, kept_bytes: M::KEPT_BYTES, cheap: M::CHEAP };
+impl<M: ReadEndpoint> MethodRead<M> {
+    const INFO: MethodInfo = MethodInfo {
+        name: M::NAME,
+        served_by: <M as Endpoint>::SERVED_BY,
+        max_cached_bytes: M::MAX_CACHED_BYTES,
+        cheap: M::CHEAP,
+    };
 }
 
-impl<M: ReadEndpoint> AnyRead for Asked<M> {
-    fn about(&self) -> &'static About {
-        &Self::ABOUT
+impl<M: ReadEndpoint> AnyRead for MethodRead<M> {
+    fn info(&self) -> &'static MethodInfo {
+        &Self::INFO
     }
 
     fn datacenter(&self) -> &str {
@@ -234,7 +238,7 @@ impl<M: ReadEndpoint> AnyRead for Asked<M> {
     }
 
     fn evaluate(&self, server: &Server, authorizer: &Authorizer, usage: Use) -> Result<Evaluated> {
-        evaluate::<M>(server, &self.args, authorizer, usage, |reply| self.form.keep(reply))
+        evaluate::<M>(server, &self.args, authorizer, usage, |reply| self.form.to_body(reply))
     }
 
     fn count(&self, empty: bool) {
@@ -245,10 +249,10 @@ impl<M: ReadEndpoint> AnyRead for Asked<M> {
         wire::encode(&self.args)
     }
 
-    fn decode(&self, reply: &[u8]) -> Result<Answer<Body>> {
+    fn decode(&self, reply: &[u8]) -> Result<ReadResponse<Body>> {
         let reply = wire::decode_reply::<M>(reply)?;
-        let (meta, not_found) = (reply.meta().clone(), M::nothing(&self.args, &reply));
-        Ok(Answer { meta, not_found, body: self.form.keep(reply)? })
+        let (meta, not_found) = (reply.meta().clone(), M::is_not_found(&self.args, &reply));
+        Ok(ReadResponse { meta, not_found, body: self.form.to_body(reply)? })
     }
 
     fn digest(&self) -> u64 {
@@ -261,6 +265,6 @@ impl<M: ReadEndpoint> AnyRead for Asked<M> {
     }
 
     fn boxed(&self) -> Box<dyn AnyRead> {
-        Box::new(Asked::<M> { args: self.args.clone(), form: self.form })
+        Box::new(MethodRead::<M> { args: self.args.clone(), form: self.form })
     }
 }

@@ -2,7 +2,7 @@
 //! (`spec/semantics.md` 4).
 
 use super::any_read::Body;
-use super::costly::beside_others;
+use super::offload::run_offloaded;
 use crate::endpoint::{Found, ReadContext, ReadEndpoint};
 use crate::{Server, ServerConfig};
 use rand::RngExt;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tribune_acl::Authorizer;
 use tribune_state::{Snapshot, WatchSet};
-use tribune_types::requests::{ReadReply, shown_index};
+use tribune_types::requests::{ReadReply, reported_index};
 use tribune_types::{Index, QueryOptions, Result};
 
 /// The wait gets up to 1/16 of random jitter, to avoid a thundering herd of watchers.
@@ -39,7 +39,7 @@ pub struct Evaluated {
 impl Evaluated {
     /// Creates a result that is not filtered by ACLs.
     pub fn plain(index: Index, watch: WatchSet, value: Body) -> Self {
-        let (found, index) = (Found::Rows, shown_index(index));
+        let (found, index) = (Found::Rows, reported_index(index));
         Evaluated { index, found, empty: false, filtered: false, watch, value, generation: 0 }
     }
 }
@@ -59,7 +59,7 @@ pub fn evaluate<M: ReadEndpoint>(
     args: &M::Args,
     authorizer: &Authorizer,
     usage: Use,
-    keep: impl FnOnce(M::Reply) -> Result<Body>,
+    to_body: impl FnOnce(M::Reply) -> Result<Body>,
 ) -> Result<Evaluated> {
     let query = |state: &Snapshot, watch: &mut WatchSet| {
         let mut cx =
@@ -72,19 +72,19 @@ pub fn evaluate<M: ReadEndpoint>(
         Use::Watched => server.store().read(query),
     };
     let (reply, found, empty, filtered) = result?;
-    let index = shown_index(reply.meta().index);
-    Ok(Evaluated { index, found, empty, filtered, watch, value: keep(reply)?, generation: 0 })
+    let index = reported_index(reply.meta().index);
+    Ok(Evaluated { index, found, empty, filtered, watch, value: to_body(reply)?, generation: 0 })
 }
 
 /// Returns the wait time of a blocking query, with the default, maximum and jitter applied.
-pub fn wait_time(config: &ServerConfig, asked: Duration) -> Duration {
-    let base = if asked.is_zero() { config.default_query_time } else { asked.min(config.max_query_time) };
-    let most = base / JITTER_FRACTION;
-    if most.is_zero() { base } else { base + tribune_env::rng().random_range(Duration::ZERO..most) }
+pub fn wait_time(config: &ServerConfig, requested: Duration) -> Duration {
+    let base = if requested.is_zero() { config.default_query_time } else { requested.min(config.max_query_time) };
+    let max_jitter = base / JITTER_FRACTION;
+    if max_jitter.is_zero() { base } else { base + tribune_env::rng().random_range(Duration::ZERO..max_jitter) }
 }
 
 /// Evaluates a query on behalf of one caller.
-pub trait Asking: Send {
+pub trait Evaluator: Send {
     /// Returns true if the evaluation should be offloaded from the runtime's worker threads.
     fn is_costly(&self) -> bool;
 
@@ -92,7 +92,7 @@ pub trait Asking: Send {
     ///
     /// # Errors
     /// Returns an error if the caller's token no longer resolves.
-    fn known(&mut self) -> Result<Option<Arc<Evaluated>>>;
+    fn cached(&mut self) -> Result<Option<Arc<Evaluated>>>;
 
     /// Returns the current result.
     ///
@@ -102,12 +102,12 @@ pub trait Asking: Send {
 }
 
 /// A closure is a cheap, uncached query.
-impl<F: FnMut() -> Result<Arc<Evaluated>> + Send> Asking for F {
+impl<F: FnMut() -> Result<Arc<Evaluated>> + Send> Evaluator for F {
     fn is_costly(&self) -> bool {
         false
     }
 
-    fn known(&mut self) -> Result<Option<Arc<Evaluated>>> {
+    fn cached(&mut self) -> Result<Option<Arc<Evaluated>>> {
         Ok(None)
     }
 
@@ -117,26 +117,26 @@ impl<F: FnMut() -> Result<Arc<Evaluated>> + Send> Asking for F {
 }
 
 /// Returns the current result, offloading the evaluation if it is expensive.
-async fn result(asking: &mut dyn Asking) -> Result<Arc<Evaluated>> {
-    if !asking.is_costly() {
-        return asking.evaluate();
+async fn result(evaluator: &mut dyn Evaluator) -> Result<Arc<Evaluated>> {
+    if !evaluator.is_costly() {
+        return evaluator.evaluate();
     }
-    if let Some(known) = asking.known()? {
+    if let Some(known) = evaluator.cached()? {
         return Ok(known);
     }
-    beside_others(|| asking.evaluate()).await
+    run_offloaded(|| evaluator.evaluate()).await
 }
 
 /// Runs a blocking query. It returns when the index exceeds the caller's, the wait times out, a
 /// snapshot is restored, the server stops, or the caller's permissions change. The request must
 /// already have passed the consistency check.
-pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Asking) -> Result<Arc<Evaluated>> {
+pub async fn run(server: &Server, options: &QueryOptions, evaluator: &mut dyn Evaluator) -> Result<Arc<Evaluated>> {
     let mut seen = options.min_query_index;
     if seen == 0 {
-        return result(asking).await;
+        return result(evaluator).await;
     }
-    let (before, mut rights) = server.caller(&options.token)?;
-    let mut last = result(asking).await?;
+    let (before, mut acl_watch) = server.resolve_watched(&options.token)?;
+    let mut last = result(evaluator).await?;
     if last.index > seen {
         return Ok(last);
     }
@@ -147,7 +147,7 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
     loop {
         let may_differ = tokio::select! {
             biased;
-            () = rights.changed() => true,
+            () = acl_watch.changed() => true,
             changed = timeout_at(deadline, last.watch.changed()) => {
                 if changed.is_err() {
                     break;
@@ -158,9 +158,9 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
         };
         if may_differ {
             let now;
-            (now, rights) = server.caller(&options.token)?;
+            (now, acl_watch) = server.resolve_watched(&options.token)?;
             if now != before {
-                return result(asking).await;
+                return result(evaluator).await;
             }
             continue;
         }
@@ -168,7 +168,7 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
             // Boxed to keep this future small for the many queries that do not need it.
             Box::pin(server.admit(options.into())).await?;
         }
-        let next = result(asking).await?;
+        let next = result(evaluator).await?;
         // A restored state may have a lower index. Without this, the caller would keep stale data
         // while waiting for a higher one.
         let replaced = last.watch.is_abandoned() && !next.watch.is_abandoned();

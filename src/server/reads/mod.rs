@@ -4,7 +4,7 @@
 
 pub mod any_read;
 pub mod blocking;
-pub mod costly;
+pub mod offload;
 mod shared;
 mod single_flight;
 mod standing;
@@ -15,8 +15,8 @@ pub use single_flight::SingleFlight;
 pub use standing::Standing;
 
 use crate::Server;
-use crate::endpoint::{Answer, Encoded, Encoding, Endpoint, Found, ReadEndpoint, Shared};
-use blocking::{Asking, Evaluated, Use};
+use crate::endpoint::{Encoded, Encoding, Endpoint, Found, ReadEndpoint, ReadResponse, Shared};
+use blocking::{Evaluated, Evaluator, Use};
 use futures::future::{BoxFuture, ready};
 use shared::Entry;
 use std::sync::Arc;
@@ -30,10 +30,10 @@ impl Server {
     ///
     /// # Errors
     /// Returns the same errors as [`Server::call`].
-    pub fn ask(&self, read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<Answer<Body>>> {
-        match self.limit(read.about().name, None) {
-            Ok(()) => self.answer_anywhere(read),
-            Err(refused) => Box::pin(ready(Err(refused))),
+    pub fn call_read(&self, read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<ReadResponse<Body>>> {
+        match self.limit(read.info().name, None) {
+            Ok(()) => self.read_anywhere(read),
+            Err(error) => Box::pin(ready(Err(error))),
         }
     }
 
@@ -43,7 +43,7 @@ impl Server {
     /// # Errors
     /// Returns the same errors as [`Server::call`].
     pub async fn call_encoded<M: ReadEndpoint>(&self, args: M::Args, encoding: &Encoding<M::Reply>) -> Result<Encoded> {
-        Ok(self.ask(any_read::encoded::<M>(args, encoding)).await?.map(Body::into_bytes))
+        Ok(self.call_read(any_read::encoded::<M>(args, encoding)).await?.map(Body::into_bytes))
     }
 
     /// Calls a read method. Identical reads share one evaluation and one reply, so the metadata is
@@ -52,49 +52,49 @@ impl Server {
     /// # Errors
     /// Returns the same errors as [`Server::call`].
     pub async fn call_shared<M: ReadEndpoint>(&self, args: M::Args) -> Result<Shared<M::Reply>> {
-        Ok(self.ask(any_read::typed::<M>(args)).await?.map(Body::into_reply))
+        Ok(self.call_read(any_read::typed::<M>(args)).await?.map(Body::into_reply))
     }
 
     /// Serves a read from the shared result cache, evaluating it on a miss.
-    pub(crate) async fn answer_here(&self, mut read: Box<dyn AnyRead>) -> Result<Answer<Body>> {
-        let shareable = read.is_shareable() && (!read.about().cheap || read.options().min_query_index > 0);
+    pub(crate) async fn read_local(&self, mut read: Box<dyn AnyRead>) -> Result<ReadResponse<Body>> {
+        let shareable = read.is_shareable() && (!read.info().cheap || read.options().min_query_index > 0);
         let options = options_of(read.options_mut());
         if !shareable {
-            return self.answer_alone(&*read, &options).await;
+            return self.read_unshared(&*read, &options).await;
         }
-        let asker = Asker::new(self, &options).await?;
-        let entry = self.inner.cache.entry(&asker.authorizer, read);
-        let mut together = Together { asker, entry };
-        let result = blocking::run(self, &options, &mut together).await?;
-        if !together.asker.is_still(&options).await? {
-            return self.answer_again(together.entry.read(), options.clone()).await;
+        let caller = Caller::new(self, &options).await?;
+        let entry = self.inner.cache.entry(&caller.authorizer, read);
+        let mut shared_read = SharedQuery { caller, entry };
+        let result = blocking::run(self, &options, &mut shared_read).await?;
+        if !shared_read.caller.is_unchanged(&options).await? {
+            return self.retry_read(shared_read.entry.read(), options.clone()).await;
         }
-        together.entry.read().count(result.empty);
-        Ok(self.answer(&result, &options))
+        shared_read.entry.read().count(result.empty);
+        Ok(self.build_response(&result, &options))
     }
 
     /// Evaluates a read for a single caller. `options` have been split off the request.
-    async fn answer_alone(&self, read: &dyn AnyRead, options: &QueryOptions) -> Result<Answer<Body>> {
+    async fn read_unshared(&self, read: &dyn AnyRead, options: &QueryOptions) -> Result<ReadResponse<Body>> {
         let usage = if options.min_query_index == 0 { Use::Once } else { Use::Watched };
-        let mut alone = Alone { asker: Asker::new(self, options).await?, read, usage };
-        let result = blocking::run(self, options, &mut alone).await?;
-        if !alone.asker.is_still(options).await? {
-            return self.answer_again(read, options.clone()).await;
+        let mut unshared_read = UnsharedQuery { caller: Caller::new(self, options).await?, read, usage };
+        let result = blocking::run(self, options, &mut unshared_read).await?;
+        if !unshared_read.caller.is_unchanged(options).await? {
+            return self.retry_read(read, options.clone()).await;
         }
         read.count(result.empty);
-        Ok(self.answer(&result, options))
+        Ok(self.build_response(&result, options))
     }
 
     /// Repeats a read without blocking, after the caller's permissions changed during the wait.
-    fn answer_again(&self, read: &dyn AnyRead, options: QueryOptions) -> BoxFuture<'_, Result<Answer<Body>>> {
+    fn retry_read(&self, read: &dyn AnyRead, options: QueryOptions) -> BoxFuture<'_, Result<ReadResponse<Body>>> {
         let mut read = read.boxed();
         let filter = std::mem::take(&mut read.options_mut().filter);
         *read.options_mut() = QueryOptions { filter, min_query_index: 0, ..options };
-        Box::pin(async move { self.answer_here(read).await })
+        Box::pin(async move { self.read_local(read).await })
     }
 
-    fn answer(&self, result: &Evaluated, options: &QueryOptions) -> Answer<Body> {
-        Answer {
+    fn build_response(&self, result: &Evaluated, options: &QueryOptions) -> ReadResponse<Body> {
+        ReadResponse {
             meta: self.meta(result.index, result.filtered, &options.token),
             body: result.value.clone(),
             not_found: result.found != Found::Rows,
@@ -107,40 +107,40 @@ impl<M: ReadEndpoint> Endpoint for M {
         M::reads_primary(server, args)
     }
 
-    fn fit_primary(args: &mut Self::Args) {
-        M::reads_fit_primary(args);
+    fn adjust_for_primary(args: &mut Self::Args) {
+        M::adjust_read_for_primary(args);
     }
 
     fn serve(server: &Server, args: Self::Args) -> BoxFuture<'_, Result<Self::Reply>> {
         Box::pin(async move {
             let mut read = any_read::typed::<M>(args);
             let options = options_of(read.options_mut());
-            let answer = server.answer_alone(&*read, &options).await?;
-            let mut reply = Arc::unwrap_or_clone(answer.body.into_reply::<M::Reply>());
-            *reply.meta_mut() = answer.meta;
+            let response = server.read_unshared(&*read, &options).await?;
+            let mut reply = Arc::unwrap_or_clone(response.body.into_reply::<M::Reply>());
+            *reply.meta_mut() = response.meta;
             Ok(reply)
         })
     }
 }
 
 /// Takes the options out of a read request, all but the filter, which belongs to the query.
-fn options_of(place: &mut QueryOptions) -> QueryOptions {
-    let filter = std::mem::take(&mut place.filter);
-    std::mem::replace(place, QueryOptions { filter, ..QueryOptions::default() })
+fn options_of(options: &mut QueryOptions) -> QueryOptions {
+    let filter = std::mem::take(&mut options.filter);
+    std::mem::replace(options, QueryOptions { filter, ..QueryOptions::default() })
 }
 
 /// A query whose results are shared with identical queries.
-struct Together<'a> {
-    asker: Asker<'a>,
+struct SharedQuery<'a> {
+    caller: Caller<'a>,
     entry: Arc<Entry>,
 }
 
-impl Together<'_> {
+impl SharedQuery<'_> {
     /// Switches to the cache entry for the caller's current permissions, which may have changed.
     /// Errors name this caller.
-    fn follow(&mut self) -> Result<()> {
-        let cache = &self.asker.server.inner.cache;
-        let authorizer = self.asker.now()?;
+    fn refresh_entry(&mut self) -> Result<()> {
+        let cache = &self.caller.server.inner.cache;
+        let authorizer = self.caller.now()?;
         if authorizer != self.entry.authorizer() {
             self.entry = cache.entry(authorizer, self.entry.read().boxed());
         }
@@ -148,72 +148,72 @@ impl Together<'_> {
     }
 }
 
-impl Asking for Together<'_> {
+impl Evaluator for SharedQuery<'_> {
     fn is_costly(&self) -> bool {
         let read = self.entry.read();
-        is_costly(&read.options().filter) || self.asker.server.inner.cache.is_large(read.about().name)
+        is_costly(&read.options().filter) || self.caller.server.inner.cache.is_large(read.info().name)
     }
 
-    fn known(&mut self) -> Result<Option<Arc<Evaluated>>> {
-        self.follow()?;
+    fn cached(&mut self) -> Result<Option<Arc<Evaluated>>> {
+        self.refresh_entry()?;
         Ok(self.entry.current())
     }
 
     fn evaluate(&mut self) -> Result<Arc<Evaluated>> {
-        self.follow()?;
-        let (server, authorizer) = (self.asker.server, &self.asker.authorizer);
+        self.refresh_entry()?;
+        let (server, authorizer) = (self.caller.server, &self.caller.authorizer);
         server.inner.cache.get(&self.entry, || self.entry.read().evaluate(server, authorizer, Use::Watched))
     }
 }
 
 /// A query whose results are not shared.
-struct Alone<'a> {
-    asker: Asker<'a>,
+struct UnsharedQuery<'a> {
+    caller: Caller<'a>,
     read: &'a dyn AnyRead,
     usage: Use,
 }
 
-impl Asking for Alone<'_> {
+impl Evaluator for UnsharedQuery<'_> {
     fn is_costly(&self) -> bool {
         is_costly(&self.read.options().filter)
     }
 
-    fn known(&mut self) -> Result<Option<Arc<Evaluated>>> {
+    fn cached(&mut self) -> Result<Option<Arc<Evaluated>>> {
         Ok(None)
     }
 
     fn evaluate(&mut self) -> Result<Arc<Evaluated>> {
-        let server = self.asker.server;
-        self.read.evaluate(server, self.asker.now()?, self.usage).map(Arc::new)
+        let server = self.caller.server;
+        self.read.evaluate(server, self.caller.now()?, self.usage).map(Arc::new)
     }
 }
 
 /// A caller and its current permissions, which can change while a blocking query waits.
-struct Asker<'a> {
+struct Caller<'a> {
     server: &'a Server,
     token: &'a str,
     authorizer: Authorizer,
     resolved_now: bool,
 }
 
-impl<'a> Asker<'a> {
-    async fn new(server: &'a Server, options: &'a QueryOptions) -> Result<Asker<'a>> {
+impl<'a> Caller<'a> {
+    async fn new(server: &'a Server, options: &'a QueryOptions) -> Result<Caller<'a>> {
         let authorizer = server.resolve(&options.token).await?;
         // A blocking query resolves the token again once the ACL watch is in place.
-        Ok(Asker { server, token: &options.token, authorizer, resolved_now: options.min_query_index == 0 })
+        Ok(Caller { server, token: &options.token, authorizer, resolved_now: options.min_query_index == 0 })
     }
 
     /// Returns whether remotely resolved permissions are unchanged after a wait. [`blocking::run`]
     /// handles locally resolved ones.
-    async fn is_still(&self, options: &QueryOptions) -> Result<bool> {
-        let told = options.min_query_index > 0 && self.server.resolve_here(self.token)?.is_none();
-        Ok(!told || self.server.resolve(self.token).await? == self.authorizer)
+    async fn is_unchanged(&self, options: &QueryOptions) -> Result<bool> {
+        let is_remote = options.min_query_index > 0 && self.server.resolve_local(self.token)?.is_none();
+        Ok(!is_remote || self.server.resolve(self.token).await? == self.authorizer)
     }
 
     /// Returns the current permissions. Remotely resolved ones are not refreshed during a wait.
     fn now(&mut self) -> Result<&Authorizer> {
         if !std::mem::take(&mut self.resolved_now)
-            && let Some(authorizer) = self.server.resolve_here(self.token)?
+            && let Some(authorizer) = self.server.resolve_local(self.token)?
         {
             self.authorizer = authorizer;
         }

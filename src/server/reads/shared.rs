@@ -32,7 +32,7 @@ const MAX_REQUEST_BYTES: usize = 64 << 10;
 /// Building a response of this size would stall other requests.
 const LARGE_BYTES: usize = 512 << 10;
 /// How long a method is offloaded after it produced such a response.
-const LARGE_FOR: Duration = Duration::from_secs(60);
+const OFFLOAD_PERIOD: Duration = Duration::from_secs(60);
 /// Sweeps that an unused entry survives.
 const IDLE_SWEEPS: u64 = 2;
 
@@ -92,7 +92,7 @@ impl Entry {
 }
 
 /// An entry that is retained between uses.
-struct Kept {
+struct Retained {
     entry: Arc<Entry>,
     bytes: usize,
 }
@@ -121,24 +121,25 @@ struct Shard {
     entries: ByHash<Weak<Entry>>,
     /// Number of live entries after the last cleanup.
     lived: usize,
-    kept: ByHash<Kept>,
+    retained: ByHash<Retained>,
     bytes: usize,
 }
 
 impl Shard {
     fn release(&mut self, hash: u64) {
-        self.bytes -= self.kept.remove(&hash).map_or(0, |kept| kept.bytes);
+        self.bytes -= self.retained.remove(&hash).map_or(0, |retained| retained.bytes);
     }
 
     /// Retains an entry, evicting the least recently used ones to stay within the limits.
     fn keep(&mut self, entry: Arc<Entry>, bytes: usize) {
-        while (self.kept.len() >= SHARD_ENTRIES || self.bytes + bytes > SHARD_BYTES)
-            && let Some(oldest) = self.kept.values().min_by_key(|kept| kept.entry.used.load(Ordering::Relaxed))
+        while (self.retained.len() >= SHARD_ENTRIES || self.bytes + bytes > SHARD_BYTES)
+            && let Some(oldest) =
+                self.retained.values().min_by_key(|retained| retained.entry.used.load(Ordering::Relaxed))
         {
             self.release(oldest.entry.hash);
         }
         self.bytes += bytes;
-        self.kept.insert(entry.hash, Kept { entry, bytes });
+        self.retained.insert(entry.hash, Retained { entry, bytes });
     }
 
     fn remove_dead(&mut self) {
@@ -221,7 +222,7 @@ impl Cache {
             let bytes = version.value.weight();
             self.account(entry, bytes);
             if bytes >= LARGE_BYTES {
-                self.expect_large(entry.read.about().name);
+                self.expect_large(entry.read.info().name);
             }
         }
         Ok(version)
@@ -239,7 +240,7 @@ impl Cache {
         let now = Instant::now();
         let mut large = self.large.write();
         large.retain(|(name, until)| *name != method && now < *until);
-        large.push((method, now + LARGE_FOR));
+        large.push((method, now + OFFLOAD_PERIOD));
     }
 
     /// Retains an entry with its new result, unless that is too large.
@@ -249,7 +250,7 @@ impl Cache {
             return;
         }
         shard.release(entry.hash);
-        if bytes <= entry.read.about().kept_bytes && entry.request_bytes <= MAX_REQUEST_BYTES {
+        if bytes <= entry.read.info().max_cached_bytes && entry.request_bytes <= MAX_REQUEST_BYTES {
             shard.keep(Arc::clone(entry), bytes + entry.request_bytes);
         }
     }
@@ -259,13 +260,14 @@ impl Cache {
         let now = self.clock.fetch_add(1, Ordering::Relaxed) + 1;
         for shard in &self.shards {
             let mut shard = shard.write();
-            shard.kept.retain(|_, kept| {
-                Arc::strong_count(&kept.entry) > 1 || now < kept.entry.used.load(Ordering::Relaxed) + IDLE_SWEEPS
+            shard.retained.retain(|_, retained| {
+                Arc::strong_count(&retained.entry) > 1
+                    || now < retained.entry.used.load(Ordering::Relaxed) + IDLE_SWEEPS
             });
-            shard.bytes = shard.kept.values().map(|kept| kept.bytes).sum();
+            shard.bytes = shard.retained.values().map(|retained| retained.bytes).sum();
             shard.remove_dead();
             shard.entries.shrink_to_fit();
-            shard.kept.shrink_to_fit();
+            shard.retained.shrink_to_fit();
         }
     }
 
@@ -283,7 +285,7 @@ mod tests {
     use tribune_state::WatchSet;
     use tribune_types::requests::KeyRequest;
 
-    fn asked(cache: &Cache, key: usize, body: &'static [u8]) -> Arc<Entry> {
+    fn query(cache: &Cache, key: usize, body: &'static [u8]) -> Arc<Entry> {
         let read = any_read::typed::<KvsGet>(KeyRequest { key: key.to_string(), ..KeyRequest::default() });
         let entry = cache.entry(&Authorizer::manage(), read);
         cache.get(&entry, || Ok(Evaluated::plain(1, WatchSet::none(), Body::Encoded(body.into())))).expect("a result");
@@ -291,19 +293,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_waited_for_stays_shared_and_all_else_within_bounds() {
+    fn watched_entries_stay_shared_and_the_cache_is_bounded() {
         static LARGE: [u8; 100 << 10] = [0; _];
         let cache = Cache::default();
-        let most = |of: fn(&Shard) -> usize| cache.shards.iter().map(|shard| of(&shard.read())).max().unwrap_or(0);
-        let waited = asked(&cache, 0, b"");
-        (1..30_000).for_each(|key| drop(asked(&cache, key, b"")));
-        assert_eq!(most(|shard| shard.kept.len()), SHARD_ENTRIES);
-        assert!(most(|shard| shard.entries.len()) < 4 * SHARD_ENTRIES);
-        (1..2000).for_each(|key| drop(asked(&cache, key, &LARGE)));
-        assert!((SHARD_BYTES / 2..=SHARD_BYTES).contains(&most(|shard| shard.bytes)));
+        let max = |of: fn(&Shard) -> usize| cache.shards.iter().map(|shard| of(&shard.read())).max().unwrap_or(0);
+        let waited = query(&cache, 0, b"");
+        (1..30_000).for_each(|key| drop(query(&cache, key, b"")));
+        assert_eq!(max(|shard| shard.retained.len()), SHARD_ENTRIES);
+        assert!(max(|shard| shard.entries.len()) < 4 * SHARD_ENTRIES);
+        (1..2000).for_each(|key| drop(query(&cache, key, &LARGE)));
+        assert!((SHARD_BYTES / 2..=SHARD_BYTES).contains(&max(|shard| shard.bytes)));
         (0..IDLE_SWEEPS).for_each(|_| cache.sweep());
-        assert_eq!(most(|shard| shard.entries.len()), 1);
-        assert!(most(|shard| shard.bytes) <= waited.request_bytes);
-        assert!(Arc::ptr_eq(&waited, &asked(&cache, 0, b"")));
+        assert_eq!(max(|shard| shard.entries.len()), 1);
+        assert!(max(|shard| shard.bytes) <= waited.request_bytes);
+        assert!(Arc::ptr_eq(&waited, &query(&cache, 0, b"")));
     }
 }

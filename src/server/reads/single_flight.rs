@@ -16,7 +16,7 @@ type Running = Mutex<HashMap<u64, Weak<dyn Any + Send + Sync>>>;
 /// One read in flight. It is cancelled when its last waiter is dropped.
 struct Flight<K, V: Clone> {
     key: K,
-    answer: Shared<BoxFuture<'static, V>>,
+    response: Shared<BoxFuture<'static, V>>,
     hash: u64,
     running: Arc<Running>,
 }
@@ -40,13 +40,13 @@ pub struct SingleFlight {
 impl SingleFlight {
     /// Joins an identical read in flight, or starts one with `send`. On a hash collision the read
     /// runs unshared.
-    pub async fn share<K, V>(&self, key: K, ask: impl FnOnce(&K) -> BoxFuture<'static, V>) -> V
+    pub async fn share<K, V>(&self, key: K, send: impl FnOnce(&K) -> BoxFuture<'static, V>) -> V
     where
         K: Hash + Eq + Send + Sync + 'static,
         V: Clone + Send + Sync + 'static,
     {
-        let call = self.call(key, ask);
-        call.answer.clone().await
+        let call = self.call(key, send);
+        call.response.clone().await
     }
 
     /// Runs a shared blocking query until the index differs from `seen` or `deadline` passes. A
@@ -60,7 +60,7 @@ impl SingleFlight {
         key: K,
         seen: Index,
         deadline: Instant,
-        ask: impl Fn(&K) -> BoxFuture<'static, Result<V, E>>,
+        send: impl Fn(&K) -> BoxFuture<'static, Result<V, E>>,
         index: impl Fn(&V) -> Index,
     ) -> Result<V, E>
     where
@@ -70,22 +70,22 @@ impl SingleFlight {
     {
         let mut last = None;
         loop {
-            let call = self.share(key.clone(), &ask);
-            let answer = match last.take() {
+            let call = self.share(key.clone(), &send);
+            let response = match last.take() {
                 None => call.await?,
                 Some(before) => match timeout_at(deadline, call).await {
-                    Ok(answer) => answer?,
+                    Ok(response) => response?,
                     Err(_) => return Ok(before),
                 },
             };
-            if index(&answer) != seen || Instant::now() >= deadline {
-                return Ok(answer);
+            if index(&response) != seen || Instant::now() >= deadline {
+                return Ok(response);
             }
-            last = Some(answer);
+            last = Some(response);
         }
     }
 
-    fn call<K, V>(&self, key: K, ask: impl FnOnce(&K) -> BoxFuture<'static, V>) -> Arc<Flight<K, V>>
+    fn call<K, V>(&self, key: K, send: impl FnOnce(&K) -> BoxFuture<'static, V>) -> Arc<Flight<K, V>>
     where
         K: Hash + Eq + Send + Sync + 'static,
         V: Clone + Send + Sync + 'static,
@@ -97,8 +97,8 @@ impl SingleFlight {
             let mut running = self.running.lock();
             found = running.get(&hash).and_then(Weak::upgrade);
             if found.is_none() {
-                let answer = ask(&key).shared();
-                let call = Arc::new(Flight { key, answer, hash, running: Arc::clone(&self.running) });
+                let response = send(&key).shared();
+                let call = Arc::new(Flight { key, response, hash, running: Arc::clone(&self.running) });
                 let known: Arc<dyn Any + Send + Sync> = call.clone();
                 running.insert(hash, Arc::downgrade(&known));
                 return call;
@@ -109,8 +109,8 @@ impl SingleFlight {
         {
             return call;
         }
-        let answer = ask(&key).shared();
-        Arc::new(Flight { key, answer, hash, running: Arc::clone(&self.running) })
+        let response = send(&key).shared();
+        Arc::new(Flight { key, response, hash, running: Arc::clone(&self.running) })
     }
 
     /// Returns the number of reads in flight.
@@ -131,26 +131,26 @@ mod tests {
     use tokio::sync::watch;
 
     #[tokio::test]
-    async fn equal_questions_are_asked_once_and_given_up_with_the_last_who_waits() {
+    async fn identical_reads_share_a_call_that_ends_with_last_waiter() {
         let shared_calls = SingleFlight::default();
-        let asked = Arc::new(AtomicUsize::new(0));
+        let calls = Arc::new(AtomicUsize::new(0));
         let go = watch::Sender::new(false);
         let read = |key: &'static str| {
-            let (asked, mut go) = (Arc::clone(&asked), go.subscribe());
+            let (calls, mut go) = (Arc::clone(&calls), go.subscribe());
             let shared_calls = shared_calls.clone();
             async move {
-                let ask = move |_: &&str| -> BoxFuture<'static, usize> {
+                let send = move |_: &&str| -> BoxFuture<'static, usize> {
                     Box::pin(async move {
-                        let number = asked.fetch_add(1, Ordering::SeqCst);
+                        let number = calls.fetch_add(1, Ordering::SeqCst);
                         let _ = go.wait_for(|go| *go).await;
                         number
                     })
                 };
-                shared_calls.share(key, ask).await
+                shared_calls.share(key, send).await
             }
         };
         let (first, second, other) = (tokio::spawn(read("a")), tokio::spawn(read("a")), tokio::spawn(read("b")));
-        while asked.load(Ordering::SeqCst) < 2 {
+        while calls.load(Ordering::SeqCst) < 2 {
             tokio::task::yield_now().await;
         }
         assert_eq!(shared_calls.len(), 2);

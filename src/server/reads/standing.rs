@@ -6,7 +6,7 @@
 use super::blocking::{Evaluated, Use};
 use super::{AnyRead, Body, options_of};
 use crate::Server;
-use crate::endpoint::Answer;
+use crate::endpoint::ReadResponse;
 use crate::routing::forward::Addressed;
 use std::sync::Arc;
 use tribune_acl::Authorizer;
@@ -33,7 +33,7 @@ impl Standing {
 
 impl Server {
     /// Answers a read if that takes neither a wait nor work to speak of, and gives what [`Server::repeat`] needs.
-    pub fn answer_standing(&self, read: &dyn AnyRead) -> Option<(Answer<Body>, Standing)> {
+    pub fn answer_standing(&self, read: &dyn AnyRead) -> Option<(ReadResponse<Body>, Standing)> {
         let options = read.options();
         let plain = options.min_query_index == 0 && read.is_shareable();
         if !plain || !self.is_open_for(read) {
@@ -43,18 +43,19 @@ impl Server {
         if read.address(self) {
             return None;
         }
-        let authorizer = self.resolve_here(&options.token).ok()??;
-        let result = if read.about().cheap {
+        let authorizer = self.resolve_local(&options.token).ok()??;
+        let result = if read.info().cheap {
             Arc::new(read.evaluate(self, &authorizer, Use::Watched).ok()?)
         } else {
             let mut shared = read.clone();
             options_of(shared.options_mut());
             self.inner.cache.entry(&authorizer, shared).current()?
         };
-        let answer = Some(self.answer(&result, options)).filter(|answer| is_fresh(&answer.meta, options))?;
+        let response =
+            Some(self.build_response(&result, options)).filter(|response| is_fresh(&response.meta, options))?;
         let standing = Standing { read, authorizer, result };
         count(&standing);
-        Some((answer, standing))
+        Some((response, standing))
     }
 
     /// What an answer says about itself now, if asking anew would bring the same body with the same index. It then counts as answered.
@@ -64,13 +65,13 @@ impl Server {
         // the lease before the rows, as for any read
         let stands = self.is_open_for(&**read)
             && result.watch.is_current()
-            && self.resolve_here(&options.token).ok()?? == *authorizer;
+            && self.resolve_local(&options.token).ok()?? == *authorizer;
         let meta = stands.then(|| self.meta(result.index, result.filtered, &options.token));
         meta.filter(|meta| is_fresh(meta, options)).inspect(|_| count(standing))
     }
 
     fn is_open_for(&self, read: &dyn AnyRead) -> bool {
-        !self.inner.limiter.is_active() && self.answers_at_once(Addressed::read(read))
+        !self.inner.limiter.is_active() && self.serves_immediately(Addressed::read(read))
     }
 }
 

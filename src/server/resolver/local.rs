@@ -1,11 +1,11 @@
 //! Resolves tokens from this server's state store.
 
-use super::{Bounds, anonymous, authorizer, links};
+use super::{CacheSizes, anonymous, authorizer, links};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use tribune_acl::recent::Recent;
+use tribune_acl::lru::LruCache;
 use tribune_acl::{AclSettings, Authorizer, Base, Compiler, same_secret};
 use tribune_state::{Snapshot, Store, WatchSet};
 use tribune_types::Result;
@@ -16,7 +16,7 @@ use tribune_types::time::Timestamp;
 const SHARDS: usize = 16;
 
 /// A cached token resolution.
-struct Found {
+struct CachedToken {
     authorizer: Authorizer,
     /// When the token expires.
     end: Option<Timestamp>,
@@ -25,26 +25,26 @@ struct Found {
 }
 
 /// Caches authorizers by secret ID until the underlying rows change.
-pub(super) struct Local {
+pub(super) struct LocalResolver {
     datacenter: String,
     primary: bool,
     compiler: Arc<Compiler>,
     hasher: RandomState,
-    found: [RwLock<Recent<Box<str>, Found>>; SHARDS],
+    found: [RwLock<LruCache<Box<str>, CachedToken>>; SHARDS],
 }
 
-impl Local {
-    pub(super) fn new(settings: &AclSettings, bounds: Bounds, compiler: Arc<Compiler>) -> Local {
-        Local {
+impl LocalResolver {
+    pub(super) fn new(settings: &AclSettings, bounds: CacheSizes, compiler: Arc<Compiler>) -> LocalResolver {
+        LocalResolver {
             datacenter: settings.datacenter.clone(),
             primary: settings.is_primary(),
             compiler,
             hasher: RandomState::new(),
-            found: std::array::from_fn(|_| RwLock::new(Recent::new(bounds.identities / SHARDS))),
+            found: std::array::from_fn(|_| RwLock::new(LruCache::new(bounds.identities / SHARDS))),
         }
     }
 
-    fn shard(&self, secret: &str) -> &RwLock<Recent<Box<str>, Found>> {
+    fn shard(&self, secret: &str) -> &RwLock<LruCache<Box<str>, CachedToken>> {
         &self.found[self.hasher.hash_one(secret) as usize % SHARDS]
     }
 
@@ -60,22 +60,22 @@ impl Local {
         {
             return Ok(Some(found.authorizer.clone()));
         }
-        let (looked, watch) = store.read(|state, watch| self.look(state, watch, secret));
-        let Some((authorizer, end)) = looked? else {
+        let (result, watch) = store.read(|state, watch| self.lookup(state, watch, secret));
+        let Some((authorizer, end)) = result? else {
             shard.write().remove(secret);
             return Ok(None);
         };
-        shard.write().insert(secret.into(), Found { authorizer: authorizer.clone(), end, watch });
+        shard.write().insert(secret.into(), CachedToken { authorizer: authorizer.clone(), end, watch });
         Ok(Some(authorizer))
     }
 
     /// Returns the watches from the last resolution of `secret`, or an empty set if it is not
     /// cached.
-    pub(super) fn rows(&self, secret: &str) -> WatchSet {
+    pub(super) fn watches(&self, secret: &str) -> WatchSet {
         self.shard(secret).read().get(secret).map_or_else(WatchSet::none, |found| found.watch.clone())
     }
 
-    fn look(
+    fn lookup(
         &self,
         state: &Snapshot,
         watch: &mut WatchSet,
@@ -91,8 +91,12 @@ impl Local {
         }
         let (_, token) = state.acl_token_by_secret(watch, secret);
         let Some(token) = token.filter(|token| !token.is_expired(Timestamp::now())) else {
-            let unmade = secret == ANONYMOUS_SECRET && self.primary;
-            return if unmade { anonymous(&self.compiler).map(|found| Some((found, None))) } else { Ok(None) };
+            let is_uninitialized = secret == ANONYMOUS_SECRET && self.primary;
+            return if is_uninitialized {
+                anonymous(&self.compiler).map(|found| Some((found, None)))
+            } else {
+                Ok(None)
+            };
         };
         let authorizer = self.authorizer(state, watch, &token)?;
         Ok(Some((authorizer, token.expiration_time.filter(|end| !end.is_zero()))))
@@ -108,7 +112,7 @@ impl Local {
                 policies.insert(&link.id, policy);
             }
         }
-        let texts = links::texts(&self.datacenter, token, &roles, policies.values().map(|policy| &**policy));
+        let texts = links::rule_sources(&self.datacenter, token, &roles, policies.values().map(|policy| &**policy));
         authorizer(&self.compiler, &token.accessor_id, texts)
     }
 }

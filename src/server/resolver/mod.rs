@@ -10,12 +10,12 @@ mod remote;
 #[cfg(test)]
 mod tests;
 
-pub use remote::{Ask, Remote};
+pub use remote::{AclClient, RemoteResolver};
 
 use crate::Server;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use local::Local;
+use local::LocalResolver;
 use std::sync::Arc;
 use tokio::time::Instant;
 use tribune_acl::{ANONYMOUS, AclSettings, Authorizer, Base, Compiler, Level, Permissions, Resource, Rule, Rules};
@@ -36,7 +36,7 @@ const ROOTS: [&str; 3] = ["allow", "deny", "manage"];
 
 /// Capacities of the ACL caches (`spec/acl-and-tls.md` 5.3).
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
+pub struct CacheSizes {
     identities: usize,
     policies: usize,
     parsed: usize,
@@ -44,15 +44,17 @@ pub struct Bounds {
     roles: usize,
 }
 
-impl Bounds {
+impl CacheSizes {
     /// Cache sizes for a server.
-    pub const SERVER: Bounds = Bounds { identities: 10240, policies: 512, parsed: 512, authorizers: 1024, roles: 512 };
+    pub const SERVER: CacheSizes =
+        CacheSizes { identities: 10240, policies: 512, parsed: 512, authorizers: 1024, roles: 512 };
     /// Cache sizes for a client agent.
-    pub const CLIENT: Bounds = Bounds { identities: 1024, policies: 128, parsed: 128, authorizers: 256, roles: 128 };
+    pub const CLIENT: CacheSizes =
+        CacheSizes { identities: 1024, policies: 128, parsed: 128, authorizers: 256, roles: 128 };
 }
 
 /// The result of resolving a secret without a token lookup.
-enum Known {
+enum StaticResolution {
     /// The secret resolves to this authorizer.
     Decided(Authorizer),
     /// A token lookup is needed.
@@ -60,29 +62,29 @@ enum Known {
 }
 
 /// Resolves the cases that need no token lookup: disabled ACLs and the agent recovery token.
-struct Fixed {
+struct StaticResolver {
     settings: AclSettings,
     /// The permissions of the recovery token.
     recovery: Authorizer,
 }
 
-impl Fixed {
-    fn new(settings: AclSettings) -> Fixed {
+impl StaticResolver {
+    fn new(settings: AclSettings) -> StaticResolver {
         let recovery = recovery(&settings.node_name);
-        Fixed { settings, recovery }
+        StaticResolver { settings, recovery }
     }
 
-    fn look(&self, secret: &str) -> Result<Known> {
+    fn resolve(&self, secret: &str) -> Result<StaticResolution> {
         if !self.settings.enabled {
-            return Ok(Known::Decided(Authorizer::manage()));
+            return Ok(StaticResolution::Decided(Authorizer::manage()));
         }
         if ROOTS.contains(&secret) {
             return Err(Error::new("Cannot resolve root ACL"));
         }
         if self.settings.tokens.is_recovery(secret) {
-            return Ok(Known::Decided(self.recovery.clone()));
+            return Ok(StaticResolution::Decided(self.recovery.clone()));
         }
-        Ok(Known::Unknown)
+        Ok(StaticResolution::Unknown)
     }
 }
 
@@ -109,23 +111,23 @@ fn or_anonymous(secret: &str) -> &str {
 
 /// The resolver of a server.
 pub(super) struct Resolver {
-    fixed: Fixed,
-    local: Local,
-    remote: Remote,
+    fixed: StaticResolver,
+    local: LocalResolver,
+    remote: RemoteResolver,
 }
 
 impl Resolver {
     pub(super) fn new(settings: AclSettings) -> Resolver {
-        let compiler = Arc::new(compiler(&settings, Bounds::SERVER));
+        let compiler = Arc::new(compiler(&settings, CacheSizes::SERVER));
         Resolver {
-            local: Local::new(&settings, Bounds::SERVER, Arc::clone(&compiler)),
-            remote: Remote::with_compiler(settings.clone(), Bounds::SERVER, compiler),
-            fixed: Fixed::new(settings),
+            local: LocalResolver::new(&settings, CacheSizes::SERVER, Arc::clone(&compiler)),
+            remote: RemoteResolver::with_compiler(settings.clone(), CacheSizes::SERVER, compiler),
+            fixed: StaticResolver::new(settings),
         }
     }
 }
 
-fn compiler(settings: &AclSettings, bounds: Bounds) -> Compiler {
+fn compiler(settings: &AclSettings, bounds: CacheSizes) -> Compiler {
     Compiler::new(settings.default_policy, bounds.parsed, bounds.authorizers)
 }
 
@@ -142,7 +144,7 @@ impl Server {
     /// 2.2, 2.3 and 5.2.
     pub fn resolve<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<Authorizer>> {
         Box::pin(async move {
-            match self.resolve_here(secret)? {
+            match self.resolve_local(secret)? {
                 Some(authorizer) => Ok(authorizer),
                 // Boxed so that this rare path does not enlarge the future of every request.
                 None => {
@@ -154,9 +156,9 @@ impl Server {
     }
 
     /// Resolves a secret locally. Returns `None` if another server must be queried.
-    pub(super) fn resolve_here(&self, secret: &str) -> Result<Option<Authorizer>> {
+    pub(super) fn resolve_local(&self, secret: &str) -> Result<Option<Authorizer>> {
         let resolver = &self.inner.resolver;
-        if let Known::Decided(authorizer) = resolver.fixed.look(secret)? {
+        if let StaticResolution::Decided(authorizer) = resolver.fixed.resolve(secret)? {
             return Ok(Some(authorizer));
         }
         let secret = or_anonymous(secret);
@@ -174,16 +176,16 @@ impl Server {
     ///
     /// # Errors
     /// Returns the same errors as [`Server::resolve`].
-    pub(super) fn caller(&self, secret: &str) -> Result<(Option<Authorizer>, WatchSet)> {
-        let authorizer = self.resolve_here(secret)?;
-        Ok((authorizer, self.inner.resolver.local.rows(or_anonymous(secret))))
+    pub(super) fn resolve_watched(&self, secret: &str) -> Result<(Option<Authorizer>, WatchSet)> {
+        let authorizer = self.resolve_local(secret)?;
+        Ok((authorizer, self.inner.resolver.local.watches(or_anonymous(secret))))
     }
 
     /// Returns true if the local state has every token, because this is the primary datacenter or
     /// tokens have been replicated. Otherwise unknown secrets are resolved in the primary.
     fn knows_all_tokens(&self) -> bool {
-        let copied = || self.store().snapshot().acl_token_by_secret(&mut WatchSet::none(), ANONYMOUS_SECRET).0 > 0;
-        self.acl().is_primary() || (self.has_tokens() && copied())
+        let replicated = || self.store().snapshot().acl_token_by_secret(&mut WatchSet::none(), ANONYMOUS_SECRET).0 > 0;
+        self.acl().is_primary() || (self.has_tokens() && replicated())
     }
 
     /// Builds the error for an unknown secret.
@@ -200,12 +202,12 @@ impl Server {
 /// Fetches ACL objects from the primary datacenter.
 struct Primary(Server);
 
-impl Ask for Primary {
+impl AclClient for Primary {
     fn token(&self, args: AclTokenGetRequest) -> BoxFuture<'static, Result<AclTokenResponse>> {
         let (server, primary) = (self.0.clone(), self.0.acl().primary_datacenter.clone());
         async move {
             let args = AclTokenGetRequest { datacenter: primary.clone(), ..args };
-            server.ask_datacenter::<AclTokenRead>(primary, &args).await
+            server.call_datacenter::<AclTokenRead>(primary, &args).await
         }
         .boxed()
     }
@@ -214,7 +216,7 @@ impl Ask for Primary {
         let (server, primary) = (self.0.clone(), self.0.acl().primary_datacenter.clone());
         async move {
             let args = AclPolicyBatchGetRequest { datacenter: primary.clone(), ..args };
-            server.ask_datacenter::<AclPolicyResolve>(primary, &args).await
+            server.call_datacenter::<AclPolicyResolve>(primary, &args).await
         }
         .boxed()
     }
@@ -223,7 +225,7 @@ impl Ask for Primary {
         let (server, primary) = (self.0.clone(), self.0.acl().primary_datacenter.clone());
         async move {
             let args = AclRoleBatchGetRequest { datacenter: primary.clone(), ..args };
-            server.ask_datacenter::<AclRoleResolve>(primary, &args).await
+            server.call_datacenter::<AclRoleResolve>(primary, &args).await
         }
         .boxed()
     }

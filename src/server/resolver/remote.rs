@@ -1,7 +1,7 @@
 //! Resolves tokens by querying servers, with TTL caching and the down policy (`spec/acl-and-tls.md`
 //! 5.3, 5.4).
 
-use super::{Bounds, Fixed, Known, RESOLVE, authorizer, compiler, links, or_anonymous};
+use super::{CacheSizes, RESOLVE, StaticResolution, StaticResolver, authorizer, compiler, links, or_anonymous};
 use crate::SingleFlight;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tribune_acl::recent::Recent;
+use tribune_acl::lru::LruCache;
 use tribune_acl::{AclSettings, Authorizer, Base, Compiler, DownPolicy};
 use tribune_telemetry::metrics::Counter;
 use tribune_types::acl::{
@@ -20,14 +20,14 @@ use tribune_types::acl::{
 use tribune_types::time::Timestamp;
 use tribune_types::{Error, ErrorKind, QueryOptions, Result};
 
-static KNOWN: Counter = Counter::new("acl.token.cache_hit");
-static ASKED: Counter = Counter::new("acl.token.cache_miss");
+static CACHE_HITS: Counter = Counter::new("acl.token.cache_hit");
+static CACHE_MISSES: Counter = Counter::new("acl.token.cache_miss");
 
 /// How long ACLs are treated as disabled after the servers report that they are.
 const DISABLED_FOR: Duration = Duration::from_secs(30);
 
 /// The RPC client that fetches ACL objects.
-pub trait Ask: Sync {
+pub trait AclClient: Sync {
     /// Fetches a token by its secret ID.
     fn token(&self, args: AclTokenGetRequest) -> BoxFuture<'static, Result<AclTokenResponse>>;
     /// Fetches policies linked to the caller's token.
@@ -38,14 +38,14 @@ pub trait Ask: Sync {
 
 /// A cached value and when it was fetched.
 #[derive(Clone)]
-struct Remembered<T> {
+struct Cached<T> {
     value: T,
     at: Instant,
 }
 
-impl<T> Remembered<T> {
-    fn now(value: T) -> Remembered<T> {
-        Remembered { value, at: Instant::now() }
+impl<T> Cached<T> {
+    fn now(value: T) -> Cached<T> {
+        Cached { value, at: Instant::now() }
     }
 
     fn is_fresh(&self, ttl: Duration) -> bool {
@@ -54,7 +54,7 @@ impl<T> Remembered<T> {
 }
 
 /// A cached authorizer, valid until the first of its inputs expires.
-struct Ready {
+struct CachedAuthorizer {
     authorizer: Authorizer,
     until: Instant,
     end: Option<Timestamp>,
@@ -62,22 +62,22 @@ struct Ready {
 
 /// Why a token cannot be resolved.
 #[derive(Clone)]
-enum Trouble {
+enum ResolveError {
     /// The token does not exist or is not valid here.
     NotFound(Error),
     /// The servers have ACLs disabled.
     Disabled,
     /// No server responded.
-    Away(Error),
+    Unavailable(Error),
 }
 
-impl Trouble {
-    fn of(error: Error) -> Trouble {
+impl ResolveError {
+    fn of(error: Error) -> ResolveError {
         match error.kind {
-            Some(ErrorKind::UnknownToken | ErrorKind::AclNotFound) => Trouble::NotFound(Error::unknown_token()),
-            Some(ErrorKind::AclDisabled) => Trouble::Disabled,
-            Some(ErrorKind::PermissionDenied) => Trouble::NotFound(error),
-            _ => Trouble::Away(error),
+            Some(ErrorKind::UnknownToken | ErrorKind::AclNotFound) => ResolveError::NotFound(Error::unknown_token()),
+            Some(ErrorKind::AclDisabled) => ResolveError::Disabled,
+            Some(ErrorKind::PermissionDenied) => ResolveError::NotFound(error),
+            _ => ResolveError::Unavailable(error),
         }
     }
 }
@@ -87,37 +87,37 @@ type Roles = Vec<Arc<AclRole>>;
 
 /// Resolves tokens through servers and caches tokens, policies and roles. Clones share the caches.
 #[derive(Clone)]
-pub struct Remote {
+pub struct RemoteResolver {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    fixed: Fixed,
+    fixed: StaticResolver,
     compiler: Arc<Compiler>,
-    ready: RwLock<Recent<Box<str>, Ready>>,
-    tokens: Mutex<Recent<Box<str>, Remembered<Arc<AclToken>>>>,
-    policies: Mutex<Recent<String, Remembered<Arc<AclPolicy>>>>,
-    roles: Mutex<Recent<String, Remembered<Arc<AclRole>>>>,
+    ready: RwLock<LruCache<Box<str>, CachedAuthorizer>>,
+    tokens: Mutex<LruCache<Box<str>, Cached<Arc<AclToken>>>>,
+    policies: Mutex<LruCache<String, Cached<Arc<AclPolicy>>>>,
+    roles: Mutex<LruCache<String, Cached<Arc<AclRole>>>>,
     disabled: Mutex<Option<Instant>>,
     shared_calls: SingleFlight,
 }
 
-impl Remote {
+impl RemoteResolver {
     /// Creates a resolver with these cache sizes.
-    pub fn new(settings: AclSettings, bounds: Bounds) -> Remote {
+    pub fn new(settings: AclSettings, bounds: CacheSizes) -> RemoteResolver {
         let compiler = Arc::new(compiler(&settings, bounds));
-        Remote::with_compiler(settings, bounds, compiler)
+        RemoteResolver::with_compiler(settings, bounds, compiler)
     }
 
-    pub(super) fn with_compiler(settings: AclSettings, bounds: Bounds, compiler: Arc<Compiler>) -> Remote {
-        Remote {
+    pub(super) fn with_compiler(settings: AclSettings, bounds: CacheSizes, compiler: Arc<Compiler>) -> RemoteResolver {
+        RemoteResolver {
             inner: Arc::new(Inner {
-                fixed: Fixed::new(settings),
+                fixed: StaticResolver::new(settings),
                 compiler,
-                ready: RwLock::new(Recent::new(bounds.authorizers)),
-                tokens: Mutex::new(Recent::new(bounds.identities)),
-                policies: Mutex::new(Recent::new(bounds.policies)),
-                roles: Mutex::new(Recent::new(bounds.roles)),
+                ready: RwLock::new(LruCache::new(bounds.authorizers)),
+                tokens: Mutex::new(LruCache::new(bounds.identities)),
+                policies: Mutex::new(LruCache::new(bounds.policies)),
+                roles: Mutex::new(LruCache::new(bounds.roles)),
                 disabled: Mutex::new(None),
                 shared_calls: SingleFlight::default(),
             }),
@@ -132,8 +132,8 @@ impl Remote {
     ///
     /// # Errors
     /// Returns `ACL not found` for an unknown token, or the error with which the servers reject it.
-    pub async fn resolve(&self, secret: &str, ask: &dyn Ask) -> Result<Authorizer> {
-        if let Known::Decided(authorizer) = self.inner.fixed.look(secret)? {
+    pub async fn resolve(&self, secret: &str, client: &dyn AclClient) -> Result<Authorizer> {
+        if let StaticResolution::Decided(authorizer) = self.inner.fixed.resolve(secret)? {
             return Ok(authorizer);
         }
         let _timer = RESOLVE.timer();
@@ -145,21 +145,21 @@ impl Remote {
             && Instant::now() < ready.until
             && ready.end.is_none_or(|end| Timestamp::now() < end)
         {
-            KNOWN.add(1);
+            CACHE_HITS.add(1);
             return Ok(ready.authorizer.clone());
         }
-        match self.look(secret, ask).await {
+        match self.lookup(secret, client).await {
             Ok(authorizer) => Ok(authorizer),
-            Err(Trouble::NotFound(error)) => {
-                self.forget(secret);
+            Err(ResolveError::NotFound(error)) => {
+                self.evict(secret);
                 Err(error)
             }
-            Err(Trouble::Disabled) => {
+            Err(ResolveError::Disabled) => {
                 tracing::debug!(target: "agent.acl", retry_interval = "30s", "ACLs disabled on servers, will retry");
                 *self.inner.disabled.lock() = Some(Instant::now());
                 Ok(Authorizer::manage())
             }
-            Err(Trouble::Away(error)) => {
+            Err(ResolveError::Unavailable(error)) => {
                 tracing::error!(target: "agent.acl", %error, "Error resolving token");
                 Ok(self.down())
             }
@@ -177,80 +177,84 @@ impl Remote {
     }
 
     /// Returns true if expired cache entries are used while the servers are unreachable.
-    fn extends(&self) -> bool {
+    fn extends_cache(&self) -> bool {
         matches!(self.settings().down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache)
     }
 
     /// Returns true if expired cache entries are used while they are refreshed in the background.
-    fn hurries(&self) -> bool {
+    fn refreshes_async(&self) -> bool {
         self.settings().down_policy == DownPolicy::AsyncCache
     }
 
-    fn forget(&self, secret: &str) {
+    fn evict(&self, secret: &str) {
         self.inner.tokens.lock().remove(secret);
         self.inner.ready.write().remove(secret);
     }
 
-    async fn look(&self, secret: &str, ask: &dyn Ask) -> Result<Authorizer, Trouble> {
-        let (token, told) = self.token(secret, ask).await?;
+    async fn lookup(&self, secret: &str, client: &dyn AclClient) -> Result<Authorizer, ResolveError> {
+        let (token, fetched_at) = self.token(secret, client).await?;
         if token.is_expired(Timestamp::now()) {
-            return Err(Trouble::NotFound(Error::unknown_token()));
+            return Err(ResolveError::NotFound(Error::unknown_token()));
         }
         let settings = self.settings();
-        let mut until = told + settings.token_ttl;
+        let mut until = fetched_at + settings.token_ttl;
         let role_ids: BTreeSet<&str> = token.roles.iter().map(|link| link.id.as_str()).collect();
-        let (roles, oldest) = self.roles(secret, &role_ids, ask).await?;
+        let (roles, oldest) = self.roles(secret, &role_ids, client).await?;
         if let Some(oldest) = oldest {
             until = until.min(oldest + settings.role_ttl);
         }
         let linked = token.policies.iter().chain(roles.iter().flat_map(|role| &role.policies));
         let policy_ids: BTreeSet<&str> = linked.map(|link| link.id.as_str()).collect();
-        let (policies, oldest) = self.policies(secret, &policy_ids, ask).await?;
+        let (policies, oldest) = self.policies(secret, &policy_ids, client).await?;
         if let Some(oldest) = oldest {
             until = until.min(oldest + settings.policy_ttl);
         }
-        let texts = links::texts(&settings.datacenter, &token, &roles, policies.iter().map(|policy| &**policy));
-        let authorizer = authorizer(&self.inner.compiler, &token.accessor_id, texts).map_err(Trouble::NotFound)?;
+        let texts = links::rule_sources(&settings.datacenter, &token, &roles, policies.iter().map(|policy| &**policy));
+        let authorizer = authorizer(&self.inner.compiler, &token.accessor_id, texts).map_err(ResolveError::NotFound)?;
         let end = token.expiration_time.filter(|end| !end.is_zero());
-        let ready = Ready { authorizer: authorizer.clone(), until, end };
+        let ready = CachedAuthorizer { authorizer: authorizer.clone(), until, end };
         self.inner.ready.write().insert(secret.into(), ready);
         Ok(authorizer)
     }
 
     /// Returns the token for a secret and when it was fetched.
-    async fn token(&self, secret: &str, ask: &dyn Ask) -> Result<(Arc<AclToken>, Instant), Trouble> {
+    async fn token(&self, secret: &str, client: &dyn AclClient) -> Result<(Arc<AclToken>, Instant), ResolveError> {
         let known = self.inner.tokens.lock().get(secret).cloned();
         if let Some(known) = &known
             && known.is_fresh(self.settings().token_ttl)
         {
-            KNOWN.add(1);
+            CACHE_HITS.add(1);
             return Ok((Arc::clone(&known.value), known.at));
         }
-        ASKED.add(1);
-        let fetch = self.fetch_token(secret, ask);
-        if let Some(known) = known.clone().filter(|_| self.hurries()) {
+        CACHE_MISSES.add(1);
+        let fetch = self.fetch_token(secret, client);
+        if let Some(known) = known.clone().filter(|_| self.refreshes_async()) {
             let (remote, secret) = (self.clone(), secret.to_owned());
             tokio::spawn(async move {
-                if let Err(Trouble::NotFound(_)) = fetch.await {
-                    remote.forget(&secret);
+                if let Err(ResolveError::NotFound(_)) = fetch.await {
+                    remote.evict(&secret);
                 }
             });
             return Ok((known.value, Instant::now()));
         }
         match (fetch.await, known) {
             (Ok(token), _) => Ok((token, Instant::now())),
-            (Err(Trouble::Away(error)), Some(known)) if self.extends() => {
+            (Err(ResolveError::Unavailable(error)), Some(known)) if self.extends_cache() => {
                 tracing::warn!(target: "agent.acl", %error, "failed to refresh ACL token, using the expired cache entry");
                 let token = Arc::clone(&known.value);
-                self.inner.tokens.lock().insert(secret.into(), Remembered::now(known.value));
+                self.inner.tokens.lock().insert(secret.into(), Cached::now(known.value));
                 Ok((token, Instant::now()))
             }
-            (Err(trouble), _) => Err(trouble),
+            (Err(error), _) => Err(error),
         }
     }
 
     /// Fetches a token. Concurrent requests for the same one are coalesced.
-    fn fetch_token(&self, secret: &str, ask: &dyn Ask) -> BoxFuture<'static, Result<Arc<AclToken>, Trouble>> {
+    fn fetch_token(
+        &self,
+        secret: &str,
+        client: &dyn AclClient,
+    ) -> BoxFuture<'static, Result<Arc<AclToken>, ResolveError>> {
         let args = AclTokenGetRequest {
             datacenter: self.settings().datacenter.clone(),
             token_id: secret.to_owned(),
@@ -258,30 +262,31 @@ impl Remote {
             query: options(secret),
             ..AclTokenGetRequest::default()
         };
-        let asked = ask.token(args);
+        let request = client.token(args);
         let remote = self.clone();
         let key = ("acl token", secret.to_owned());
         async move {
             let shared_calls = remote.inner.shared_calls.clone();
-            let answer = shared_calls.share(key, |(_, secret)| {
+            let response = shared_calls.share(key, |(_, secret)| {
                 let (remote, secret) = (remote.clone(), secret.clone());
-                async move { remote.take_token(&secret, asked.await) }.boxed()
+                async move { remote.take_token(&secret, request.await) }.boxed()
             });
-            answer.await
+            response.await
         }
         .boxed()
     }
 
-    fn take_token(&self, secret: &str, answer: Result<AclTokenResponse>) -> Result<Arc<AclToken>, Trouble> {
-        let answer = answer.map_err(Trouble::of)?;
-        let token = answer.token.ok_or_else(|| Trouble::NotFound(Error::unknown_token()))?;
-        let elsewhere = !answer.source_datacenter.is_empty() && answer.source_datacenter != self.settings().datacenter;
+    fn take_token(&self, secret: &str, response: Result<AclTokenResponse>) -> Result<Arc<AclToken>, ResolveError> {
+        let response = response.map_err(ResolveError::of)?;
+        let token = response.token.ok_or_else(|| ResolveError::NotFound(Error::unknown_token()))?;
+        let elsewhere =
+            !response.source_datacenter.is_empty() && response.source_datacenter != self.settings().datacenter;
         if token.local && elsewhere {
-            let datacenter = &answer.source_datacenter;
-            let why = format!("This is a local token in datacenter \"{datacenter}\"");
-            return Err(Trouble::NotFound(Error::denied(&why)));
+            let datacenter = &response.source_datacenter;
+            let reason = format!("This is a local token in datacenter \"{datacenter}\"");
+            return Err(ResolveError::NotFound(Error::denied(&reason)));
         }
-        self.inner.tokens.lock().insert(secret.into(), Remembered::now(Arc::clone(&token)));
+        self.inner.tokens.lock().insert(secret.into(), Cached::now(Arc::clone(&token)));
         Ok(token)
     }
 
@@ -290,14 +295,14 @@ impl Remote {
         &self,
         secret: &str,
         ids: &BTreeSet<&str>,
-        ask: &dyn Ask,
-    ) -> Result<(Roles, Option<Instant>), Trouble> {
-        let ask = |role_ids: Vec<String>| {
+        client: &dyn AclClient,
+    ) -> Result<(Roles, Option<Instant>), ResolveError> {
+        let fetch = |role_ids: Vec<String>| {
             let datacenter = self.settings().datacenter.clone();
-            let asked = ask.roles(AclRoleBatchGetRequest { datacenter, role_ids, query: options(secret) });
-            async move { asked.await.map(|answer| answer.roles) }.boxed()
+            let request = client.roles(AclRoleBatchGetRequest { datacenter, role_ids, query: options(secret) });
+            async move { request.await.map(|response| response.roles) }.boxed()
         };
-        self.linked(&self.inner.roles, self.settings().role_ttl, ids, |role: &AclRole| &role.id, ask).await
+        self.linked(&self.inner.roles, self.settings().role_ttl, ids, |role: &AclRole| &role.id, fetch).await
     }
 
     /// Returns the existing policies among `ids`, and when the oldest was fetched.
@@ -305,64 +310,64 @@ impl Remote {
         &self,
         secret: &str,
         ids: &BTreeSet<&str>,
-        ask: &dyn Ask,
-    ) -> Result<(Policies, Option<Instant>), Trouble> {
-        let ask = |policy_ids: Vec<String>| {
+        client: &dyn AclClient,
+    ) -> Result<(Policies, Option<Instant>), ResolveError> {
+        let fetch = |policy_ids: Vec<String>| {
             let datacenter = self.settings().datacenter.clone();
-            let asked = ask.policies(AclPolicyBatchGetRequest { datacenter, policy_ids, query: options(secret) });
-            async move { asked.await.map(|answer| answer.policies) }.boxed()
+            let request = client.policies(AclPolicyBatchGetRequest { datacenter, policy_ids, query: options(secret) });
+            async move { request.await.map(|response| response.policies) }.boxed()
         };
-        self.linked(&self.inner.policies, self.settings().policy_ttl, ids, |policy: &AclPolicy| &policy.id, ask).await
+        self.linked(&self.inner.policies, self.settings().policy_ttl, ids, |policy: &AclPolicy| &policy.id, fetch).await
     }
 
     /// Returns linked objects from the cache, fetching those that are missing or expired.
     async fn linked<T: Send + Sync + 'static>(
         &self,
-        cache: &Mutex<Recent<String, Remembered<Arc<T>>>>,
+        cache: &Mutex<LruCache<String, Cached<Arc<T>>>>,
         ttl: Duration,
         ids: &BTreeSet<&str>,
         id: impl Fn(&T) -> &String,
-        ask: impl FnOnce(Vec<String>) -> BoxFuture<'static, Result<Vec<Arc<T>>>>,
-    ) -> Result<(Vec<Arc<T>>, Option<Instant>), Trouble> {
-        let mut found: Vec<Remembered<Arc<T>>> = Vec::new();
-        let (mut wanted, mut old) = (Vec::new(), Vec::new());
+        fetch: impl FnOnce(Vec<String>) -> BoxFuture<'static, Result<Vec<Arc<T>>>>,
+    ) -> Result<(Vec<Arc<T>>, Option<Instant>), ResolveError> {
+        let mut found: Vec<Cached<Arc<T>>> = Vec::new();
+        let (mut missing, mut old) = (Vec::new(), Vec::new());
         {
             let cache = cache.lock();
             for id in ids {
                 match cache.get(*id) {
-                    Some(told) if told.is_fresh(ttl) => found.push(told.clone()),
+                    Some(entry) if entry.is_fresh(ttl) => found.push(entry.clone()),
                     known => {
-                        wanted.push((*id).to_owned());
+                        missing.push((*id).to_owned());
                         old.extend(known.cloned());
                     }
                 }
             }
         }
-        if !wanted.is_empty() {
-            let known = wanted.len() == old.len();
-            let asked = wanted.len();
-            match ask(wanted).await.map_err(Trouble::of) {
-                Ok(answers) => {
+        if !missing.is_empty() {
+            let known = missing.len() == old.len();
+            let requested = missing.len();
+            match fetch(missing).await.map_err(ResolveError::of) {
+                Ok(fetched) => {
                     let mut cache = cache.lock();
-                    for answer in answers.into_iter().take(asked) {
-                        let told = Remembered::now(answer);
-                        cache.insert(id(&told.value).clone(), told.clone());
-                        found.push(told);
+                    for response in fetched.into_iter().take(requested) {
+                        let entry = Cached::now(response);
+                        cache.insert(id(&entry.value).clone(), entry.clone());
+                        found.push(entry);
                     }
                 }
-                Err(Trouble::Away(error)) if self.extends() && known => {
+                Err(ResolveError::Unavailable(error)) if self.extends_cache() && known => {
                     tracing::warn!(target: "agent.acl", %error, "failed to refresh ACL policies or roles, using expired cache entries");
-                    found.extend(old.into_iter().map(|told| Remembered::now(told.value)));
+                    found.extend(old.into_iter().map(|entry| Cached::now(entry.value)));
                     let mut cache = cache.lock();
-                    for told in &found {
-                        cache.insert(id(&told.value).clone(), told.clone());
+                    for entry in &found {
+                        cache.insert(id(&entry.value).clone(), entry.clone());
                     }
                 }
-                Err(trouble) => return Err(trouble),
+                Err(error) => return Err(error),
             }
         }
-        let oldest = found.iter().map(|told| told.at).min();
-        Ok((found.into_iter().map(|told| told.value).collect(), oldest))
+        let oldest = found.iter().map(|entry| entry.at).min();
+        Ok((found.into_iter().map(|entry| entry.value).collect(), oldest))
     }
 }
 

@@ -49,15 +49,15 @@ struct Servers {
     token: Option<AclToken>,
     policies: Vec<AclPolicy>,
     roles: Vec<AclRole>,
-    refusal: Option<&'static str>,
+    error: Option<&'static str>,
     source_datacenter: &'static str,
-    asked: Vec<&'static str>,
+    requests: Vec<&'static str>,
 }
 
 struct Fake(Arc<Mutex<Servers>>);
 
 impl Fake {
-    fn answer<T: Send + 'static>(
+    fn respond<T: Send + 'static>(
         &self,
         what: &'static str,
         make: impl FnOnce(&Servers) -> T + Send + 'static,
@@ -66,9 +66,9 @@ impl Fake {
         async move {
             tokio::task::yield_now().await;
             let mut servers = servers.lock();
-            servers.asked.push(what);
-            match servers.refusal {
-                Some(text) => Err(Error::from_text(text)),
+            servers.requests.push(what);
+            match servers.error {
+                Some(text) => Err(Error::from_message(text)),
                 None => Ok(make(&servers)),
             }
         }
@@ -79,15 +79,15 @@ impl Fake {
         change(&mut self.0.lock());
     }
 
-    fn take_asked(&self) -> Vec<&'static str> {
-        std::mem::take(&mut self.0.lock().asked)
+    fn take_requests(&self) -> Vec<&'static str> {
+        std::mem::take(&mut self.0.lock().requests)
     }
 }
 
-impl Ask for Fake {
+impl AclClient for Fake {
     fn token(&self, args: AclTokenGetRequest) -> BoxFuture<'static, Result<AclTokenResponse>> {
         assert_eq!((args.token_id_type.as_str(), args.query.allow_stale), ("secret", true));
-        self.answer("token", move |servers| AclTokenResponse {
+        self.respond("token", move |servers| AclTokenResponse {
             token: servers.token.clone().filter(|token| token.secret_id == args.token_id).map(Arc::new),
             source_datacenter: servers.source_datacenter.into(),
             meta: QueryMeta::default(),
@@ -96,16 +96,16 @@ impl Ask for Fake {
     }
 
     fn policies(&self, args: AclPolicyBatchGetRequest) -> BoxFuture<'static, Result<AclPolicyBatchResponse>> {
-        self.answer("policies", move |servers| {
-            let wanted = servers.policies.iter().filter(|policy| args.policy_ids.contains(&policy.id));
-            AclPolicyBatchResponse { policies: wanted.cloned().map(Arc::new).collect(), meta: QueryMeta::default() }
+        self.respond("policies", move |servers| {
+            let matching = servers.policies.iter().filter(|policy| args.policy_ids.contains(&policy.id));
+            AclPolicyBatchResponse { policies: matching.cloned().map(Arc::new).collect(), meta: QueryMeta::default() }
         })
     }
 
     fn roles(&self, args: AclRoleBatchGetRequest) -> BoxFuture<'static, Result<AclRoleBatchResponse>> {
-        self.answer("roles", move |servers| {
-            let wanted = servers.roles.iter().filter(|role| args.role_ids.contains(&role.id));
-            AclRoleBatchResponse { roles: wanted.cloned().map(Arc::new).collect(), meta: QueryMeta::default() }
+        self.respond("roles", move |servers| {
+            let matching = servers.roles.iter().filter(|role| args.role_ids.contains(&role.id));
+            AclRoleBatchResponse { roles: matching.cloned().map(Arc::new).collect(), meta: QueryMeta::default() }
         })
     }
 }
@@ -124,54 +124,54 @@ fn servers() -> Fake {
     })))
 }
 
-fn remote(change: impl FnOnce(&mut AclSettings)) -> Remote {
+fn remote(change: impl FnOnce(&mut AclSettings)) -> RemoteResolver {
     let mut settings = AclSettings { role_ttl: Duration::from_secs(30), ..settings() };
     change(&mut settings);
-    Remote::new(settings, Bounds::CLIENT)
+    RemoteResolver::new(settings, CacheSizes::CLIENT)
 }
 
 #[tokio::test]
-async fn what_servers_told_is_believed_for_its_time() {
+async fn responses_are_cached_for_their_ttl() {
     let (remote, servers) = (remote(|_| {}), servers());
     for _ in 0..3 {
-        let who = remote.resolve("s", &servers).await.expect("known");
-        assert!(reads(&who, "a/x") && reads(&who, "b/x") && !reads(&who, "c"));
-        assert_eq!(who.accessor(), "accessor");
+        let authorizer = remote.resolve("s", &servers).await.expect("known");
+        assert!(reads(&authorizer, "a/x") && reads(&authorizer, "b/x") && !reads(&authorizer, "c"));
+        assert_eq!(authorizer.accessor(), "accessor");
     }
-    assert_eq!(servers.take_asked(), ["token", "roles", "policies"]);
+    assert_eq!(servers.take_requests(), ["token", "roles", "policies"]);
 }
 
 #[tokio::test]
-async fn roles_without_a_time_are_asked_for_with_every_request() {
+async fn roles_with_zero_ttl_are_fetched_every_time() {
     let (remote, servers) = (remote(|settings| settings.role_ttl = Duration::ZERO), servers());
     for _ in 0..2 {
         remote.resolve("s", &servers).await.expect("known");
     }
-    assert_eq!(servers.take_asked(), ["token", "roles", "policies", "roles"]);
+    assert_eq!(servers.take_requests(), ["token", "roles", "policies", "roles"]);
 }
 
 #[tokio::test]
-async fn equal_questions_about_a_token_are_asked_once() {
+async fn concurrent_token_lookups_are_coalesced() {
     let (remote, servers) = (remote(|_| {}), servers());
     servers.change(|servers| servers.token.as_mut().expect("one").roles.clear());
     servers.change(|servers| servers.token.as_mut().expect("one").policies.clear());
     let all = futures::future::join_all((0..20).map(|_| remote.resolve("s", &servers))).await;
     assert!(all.iter().all(Result::is_ok));
-    assert_eq!(servers.take_asked(), ["token"]);
+    assert_eq!(servers.take_requests(), ["token"]);
 }
 
 #[tokio::test]
-async fn a_secret_that_nobody_has_is_refused_and_not_remembered() {
+async fn unknown_token_is_rejected_and_evicted() {
     let (remote, servers) = (remote(|settings| settings.token_ttl = Duration::ZERO), servers());
     remote.resolve("s", &servers).await.expect("known");
     servers.change(|servers| servers.token = None);
     let error = remote.resolve("s", &servers).await.expect_err("gone");
     assert_eq!(error, Error::unknown_token());
-    servers.change(|servers| servers.refusal = Some("No cluster leader"));
-    let who = remote.resolve("s", &servers).await.expect("the down policy decides");
-    assert!(!reads(&who, "a"), "the cache entry was evicted");
-    servers.change(|servers| servers.refusal = Some("rpc error making call: ACL not found"));
-    assert_eq!(remote.resolve("s", &servers).await.expect_err("gone").text, "ACL not found");
+    servers.change(|servers| servers.error = Some("No cluster leader"));
+    let authorizer = remote.resolve("s", &servers).await.expect("the down policy decides");
+    assert!(!reads(&authorizer, "a"), "the cache entry was evicted");
+    servers.change(|servers| servers.error = Some("rpc error making call: ACL not found"));
+    assert_eq!(remote.resolve("s", &servers).await.expect_err("gone").message, "ACL not found");
 }
 
 #[tokio::test]
@@ -192,7 +192,7 @@ async fn without_servers_the_down_policy_decides() {
         });
         let servers = servers();
         remote.resolve("s", &servers).await.expect("known");
-        servers.change(|servers| servers.refusal = Some("No known Consul servers"));
+        servers.change(|servers| servers.error = Some("No known Consul servers"));
         let old = remote.resolve("s", &servers).await.expect("decided");
         assert_eq!(reads(&old, "a"), with, "{down_policy:?}");
         let new = remote.resolve("other", &servers).await.expect("decided");
@@ -202,65 +202,71 @@ async fn without_servers_the_down_policy_decides() {
 }
 
 #[tokio::test]
-async fn a_token_of_another_datacenter_says_so() {
+async fn local_token_of_another_datacenter_is_denied() {
     let (remote, servers) = (remote(|_| {}), servers());
     servers.change(|servers| {
         servers.source_datacenter = "dc2";
         servers.token.as_mut().expect("one").local = true;
     });
-    let error = remote.resolve("s", &servers).await.expect_err("rejected").text;
+    let error = remote.resolve("s", &servers).await.expect_err("rejected").message;
     assert_eq!(error, "Permission denied: This is a local token in datacenter \"dc2\"");
 }
 
 #[tokio::test]
-async fn a_token_whose_time_is_over_is_unknown() {
+async fn expired_token_is_not_found() {
     let (remote, servers) = (remote(|_| {}), servers());
     let over = Timestamp::now().plus(GoDuration::millis(-1));
     servers.change(|servers| servers.token.as_mut().expect("one").expiration_time = Some(over));
-    assert_eq!(remote.resolve("s", &servers).await.expect_err("rejected").text, "ACL not found");
+    assert_eq!(remote.resolve("s", &servers).await.expect_err("rejected").message, "ACL not found");
 }
 
 #[tokio::test]
-async fn servers_without_acls_switch_them_off_here_too() {
+async fn acls_are_disabled_if_the_servers_disable_them() {
     let (remote, servers) = (remote(|_| {}), servers());
-    servers.change(|servers| servers.refusal = Some("rpc error making call: ACL support disabled"));
+    servers.change(|servers| servers.error = Some("rpc error making call: ACL support disabled"));
     for _ in 0..2 {
         assert!(remote.resolve("s", &servers).await.expect("open").allows_everything());
     }
-    assert_eq!(servers.take_asked(), ["token"]);
+    assert_eq!(servers.take_requests(), ["token"]);
 }
 
 #[tokio::test]
-async fn some_secrets_need_no_servers() {
+async fn recovery_and_root_secrets_need_no_servers() {
     let tokens = tribune_acl::Tokens::new(tribune_config::settings::AclTokens {
         agent_recovery: "recovery".into(),
         ..Default::default()
     });
     let (remote, servers) = (remote(|settings| settings.tokens = tokens), servers());
-    servers.change(|servers| servers.refusal = Some("No known Consul servers"));
+    servers.change(|servers| servers.error = Some("No known Consul servers"));
     for root in ["allow", "deny", "manage"] {
         let error = remote.resolve(root, &servers).await.expect_err("rejected");
-        assert_eq!((error.text.as_str(), error.kind), ("Cannot resolve root ACL", None));
+        assert_eq!((error.message.as_str(), error.kind), ("Cannot resolve root ACL", None));
     }
-    let who = remote.resolve("recovery", &servers).await.expect("known");
-    assert_eq!(who.accessor(), "agent-recovery:n1");
-    assert!(who.allows(Resource::Agent, Access::Write, "n1") && !who.allows(Resource::Agent, Access::Read, "n2"));
-    assert!(who.allows(Resource::Node, Access::Read, "n2") && !who.allows(Resource::Node, Access::Write, "n1"));
-    assert!(servers.take_asked().is_empty());
+    let authorizer = remote.resolve("recovery", &servers).await.expect("known");
+    assert_eq!(authorizer.accessor(), "agent-recovery:n1");
+    assert!(
+        authorizer.allows(Resource::Agent, Access::Write, "n1")
+            && !authorizer.allows(Resource::Agent, Access::Read, "n2")
+    );
+    assert!(
+        authorizer.allows(Resource::Node, Access::Read, "n2")
+            && !authorizer.allows(Resource::Node, Access::Write, "n1")
+    );
+    assert!(servers.take_requests().is_empty());
 }
 
 /// A state store and a local resolver. Commands are applied at increasing indexes.
-struct Scene {
+struct Fixture {
     store: Store,
     index: u64,
-    local: Local,
+    local: LocalResolver,
 }
 
-impl Scene {
-    fn new() -> Scene {
+impl Fixture {
+    fn new() -> Fixture {
         let settings = settings();
-        let compiler = Arc::new(compiler(&settings, Bounds::SERVER));
-        Scene { store: Store::new(), index: 0, local: Local::new(&settings, Bounds::SERVER, compiler) }
+        let compiler = Arc::new(compiler(&settings, CacheSizes::SERVER));
+        Fixture { store: Store::new(), index: 0, local: LocalResolver::new(&settings, CacheSizes::SERVER, compiler) }
     }
 
     fn apply(&mut self, command: Command) {
@@ -282,7 +288,7 @@ impl Scene {
         self.apply(Command::AclTokenSet(AclTokenBatchSet { tokens, ..AclTokenBatchSet::default() }));
     }
 
-    fn who(&self, secret: &str) -> Option<Authorizer> {
+    fn resolve(&self, secret: &str) -> Option<Authorizer> {
         self.local.resolve(&self.store, secret).expect("readable rules")
     }
 }
@@ -294,35 +300,35 @@ const A1: &str = "33333333-0000-0000-0000-000000000001";
 const S1: &str = "44444444-0000-0000-0000-000000000001";
 
 #[test]
-fn what_the_state_says_holds_from_the_moment_it_says_so() {
-    let mut scene = Scene::new();
-    assert!(scene.who(S1).is_none());
-    scene.policy(policy(P1, READ_A));
-    scene.policy(policy(P2, READ_B));
-    scene.role(role(R1, P2));
-    scene.token(AclToken { policies: vec![link(P1)], ..token(A1, S1) });
-    let who = scene.who(S1).expect("known");
-    assert!(reads(&who, "a") && !reads(&who, "b"));
-    assert_eq!(who.accessor(), A1);
-    assert!(Arc::ptr_eq(who.permissions(), scene.who(S1).expect("known").permissions()));
+fn state_changes_take_effect_immediately() {
+    let mut fixture = Fixture::new();
+    assert!(fixture.resolve(S1).is_none());
+    fixture.policy(policy(P1, READ_A));
+    fixture.policy(policy(P2, READ_B));
+    fixture.role(role(R1, P2));
+    fixture.token(AclToken { policies: vec![link(P1)], ..token(A1, S1) });
+    let authorizer = fixture.resolve(S1).expect("known");
+    assert!(reads(&authorizer, "a") && !reads(&authorizer, "b"));
+    assert_eq!(authorizer.accessor(), A1);
+    assert!(Arc::ptr_eq(authorizer.permissions(), fixture.resolve(S1).expect("known").permissions()));
 
-    scene.token(AclToken { policies: vec![link(P1)], roles: vec![link(R1)], ..token(A1, S1) });
-    assert!(reads(&scene.who(S1).expect("known"), "b"), "it has got a role");
-    scene.role(role(R1, P1));
-    assert!(!reads(&scene.who(S1).expect("known"), "b"), "the role has changed");
-    scene.policy(policy(P1, READ_B));
-    let who = scene.who(S1).expect("known");
-    assert!(reads(&who, "b") && !reads(&who, "a"), "the policy has changed");
-    scene.apply(Command::AclPolicyDelete(AclPolicyBatchDelete { policy_ids: vec![P1.into()] }));
-    assert!(!reads(&scene.who(S1).expect("known"), "b"), "the policy is gone");
-    scene.apply(Command::AclTokenDelete(AclTokenBatchDelete { token_ids: vec![A1.into()] }));
-    assert!(scene.who(S1).is_none(), "the token is gone");
+    fixture.token(AclToken { policies: vec![link(P1)], roles: vec![link(R1)], ..token(A1, S1) });
+    assert!(reads(&fixture.resolve(S1).expect("known"), "b"), "it has got a role");
+    fixture.role(role(R1, P1));
+    assert!(!reads(&fixture.resolve(S1).expect("known"), "b"), "the role has changed");
+    fixture.policy(policy(P1, READ_B));
+    let authorizer = fixture.resolve(S1).expect("known");
+    assert!(reads(&authorizer, "b") && !reads(&authorizer, "a"), "the policy has changed");
+    fixture.apply(Command::AclPolicyDelete(AclPolicyBatchDelete { policy_ids: vec![P1.into()] }));
+    assert!(!reads(&fixture.resolve(S1).expect("known"), "b"), "the policy is gone");
+    fixture.apply(Command::AclTokenDelete(AclTokenBatchDelete { token_ids: vec![A1.into()] }));
+    assert!(fixture.resolve(S1).is_none(), "the token is gone");
 }
 
 #[test]
-fn policies_and_identities_hold_where_they_say() {
-    let mut scene = Scene::new();
-    scene.policy(AclPolicy { datacenters: vec!["dc2".into()], ..policy(P1, READ_A) });
+fn policies_and_identities_respect_their_datacenters() {
+    let mut fixture = Fixture::new();
+    fixture.policy(AclPolicy { datacenters: vec!["dc2".into()], ..policy(P1, READ_A) });
     let service = |datacenters: &[&str]| ServiceIdentity {
         service_name: "web".into(),
         datacenters: datacenters.iter().map(|name| (*name).to_owned()).collect(),
@@ -336,40 +342,40 @@ fn policies_and_identities_hold_where_they_say() {
         (vec![service(&["dc2", "dc1"])], vec![node("dc1")], true, true),
     ];
     for (service_identities, node_identities, web, n1) in cases {
-        scene.token(AclToken {
+        fixture.token(AclToken {
             policies: vec![link(P1)],
             service_identities,
             node_identities,
             templated_policies: vec![TemplatedPolicy { template_name: "builtin/dns".into(), ..Default::default() }],
             ..token(A1, S1)
         });
-        let who = scene.who(S1).expect("known");
-        assert!(!reads(&who, "a"), "the policy is for another datacenter");
-        assert_eq!(who.allows(Resource::Service, Access::Write, "web"), web);
-        assert_eq!(who.allows(Resource::Node, Access::Write, "n1"), n1);
-        assert!(who.allows(Resource::Query, Access::Read, "any"), "the template is for all");
+        let authorizer = fixture.resolve(S1).expect("known");
+        assert!(!reads(&authorizer, "a"), "the policy is for another datacenter");
+        assert_eq!(authorizer.allows(Resource::Service, Access::Write, "web"), web);
+        assert_eq!(authorizer.allows(Resource::Node, Access::Write, "n1"), n1);
+        assert!(authorizer.allows(Resource::Query, Access::Read, "any"), "the template is for all");
     }
 }
 
 #[test]
-fn a_token_ends_at_its_time_whatever_is_remembered() {
-    let mut scene = Scene::new();
+fn cached_token_expires_on_time() {
+    let mut fixture = Fixture::new();
     let end = Timestamp::now().plus(GoDuration::millis(30));
-    scene.token(AclToken { expiration_time: Some(end), ..token(A1, S1) });
-    let first = scene.who(S1);
+    fixture.token(AclToken { expiration_time: Some(end), ..token(A1, S1) });
+    let first = fixture.resolve(S1);
     while Timestamp::now() < end {
         std::thread::sleep(Duration::from_millis(5));
     }
-    assert!(scene.who(S1).is_none(), "known before: {}", first.is_some());
+    assert!(fixture.resolve(S1).is_none(), "known before: {}", first.is_some());
 }
 
 #[test]
-fn the_anonymous_have_the_default_policy_until_there_is_a_token_for_them() {
-    let mut scene = Scene::new();
-    let who = scene.who(ANONYMOUS_SECRET).expect("known");
-    assert!(!reads(&who, "a"));
-    assert_eq!(who.accessor(), ANONYMOUS);
-    scene.policy(policy(P1, READ_A));
-    scene.token(AclToken { policies: vec![link(P1)], ..token(ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET) });
-    assert!(reads(&scene.who(ANONYMOUS_SECRET).expect("known"), "a"));
+fn anonymous_uses_default_policy_until_its_token_exists() {
+    let mut fixture = Fixture::new();
+    let authorizer = fixture.resolve(ANONYMOUS_SECRET).expect("known");
+    assert!(!reads(&authorizer, "a"));
+    assert_eq!(authorizer.accessor(), ANONYMOUS);
+    fixture.policy(policy(P1, READ_A));
+    fixture.token(AclToken { policies: vec![link(P1)], ..token(ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET) });
+    assert!(reads(&fixture.resolve(ANONYMOUS_SECRET).expect("known"), "a"));
 }

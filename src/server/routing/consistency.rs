@@ -32,7 +32,7 @@ impl From<&QueryOptions> for Consistency {
 
 impl Server {
     /// Returns true if a read in this mode can be served without waiting.
-    pub(super) fn admits_at_once(&self, mode: Consistency) -> bool {
+    pub(super) fn admits_immediately(&self, mode: Consistency) -> bool {
         match mode {
             Consistency::Stale => self.raft().staleness().is_some(),
             Consistency::Lease => self.is_ready() && self.raft().has_lease(),
@@ -48,7 +48,7 @@ impl Server {
     pub(crate) async fn admit(&self, mode: Consistency) -> Result<()> {
         QUERY.add(1);
         match mode {
-            _ if self.admits_at_once(mode) => Ok(()),
+            _ if self.admits_immediately(mode) => Ok(()),
             Consistency::Stale => Err(Error::no_leader()),
             Consistency::Lease => self.confirm(false).await,
             Consistency::Quorum => {

@@ -15,7 +15,7 @@ pub(crate) type ServersById = BTreeMap<String, Arc<Member>>;
 pub(crate) struct Directory {
     members: Arc<dyn Members>,
     changes: watch::Receiver<u64>,
-    made: Mutex<Option<(u64, Arc<ServersById>)>>,
+    cached: Mutex<Option<(u64, Arc<ServersById>)>>,
     /// Addresses that servers announced when they opened a Raft connection.
     met: Mutex<BTreeMap<String, SocketAddr>>,
 }
@@ -23,23 +23,23 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn new(members: Arc<dyn Members>) -> Directory {
         let changes = members.changes();
-        Directory { members, changes, made: Mutex::default(), met: Mutex::default() }
+        Directory { members, changes, cached: Mutex::default(), met: Mutex::default() }
     }
 
     /// Returns all known servers. If two members share an ID, a live one wins, then the earlier
     /// one.
     pub(crate) fn servers(&self) -> Arc<ServersById> {
         let now = *self.changes.borrow();
-        let mut made = self.made.lock();
-        if let Some((at, servers)) = &*made
+        let mut cached = self.cached.lock();
+        if let Some((at, servers)) = &*cached
             && *at == now
         {
             return Arc::clone(servers);
         }
-        let before = made.take().map(|(_, servers)| servers).unwrap_or_default();
+        let before = cached.take().map(|(_, servers)| servers).unwrap_or_default();
         let rank = |member: &Member| {
             let stays = before.get(&member.id).is_some_and(|known| known.name == member.name);
-            (member.status.is_here(), stays)
+            (member.status.is_active(), stays)
         };
         let mut servers = ServersById::new();
         for member in self.members.list() {
@@ -51,7 +51,7 @@ impl Directory {
             }
         }
         let servers = Arc::new(servers);
-        *made = Some((now, Arc::clone(&servers)));
+        *cached = Some((now, Arc::clone(&servers)));
         servers
     }
 
@@ -70,7 +70,7 @@ impl Directory {
     pub(crate) fn address(&self, id: &str) -> Option<SocketAddr> {
         let member = self.server(id);
         match &member {
-            Some(member) if member.status.is_here() => member.server_address(),
+            Some(member) if member.status.is_active() => member.server_address(),
             _ => self.met.lock().get(id).copied().or_else(|| member.and_then(|member| member.server_address())),
         }
     }
@@ -83,7 +83,7 @@ mod tests {
     use tribune_gossip::MemberStatus;
 
     #[test]
-    fn a_server_that_moved_is_found_where_it_said_until_gossip_sees_it_again() {
+    fn announced_address_is_used_until_gossip_sees_the_server() {
         let member = |status, last| Member {
             name: "s1".into(),
             id: "a".into(),

@@ -6,7 +6,7 @@
 
 use super::consistency::{Consistency, QUERY};
 use crate::Server;
-use crate::endpoint::{Answer, AnsweredBy, Endpoint};
+use crate::endpoint::{Endpoint, ReadResponse, ServedBy};
 use crate::port::wire;
 use crate::reads::blocking::wait_time;
 use crate::reads::{AnyRead, Body};
@@ -49,12 +49,12 @@ pub(crate) enum Failure {
 
 impl Failure {
     fn is_retryable(&self, read: bool) -> bool {
-        let refusal = match self {
+        let kind = match self {
             Failure::Own(error) => error.kind,
             Failure::Call(error @ CallError::Remote(_)) => error.kind(),
             Failure::Call(error) => return error.is_retryable(read),
         };
-        refusal.is_some_and(ErrorKind::passes)
+        kind.is_some_and(ErrorKind::is_retryable)
     }
 }
 
@@ -71,7 +71,7 @@ impl From<Failure> for Error {
 #[derive(Clone, Copy)]
 pub(crate) struct Addressed<'a> {
     /// Which server in the target datacenter handles the request.
-    pub(crate) answered_by: AnsweredBy,
+    pub(crate) served_by: ServedBy,
     /// The target datacenter; empty for the local one.
     pub(crate) datacenter: &'a str,
     /// The query options of a read, or `None` for a write.
@@ -81,22 +81,22 @@ pub(crate) struct Addressed<'a> {
 impl<'a> Addressed<'a> {
     /// Returns the routing of a method call.
     pub(crate) fn call<M: Endpoint>(args: &'a M::Args) -> Addressed<'a> {
-        Addressed { answered_by: M::ANSWERED_BY, datacenter: args.datacenter(), query: args.query() }
+        Addressed { served_by: M::SERVED_BY, datacenter: args.datacenter(), query: args.query() }
     }
 
     /// Returns the routing of a read.
     pub(crate) fn read(read: &'a dyn AnyRead) -> Addressed<'a> {
-        let (answered_by, query) = (read.about().answered_by, Some(read.options()));
-        Addressed { answered_by, datacenter: read.datacenter(), query }
+        let (served_by, query) = (read.info().served_by, Some(read.options()));
+        Addressed { served_by, datacenter: read.datacenter(), query }
     }
 
     /// Returns the required consistency mode, or `None` if the request does not read replicated
     /// state.
     fn consistency(&self) -> Option<Consistency> {
-        match (self.answered_by, self.query?) {
-            (AnsweredBy::Leader, query) => Some(query.into()),
-            (AnsweredBy::LeaderAlways, _) => Some(Consistency::Lease),
-            (AnsweredBy::Datacenter | AnsweredBy::Here, _) => None,
+        match (self.served_by, self.query?) {
+            (ServedBy::Leader, query) => Some(query.into()),
+            (ServedBy::LeaderAlways, _) => Some(Consistency::Lease),
+            (ServedBy::Datacenter | ServedBy::Here, _) => None,
         }
     }
 
@@ -167,11 +167,11 @@ impl Attempts {
 }
 
 /// The response to a call.
-pub(crate) enum Answered<T> {
+pub(crate) enum CallResponse<T> {
     /// A typed reply from this server.
-    Here(T),
+    Local(T),
     /// An encoded reply from another server.
-    There(Bytes),
+    Forwarded(Bytes),
 }
 
 impl Server {
@@ -180,16 +180,16 @@ impl Server {
     /// # Errors
     /// Returns an error if there is no leader or its address is unknown.
     fn target(&self, request: Addressed<'_>) -> Result<Target> {
-        let Addressed { answered_by, datacenter, query } = request;
-        if answered_by == AnsweredBy::Here {
+        let Addressed { served_by, datacenter, query } = request;
+        if served_by == ServedBy::Here {
             return Ok(Target::Here);
         }
         if !datacenter.is_empty() && datacenter != self.config().datacenter {
             return Ok(Target::Elsewhere(datacenter.to_owned()));
         }
         let raft = self.raft();
-        let stale = answered_by == AnsweredBy::Leader && query.is_some_and(|query| query.allow_stale);
-        if answered_by == AnsweredBy::Datacenter || (stale && self.admits_at_once(Consistency::Stale)) {
+        let stale = served_by == ServedBy::Leader && query.is_some_and(|query| query.allow_stale);
+        if served_by == ServedBy::Datacenter || (stale && self.admits_immediately(Consistency::Stale)) {
             return Ok(Target::Here);
         }
         if *self.inner.leaving.borrow() {
@@ -209,8 +209,8 @@ impl Server {
 
     /// Returns true if this server can handle the request without waiting. This fast path needs no
     /// retry state.
-    pub(crate) fn answers_at_once(&self, request: Addressed<'_>) -> bool {
-        request.consistency().is_none_or(|mode| self.admits_at_once(mode))
+    pub(crate) fn serves_immediately(&self, request: Addressed<'_>) -> bool {
+        request.consistency().is_none_or(|mode| self.admits_immediately(mode))
             && matches!(self.target(request), Ok(Target::Here))
     }
 
@@ -231,7 +231,7 @@ impl Server {
         let moves = own && concerned && M::for_primary(self, args);
         if moves && let Some(datacenter) = args.datacenter_mut() {
             config.acl.primary_datacenter.clone_into(datacenter);
-            M::fit_primary(args);
+            M::adjust_for_primary(args);
         }
         let leaves = (moves || !own) && config.acl.enabled && self.is_local_token(args.token());
         if leaves && let Some(token) = args.token_mut() {
@@ -246,12 +246,12 @@ impl Server {
     }
 
     /// Calls a method in the primary datacenter, without waiting to retry.
-    pub(crate) async fn ask_primary<M: Method>(&self, mut args: M::Args) -> Result<M::Reply> {
+    pub(crate) async fn call_primary<M: Method>(&self, mut args: M::Args) -> Result<M::Reply> {
         let primary = self.config().acl.primary_datacenter.clone();
         if let Some(datacenter) = args.datacenter_mut() {
             datacenter.clone_from(&primary);
         }
-        self.ask_datacenter::<M>(primary, &args).await
+        self.call_datacenter::<M>(primary, &args).await
     }
 
     /// The retry loop: routes a request and calls `send` with its target. It stops at the first
@@ -259,10 +259,10 @@ impl Server {
     ///
     /// # Errors
     /// Returns the last failure.
-    pub(crate) async fn persist<T, F>(
+    pub(crate) async fn with_retries<T, F>(
         &self,
         request: Addressed<'_>,
-        mut ask: impl FnMut(Target, Attempt) -> F,
+        mut send: impl FnMut(Target, Attempt) -> F,
     ) -> Result<T>
     where
         F: Future<Output = Result<T, Failure>>,
@@ -270,15 +270,15 @@ impl Server {
         let attempt = Attempt::new(self, request.query);
         let (mut attempts, mut failure) = (None, None);
         loop {
-            let target = if failure.is_none() && self.answers_at_once(request) {
+            let target = if failure.is_none() && self.serves_immediately(request) {
                 request.count();
                 Target::Here
             } else {
                 let attempts = attempts.get_or_insert_with(|| Attempts::new(self, request.query));
                 self.route(request, attempts, failure.take()).await?
             };
-            match ask(target, attempt).await {
-                Ok(answer) => return Ok(answer),
+            match send(target, attempt).await {
+                Ok(response) => return Ok(response),
                 Err(failed) => failure = Some(failed),
             }
         }
@@ -314,73 +314,80 @@ impl Server {
     }
 
     /// Handles a call locally or forwards it. `body` is the encoded request, if available.
-    pub(crate) async fn answer_call<M: Endpoint>(
+    pub(crate) async fn route_call<M: Endpoint>(
         &self,
         args: &M::Args,
         body: Option<&Bytes>,
-    ) -> Result<Answered<M::Reply>> {
-        let ask = |target, attempt| async move {
+    ) -> Result<CallResponse<M::Reply>> {
+        let send = |target, attempt| async move {
             if target == Target::Here {
-                return M::serve(self, args.clone()).await.map(Answered::Here).map_err(Failure::Own);
+                return M::serve(self, args.clone()).await.map(CallResponse::Local).map_err(Failure::Own);
             }
             let body = body.map_or_else(|| wire::encode(args), |body| Ok(body.clone())).map_err(Failure::Own)?;
-            self.relay(&target, M::NAME, body, attempt).await.map(Answered::There)
+            self.relay(&target, M::NAME, body, attempt).await.map(CallResponse::Forwarded)
         };
-        self.persist(Addressed::call::<M>(args), ask).await
+        self.with_retries(Addressed::call::<M>(args), send).await
     }
 
     /// Calls a method on whichever server should handle it.
     pub(crate) async fn call_anywhere<M: Endpoint>(&self, mut args: M::Args) -> Result<M::Reply> {
         self.address::<M>(&mut args);
-        match self.answer_call::<M>(&args, None).await? {
-            Answered::Here(reply) => Ok(reply),
-            Answered::There(reply) => wire::decode_reply::<M>(&reply),
+        match self.route_call::<M>(&args, None).await? {
+            CallResponse::Local(reply) => Ok(reply),
+            CallResponse::Forwarded(reply) => wire::decode_reply::<M>(&reply),
         }
     }
 
     /// Serves a read on whichever server should handle it.
-    pub(crate) fn answer_anywhere(&self, mut read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<Answer<Body>>> {
+    pub(crate) fn read_anywhere(&self, mut read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<ReadResponse<Body>>> {
         read.address(self);
         let request = Addressed::read(&*read);
-        if self.answers_at_once(request) {
+        if self.serves_immediately(request) {
             request.count();
-            return Box::pin(self.answer_here(read));
+            return Box::pin(self.read_local(read));
         }
         Box::pin(async move {
-            let asked = &*read;
-            let ask = |target, attempt| async move {
-                if target == Target::Here { Ok(None) } else { self.fetch(target, asked, attempt).await.map(Some) }
+            let request_ref = &*read;
+            let send = |target, attempt| async move {
+                if target == Target::Here { Ok(None) } else { self.fetch(target, request_ref, attempt).await.map(Some) }
             };
-            match self.persist(Addressed::read(asked), ask).await? {
-                Some(answer) => Ok(answer),
-                None => self.answer_here(read).await,
+            match self.with_retries(Addressed::read(request_ref), send).await? {
+                Some(response) => Ok(response),
+                None => self.read_local(read).await,
             }
         })
     }
 
     /// Forwards a read. Identical blocking queries share one call.
-    async fn fetch(&self, target: Target, read: &dyn AnyRead, attempt: Attempt) -> Result<Answer<Body>, Failure> {
+    async fn fetch(&self, target: Target, read: &dyn AnyRead, attempt: Attempt) -> Result<ReadResponse<Body>, Failure> {
         let options = read.options();
         let Some(deadline) = self.shared_until(options) else {
             return self.fetch_once(&target, read, attempt).await;
         };
-        let ask = |(target, read): &(Target, Box<dyn AnyRead>)| -> BoxFuture<'static, _> {
+        let send = |(target, read): &(Target, Box<dyn AnyRead>)| -> BoxFuture<'static, _> {
             let (server, target, read) = (self.clone(), target.clone(), read.clone());
             Box::pin(async move { server.fetch_once(&target, &*read, attempt).await })
         };
         let key = (target, read.boxed());
         let shared_calls = &self.inner.shared_calls;
-        shared_calls.wait(key, options.min_query_index, deadline, ask, |answer: &Answer<Body>| answer.meta.index).await
+        shared_calls
+            .wait(key, options.min_query_index, deadline, send, |response: &ReadResponse<Body>| response.meta.index)
+            .await
     }
 
-    async fn fetch_once(&self, target: &Target, read: &dyn AnyRead, attempt: Attempt) -> Result<Answer<Body>, Failure> {
+    async fn fetch_once(
+        &self,
+        target: &Target,
+        read: &dyn AnyRead,
+        attempt: Attempt,
+    ) -> Result<ReadResponse<Body>, Failure> {
         let body = read.encode().map_err(Failure::Own)?;
-        let reply = self.relay(target, read.about().name, body, attempt).await?;
+        let reply = self.relay(target, read.info().name, body, attempt).await?;
         read.decode(&reply).map_err(Failure::Own)
     }
 
     /// Calls a method in another datacenter, without waiting to retry.
-    pub(crate) async fn ask_datacenter<M: Method>(&self, datacenter: String, args: &M::Args) -> Result<M::Reply> {
+    pub(crate) async fn call_datacenter<M: Method>(&self, datacenter: String, args: &M::Args) -> Result<M::Reply> {
         let attempt = Attempt::new(self, args.query());
         let body = wire::encode(args)?;
         let reply = self.relay(&Target::Elsewhere(datacenter), M::NAME, body, attempt).await?;
@@ -405,7 +412,7 @@ impl Server {
                         reply = call => reply.map_err(Failure::Call),
                         () = self.superseded(id, read) => {
                             // Drop the connection to a leader that has gone silent.
-                            self.connections().forget(*address);
+                            self.connections().evict(*address);
                             Err(Failure::Call(CallError::Broken("the leader is gone".into())))
                         }
                     }
@@ -433,7 +440,7 @@ impl Server {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
-            if matches!(error, CallError::Remote(_) | CallError::Refused(_)) {
+            if matches!(error, CallError::Remote(_) | CallError::TooLarge(_)) {
                 return Err(Failure::Call(error));
             }
             let (name, address) = (&server.wan_name, server.address);

@@ -64,7 +64,7 @@ impl Router {
     }
 
     /// Refreshes the routes if gossip has changed, then calls `f` with them.
-    fn with_routes<T>(&self, look: impl FnOnce(&mut Routes) -> T) -> T {
+    fn with_routes<T>(&self, f: impl FnOnce(&mut Routes) -> T) -> T {
         let mut routes = self.routes.lock();
         if let Some((pool, changes)) = &self.wan {
             let now = *changes.borrow();
@@ -74,7 +74,7 @@ impl Router {
                 routes.0 = Some(now);
             }
         }
-        look(&mut routes.1)
+        f(&mut routes.1)
     }
 
     /// Returns all datacenters: the local one first, then by distance. Those of unknown distance
@@ -119,7 +119,7 @@ impl Router {
             return Err(Error::unknown_datacenter());
         }
         let living = servers.into_iter().find(|server| server.alive);
-        living.ok_or_else(Error::datacenter_away)
+        living.ok_or_else(Error::datacenter_unreachable)
     }
 
     /// Moves a server to the end of its list after a failed call.
@@ -137,7 +137,7 @@ impl Router {
     fn median(&self, servers: &[Arc<RemoteServer>]) -> f64 {
         let Some((pool, _)) = &self.wan else { return f64::INFINITY };
         let own = pool.coordinate();
-        let distance = |name: &str| pool.coordinate_of(name).map_or(f64::INFINITY, |there| own.distance_to(&there));
+        let distance = |name: &str| pool.coordinate_of(name).map_or(f64::INFINITY, |remote| own.distance_to(&remote));
         let mut trips: Vec<f64> = servers.iter().map(|server| distance(&server.wan_name)).collect();
         trips.sort_by(f64::total_cmp);
         trips.get(trips.len() / 2).copied().unwrap_or(f64::INFINITY)
@@ -177,7 +177,7 @@ fn present(pool: &Pool) -> Vec<RemoteServer> {
             address: member.server_address()?,
             wan_name: gossiped.name.clone(),
             datacenter: member.datacenter.clone(),
-            alive: member.status.is_here(),
+            alive: member.status.is_active(),
             name: member.name,
         })
     });
@@ -194,9 +194,9 @@ fn update(old: Routes, present: Vec<RemoteServer>) -> Routes {
     for (datacenter, servers) in &mut new {
         servers.shuffle(&mut tribune_env::rng());
         let Some(before) = old.get(datacenter) else { continue };
-        let place = |server: &Arc<RemoteServer>| before.iter().position(|known| known.wan_name == server.wan_name);
-        let fresh: Vec<_> = servers.extract_if(.., |server| place(server).is_none()).collect();
-        servers.sort_by_key(place);
+        let position = |server: &Arc<RemoteServer>| before.iter().position(|known| known.wan_name == server.wan_name);
+        let fresh: Vec<_> = servers.extract_if(.., |server| position(server).is_none()).collect();
+        servers.sort_by_key(position);
         for server in fresh {
             let at = tribune_env::rng().random_range(0..=servers.len());
             servers.insert(at, server);

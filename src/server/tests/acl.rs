@@ -1,6 +1,6 @@
 //! Tests for ACL bootstrap, validation, token expiry, cascading deletes and replication.
 
-use super::gossip::{Node, within};
+use super::gossip::{Node, eventually};
 use super::*;
 use tribune_acl::{AclSettings, Base, Tokens};
 use tribune_config::settings::AclTokens;
@@ -10,7 +10,7 @@ use tribune_types::time::Timestamp;
 /// Secret of the management token of the configuration.
 pub(super) const MANAGER: &str = "11111111-2222-3333-4444-555555555555";
 /// An ID that no object has.
-const NOBODY: &str = "99999999-9999-9999-9999-999999999999";
+const UNKNOWN_ID: &str = "99999999-9999-9999-9999-999999999999";
 
 fn settings(datacenter: &str, primary: &str, tokens: AclTokens) -> AclSettings {
     AclSettings {
@@ -29,7 +29,7 @@ fn managed() -> AclTokens {
 }
 
 /// A server with ACLs and a management token.
-pub(super) async fn closed() -> Server {
+pub(super) async fn server_with_acls() -> Server {
     server_with(|config| config.acl = settings("dc1", "dc1", managed())).await.0
 }
 
@@ -98,8 +98,8 @@ async fn bootstrap(server: &Server, secret: &str) -> Result<AclToken> {
 }
 
 #[tokio::test]
-async fn a_new_leader_makes_what_requests_rely_on() {
-    let server = closed().await;
+async fn new_leader_creates_builtin_policies_and_tokens() {
+    let server = server_with_acls().await;
     let state = server.store().snapshot();
     let ws = &mut tribune_state::WatchSet::none();
     for builtin in &BUILTIN_POLICIES {
@@ -116,30 +116,30 @@ async fn a_new_leader_makes_what_requests_rely_on() {
     assert_eq!(manager.policies[0].name, "global-management");
     assert!(state.acl_bootstrap_index().is_some(), "the configured token counts as the first");
     assert!(state.system_metadata(SERVER_MANAGEMENT).is_some_and(|entry| entry.value.len() == 36));
-    let text = refusal(bootstrap(&server, "").await);
+    let message = error_message(bootstrap(&server, "").await);
     let index = state.acl_bootstrap_index().expect("an index");
-    assert_eq!(text, format!("Permission denied: ACL bootstrap no longer allowed (reset index: {index})"));
+    assert_eq!(message, format!("Permission denied: ACL bootstrap no longer allowed (reset index: {index})"));
 }
 
 #[tokio::test]
-async fn without_acls_every_method_says_so() {
+async fn methods_fail_if_acls_are_disabled() {
     let server = server().await;
-    assert_eq!(refusal(bootstrap(&server, "").await), "ACL support disabled");
-    assert_eq!(refusal(set_policy(&server, AclPolicy::default()).await), "ACL support disabled");
-    assert_eq!(refusal(read_token(&server, NOBODY).await), "ACL support disabled");
-    assert_eq!(refusal(set_rule(&server, BindingRule::default()).await), "ACL support disabled");
+    assert_eq!(error_message(bootstrap(&server, "").await), "ACL support disabled");
+    assert_eq!(error_message(set_policy(&server, AclPolicy::default()).await), "ACL support disabled");
+    assert_eq!(error_message(read_token(&server, UNKNOWN_ID).await), "ACL support disabled");
+    assert_eq!(error_message(set_rule(&server, BindingRule::default()).await), "ACL support disabled");
     assert!(server.store().snapshot().acl_policies(&mut tribune_state::WatchSet::none()).1.is_empty());
 }
 
 #[tokio::test]
-async fn the_first_token_is_made_once_and_again_by_the_reset_file() {
+async fn bootstrap_works_once_and_again_after_reset() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, _) = server_with(|config| {
         config.acl = settings("dc1", "dc1", AclTokens::default());
         config.data_dir = Some(dir.path().to_owned());
     })
     .await;
-    assert_eq!(refusal(bootstrap(&server, "x").await), "uuid string is wrong length");
+    assert_eq!(error_message(bootstrap(&server, "x").await), "uuid string is wrong length");
     let first = bootstrap(&server, MANAGER).await.expect("the first");
     assert_eq!(
         (first.secret_id.as_str(), first.description.as_str()),
@@ -148,33 +148,35 @@ async fn the_first_token_is_made_once_and_again_by_the_reset_file() {
     assert!(!first.local && first.policies[0].id == GLOBAL_MANAGEMENT_ID);
     let index = server.store().snapshot().acl_bootstrap_index().expect("an index");
     let closed = format!("Permission denied: ACL bootstrap no longer allowed (reset index: {index})");
-    assert_eq!(refusal(bootstrap(&server, "").await), closed);
+    assert_eq!(error_message(bootstrap(&server, "").await), closed);
     let file = dir.path().join("acl-bootstrap-reset");
     std::fs::write(&file, "no number").expect("written");
-    assert_eq!(refusal(bootstrap(&server, "").await), closed);
+    assert_eq!(error_message(bootstrap(&server, "").await), closed);
     std::fs::write(&file, format!("{}\n", index + 1)).expect("written");
     let wrong = format!("Invalid bootstrap reset index (specified {}, reset index: {index})", index + 1);
-    assert_eq!(refusal(bootstrap(&server, "").await), wrong);
+    assert_eq!(error_message(bootstrap(&server, "").await), wrong);
     std::fs::write(&file, format!("{index}\n")).expect("written");
     let taken = "Provided token cannot be used because a token with that secret already exists.";
-    assert_eq!(refusal(bootstrap(&server, MANAGER).await), taken);
+    assert_eq!(error_message(bootstrap(&server, MANAGER).await), taken);
     assert!(file.exists(), "a rejected attempt leaves the file");
     let second = bootstrap(&server, "").await.expect("another first");
     assert_ne!(second.secret_id, first.secret_id);
     assert!(!file.exists());
-    assert!(refusal(bootstrap(&server, "").await).starts_with("Permission denied: ACL bootstrap no longer allowed"));
+    assert!(
+        error_message(bootstrap(&server, "").await).starts_with("Permission denied: ACL bootstrap no longer allowed")
+    );
     server.shutdown().await;
 }
 
 #[tokio::test]
-async fn tokens_are_stored_with_ids_links_and_hash_and_can_be_replaced_and_copied() {
-    let server = closed().await;
+async fn tokens_can_be_created_cloned_updated_and_deleted() {
+    let server = server_with_acls().await;
     let p1 = policy(&server, "p1").await;
     let role = set_role(&server, AclRole { name: "r1".into(), policies: named("p1"), ..Default::default() })
         .await
         .expect("stored");
     let identity = ServiceIdentity { service_name: "web".into(), ..Default::default() };
-    let made = token(
+    let created = token(
         &server,
         AclToken {
             description: "t".into(),
@@ -189,35 +191,40 @@ async fn tokens_are_stored_with_ids_links_and_hash_and_can_be_replaced_and_copie
         },
     )
     .await;
-    assert!(made.accessor_id.len() == 36 && made.secret_id.len() == 36 && made.accessor_id != made.secret_id);
-    assert_eq!(made.policies, [AclLink { id: p1.id.clone(), name: "p1".into() }]);
-    assert_eq!(made.roles, [AclLink { id: role.id.clone(), name: "r1".into() }]);
-    assert_eq!(made.service_identities.len(), 1);
-    assert_eq!(made.expiration_time, Some(made.create_time.plus(GoDuration::secs(3600))));
-    assert!(made.expiration_ttl.is_zero() && made.hash.0.len() == 32 && made.create_index == made.modify_index);
+    assert!(
+        created.accessor_id.len() == 36 && created.secret_id.len() == 36 && created.accessor_id != created.secret_id
+    );
+    assert_eq!(created.policies, [AclLink { id: p1.id.clone(), name: "p1".into() }]);
+    assert_eq!(created.roles, [AclLink { id: role.id.clone(), name: "r1".into() }]);
+    assert_eq!(created.service_identities.len(), 1);
+    assert_eq!(created.expiration_time, Some(created.create_time.plus(GoDuration::secs(3600))));
+    assert!(
+        created.expiration_ttl.is_zero() && created.hash.0.len() == 32 && created.create_index == created.modify_index
+    );
 
     let copy = AclTokenSetRequest {
-        acl_token: AclToken { accessor_id: made.accessor_id.clone(), ..Default::default() },
+        acl_token: AclToken { accessor_id: created.accessor_id.clone(), ..Default::default() },
         token: MANAGER.into(),
         ..Default::default()
     };
     let copy = server.call::<AclTokenClone>(copy).await.expect("copied");
-    assert_ne!((&copy.accessor_id, &copy.secret_id), (&made.accessor_id, &made.secret_id));
+    assert_ne!((&copy.accessor_id, &copy.secret_id), (&created.accessor_id, &created.secret_id));
     assert_eq!(
         (&copy.description, &copy.policies, copy.expiration_time),
-        (&made.description, &made.policies, made.expiration_time)
+        (&created.description, &created.policies, created.expiration_time)
     );
 
-    let replaced = AclToken { accessor_id: made.accessor_id.clone(), description: "new".into(), ..Default::default() };
+    let replaced =
+        AclToken { accessor_id: created.accessor_id.clone(), description: "new".into(), ..Default::default() };
     let replaced = set_token(&server, replaced, false).await.expect("replaced");
     assert_eq!(
         (&replaced.secret_id, replaced.create_time, replaced.expiration_time),
-        (&made.secret_id, made.create_time, made.expiration_time)
+        (&created.secret_id, created.create_time, created.expiration_time)
     );
     assert!(
         replaced.policies.is_empty()
-            && replaced.modify_index > made.modify_index
-            && replaced.create_index == made.create_index
+            && replaced.modify_index > created.modify_index
+            && replaced.create_index == created.create_index
     );
 
     let expanded = AclTokenGetRequest {
@@ -244,10 +251,10 @@ async fn tokens_are_stored_with_ids_links_and_hash_and_can_be_replaced_and_copie
 }
 
 #[tokio::test]
-async fn bad_tokens_are_refused_in_the_words_of_the_reference() {
-    let server = closed().await;
-    let made = token(&server, AclToken::default()).await;
-    let accessor = &made.accessor_id;
+async fn invalid_tokens_fail_with_consul_error_messages() {
+    let server = server_with_acls().await;
+    let created = token(&server, AclToken::default()).await;
+    let accessor = &created.accessor_id;
     let new = |change: fn(&mut AclToken)| {
         let mut token = AclToken::default();
         change(&mut token);
@@ -289,14 +296,17 @@ async fn bad_tokens_are_refused_in_the_words_of_the_reference() {
         (new(|token| token.policies = named("nope")), "No such ACL policy with name \"nope\"".into()),
         (new(|token| token.roles = named("nope")), "No such ACL role with name \"nope\"".into()),
     ];
-    for (token, text) in creates {
-        assert_eq!(refusal(set_token(&server, token, true).await), text);
+    for (token, message) in creates {
+        assert_eq!(error_message(set_token(&server, token, true).await), message);
     }
     let of = |token: AclToken| AclToken { accessor_id: accessor.clone(), ..token };
     let updates = [
         (AclToken { accessor_id: "x".into(), ..Default::default() }, "AccessorID is not a valid UUID".to_owned()),
-        (AclToken { accessor_id: NOBODY.into(), ..Default::default() }, format!("Cannot find token \"{NOBODY}\"")),
-        (of(new(|token| token.secret_id = NOBODY.into())), "Changing a token's SecretID is not permitted".into()),
+        (
+            AclToken { accessor_id: UNKNOWN_ID.into(), ..Default::default() },
+            format!("Cannot find token \"{UNKNOWN_ID}\""),
+        ),
+        (of(new(|token| token.secret_id = UNKNOWN_ID.into())), "Changing a token's SecretID is not permitted".into()),
         (of(new(|token| token.local = true)), format!("Cannot toggle local mode of {accessor}")),
         (of(new(|token| token.auth_method = "m".into())), format!("Cannot change AuthMethod of {accessor}")),
         (
@@ -308,16 +318,19 @@ async fn bad_tokens_are_refused_in_the_words_of_the_reference() {
             format!("Cannot change expiration time of {accessor}"),
         ),
         (
-            of(AclToken { policies: vec![AclLink { id: NOBODY.into(), name: String::new() }], ..Default::default() }),
-            format!("No such ACL policy with ID \"{NOBODY}\""),
+            of(AclToken {
+                policies: vec![AclLink { id: UNKNOWN_ID.into(), name: String::new() }],
+                ..Default::default()
+            }),
+            format!("No such ACL policy with ID \"{UNKNOWN_ID}\""),
         ),
         (
             of(AclToken { policies: vec![AclLink { id: "nope".into(), name: String::new() }], ..Default::default() }),
             "Error looking up policy for ID: \"nope\": uuid string is wrong length".into(),
         ),
     ];
-    for (token, text) in updates {
-        assert_eq!(refusal(set_token(&server, token, false).await), text);
+    for (token, message) in updates {
+        assert_eq!(error_message(set_token(&server, token, false).await), message);
     }
     let manager =
         server.store().snapshot().acl_token_by_secret(&mut tribune_state::WatchSet::none(), MANAGER).1.expect("stored");
@@ -325,18 +338,18 @@ async fn bad_tokens_are_refused_in_the_words_of_the_reference() {
         ("x", "Token ID is missing or an invalid UUID"),
         (ANONYMOUS_ACCESSOR, "Delete operation not permitted on the anonymous token"),
         (&manager.accessor_id, "Deletion of the request's authorization token is not permitted"),
-        (NOBODY, "token does not exist: ACL not found"),
+        (UNKNOWN_ID, "token does not exist: ACL not found"),
     ];
-    for (accessor, text) in deletes {
-        assert_eq!(refusal(delete_token(&server, accessor).await), text);
+    for (accessor, message) in deletes {
+        assert_eq!(error_message(delete_token(&server, accessor).await), message);
     }
     let stored = read_token(&server, accessor).await.expect("read").token.expect("stored");
-    assert_eq!(stored.modify_index, made.modify_index, "nothing of all that was stored");
+    assert_eq!(stored.modify_index, created.modify_index, "nothing of all that was stored");
 }
 
 #[tokio::test]
-async fn bad_policies_roles_methods_and_rules_are_refused_in_the_words_of_the_reference() {
-    let server = closed().await;
+async fn invalid_acl_objects_fail_with_consul_error_messages() {
+    let server = server_with_acls().await;
     let p1 = policy(&server, "p1").await;
     let policies = [
         (AclPolicy::default(), "Invalid Policy: no Name is set"),
@@ -354,7 +367,7 @@ async fn bad_policies_roles_methods_and_rules_are_refused_in_the_words_of_the_re
         ),
         (AclPolicy { id: "x".into(), name: "y".into(), ..Default::default() }, "Policy ID invalid UUID"),
         (
-            AclPolicy { id: NOBODY.into(), name: "y".into(), ..Default::default() },
+            AclPolicy { id: UNKNOWN_ID.into(), name: "y".into(), ..Default::default() },
             "cannot find policy 99999999-9999-9999-9999-999999999999",
         ),
         (
@@ -379,8 +392,8 @@ async fn bad_policies_roles_methods_and_rules_are_refused_in_the_words_of_the_re
             "Invalid acl policy: \"foo\"",
         ),
     ];
-    for (policy, text) in policies {
-        assert_eq!(refusal(set_policy(&server, policy).await), text);
+    for (policy, message) in policies {
+        assert_eq!(error_message(set_policy(&server, policy).await), message);
     }
     let renamed = AclPolicy { name: "root".into(), ..BUILTIN_POLICIES[0].policy() };
     assert_eq!(set_policy(&server, renamed).await.expect("renamed").name, "root");
@@ -390,10 +403,10 @@ async fn bad_policies_roles_methods_and_rules_are_refused_in_the_words_of_the_re
         server.call::<AclPolicyDelete>(request).await
     };
     assert_eq!(
-        refusal(delete(GLOBAL_MANAGEMENT_ID).await),
+        error_message(delete(GLOBAL_MANAGEMENT_ID).await),
         "Delete operation not permitted on the builtin global-management policy"
     );
-    assert_eq!(refusal(delete(NOBODY).await), "policy does not exist: ACL not found");
+    assert_eq!(error_message(delete(UNKNOWN_ID).await), "policy does not exist: ACL not found");
     assert_eq!(delete(&p1.id).await.expect("deleted"), "p1");
 
     let r1 = set_role(&server, AclRole { name: "r1".into(), ..Default::default() }).await.expect("stored");
@@ -406,7 +419,7 @@ async fn bad_policies_roles_methods_and_rules_are_refused_in_the_words_of_the_re
         (AclRole { name: "r1".into(), ..Default::default() }, "Invalid Role: A Role with Name \"r1\" already exists"),
         (AclRole { id: "x".into(), name: "y".into(), ..Default::default() }, "Role ID invalid UUID"),
         (
-            AclRole { id: NOBODY.into(), name: "y".into(), ..Default::default() },
+            AclRole { id: UNKNOWN_ID.into(), name: "y".into(), ..Default::default() },
             "cannot find role 99999999-9999-9999-9999-999999999999",
         ),
         (
@@ -414,8 +427,8 @@ async fn bad_policies_roles_methods_and_rules_are_refused_in_the_words_of_the_re
             "No such ACL policy with name \"x\"",
         ),
     ];
-    for (role, text) in roles {
-        assert_eq!(refusal(set_role(&server, role).await), text);
+    for (role, message) in roles {
+        assert_eq!(error_message(set_role(&server, role).await), message);
     }
 
     let jwt = |name: &str| AuthMethod { name: name.into(), kind: "jwt".into(), ..Default::default() };
@@ -435,8 +448,8 @@ async fn bad_policies_roles_methods_and_rules_are_refused_in_the_words_of_the_re
             "Invalid Auth Method: TokenLocality should be one of 'local' or 'global'",
         ),
     ];
-    for (method, text) in methods {
-        assert_eq!(refusal(set_method(&server, method).await), text);
+    for (method, message) in methods {
+        assert_eq!(error_message(set_method(&server, method).await), message);
     }
     let rule = |bind_type: &str, bind_name: &str| BindingRule {
         auth_method: "m".into(),
@@ -444,24 +457,33 @@ async fn bad_policies_roles_methods_and_rules_are_refused_in_the_words_of_the_re
         bind_name: bind_name.into(),
         ..Default::default()
     };
-    assert_eq!(refusal(set_rule(&server, BindingRule::default()).await), "Invalid Binding Rule: no AuthMethod is set");
-    assert_eq!(refusal(set_rule(&server, rule("service", "web")).await), "cannot find auth method with name \"m\"");
+    assert_eq!(
+        error_message(set_rule(&server, BindingRule::default()).await),
+        "Invalid Binding Rule: no AuthMethod is set"
+    );
+    assert_eq!(
+        error_message(set_rule(&server, rule("service", "web")).await),
+        "cannot find auth method with name \"m\""
+    );
     let id = |id: &str| BindingRule { id: id.into(), ..rule("service", "web") };
-    assert_eq!(refusal(set_rule(&server, id("x")).await), "Binding Rule ID invalid UUID");
-    assert_eq!(refusal(set_rule(&server, id(NOBODY)).await), format!("cannot find binding rule {NOBODY}"));
+    assert_eq!(error_message(set_rule(&server, id("x")).await), "Binding Rule ID invalid UUID");
+    assert_eq!(
+        error_message(set_rule(&server, id(UNKNOWN_ID)).await),
+        format!("cannot find binding rule {UNKNOWN_ID}")
+    );
 }
 
 #[tokio::test]
-async fn a_token_whose_time_is_over_is_gone_at_once_and_removed_soon() {
+async fn expired_tokens_are_hidden_and_reaped() {
     let (server, _) = server_with(|config| {
         config.acl = settings("dc1", "dc1", managed());
         config.acl_token_ttl_min = Duration::from_millis(1);
     })
     .await;
     let brief = |local| AclToken { local, expiration_ttl: GoDuration::millis(50), ..Default::default() };
-    let made = [token(&server, brief(true)).await, token(&server, brief(false)).await];
+    let created = [token(&server, brief(true)).await, token(&server, brief(false)).await];
     let stays = token(&server, AclToken { expiration_ttl: GoDuration::secs(3600), ..Default::default() }).await;
-    for token in &made {
+    for token in &created {
         let accessor = token.accessor_id.clone();
         until(&server, |state, watch| state.acl_token(watch, &accessor).1.is_none().then_some(())).await;
         assert!(read_token(&server, &accessor).await.expect("call succeeds").token.is_none());
@@ -470,48 +492,49 @@ async fn a_token_whose_time_is_over_is_gone_at_once_and_removed_soon() {
 }
 
 #[tokio::test]
-async fn a_restored_archive_decides_who_gets_in() {
-    let server = closed().await;
-    let kept = token(&server, AclToken { description: "kept".into(), ..Default::default() }).await;
+async fn snapshot_restore_replaces_the_tokens() {
+    let server = server_with_acls().await;
+    let saved = token(&server, AclToken { description: "kept".into(), ..Default::default() }).await;
     let archive = save_as(&server, MANAGER).await;
     let lost = token(&server, AclToken { description: "lost".into(), ..Default::default() }).await;
-    delete_token(&server, &kept.accessor_id).await.expect("deleted");
+    delete_token(&server, &saved.accessor_id).await.expect("deleted");
     restore_as(&server, MANAGER, archive).await;
     server.readiness().wait_for(|ready| *ready).await.expect("ready again");
-    assert!(read_token(&server, &kept.accessor_id).await.expect("call succeeds").token.is_some());
+    assert!(read_token(&server, &saved.accessor_id).await.expect("call succeeds").token.is_some());
     assert!(read_token(&server, &lost.accessor_id).await.expect("call succeeds").token.is_none());
 }
 
 async fn datacenter(name: &str, number: u8, tokens: AclTokens) -> Node {
     let acl = settings(name, "dc1", tokens);
     let node = Node::start_with(name, number, 1, move |config| config.acl = acl).await;
-    within(async || node.server.is_ready().then_some(())).await;
+    eventually(async || node.server.is_ready().then_some(())).await;
     node
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn other_datacenters_have_copies_and_write_in_the_primary() {
-    let near = datacenter("dc1", 1, managed()).await;
-    let far = datacenter("dc2", 2, AclTokens { replication: MANAGER.into(), ..AclTokens::default() }).await;
-    far.wan.join(&[near.wan.address().to_string()]).await.expect("joined");
-    within(async || (far.server.router().datacenters().len() == 2).then_some(())).await;
+async fn secondary_replicates_acls_and_forwards_writes() {
+    let primary_dc = datacenter("dc1", 1, managed()).await;
+    let secondary_dc = datacenter("dc2", 2, AclTokens { replication: MANAGER.into(), ..AclTokens::default() }).await;
+    secondary_dc.wan.join(&[primary_dc.wan.address().to_string()]).await.expect("joined");
+    eventually(async || (secondary_dc.server.router().datacenters().len() == 2).then_some(())).await;
     let ws = || tribune_state::WatchSet::none();
 
-    let p1 = policy(&near.server, "p1").await;
-    let copied = within(async || far.server.store().snapshot().acl_policy(&mut ws(), &p1.id).1).await;
+    let p1 = policy(&primary_dc.server, "p1").await;
+    let copied = eventually(async || secondary_dc.server.store().snapshot().acl_policy(&mut ws(), &p1.id).1).await;
     assert_eq!((&copied.name, &copied.hash), (&p1.name, &p1.hash));
-    within(async || far.server.store().snapshot().acl_token_by_secret(&mut ws(), MANAGER).1).await;
-    within(async || far.server.store().snapshot().acl_token(&mut ws(), ANONYMOUS_ACCESSOR).1).await;
+    eventually(async || secondary_dc.server.store().snapshot().acl_token_by_secret(&mut ws(), MANAGER).1).await;
+    eventually(async || secondary_dc.server.store().snapshot().acl_token(&mut ws(), ANONYMOUS_ACCESSOR).1).await;
 
     // Writes of global objects are forwarded to the primary.
-    let role = set_role(&far.server, AclRole { name: "r1".into(), policies: named("p1"), ..Default::default() })
-        .await
-        .expect("stored");
-    assert!(near.server.store().snapshot().acl_role(&mut ws(), &role.id).1.is_some());
-    let global = token(&far.server, AclToken { roles: named("r1"), ..Default::default() }).await;
-    assert!(near.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1.is_some());
+    let role =
+        set_role(&secondary_dc.server, AclRole { name: "r1".into(), policies: named("p1"), ..Default::default() })
+            .await
+            .expect("stored");
+    assert!(primary_dc.server.store().snapshot().acl_role(&mut ws(), &role.id).1.is_some());
+    let global = token(&secondary_dc.server, AclToken { roles: named("r1"), ..Default::default() }).await;
+    assert!(primary_dc.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1.is_some());
     let local = token(
-        &far.server,
+        &secondary_dc.server,
         AclToken {
             local: true,
             policies: vec![AclLink { id: p1.id.clone(), name: String::new() }],
@@ -519,10 +542,11 @@ async fn other_datacenters_have_copies_and_write_in_the_primary() {
         },
     )
     .await;
-    assert!(near.server.store().snapshot().acl_token(&mut ws(), &local.accessor_id).1.is_none());
-    let copy = within(async || far.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1).await;
-    within(async || {
-        let copy = far.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1?;
+    assert!(primary_dc.server.store().snapshot().acl_token(&mut ws(), &local.accessor_id).1.is_none());
+    let copy =
+        eventually(async || secondary_dc.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1).await;
+    eventually(async || {
+        let copy = secondary_dc.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1?;
         (copy.roles.first()?.name == "r1").then_some(())
     })
     .await;
@@ -530,19 +554,21 @@ async fn other_datacenters_have_copies_and_write_in_the_primary() {
 
     // Updates and deletions are replicated, and local tokens are unaffected.
     let changed = AclPolicy { rules: "key_prefix \"\" { policy = \"read\" }".into(), ..p1.clone() };
-    let changed = set_policy(&far.server, changed).await.expect("stored");
-    within(async || {
-        let copy = far.server.store().snapshot().acl_policy(&mut ws(), &p1.id).1?;
+    let changed = set_policy(&secondary_dc.server, changed).await.expect("stored");
+    eventually(async || {
+        let copy = secondary_dc.server.store().snapshot().acl_policy(&mut ws(), &p1.id).1?;
         (copy.hash == changed.hash).then_some(())
     })
     .await;
-    delete_token(&far.server, &global.accessor_id).await.expect("deleted");
-    assert!(near.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1.is_none());
-    within(async || far.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1.is_none().then_some(()))
-        .await;
-    assert!(far.server.store().snapshot().acl_token(&mut ws(), &local.accessor_id).1.is_some());
+    delete_token(&secondary_dc.server, &global.accessor_id).await.expect("deleted");
+    assert!(primary_dc.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1.is_none());
+    eventually(async || {
+        secondary_dc.server.store().snapshot().acl_token(&mut ws(), &global.accessor_id).1.is_none().then_some(())
+    })
+    .await;
+    assert!(secondary_dc.server.store().snapshot().acl_token(&mut ws(), &local.accessor_id).1.is_some());
 
-    let status = far.server.call::<AclReplicationStatusRead>(DcRequest::default()).await.expect("status");
+    let status = secondary_dc.server.call::<AclReplicationStatusRead>(DcRequest::default()).await.expect("status");
     assert!(status.enabled && status.running && !status.last_success.is_zero(), "{status:?}");
     assert_eq!((status.source_datacenter.as_str(), status.replication_type.as_str()), ("dc1", "tokens"));
     assert!(
@@ -550,29 +576,29 @@ async fn other_datacenters_have_copies_and_write_in_the_primary() {
             && status.replicated_role_index > 0
             && status.replicated_token_index > 0
     );
-    let status = near.server.call::<AclReplicationStatusRead>(DcRequest::default()).await.expect("status");
+    let status = primary_dc.server.call::<AclReplicationStatusRead>(DcRequest::default()).await.expect("status");
     assert_eq!(status, AclReplicationStatus::default());
-    near.end().await;
-    far.end().await;
+    primary_dc.end().await;
+    secondary_dc.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_datacenter_without_a_replication_token_has_no_tokens_of_its_own() {
-    let near = datacenter("dc1", 1, managed()).await;
-    let far = datacenter("dc2", 2, AclTokens::default()).await;
-    far.wan.join(&[near.wan.address().to_string()]).await.expect("joined");
-    within(async || (far.server.router().datacenters().len() == 2).then_some(())).await;
+async fn secondary_without_replication_token_stores_no_tokens() {
+    let primary_dc = datacenter("dc1", 1, managed()).await;
+    let secondary_dc = datacenter("dc2", 2, AclTokens::default()).await;
+    secondary_dc.wan.join(&[primary_dc.wan.address().to_string()]).await.expect("joined");
+    eventually(async || (secondary_dc.server.router().datacenters().len() == 2).then_some(())).await;
     let local = AclToken { local: true, ..Default::default() };
-    assert_eq!(refusal(set_token(&far.server, local, true).await), "Local tokens are disabled");
+    assert_eq!(error_message(set_token(&secondary_dc.server, local, true).await), "Local tokens are disabled");
     let jwt = AuthMethod { name: "m".into(), kind: "jwt".into(), ..Default::default() };
     assert_eq!(
-        refusal(set_method(&far.server, jwt).await),
+        error_message(set_method(&secondary_dc.server, jwt).await),
         "Token replication is required for auth methods to function"
     );
-    let global = token(&far.server, AclToken::default()).await;
-    let read = read_token(&far.server, &global.accessor_id).await.expect("forwarded").token.expect("stored");
+    let global = token(&secondary_dc.server, AclToken::default()).await;
+    let read = read_token(&secondary_dc.server, &global.accessor_id).await.expect("forwarded").token.expect("stored");
     assert_eq!(read.secret_id, global.secret_id);
-    assert_eq!(tokens(&far.server).await.len(), 3);
-    near.end().await;
-    far.end().await;
+    assert_eq!(tokens(&secondary_dc.server).await.len(), 3);
+    primary_dc.end().await;
+    secondary_dc.end().await;
 }

@@ -13,7 +13,7 @@ fn after<A: ReadRequest>(mut args: A, index: Index) -> A {
 }
 
 #[tokio::test]
-async fn a_watched_key_answers_when_it_changes() {
+async fn blocking_get_returns_when_the_key_changes() {
     let server = server().await;
     put(&server, "k", "1").await;
     let index = server.call::<KvsGet>(key("k")).await.expect("read").meta.index;
@@ -28,7 +28,7 @@ async fn a_watched_key_answers_when_it_changes() {
 }
 
 #[tokio::test]
-async fn a_watched_missing_key_ignores_its_siblings_and_answers_when_it_appears() {
+async fn blocking_get_of_missing_key_ignores_siblings() {
     let server = server().await;
     put(&server, "dir/a", "1").await;
     let index = server.call::<KvsGet>(key("dir/k")).await.expect("read").meta.index;
@@ -40,12 +40,12 @@ async fn a_watched_missing_key_ignores_its_siblings_and_answers_when_it_appears(
         assert!(watcher.as_mut().now_or_never().is_none(), "{sibling} is another key");
     }
     put(&server, "dir/k", "1").await;
-    let answer = watcher.await.expect("call succeeds");
-    assert!(!answer.not_found);
+    let response = watcher.await.expect("call succeeds");
+    assert!(!response.not_found);
 }
 
 #[tokio::test]
-async fn a_prefix_answers_when_a_key_under_it_is_deleted() {
+async fn blocking_list_returns_when_a_key_is_deleted() {
     let server = server().await;
     put(&server, "p/a", "1").await;
     put(&server, "p/b", "1").await;
@@ -59,7 +59,7 @@ async fn a_prefix_answers_when_a_key_under_it_is_deleted() {
 }
 
 #[tokio::test]
-async fn a_health_query_sleeps_through_other_services() {
+async fn blocking_health_query_ignores_other_services() {
     let server = server().await;
     register(&server, |r| r.service = service("web")).await.expect("registered");
     let index = server.call::<HealthServiceNodes>(health("web")).await.expect("read").meta.index;
@@ -74,7 +74,7 @@ async fn a_health_query_sleeps_through_other_services() {
 }
 
 #[tokio::test]
-async fn a_deregistered_service_answers_with_the_index_of_its_extinction() {
+async fn deregistered_service_reports_the_extinction_index() {
     let server = server().await;
     register(&server, |r| r.service = service("web")).await.expect("registered");
     let index = server.call::<HealthServiceNodes>(health("web")).await.expect("read").meta.index;
@@ -89,7 +89,7 @@ async fn a_deregistered_service_answers_with_the_index_of_its_extinction() {
 }
 
 #[tokio::test]
-async fn the_wait_ends_with_the_same_result() {
+async fn timeout_returns_the_unchanged_result() {
     let server = server().await;
     put(&server, "k", "1").await;
     let index = server.call::<KvsGet>(key("k")).await.expect("read").meta.index;
@@ -100,11 +100,11 @@ async fn the_wait_ends_with_the_same_result() {
 }
 
 #[tokio::test]
-async fn waits_are_capped_and_stretched_by_at_most_a_sixteenth() {
+async fn wait_time_is_capped_and_jittered() {
     let server = server().await;
-    let between = |asked: u64, base: u64| {
+    let between = |requested: u64, base: u64| {
         for _ in 0..100 {
-            let wait = wait_time(server.config(), Duration::from_secs(asked));
+            let wait = wait_time(server.config(), Duration::from_secs(requested));
             let base = Duration::from_secs(base);
             assert!(wait >= base && wait < base + base / 16, "{wait:?}");
         }
@@ -136,31 +136,31 @@ async fn a_restore_wakes_every_watcher_with_the_restored_state() {
         tokio::task::yield_now().await;
     }
     restore(&server, archive).await;
-    let told = watcher.await.expect("runs").expect("call succeeds");
-    assert!(told.meta.index < index, "a lower index makes the client reset its watch");
-    assert_eq!(told.entries.expect("present")[0].value, Blob::from("1"));
+    let reply = watcher.await.expect("runs").expect("call succeeds");
+    assert!(reply.meta.index < index, "a lower index makes the client reset its watch");
+    assert_eq!(reply.entries.expect("present")[0].value, Blob::from("1"));
     let restored = server.call::<KvsGet>(key("k")).await.expect("read").entries.expect("present");
     assert_eq!(restored[0].value, Blob::from("1"));
 }
 
 #[tokio::test]
-async fn without_a_leader_requests_wait_for_the_hold_time_and_stale_reads_too_before_first_contact() {
+async fn requests_fail_after_hold_timeout_without_a_leader() {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 8300));
     let members = Arc::new(StaticMembers::new(Vec::new()));
     let mut config = ServerConfig::new("dc1", "n1", NODE_ID, address);
     config.dev = true;
     config.rpc_hold_timeout = Duration::from_millis(20);
     let server = Server::start(config, Gossip::alone(members), None).await.expect("starts without a cluster");
-    assert_eq!(refusal(server.call::<KvsGet>(key("k")).await), "No cluster leader");
-    assert_eq!(refusal(kv(&server, KvOp::Set, "k", |_| {}).await), "No cluster leader");
+    assert_eq!(error_message(server.call::<KvsGet>(key("k")).await), "No cluster leader");
+    assert_eq!(error_message(kv(&server, KvOp::Set, "k", |_| {}).await), "No cluster leader");
     let mut stale = key("k");
     stale.query.allow_stale = true;
-    assert_eq!(refusal(server.call::<KvsGet>(stale).await), "No cluster leader");
+    assert_eq!(error_message(server.call::<KvsGet>(stale).await), "No cluster leader");
     assert_eq!(server.call::<StatusLeader>(DcRequest::default()).await.expect("call succeeds"), "");
 }
 
 #[tokio::test]
-async fn consistent_and_stale_reads_are_answered_by_the_leader() {
+async fn leader_serves_consistent_and_stale_reads() {
     let server = server().await;
     put(&server, "k", "1").await;
     let mut consistent = key("k");
@@ -174,8 +174,8 @@ async fn consistent_and_stale_reads_are_answered_by_the_leader() {
 }
 
 #[tokio::test]
-async fn a_query_that_waits_is_answered_when_its_caller_may_see_something_else_and_refused_when_nothing() {
-    let server = acl::closed().await;
+async fn blocking_query_returns_when_permissions_change() {
+    let server = acl::server_with_acls().await;
     for key in ["a/1", "b/1"] {
         let dir_ent = DirEntry { key: key.into(), ..Default::default() };
         let request = KvRequest { dir_ent, token: acl::MANAGER.into(), ..Default::default() };
@@ -202,5 +202,5 @@ async fn a_query_that_waits_is_answered_when_its_caller_may_see_something_else_a
     let mut watcher = Box::pin(server.call::<KvsList>(after(all, index)));
     assert!(watcher.as_mut().now_or_never().is_none());
     acl::delete_token(&server, &reader.accessor_id).await.expect("deleted");
-    assert_eq!(refusal(watcher.await), "ACL not found");
+    assert_eq!(error_message(watcher.await), "ACL not found");
 }

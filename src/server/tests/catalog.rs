@@ -4,7 +4,7 @@
 use super::*;
 
 #[tokio::test]
-async fn register_refuses_in_the_words_and_order_of_the_reference() {
+async fn invalid_registrations_fail_with_consul_error_messages() {
     let server = server().await;
     type Fill = fn(&mut RegisterRequest);
     let cases: [(Fill, &str); 11] = [
@@ -52,7 +52,7 @@ async fn register_refuses_in_the_words_and_order_of_the_reference() {
         ),
     ];
     for (fill, expected) in cases {
-        assert_eq!(refusal(register(&server, fill).await), expected);
+        assert_eq!(error_message(register(&server, fill).await), expected);
     }
     let nodes = server.call::<CatalogListNodes>(DcRequest::default()).await.expect("listed").nodes;
     assert!(nodes.iter().all(|node| node.node != "n2"), "nothing of a rejected request is stored");
@@ -62,11 +62,11 @@ async fn register_refuses_in_the_words_and_order_of_the_reference() {
 async fn another_datacenter_has_no_path() {
     let server = server().await;
     let request = DcRequest { datacenter: "dc9".into(), ..Default::default() };
-    assert_eq!(refusal(server.call::<CatalogListNodes>(request).await), "No path to datacenter");
+    assert_eq!(error_message(server.call::<CatalogListNodes>(request).await), "No path to datacenter");
 }
 
 #[tokio::test]
-async fn a_registration_is_completed_before_it_is_stored() {
+async fn registration_gets_defaults_before_it_is_stored() {
     let server = server().await;
     register(&server, |r| {
         r.service = service("web");
@@ -86,7 +86,7 @@ async fn a_registration_is_completed_before_it_is_stored() {
 }
 
 #[tokio::test]
-async fn a_request_may_ask_for_healthy_instances_only() {
+async fn health_filter_selects_healthy_instances() {
     let server = server().await;
     let states = [("a", CheckStatus::Passing), ("b", CheckStatus::Warning), ("c", CheckStatus::Critical)];
     for (node, status) in states {
@@ -155,11 +155,11 @@ async fn deregistering_what_is_absent_succeeds() {
     let server = server().await;
     let request = |node: &str| DeregisterRequest { node: node.into(), service_id: "x".into(), ..Default::default() };
     server.call::<CatalogDeregister>(request("nope")).await.expect("silently done");
-    assert_eq!(refusal(server.call::<CatalogDeregister>(request("")).await), "Must provide node");
+    assert_eq!(error_message(server.call::<CatalogDeregister>(request("")).await), "Must provide node");
 }
 
 #[tokio::test]
-async fn filters_apply_to_rows_and_bad_ones_are_refused() {
+async fn filters_apply_and_invalid_ones_are_rejected() {
     let server = server().await;
     register(&server, |r| r.service = service("web")).await.expect("registered");
     let filtered = |filter: &str| {
@@ -170,7 +170,7 @@ async fn filters_apply_to_rows_and_bad_ones_are_refused() {
     let reply = filtered("ServiceName == web").await.expect("valid");
     assert_eq!(reply.services.keys().collect::<Vec<_>>(), ["web"]);
     assert_eq!(
-        refusal(filtered("Foo == 1").await),
+        error_message(filtered("Foo == 1").await),
         "Failed to create boolean expression evaluator: Selector \"Foo\" is not valid"
     );
 }
@@ -199,13 +199,13 @@ async fn nodes_are_sorted_by_distance_from_the_source() {
 #[tokio::test]
 async fn coordinates_must_be_finite_and_of_eight_dimensions() {
     let server = server().await;
-    let text = async |coordinate: Option<tribune_types::Coordinate>| {
+    let message = async |coordinate: Option<tribune_types::Coordinate>| {
         let update = NodeCoordinate { node: "n1".into(), segment: String::new(), coord: coordinate.map(Arc::new) };
-        refusal(server.call::<CoordinateUpdate>(CoordinateUpdateRequest { update, ..Default::default() }).await)
+        error_message(server.call::<CoordinateUpdate>(CoordinateUpdateRequest { update, ..Default::default() }).await)
     };
     let infinite = tribune_types::Coordinate { height: f64::INFINITY, ..Default::default() };
     let short = tribune_types::Coordinate { vec: vec![1.0], ..Default::default() };
-    assert_eq!(text(Some(infinite)).await, "invalid coordinate");
-    assert_eq!(text(None).await, "invalid coordinate");
-    assert_eq!(text(Some(short)).await, "incompatible coordinate");
+    assert_eq!(message(Some(infinite)).await, "invalid coordinate");
+    assert_eq!(message(None).await, "invalid coordinate");
+    assert_eq!(message(Some(short)).await, "incompatible coordinate");
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use tribune_rpc::{CallSettings, ConnectionSettings, Connections, Port, PortLimits, ServerAddress, Servers, listen};
 
 /// Timeout for an expected condition.
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Node id of server `number`.
 fn id(number: u8) -> String {
@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     async fn await_leader(&self) -> &Node {
-        within(async || {
+        eventually(async || {
             let leader = self.nodes.iter().find(|node| node.server.is_ready())?;
             let known = self
                 .nodes
@@ -140,8 +140,8 @@ impl Cluster {
     }
 
     async fn await_voters(&self, numbers: &[u8]) {
-        let wanted: Vec<String> = numbers.iter().map(|number| id(*number)).collect();
-        within(async || self.voters().filter(|voters| *voters == wanted)).await;
+        let expected: Vec<String> = numbers.iter().map(|number| id(*number)).collect();
+        eventually(async || self.voters().filter(|voters| *voters == expected)).await;
     }
 
     async fn end(self) {
@@ -152,13 +152,13 @@ impl Cluster {
 }
 
 /// Polls until `probe` returns a value.
-async fn within<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
+async fn eventually<T>(mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = probe().await {
             return found;
         }
-        assert!(start.elapsed() < SOON, "timed out waiting for the condition");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "timed out waiting for the condition");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -195,7 +195,7 @@ async fn three_servers_elect_a_leader_and_all_of_them_take_writes_and_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn equal_waits_on_a_follower_are_one_wait_at_the_leader() {
+async fn identical_blocking_queries_share_one_forwarded_call() {
     let cluster = Cluster::of(3).await;
     let follower = cluster.follower().await;
     let leader = &cluster.await_leader().await.server;
@@ -206,12 +206,12 @@ async fn equal_waits_on_a_follower_are_one_wait_at_the_leader() {
         tokio::spawn(async move {
             let mut request = key("k");
             request.query.min_query_index = index;
-            let answer = server.call_shared::<KvsGet>(request).await.expect("call succeeds");
-            answer.body.entries.clone().expect("present")[0].value.clone()
+            let response = server.call_shared::<KvsGet>(request).await.expect("call succeeds");
+            response.body.entries.clone().expect("present")[0].value.clone()
         })
     };
     let waiters: Vec<_> = (0..20).map(|_| waiting(&follower.server)).collect();
-    within(async || (leader.blocked_queries() == 1 && follower.server.inner.shared_calls.len() == 1).then_some(()))
+    eventually(async || (leader.blocked_queries() == 1 && follower.server.inner.shared_calls.len() == 1).then_some(()))
         .await;
     put(&follower.server, "k", "2").await;
     for waiter in waiters {
@@ -221,7 +221,7 @@ async fn equal_waits_on_a_follower_are_one_wait_at_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_leader_is_replaced_and_waiting_reads_go_on() {
+async fn blocking_query_survives_leader_failover() {
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.await_leader().await.number;
     let follower = cluster.follower().await.server.clone();
@@ -232,12 +232,12 @@ async fn a_lost_leader_is_replaced_and_waiting_reads_go_on() {
         async move {
             let mut request = key("k");
             request.query.min_query_index = index;
-            follower.call_shared::<KvsGet>(request).await.map(|answer| answer.body.entries.clone())
+            follower.call_shared::<KvsGet>(request).await.map(|response| response.body.entries.clone())
         }
     });
     let start = cluster.stop(leader).await;
     // A write in flight during the failover has an unknown outcome and returns an error.
-    within(async || kv(&follower, KvOp::Set, "k", |entry| entry.value = "2".into()).await.ok()).await;
+    eventually(async || kv(&follower, KvOp::Set, "k", |entry| entry.value = "2".into()).await.ok()).await;
     let gap = start.elapsed();
     let entries = waiter.await.expect("runs").expect("call succeeds").expect("present");
     assert_eq!(entries[0].value, Blob::from("2"));
@@ -246,7 +246,7 @@ async fn a_lost_leader_is_replaced_and_waiting_reads_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_that_all_move_form_their_cluster_again() {
+async fn cluster_recovers_after_all_addresses_change() {
     let mut cluster = Cluster::with(3, true, |_| {}).await;
     put(&cluster.nodes[0].server, "k", "1").await;
     for number in 1..=3 {
@@ -255,20 +255,20 @@ async fn servers_that_all_move_form_their_cluster_again() {
     cluster.start(&[1, 2, 3]).await;
     cluster.await_leader().await;
     assert_eq!(value(&cluster.nodes[2].server, "k").await, Some(Blob::from("1")));
-    let wanted: Vec<String> = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
-    within(async || {
+    let expected: Vec<String> = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
+    eventually(async || {
         let leader = cluster.await_leader().await;
         let mut peers = leader.server.raft().configuration().1;
         peers.sort_by(|a, b| a.id.cmp(&b.id));
         let logged: Vec<String> = peers.into_iter().map(|peer| peer.address).collect();
-        (logged == wanted).then_some(())
+        (logged == expected).then_some(())
     })
     .await;
     cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_come_and_go() {
+async fn servers_are_added_and_removed() {
     let mut cluster = Cluster::of(3).await;
     put(&cluster.nodes[0].server, "k", "1").await;
     cluster.start(&[4, 5]).await;
@@ -282,7 +282,7 @@ async fn servers_come_and_go() {
     cluster.set_status(4, None);
     cluster.await_voters(&[1, 2, 3]).await;
     let health = cluster.follower().await.server.clone();
-    within(async || {
+    eventually(async || {
         let health = health.call::<OperatorServerHealth>(DcRequest::default()).await.ok()?;
         (health.healthy && health.failure_tolerance == 1 && health.servers.len() == 3).then_some(())
     })
@@ -291,7 +291,7 @@ async fn servers_come_and_go() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_and_servers_are_moved_by_operators_through_any_server() {
+async fn leadership_transfer_works_through_any_server() {
     let mut cluster = Cluster::of(3).await;
     let follower = cluster.follower().await;
     let request = TransferLeaderRequest { id: id(follower.number), ..Default::default() };
@@ -303,7 +303,7 @@ async fn leadership_and_servers_are_moved_by_operators_through_any_server() {
     let names: Vec<&str> = configuration.servers.iter().map(|server| server.node.as_str()).collect();
     assert_eq!(names, ["s1", "s2", "s3"]);
     assert_eq!(configuration.servers.iter().filter(|server| server.leader).count(), 1);
-    within(async || {
+    eventually(async || {
         let state = other.server.call::<OperatorAutopilotState>(DcRequest::default()).await.expect("read");
         (state.voters.len() == 3 && state.leader == id(leader.number)).then_some(())
     })
@@ -312,17 +312,18 @@ async fn leadership_and_servers_are_moved_by_operators_through_any_server() {
     let (leader, dead) = (leader.number, other.number);
     let remaining = (1..=3).find(|number| *number != leader && *number != dead).expect("three servers");
     cluster.stop(dead).await;
-    let asked = cluster.nodes.iter().find(|node| node.number == leader).expect("it runs").server.clone();
-    let refused = within(async || {
+    let caller = cluster.nodes.iter().find(|node| node.number == leader).expect("it runs").server.clone();
+    let rejected = eventually(async || {
         let request = TransferLeaderRequest { id: id(dead), ..Default::default() };
-        let text = refusal(asked.call::<OperatorRaftTransferLeader>(request).await);
-        text.contains("is not responding").then_some(text)
+        let message = error_message(caller.call::<OperatorRaftTransferLeader>(request).await);
+        message.contains("is not responding").then_some(message)
     });
-    within(async || asked.raft().peer_contacts().get(&id(dead)).is_none_or(|at| at.as_secs() >= 1).then_some(())).await;
-    assert_eq!(refused.await, format!("server {} is not responding and cannot take over", id(dead)));
-    asked.call::<OperatorRaftTransferLeader>(TransferLeaderRequest::default()).await.expect("transferred");
-    within(async || {
-        let known = asked.raft().leader()?;
+    eventually(async || caller.raft().peer_contacts().get(&id(dead)).is_none_or(|at| at.as_secs() >= 1).then_some(()))
+        .await;
+    assert_eq!(rejected.await, format!("server {} is not responding and cannot take over", id(dead)));
+    caller.call::<OperatorRaftTransferLeader>(TransferLeaderRequest::default()).await.expect("transferred");
+    eventually(async || {
+        let known = caller.raft().leader()?;
         (known.id == id(remaining)).then_some(())
     })
     .await;
@@ -330,7 +331,7 @@ async fn leadership_and_servers_are_moved_by_operators_through_any_server() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_with_bootstrap_takes_in_those_that_expect_others() {
+async fn bootstrap_server_adds_servers_with_bootstrap_expect() {
     let change = |config: &mut ServerConfig| config.bootstrap = config.node_name == "s1";
     let cluster = Cluster::with(3, false, change).await;
     cluster.await_voters(&[1, 2, 3]).await;
@@ -338,7 +339,7 @@ async fn a_server_with_bootstrap_takes_in_those_that_expect_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_wire_answers_in_the_reference_s_ways() {
+async fn rpc_responses_match_consul() {
     let cluster = Cluster::of(3).await;
     let connections = Connections::new(ConnectionSettings::default());
     let second = Duration::from_secs(5);
@@ -355,9 +356,9 @@ async fn the_wire_answers_in_the_reference_s_ways() {
         assert_eq!(reply.entries.expect("present")[0].value, Blob::from("2"));
         assert!(reply.meta.known_leader && reply.meta.index > 1);
         connections.call::<StatusPing>(to, &tribune_types::cluster::Empty {}, second).await.expect("alive");
-        let refused =
+        let rejected =
             connections.call::<KvsGet>(to, &KeyRequest { datacenter: "dc9".into(), ..key("k") }, second).await;
-        assert_eq!(refused.expect_err("rejected").to_string(), "rpc error making call: No path to datacenter");
+        assert_eq!(rejected.expect_err("rejected").to_string(), "rpc error making call: No path to datacenter");
     }
     let unknown = connections.call_bytes(cluster.nodes[0].address, "Magic.Wand", &[0x80], second).await;
     assert_eq!(unknown.expect_err("rejected").to_string(), "rpc error making call: rpc: can't find service Magic.Wand");
@@ -367,29 +368,29 @@ async fn the_wire_answers_in_the_reference_s_ways() {
 
 /// User input appears in error messages and must not trigger a retry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_with_the_words_of_an_error_that_passes_is_asked_once() {
+async fn user_input_resembling_retryable_error_is_not_retried() {
     // A retry loop would outlast the test's timeout.
-    let hold = 10 * SOON;
-    let cluster = Cluster::with(3, false, |config| config.rpc_hold_timeout = 10 * SOON).await;
+    let hold = 10 * WAIT_TIMEOUT;
+    let cluster = Cluster::with(3, false, |config| config.rpc_hold_timeout = 10 * WAIT_TIMEOUT).await;
     let (leader, follower) = (cluster.await_leader().await, cluster.follower().await);
     let connections = Connections::new(ConnectionSettings::default());
     let agent = Servers::new(CallSettings { hold, ..CallSettings::default() });
     let (name, datacenter) = ("s".into(), "dc1".into());
     agent.add(ServerAddress { name, id: id(follower.number), datacenter, address: follower.address });
-    let errors = [Error::no_leader(), Error::server_busy(), Error::leader_busy()].map(|error| error.text);
-    for words in errors.iter().map(String::as_str).chain(["please resubmit call for rechunking"]) {
-        let dir_ent = DirEntry { key: "k".into(), session: words.into(), ..Default::default() };
+    let errors = [Error::no_leader(), Error::server_busy(), Error::leader_busy()].map(|error| error.message);
+    for message in errors.iter().map(String::as_str).chain(["please resubmit call for rechunking"]) {
+        let dir_ent = DirEntry { key: "k".into(), session: message.into(), ..Default::default() };
         let request = KvRequest { op: KvOp::Lock, dir_ent, ..Default::default() };
-        let refusals = tokio::time::timeout(SOON, async {
+        let results = tokio::time::timeout(WAIT_TIMEOUT, async {
             [
                 leader.server.call::<KvsApply>(request.clone()).await,
                 follower.server.call::<KvsApply>(request.clone()).await,
                 agent.call::<KvsApply>(&connections, &request).await,
             ]
         });
-        for refused in refusals.await.expect(words) {
-            let error = refused.expect_err("no such session");
-            assert!(error.text.ends_with(&format!("raft apply failed: invalid session {words:?}")), "{error}");
+        for result in results.await.expect(message) {
+            let error = result.expect_err("no such session");
+            assert!(error.message.ends_with(&format!("raft apply failed: invalid session {message:?}")), "{error}");
             assert_eq!(error.kind, None, "{error}");
         }
     }
@@ -398,7 +399,7 @@ async fn a_write_with_the_words_of_an_error_that_passes_is_asked_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_minority_refuses_writes_and_reads_after_the_hold_time() {
+async fn minority_rejects_requests_after_the_hold_timeout() {
     let mut cluster = Cluster::with(3, false, |config| config.rpc_hold_timeout = Duration::from_millis(300)).await;
     let leader = cluster.await_leader().await.number;
     let others: Vec<u8> = (1..=3).filter(|number| *number != leader).collect();
@@ -406,9 +407,9 @@ async fn a_minority_refuses_writes_and_reads_after_the_hold_time() {
         cluster.stop(number).await;
     }
     let alone = &cluster.nodes[0].server;
-    within(async || (!alone.raft().is_leader()).then_some(())).await;
-    assert_eq!(refusal(kv(alone, KvOp::Set, "k", |_| {}).await), "No cluster leader");
-    assert_eq!(refusal(alone.call::<KvsGet>(key("k")).await), "No cluster leader");
+    eventually(async || (!alone.raft().is_leader()).then_some(())).await;
+    assert_eq!(error_message(kv(alone, KvOp::Set, "k", |_| {}).await), "No cluster leader");
+    assert_eq!(error_message(alone.call::<KvsGet>(key("k")).await), "No cluster leader");
     let mut stale = key("k");
     stale.query.allow_stale = true;
     alone.call::<KvsGet>(stale).await.expect("any server serves a stale read");
@@ -428,7 +429,7 @@ async fn a_snapshot_is_taken_and_restored_through_a_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_is_silent_for_some_seconds_stays() {
+async fn briefly_unresponsive_server_is_not_removed() {
     let mut cluster = Cluster::of(3).await;
     let silent = cluster.follower().await.number;
     cluster.stop(silent).await;
@@ -436,7 +437,7 @@ async fn a_server_that_is_silent_for_some_seconds_stays() {
     let leader = cluster.await_leader().await.server.clone();
     // Wait longer than the contact threshold, and for many autopilot rounds.
     let contact = || leader.raft().peer_contacts().get(&id(silent)).copied();
-    within(async || contact().is_none_or(|contact| contact > Duration::from_secs(6)).then_some(())).await;
+    eventually(async || contact().is_none_or(|contact| contact > Duration::from_secs(6)).then_some(())).await;
     assert_eq!(cluster.voters().map(|voters| voters.len()), Some(3), "it may come back");
     cluster.end().await;
 }
@@ -463,7 +464,7 @@ async fn the_cluster_version_waits_for_old_and_unreachable_servers() {
         let report = leader.call::<OperatorRaftVerify>(Default::default()).await.expect("a report");
         let statuses: Vec<_> = report.servers.iter().map(|server| server.status).collect();
         assert_eq!((report.cluster_version, statuses), (BASE, vec![NotCompared, status, NotCompared]));
-        let error = refusal(leader.raft().propose(Command::ReplicaCheck("nonce".into())).await);
+        let error = error_message(leader.raft().propose(Command::ReplicaCheck("nonce".into())).await);
         assert!(error.contains("requires cluster version 2, but the cluster is at version 1"), "{error}");
     };
     assert_held_back(&cluster, Unsupported).await;
@@ -471,7 +472,7 @@ async fn the_cluster_version_waits_for_old_and_unreachable_servers() {
     assert_held_back(&cluster, Unreachable).await;
     cluster.start(&[2]).await;
     let is_raised = |node: &Node| node.server.raft().cluster_version() == SUPPORTED.max;
-    within(async || cluster.nodes.iter().all(is_raised).then_some(())).await;
+    eventually(async || cluster.nodes.iter().all(is_raised).then_some(())).await;
     cluster.end().await;
 }
 
@@ -481,9 +482,9 @@ async fn a_server_that_is_too_old_is_not_added_and_stops() {
     (cluster.expect, cluster.change) = (0, base_version_only);
     cluster.start(&[2]).await;
     let (leader, old) = (&cluster.nodes[0].server, &cluster.nodes[1].server);
-    let reason = tokio::time::timeout(SOON, old.raft().failure()).await.expect("it stops");
+    let reason = tokio::time::timeout(WAIT_TIMEOUT, old.raft().failure()).await.expect("it stops");
     assert!(reason.starts_with("the cluster is at version 2, but this server supports cluster version 1"), "{reason}");
-    let fault = within(async || cluster_version::faults(leader).pop()).await;
+    let fault = eventually(async || cluster_version::faults(leader).pop()).await;
     assert!(fault.text.starts_with("server s2 cannot join"), "{}", fault.text);
     assert_eq!(leader.raft().configuration().1.len(), 1);
     cluster.end().await;

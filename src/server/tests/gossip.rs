@@ -8,7 +8,7 @@ use tribune_rpc::{PortLimits, listen};
 use tribune_types::cluster::{EventFireRequest, KeyringRequest};
 
 /// Timeout for an expected condition.
-const SOON: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The gossip encryption key for these tests.
 const KEY: [u8; 16] = [7; 16];
@@ -91,17 +91,17 @@ async fn datacenter(name: &str, numbers: std::ops::RangeInclusive<u8>) -> Vec<No
         }
         nodes.push(node);
     }
-    within(async || nodes.iter().any(|node| node.server.is_ready()).then_some(())).await;
+    eventually(async || nodes.iter().any(|node| node.server.is_ready()).then_some(())).await;
     nodes
 }
 
-pub(super) async fn within<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
+pub(super) async fn eventually<T>(mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = probe().await {
             return found;
         }
-        assert!(start.elapsed() < SOON, "timed out waiting for the condition");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "timed out waiting for the condition");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -111,21 +111,21 @@ fn elsewhere(datacenter: &str) -> DcRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_become_servers_and_one_that_leaves_is_taken_out() {
+async fn servers_join_by_gossip_and_are_removed_on_leave() {
     let mut nodes = datacenter("dc1", 1..=3).await;
     let names = async |server: &Server| {
         let nodes = server.call::<CatalogListNodes>(DcRequest::default()).await.ok()?.nodes;
         Some(nodes.iter().map(|node| node.node.clone()).collect::<Vec<_>>())
     };
-    within(async || names(&nodes[0].server).await.filter(|names| *names == ["s1", "s2", "s3"])).await;
+    eventually(async || names(&nodes[0].server).await.filter(|names| *names == ["s1", "s2", "s3"])).await;
     let leader = nodes.iter().position(|node| node.server.raft().is_leader()).expect("there is one");
     let leaving = nodes.remove(leader);
     leaving.server.leave().await.expect("left");
     let left = leaving.server.config().node_name.clone();
-    within(async || names(&nodes[0].server).await.filter(|names| names.len() == 2 && !names.contains(&left))).await;
-    within(async || (nodes[0].server.raft().configuration().1.len() == 2).then_some(())).await;
+    eventually(async || names(&nodes[0].server).await.filter(|names| names.len() == 2 && !names.contains(&left))).await;
+    eventually(async || (nodes[0].server.raft().configuration().1.len() == 2).then_some(())).await;
     // A server that left no longer handles requests.
-    assert_eq!(refusal(leaving.server.call::<KvsGet>(key("k")).await), "No cluster leader");
+    assert_eq!(error_message(leaving.server.call::<KvsGet>(key("k")).await), "No cluster leader");
     leaving.end().await;
     for node in nodes {
         node.end().await;
@@ -133,38 +133,38 @@ async fn members_become_servers_and_one_that_leaves_is_taken_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_goes_to_the_datacenter_that_it_names() {
+async fn requests_are_forwarded_to_the_named_datacenter() {
     let first = datacenter("dc1", 1..=2).await;
     let second = datacenter("dc2", 3..=3).await;
     // Joining one server is enough, because the others flood-join.
     first[0].wan.join(&[second[0].wan.address().to_string()]).await.expect("joined");
     for node in first.iter().chain(&second) {
-        within(async || {
+        eventually(async || {
             let wan = node.wan.members().iter().filter(|member| member.is_alive()).count();
             let known = node.server.call::<CatalogListDatacenters>(DcRequest::default()).await.expect("call succeeds");
             (wan == 3 && known.len() == 2).then_some(known)
         })
         .await;
     }
-    let asked = &first[1].server;
-    let nodes = within(async || {
-        let nodes = asked.call::<CatalogListNodes>(elsewhere("dc2")).await.expect("call succeeds").nodes;
+    let caller = &first[1].server;
+    let nodes = eventually(async || {
+        let nodes = caller.call::<CatalogListNodes>(elsewhere("dc2")).await.expect("call succeeds").nodes;
         (!nodes.is_empty()).then_some(nodes)
     })
     .await;
     assert_eq!(nodes[0].node, "s3");
     let dir_ent = DirEntry { key: "k".into(), value: "far".into(), ..DirEntry::default() };
     let write = KvRequest { datacenter: "dc2".into(), dir_ent, ..KvRequest::default() };
-    asked.call::<KvsApply>(write).await.expect("stored");
+    caller.call::<KvsApply>(write).await.expect("stored");
     let reply = second[0].server.call::<KvsGet>(key("k")).await.expect("read");
     assert_eq!(reply.entries.expect("present")[0].value, Blob::from("far"));
-    assert_eq!(refusal(asked.call::<CatalogListNodes>(elsewhere("dc9")).await), "No path to datacenter");
-    let maps = asked.call::<CoordinateListDatacenters>(DcRequest::default()).await.expect("call succeeds");
+    assert_eq!(error_message(caller.call::<CatalogListNodes>(elsewhere("dc9")).await), "No path to datacenter");
+    let maps = caller.call::<CoordinateListDatacenters>(DcRequest::default()).await.expect("call succeeds");
     assert_eq!(maps.iter().map(|map| map.datacenter.as_str()).collect::<Vec<_>>(), ["dc1", "dc2"]);
-    assert_eq!(asked.call::<StatusPeers>(elsewhere("dc2")).await.expect("call succeeds").len(), 1);
+    assert_eq!(caller.call::<StatusPeers>(elsewhere("dc2")).await.expect("call succeeds").len(), 1);
 
     let list = KeyringRequest { operation: "list".into(), ..KeyringRequest::default() };
-    let pools = asked.call::<InternalKeyringOperation>(list).await.expect("call succeeds").responses;
+    let pools = caller.call::<InternalKeyringOperation>(list).await.expect("call succeeds").responses;
     let pools: Vec<_> = pools.iter().map(|pool| (pool.datacenter.as_str(), pool.wan, pool.num_nodes)).collect();
     assert_eq!(pools, [("dc1", true, 3), ("dc1", false, 2), ("dc2", false, 1)]);
 
@@ -172,7 +172,7 @@ async fn a_request_goes_to_the_datacenter_that_it_names() {
     let payload = Blob::from(msgpack::to_vec(&BTreeMap::from([("n", "deploy")])).expect("encodes"));
     let (datacenter, name) = ("dc2".into(), "deploy".into());
     let event = EventFireRequest { datacenter, name, payload, ..EventFireRequest::default() };
-    asked.call::<InternalEventFire>(event).await.expect("fired");
+    caller.call::<InternalEventFire>(event).await.expect("fired");
     while !matches!(events.recv().await.expect("open"), tribune_gossip::serf::Event::User(event) if event.name == "consul:event:deploy")
     {
     }
@@ -181,12 +181,12 @@ async fn a_request_goes_to_the_datacenter_that_it_names() {
         node.end().await;
     }
     let start = Instant::now();
-    refusal(asked.call::<CatalogListNodes>(elsewhere("dc2")).await);
+    error_message(caller.call::<CatalogListNodes>(elsewhere("dc2")).await);
     assert!(start.elapsed() < Duration::from_secs(5), "fails fast");
     let unreachable = "Remote DC has no server currently reachable";
-    within(async || {
-        let answer = asked.call::<CatalogListNodes>(elsewhere("dc2")).await;
-        (refusal(answer) == unreachable).then_some(())
+    eventually(async || {
+        let response = caller.call::<CatalogListNodes>(elsewhere("dc2")).await;
+        (error_message(response) == unreachable).then_some(())
     })
     .await;
     for node in first {

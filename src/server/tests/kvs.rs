@@ -19,7 +19,7 @@ async fn keys_are_written_read_and_listed() {
 }
 
 #[tokio::test]
-async fn a_search_finds_words_in_any_folder_and_order_and_ends_after_a_thousand() {
+async fn search_matches_terms_in_any_order_up_to_the_limit() {
     let server = server().await;
     for key in ["app/web/Timeout", "app/web/color", "other/timeout-of-WEB", "timeout"] {
         put(&server, key, "x").await;
@@ -32,9 +32,9 @@ async fn a_search_finds_words_in_any_folder_and_order_and_ends_after_a_thousand(
     assert_eq!(found("", "TIMEOUT web", "").await, ["app/web/Timeout", "other/timeout-of-WEB"]);
     assert_eq!(found("app/", "timeout", "").await, ["app/web/Timeout"]);
     assert_eq!(found("", "web", "/").await, ["app/", "other/"]);
-    assert!(refusal(search("", " \n", "").await).starts_with("Invalid contains: "));
-    assert!(refusal(search("", &"x".repeat(257), "").await).contains("longer than 256 bytes"));
-    assert!(refusal(search("", "a b c d e f g h i", "").await).contains("more than 8 words"));
+    assert!(error_message(search("", " \n", "").await).starts_with("Invalid contains: "));
+    assert!(error_message(search("", &"x".repeat(257), "").await).contains("longer than 256 bytes"));
+    assert!(error_message(search("", "a b c d e f g h i", "").await).contains("more than 8 words"));
     let ops = |start: usize| {
         let set = |number| TxnKvOp {
             verb: KvOp::Set,
@@ -65,16 +65,16 @@ async fn absent_keys_and_empty_prefixes_are_not_found() {
 }
 
 #[tokio::test]
-async fn refusals_carry_the_prefix_of_applying() {
+async fn apply_errors_have_the_raft_prefix() {
     let server = server().await;
-    assert_eq!(refusal(kv(&server, KvOp::Set, "", |_| {}).await), "Must provide key");
-    assert_eq!(refusal(kv(&server, KvOp::Lock, "k", |_| {}).await), "raft apply failed: missing session");
+    assert_eq!(error_message(kv(&server, KvOp::Set, "", |_| {}).await), "Must provide key");
+    assert_eq!(error_message(kv(&server, KvOp::Lock, "k", |_| {}).await), "raft apply failed: missing session");
     let unknown = kv(&server, KvOp::Lock, "k", |entry| entry.session = OTHER_ID.into()).await;
-    assert_eq!(refusal(unknown), format!("raft apply failed: invalid session \"{OTHER_ID}\""));
+    assert_eq!(error_message(unknown), format!("raft apply failed: invalid session \"{OTHER_ID}\""));
 }
 
 #[tokio::test]
-async fn compare_and_set_answers_whether_it_did() {
+async fn check_and_set_reports_whether_it_applied() {
     let server = server().await;
     assert!(kv(&server, KvOp::Cas, "k", |entry| entry.modify_index = 0).await.expect("call succeeds"));
     assert!(!kv(&server, KvOp::Cas, "k", |entry| entry.modify_index = 0).await.expect("call succeeds"));
@@ -83,7 +83,7 @@ async fn compare_and_set_answers_whether_it_did() {
 }
 
 #[tokio::test]
-async fn a_key_of_a_destroyed_session_refuses_acquisition_until_its_lock_delay_is_over() {
+async fn lock_delay_blocks_acquisition_after_session_destroy() {
     let server = server().await;
     register(&server, |_| {}).await.expect("a node");
     let create = |lock_delay: GoDuration| {
@@ -110,6 +110,7 @@ async fn a_key_of_a_destroyed_session_refuses_acquisition_until_its_lock_delay_i
         }),
         ..Default::default()
     };
-    let reply = server.call::<TxnApply>(TxnRequest { ops: vec![op], ..Default::default() }).await.expect("call succeeds");
+    let reply =
+        server.call::<TxnApply>(TxnRequest { ops: vec![op], ..Default::default() }).await.expect("call succeeds");
     assert_eq!(reply.errors.expect("rejected")[0].what, "failed to lock key \"k\" due to lock delay");
 }

@@ -69,10 +69,10 @@ fn member(name: &str, id: &str) -> Member {
 /// Waits until `probe` finds a value in the state.
 async fn until<T>(
     server: &Server,
-    mut look: impl FnMut(&tribune_state::Snapshot, &mut tribune_state::WatchSet) -> Option<T>,
+    mut probe: impl FnMut(&tribune_state::Snapshot, &mut tribune_state::WatchSet) -> Option<T>,
 ) -> T {
     loop {
-        let (found, watch) = server.store().read(&mut look);
+        let (found, watch) = server.store().read(&mut probe);
         if let Some(found) = found {
             return found;
         }
@@ -137,8 +137,8 @@ fn health(service: &str) -> ServiceRequest {
 }
 
 /// Returns the message of an expected error.
-fn refusal<T>(result: Result<T>) -> String {
-    result.err().expect("rejected").text
+fn error_message<T>(result: Result<T>) -> String {
+    result.err().expect("rejected").message
 }
 
 fn json<T: serde::Serialize>(reply: &T) -> Result<Bytes> {

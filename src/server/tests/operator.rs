@@ -21,16 +21,16 @@ async fn the_configuration_lists_the_only_server() {
 #[tokio::test]
 async fn removing_an_unknown_peer_names_it() {
     let server = server().await;
-    let text = async |id: &str, address: &str| {
+    let message = async |id: &str, address: &str| {
         let request = RaftRemovePeerRequest { id: id.into(), address: address.into(), ..Default::default() };
-        refusal(server.call::<OperatorRaftRemovePeer>(request).await)
+        error_message(server.call::<OperatorRaftRemovePeer>(request).await)
     };
-    assert_eq!(text("a", "").await, "id \"a\" was not found in the Raft configuration");
-    assert_eq!(text("", "b").await, "address \"b\" was not found in the Raft configuration");
+    assert_eq!(message("a", "").await, "id \"a\" was not found in the Raft configuration");
+    assert_eq!(message("", "b").await, "address \"b\" was not found in the Raft configuration");
 }
 
 #[tokio::test]
-async fn autopilot_starts_with_the_configured_settings_and_compares_before_it_sets() {
+async fn autopilot_config_is_initialized_and_supports_cas() {
     let (server, _) = server_with(|config| config.autopilot.max_trailing_logs = 7).await;
     let stored = server.store().snapshot().autopilot_config().expect("stored by the new leader");
     assert_eq!(stored.max_trailing_logs, 7);
@@ -73,7 +73,7 @@ async fn usage_counts_services_by_datacenter() {
 }
 
 #[tokio::test]
-async fn the_ui_reads_nodes_with_everything_on_them() {
+async fn ui_node_info_includes_services_and_checks() {
     let server = server().await;
     register(&server, |r| {
         r.service = service("web");
@@ -93,7 +93,7 @@ async fn the_ui_reads_nodes_with_everything_on_them() {
 }
 
 #[tokio::test]
-async fn an_overview_tells_how_the_servers_are_and_since_when_something_is_broken() {
+async fn overview_reports_server_health_and_problem_times() {
     let server = server().await;
     let overview = async |min_query_index| {
         let query = QueryOptions { min_query_index, ..QueryOptions::default() };

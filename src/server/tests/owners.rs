@@ -1,14 +1,14 @@
 //! Tests that writes need permission on what they actually change, and that reads do not leak
 //! hidden data.
 
-use super::acl::{MANAGER, closed, named, set_policy, token};
+use super::acl::{MANAGER, named, server_with_acls, set_policy, token};
 use super::*;
 use tribune_types::acl::{AclPolicy, AclToken};
 use tribune_types::cluster::EventFireRequest;
 
 /// A server with a node `victim`, its service `payments`, a check of each, and a session.
 async fn server_with_victim() -> (Server, String) {
-    let server = closed().await;
+    let server = server_with_acls().await;
     let service = NodeService { id: "pay-1".into(), service: "payments".into(), port: 80, ..Default::default() };
     let of = |id: &str, service: &str| {
         let (check_id, service_id) = (id.into(), service.into());
@@ -94,7 +94,7 @@ async fn a_registration_needs_the_permission_for_what_it_replaces() {
     for (what, request) in cases {
         let request = RegisterRequest { token: mine.clone(), ..request };
         let error = server.call::<CatalogRegister>(request).await.expect_err(what);
-        assert!(error.is_denial(), "{what}: {}", error.text);
+        assert!(error.is_denial(), "{what}: {}", error.message);
         assert_untouched(&server, &session, what);
     }
     let allowed = RegisterRequest { service: own("m"), check: check("m", "m"), token: mine, ..on_victim };
@@ -154,12 +154,12 @@ async fn getting_something_hidden_fails_as_if_it_did_not_exist() {
     let get = |key: &str, node: &str, service: &str, check: &str| {
         let dir_ent = DirEntry { key: key.into(), ..Default::default() };
         let verb = CatalogVerb::Get;
-        let wanted = Node { node: node.into(), ..Default::default() };
+        let target = Node { node: node.into(), ..Default::default() };
         let instance = NodeService { id: service.into(), ..Default::default() };
         let health = HealthCheck { node: "victim".into(), check_id: check.into(), ..Default::default() };
         [
             TxnOp { kv: Some(TxnKvOp { verb: KvOp::Get, dir_ent }), ..Default::default() },
-            TxnOp { node: Some(TxnNodeOp { verb, node: wanted }), ..Default::default() },
+            TxnOp { node: Some(TxnNodeOp { verb, node: target }), ..Default::default() },
             TxnOp {
                 service: Some(TxnServiceOp { verb, node: "victim".into(), service: instance }),
                 ..Default::default()
@@ -182,16 +182,16 @@ async fn getting_something_hidden_fails_as_if_it_did_not_exist() {
             let request = TxnRequest { ops, token: mine.clone(), ..Default::default() };
             server.call::<TxnApply>(request).await.expect("call succeeds").errors.expect("rejected").remove(0).what
         };
-        let named = |text: String| {
-            ["secret", "victim", "pay-1", "disk"].iter().fold(text, |text, name| {
-                if text.starts_with(&format!("key {name:?}"))
-                    || text.starts_with(&format!("node {name:?}"))
-                    || text.starts_with(&format!("service {name:?}"))
-                    || text.starts_with(&format!("check {name:?}"))
+        let named = |message: String| {
+            ["secret", "victim", "pay-1", "disk"].iter().fold(message, |message, name| {
+                if message.starts_with(&format!("key {name:?}"))
+                    || message.starts_with(&format!("node {name:?}"))
+                    || message.starts_with(&format!("service {name:?}"))
+                    || message.starts_with(&format!("check {name:?}"))
                 {
-                    text.replacen(name, "absent", 1)
+                    message.replacen(name, "absent", 1)
                 } else {
-                    text
+                    message
                 }
             })
         };
@@ -204,7 +204,7 @@ async fn getting_something_hidden_fails_as_if_it_did_not_exist() {
 }
 
 #[tokio::test]
-async fn an_event_has_the_name_that_was_permitted() {
+async fn event_payload_name_must_match_the_authorized_name() {
     let (server, _) = server_with_victim().await;
     let secret = caller(&server, r#"event "deploy" { policy = "write" }"#).await;
     let fire = async |inside: &str| {
@@ -214,6 +214,6 @@ async fn an_event_has_the_name_that_was_permitted() {
         server.call::<InternalEventFire>(request).await
     };
     fire("deploy").await.expect("fired");
-    let text = "event payload does not match the event name \"deploy\"";
-    assert_eq!(refusal(fire("_rexec").await), text);
+    let message = "event payload does not match the event name \"deploy\"";
+    assert_eq!(error_message(fire("_rexec").await), message);
 }

@@ -10,24 +10,27 @@ fn create(fill: impl FnOnce(&mut Session)) -> SessionRequest {
 }
 
 #[tokio::test]
-async fn create_refuses_in_the_words_of_the_reference() {
+async fn invalid_sessions_fail_with_consul_error_messages() {
     let server = server().await;
-    let text = async |fill: fn(&mut Session)| refusal(server.call::<SessionApply>(create(fill)).await);
-    assert_eq!(text(|s| s.node.clear()).await, "Must provide Node");
-    assert_eq!(text(|s| s.behavior = "x".into()).await, "Invalid Behavior setting 'x'");
-    assert_eq!(text(|s| s.ttl = "5s".into()).await, "Invalid Session TTL '5000000000', must be between [10s=24h0m0s]");
-    assert_eq!(text(|_| {}).await, "apply failed: Missing node registration");
+    let message = async |fill: fn(&mut Session)| error_message(server.call::<SessionApply>(create(fill)).await);
+    assert_eq!(message(|s| s.node.clear()).await, "Must provide Node");
+    assert_eq!(message(|s| s.behavior = "x".into()).await, "Invalid Behavior setting 'x'");
+    assert_eq!(
+        message(|s| s.ttl = "5s".into()).await,
+        "Invalid Session TTL '5000000000', must be between [10s=24h0m0s]"
+    );
+    assert_eq!(message(|_| {}).await, "apply failed: Missing node registration");
     register(&server, |r| r.check = Some(check("mem", CheckStatus::Critical))).await.expect("registered");
     assert_eq!(
-        text(|s| s.node_checks = Some(vec!["nope".into()])).await,
+        message(|s| s.node_checks = Some(vec!["nope".into()])).await,
         "apply failed: Missing check 'nope' registration"
     );
     assert_eq!(
-        text(|s| s.node_checks = Some(vec!["mem".into()])).await,
+        message(|s| s.node_checks = Some(vec!["mem".into()])).await,
         "apply failed: Check 'mem' is in critical state"
     );
     let nameless = SessionRequest { op: SessionOp::Destroy, ..Default::default() };
-    assert_eq!(refusal(server.call::<SessionApply>(nameless).await), "Must provide ID");
+    assert_eq!(error_message(server.call::<SessionApply>(nameless).await), "Must provide ID");
 }
 
 #[tokio::test]
@@ -44,7 +47,7 @@ async fn an_unrenewed_session_ends_and_releases_its_lock() {
 }
 
 #[tokio::test]
-async fn renewing_answers_the_session_and_writes_nothing() {
+async fn renew_returns_the_session_without_a_write() {
     let server = server().await;
     register(&server, |_| {}).await.expect("registered");
     let id = server.call::<SessionApply>(create(|s| s.ttl = "10s".into())).await.expect("created");

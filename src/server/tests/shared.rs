@@ -70,9 +70,9 @@ async fn a_thousand_watchers_cost_one_evaluation_a_change() {
     register(&server, |r| r.check = Some(check("disk", CheckStatus::Warning))).await.expect("registered");
     let mut bodies = std::collections::HashSet::new();
     for watcher in watchers {
-        let answer = watcher.await.expect("runs");
-        assert!(answer.meta.index > index);
-        bodies.insert(answer.body.as_ptr() as usize);
+        let response = watcher.await.expect("runs");
+        assert!(response.meta.index > index);
+        bodies.insert(response.body.as_ptr() as usize);
     }
     assert_eq!(server.evaluations(), evaluations + 1);
     assert_eq!(bodies.len(), 1);
@@ -89,7 +89,7 @@ async fn typed_replies_are_shared_too() {
 }
 
 #[tokio::test]
-async fn bodies_of_big_recursions_are_not_kept() {
+async fn large_recursive_reads_are_not_cached() {
     let server = server().await;
     let value = "x".repeat(300_000);
     for name in ["big/a", "big/b", "big/c"] {
@@ -105,7 +105,7 @@ async fn bodies_of_big_recursions_are_not_kept() {
 
 /// Later reads of the method are offloaded, whatever their arguments.
 #[tokio::test]
-async fn a_method_with_a_large_answer_is_expected_to_have_more() {
+async fn large_response_marks_its_method_for_offloading() {
     let server = server().await;
     let value = "x".repeat(300 << 10);
     for name in ["large/1", "large/2"] {

@@ -17,7 +17,7 @@ fn errors(response: TxnResponse) -> Vec<(usize, String)> {
 }
 
 #[tokio::test]
-async fn every_refusal_before_the_log_is_reported_with_its_position() {
+async fn precheck_errors_are_reported_with_their_op_index() {
     let server = server().await;
     let service_op = TxnServiceOp {
         verb: CatalogVerb::Delete,

@@ -1,8 +1,8 @@
 //! Tests for the follower, with a scripted data source.
 
 use super::{World, world};
-use crate::facts::{Answer, Question};
-use crate::{Follower, QueryError, Seen, Source};
+use crate::data_sources::{DataQuery, DataResult};
+use crate::{Cursor, Follower, QueryError, Source};
 use futures::future::BoxFuture;
 use serde_json::json;
 use std::sync::Arc;
@@ -11,17 +11,21 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tribune_mesh::proxy_state::{Accept, Action, ProxyState, Verdict};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A source that serves a changing world, or fails while there is none.
-struct Played {
+struct ScriptedSource {
     worlds: watch::Receiver<(u64, Option<World>)>,
     /// Number of failed queries.
-    refused: watch::Sender<usize>,
+    failures: watch::Sender<usize>,
 }
 
-impl Source for Played {
-    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>> {
+impl Source for ScriptedSource {
+    fn fetch<'a>(
+        &'a self,
+        query: &'a DataQuery,
+        seen: &'a Cursor,
+    ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
         let mut worlds = self.worlds.clone();
         Box::pin(async move {
             let seen = seen.parse().unwrap_or(0);
@@ -31,52 +35,52 @@ impl Source for Played {
                 .map_err(|e| QueryError::Failed(e.to_string()))?
                 .clone();
             let Some(world) = world else {
-                self.refused.send_modify(|count| *count += 1);
+                self.failures.send_modify(|count| *count += 1);
                 return Err(QueryError::Failed("the agent is unreachable".to_owned()));
             };
-            match world.answer(question) {
-                Some(answer) => Ok((answer, index.to_string())),
+            match world.execute(query) {
+                Some(result) => Ok((result, index.to_string())),
                 None => std::future::pending().await,
             }
         })
     }
 }
 
-struct Stage {
+struct Fixture {
     worlds: watch::Sender<(u64, Option<World>)>,
-    refused: watch::Receiver<usize>,
+    failures: watch::Receiver<usize>,
     follower: Follower,
 }
 
-impl Stage {
-    fn new() -> Stage {
+impl Fixture {
+    fn new() -> Fixture {
         let (worlds, received) = watch::channel((1, Some(world())));
-        let (sender, refused) = watch::channel(0);
-        let source = Arc::new(Played { worlds: received, refused: sender });
-        Stage { worlds, refused, follower: Follower::start(source, "web-sidecar-proxy", Vec::new()) }
+        let (sender, failures) = watch::channel(0);
+        let source = Arc::new(ScriptedSource { worlds: received, failures: sender });
+        Fixture { worlds, failures, follower: Follower::start(source, "web-sidecar-proxy", Vec::new()) }
     }
 
-    fn play(&self, world: Option<World>) {
+    fn set_world(&self, world: Option<World>) {
         self.worlds.send_modify(|(index, now)| (*index, *now) = (*index + 1, world));
     }
 
-    async fn until(&self, what: &str, holds: impl FnMut(&Arc<ProxyState>) -> bool) -> Arc<ProxyState> {
+    async fn until(&self, what: &str, predicate: impl FnMut(&Arc<ProxyState>) -> bool) -> Arc<ProxyState> {
         let mut state = self.follower.state();
-        let found = timeout(PATIENCE, state.wait_for(holds)).await;
+        let found = timeout(TEST_TIMEOUT, state.wait_for(predicate)).await;
         found.unwrap_or_else(|_| panic!("gave up waiting for {what}")).expect("the follower runs").clone()
     }
 }
 
-fn lets_in(state: &ProxyState, caller: &str) -> bool {
+fn allows(state: &ProxyState, caller: &str) -> bool {
     let Some(Accept::Mesh(rules)) = state.listeners.first().map(|listener| &listener.accept) else { return false };
     let rule = rules.rules.iter().find(|rule| rule.source.service.as_deref().is_none_or(|name| name == caller));
     rule.map_or(rules.default == Action::Allow, |rule| rule.verdict == Verdict::Always(Action::Allow))
 }
 
 #[tokio::test]
-async fn a_rule_holds_at_once() {
-    let stage = Stage::new();
-    stage.until("the first state", |state| state.listeners.len() == 2).await;
+async fn intention_change_takes_effect_immediately() {
+    let fixture = Fixture::new();
+    fixture.until("the first state", |state| state.listeners.len() == 2).await;
     let mut times = Vec::new();
     for action in ["allow", "deny", "allow", "deny"] {
         let mut world = world();
@@ -84,8 +88,8 @@ async fn a_rule_holds_at_once() {
             json!({ "Kind": "service-intentions", "Name": "web", "Sources": [{ "Name": "api", "Action": action }] }),
         ];
         let changed = Instant::now();
-        stage.play(Some(world));
-        stage.until("the rule", |state| lets_in(state, "api") == (action == "allow")).await;
+        fixture.set_world(Some(world));
+        fixture.until("the rule", |state| allows(state, "api") == (action == "allow")).await;
         times.push(changed.elapsed());
     }
     // Take the minimum, to exclude delays from a busy machine.
@@ -93,16 +97,16 @@ async fn a_rule_holds_at_once() {
 }
 
 #[tokio::test]
-async fn nothing_is_torn_down_while_the_agent_is_away_and_news_come_when_it_is_back() {
-    let stage = Stage::new();
-    let before = stage.until("the first state", |state| state.listeners.len() == 2).await;
-    stage.play(None);
-    let mut refused = stage.refused.clone();
-    let often = timeout(PATIENCE, refused.wait_for(|count| *count >= 30)).await;
+async fn state_survives_an_agent_outage_and_updates_afterwards() {
+    let fixture = Fixture::new();
+    let before = fixture.until("the first state", |state| state.listeners.len() == 2).await;
+    fixture.set_world(None);
+    let mut failures = fixture.failures.clone();
+    let often = timeout(TEST_TIMEOUT, failures.wait_for(|count| *count >= 30)).await;
     drop(often.expect("all queries are retried"));
-    assert!(Arc::ptr_eq(&before, &stage.follower.state().borrow()));
+    assert!(Arc::ptr_eq(&before, &fixture.follower.state().borrow()));
     let mut world = world();
     world.proxies.values_mut().for_each(|proxy| proxy["Proxy"]["Upstreams"] = json!([]));
-    stage.play(Some(world));
-    stage.until("the new registration", |state| state.listeners.len() == 1).await;
+    fixture.set_world(Some(world));
+    fixture.until("the new registration", |state| state.listeners.len() == 1).await;
 }

@@ -6,7 +6,7 @@ mod peers;
 mod restrict;
 mod startup;
 
-use crate::facts::{Answer, Fact, Facts, InstancesOf, Question};
+use crate::data_sources::{DataQuery, DataResult, Input, Inputs, InstancesKey};
 use crate::{api, compute};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -75,7 +75,7 @@ fn row(instance: &Instance, service: &str) -> Value {
 }
 
 /// Returns the key of a query in `World::instances`.
-fn key(InstancesOf { service, datacenter, peer, filter }: &InstancesOf) -> String {
+fn key(InstancesKey { service, datacenter, peer, filter }: &InstancesKey) -> String {
     let part = |text: &str, before: &str, after: &str| match text {
         "" => String::new(),
         text => format!("{before}{text}{after}"),
@@ -84,11 +84,11 @@ fn key(InstancesOf { service, datacenter, peer, filter }: &InstancesOf) -> Strin
 }
 
 impl Catalog for World {
-    fn all_behind(&self, _: Kind) -> Vec<String> {
+    fn wildcard_services(&self, _: Kind) -> Vec<String> {
         self.instances.keys().filter(|name| !name.contains(['@', '?', '.'])).cloned().collect()
     }
 
-    fn is_behind(&self, _: Kind, service: &str) -> bool {
+    fn matches_wildcard(&self, _: Kind, service: &str) -> bool {
         self.exists(service)
     }
 
@@ -101,7 +101,7 @@ impl World {
     fn entries(&self) -> Vec<Arc<ConfigEntry>> {
         let read = |entry: &Value| {
             let mut entry = ConfigEntry::read(entry.clone()).unwrap_or_else(|error| panic!("{entry}: {error}"));
-            entry.settle();
+            entry.normalize();
             Arc::new(entry)
         };
         self.entries.iter().map(read).collect()
@@ -109,39 +109,39 @@ impl World {
 
     /// Returns the result that an agent would serve over HTTP, or `None` if the query would stay
     /// pending.
-    pub fn answer(&self, question: &Question) -> Option<Answer> {
+    pub fn execute(&self, query: &DataQuery) -> Option<DataResult> {
         let entries = self.entries();
         let entry = |kind, name: &str| entries.named(kind, name).map_or_else(|| json!({}), |entry| entry.to_json());
-        let body = match question {
-            Question::Registration(id) => self.proxies.get(id)?.clone(),
-            Question::Roots(()) => json!({ "TrustDomain": DOMAIN, "Roots": [{ "RootCert": "root", "Active": true }] }),
-            Question::Leaf(service) => json!({
+        let body = match query {
+            DataQuery::Registration(id) => self.proxies.get(id)?.clone(),
+            DataQuery::Roots(()) => json!({ "TrustDomain": DOMAIN, "Roots": [{ "RootCert": "root", "Active": true }] }),
+            DataQuery::Leaf(service) => json!({
                 "CertPEM": format!("certificate of {service}"), "PrivateKeyPEM": "key",
                 "ServiceURI": format!("spiffe://{DOMAIN}/ns/default/dc/dc1/svc/{service}"),
             }),
-            Question::IngressLeaf(of) => json!({
+            DataQuery::IngressLeaf(of) => json!({
                 "CertPEM": format!("certificate of {} for {:?}", of.service, of.hosts), "PrivateKeyPEM": "key",
                 "ServiceURI": format!("spiffe://{DOMAIN}/ns/default/dc/dc1/svc/{}", of.service),
             }),
-            Question::MeshGateways(datacenter) => {
-                let place = if datacenter.is_empty() { String::new() } else { format!("@{datacenter}") };
-                let name = format!("mesh-gateway{place}");
+            DataQuery::MeshGateways(datacenter) => {
+                let suffix = if datacenter.is_empty() { String::new() } else { format!("@{datacenter}") };
+                let name = format!("mesh-gateway{suffix}");
                 if self.instances.contains_key(&name) { json!({ "mesh-gateway": [] }) } else { json!({}) }
             }
-            Question::Datacenters(()) => json!(["dc1", "dc2"]),
-            Question::Resolvers(()) => {
+            DataQuery::Datacenters(()) => json!(["dc1", "dc2"]),
+            DataQuery::Resolvers(()) => {
                 entries.of_kind(Kind::ServiceResolver).iter().map(|entry| entry.to_json()).collect()
             }
-            Question::Entry(of) => entry(of.kind, &of.name),
-            Question::GatewayServices(name) => json!(gateways::services(&entries, self, name)),
-            Question::Intentions(service) => json!({ service: intention::to(&entries, service) }),
-            Question::IntentionsOf(service) => json!({ service: intention::from(&entries, service) }),
-            Question::OpenByDefault(_) => json!({ "Authorized": self.open_by_default }),
-            Question::ProxyDefaults(()) => entry(Kind::ProxyDefaults, "global"),
-            Question::MeshDefaults(()) => entry(Kind::MeshDefaults, "mesh"),
-            Question::ServiceDefaults(service) => entry(Kind::ServiceDefaults, service),
-            Question::JwtProvider(name) => entry(Kind::JwtProvider, name),
-            Question::Chain(of) => {
+            DataQuery::Entry(of) => entry(of.kind, &of.name),
+            DataQuery::GatewayServices(name) => json!(gateways::services(&entries, self, name)),
+            DataQuery::Intentions(service) => json!({ service: intention::by_destination(&entries, service) }),
+            DataQuery::IntentionsOf(service) => json!({ service: intention::by_source(&entries, service) }),
+            DataQuery::OpenByDefault(_) => json!({ "Authorized": self.open_by_default }),
+            DataQuery::ProxyDefaults(()) => entry(Kind::ProxyDefaults, "global"),
+            DataQuery::MeshDefaults(()) => entry(Kind::MeshDefaults, "mesh"),
+            DataQuery::ServiceDefaults(service) => entry(Kind::ServiceDefaults, service),
+            DataQuery::JwtProvider(name) => entry(Kind::JwtProvider, name),
+            DataQuery::Chain(of) => {
                 let request = Request {
                     service: of.service.clone(),
                     datacenter: if of.datacenter.is_empty() { "dc1".into() } else { of.datacenter.clone() },
@@ -153,11 +153,11 @@ impl World {
                 };
                 json!({ "Chain": compile(&entries, &request).expect("a chain") })
             }
-            Question::Instances(of) => {
+            DataQuery::Instances(of) => {
                 let found = self.instances.get(&key(of))?;
                 found.iter().map(|instance| row(instance, &of.service)).collect()
             }
-            Question::Members(of) => {
+            DataQuery::Members(of) => {
                 let found = self.instances.get(&key(of))?;
                 let typical = |instance| {
                     let mut row = row(instance, &of.service);
@@ -166,32 +166,32 @@ impl World {
                 };
                 found.iter().map(typical).collect()
             }
-            Question::Query(of) => {
+            DataQuery::Query(of) => {
                 let name = format!("{}.query", of.name);
-                let abroad = || {
+                let from_peer = || {
                     let peer = |key: &'_ String| {
                         key.strip_prefix(&name)?.strip_prefix('@')?.strip_suffix(".peer").map(str::to_owned)
                     };
                     self.instances.iter().find_map(|(key, found)| Some((peer(key)?, found)))
                 };
-                let (peer, found) = self.instances.get(&name).map(|found| (String::new(), found)).or_else(abroad)?;
+                let (peer, found) = self.instances.get(&name).map(|found| (String::new(), found)).or_else(from_peer)?;
                 let nodes: Vec<Value> = found.iter().map(|instance| row(instance, &of.name)).collect();
                 let datacenter = if peer.is_empty() { "dc1" } else { "" };
                 json!({ "Service": of.name, "Datacenter": datacenter, "PeerName": peer, "Nodes": nodes })
             }
-            Question::Services(peer) if peer.is_empty() => {
-                self.all_behind(Kind::IngressGateway).into_iter().map(|name| (name, json!([]))).collect()
+            DataQuery::Services(peer) if peer.is_empty() => {
+                self.wildcard_services(Kind::IngressGateway).into_iter().map(|name| (name, json!([]))).collect()
             }
-            Question::Services(peer) => {
+            DataQuery::Services(peer) => {
                 let end = format!("@{peer}.peer");
                 self.instances
                     .keys()
                     .filter_map(|name| Some((name.strip_suffix(&end)?.to_owned(), json!([]))))
                     .collect()
             }
-            Question::Peers(()) => json!(self.peers),
-            Question::Domain(()) => json!({ "DebugConfig": { "DNSDomain": "corp." } }),
-            Question::FederatedGateways(()) => {
+            DataQuery::Peers(()) => json!(self.peers),
+            DataQuery::Domain(()) => json!({ "DebugConfig": { "DNSDomain": "corp." } }),
+            DataQuery::FederatedGateways(()) => {
                 let exposing = |instance: &Instance| {
                     let mut row = row(instance, MESH_GATEWAY);
                     row["Service"]["Meta"] = json!({ "consul-wan-federation": "1" });
@@ -203,34 +203,33 @@ impl World {
                 self.federated.iter().map(of_one).collect()
             }
         };
-        Some(api::read(question, body).unwrap_or_else(|error| panic!("{question:?}: {error}")))
+        Some(api::read(query, body).unwrap_or_else(|error| panic!("{query:?}: {error}")))
     }
 
     /// Returns a proxy's state once all of its queries have results.
     pub fn state(&self, proxy: &str, before: &ProxyState) -> ProxyState {
-        let mut known: BTreeMap<Question, Fact> = BTreeMap::new();
+        let mut known: BTreeMap<DataQuery, Input> = BTreeMap::new();
         loop {
-            let facts = Facts::new(&known);
-            let state = compute(&facts, proxy, before);
-            let asked = facts.asked();
-            let new: Vec<_> = asked.into_iter().filter(|question| !known.contains_key(question)).collect();
-            let answers =
-                new.iter().filter_map(|question| Some((question.clone(), Fact::Known(self.answer(question)?))));
-            let answers: Vec<_> = answers.collect();
-            if answers.is_empty() {
+            let inputs = Inputs::new(&known);
+            let state = compute(&inputs, proxy, before);
+            let requested = inputs.requested();
+            let new: Vec<_> = requested.into_iter().filter(|query| !known.contains_key(query)).collect();
+            let results = new.iter().filter_map(|query| Some((query.clone(), Input::Known(self.execute(query)?))));
+            let results: Vec<_> = results.collect();
+            if results.is_empty() {
                 return state.unwrap_or_default();
             }
-            known.extend(answers);
+            known.extend(results);
         }
     }
 }
 
 /// Formats a state for the golden files, omitting empty fields.
-fn shown(state: &ProxyState) -> Vec<String> {
+fn format_state(state: &ProxyState) -> Vec<String> {
     const IDLE: [&str; 8] = [": []", ": {}", ": None", ": false", ": 0", ": \"\"", ": 0ns", ": Any"];
     let text = format!("{state:#?}");
-    let says_nothing = |line: &&str| IDLE.iter().any(|idle| line.trim_end_matches(',').ends_with(idle));
-    let mut lines: Vec<&str> = text.lines().filter(|line| !says_nothing(line)).collect();
+    let is_empty_field = |line: &&str| IDLE.iter().any(|idle| line.trim_end_matches(',').ends_with(idle));
+    let mut lines: Vec<&str> = text.lines().filter(|line| !is_empty_field(line)).collect();
     // Remove the brackets of fields that are now empty.
     while let Some(at) = lines.windows(2).position(|pair| {
         pair[0].contains(": ")
@@ -243,25 +242,26 @@ fn shown(state: &ProxyState) -> Vec<String> {
 }
 
 #[test]
-fn scenarios_come_to_what_proxies_are_told() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("scenarios");
+fn scenarios_produce_their_expected_states() {
+    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let mut count = 0;
-    for file in std::fs::read_dir(folder).expect("a directory") {
+    for file in std::fs::read_dir(dir).expect("a directory") {
         let path = file.expect("a file").path();
         let text = std::fs::read_to_string(&path).expect("text");
         let mut scenario: Value =
             serde_json::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let world: World = serde_json::from_value(scenario.clone()).expect("a world");
         let proxy = world.proxies.keys().next().expect("a proxy");
-        let state = shown(&world.state(proxy, &ProxyState::default()));
+        let state = format_state(&world.state(proxy, &ProxyState::default()));
         count += 1;
         if std::env::var_os("TRIBUNE_WRITE_SCENARIOS").is_some() {
             scenario["state"] = json!(state);
             std::fs::write(&path, serde_json::to_string_pretty(&scenario).expect("JSON") + "\n").expect("written");
             continue;
         }
-        let wanted: Vec<&str> = scenario["state"].as_array().expect("lines").iter().filter_map(Value::as_str).collect();
-        assert_eq!(state.join("\n"), wanted.join("\n"), "{}", path.display());
+        let expected: Vec<&str> =
+            scenario["state"].as_array().expect("lines").iter().filter_map(Value::as_str).collect();
+        assert_eq!(state.join("\n"), expected.join("\n"), "{}", path.display());
     }
     assert!(count > 5, "scenario files are missing");
 }
@@ -280,7 +280,7 @@ pub fn world() -> World {
 }
 
 #[test]
-fn a_service_that_leads_elsewhere_stays_where_it_is_until_that_is_known() {
+fn redirected_upstream_is_unchanged_until_its_target_is_known() {
     let mut world = world();
     let before = world.state("web-sidecar-proxy", &ProxyState::default());
     let reached = |state: &ProxyState| state.clusters["db"].targets[0].endpoints.len();
@@ -295,7 +295,7 @@ fn a_service_that_leads_elsewhere_stays_where_it_is_until_that_is_known() {
 }
 
 #[test]
-fn a_gateway_that_exposes_servers_leads_to_those_of_all_datacenters() {
+fn wan_federation_gateway_routes_to_servers_of_all_datacenters() {
     let gateway = |meta: Value| -> World {
         let world = json!({
             "proxies": { "gate": { "Kind": "mesh-gateway", "ID": "gate", "Service": "gate", "Port": 8443, "Meta": meta } },
@@ -307,20 +307,20 @@ fn a_gateway_that_exposes_servers_leads_to_those_of_all_datacenters() {
         });
         serde_json::from_value(world).expect("a world")
     };
-    let ways = |world: &World| -> Vec<String> {
+    let routes = |world: &World| -> Vec<String> {
         let state = world.state("gate", &ProxyState::default());
-        let way = |listener: &Arc<tribune_mesh::proxy_state::Listener>| {
-            let Bind::Names(names) = &listener.bind else { return None };
+        let describe = |listener: &Arc<tribune_mesh::proxy_state::Listener>| {
+            let Bind::Sni(names) = &listener.bind else { return None };
             let endpoints = &state.clusters[&listener.name].targets[0].endpoints;
-            let places = endpoints.iter().map(|place| format!("{:?} {}", place.address, place.healthy));
-            Some(format!("{}: {}", names.join(" "), places.collect::<Vec<_>>().join(" ")))
+            let targets = endpoints.iter().map(|endpoint| format!("{:?} {}", endpoint.address, endpoint.healthy));
+            Some(format!("{}: {}", names.join(" "), targets.collect::<Vec<_>>().join(" ")))
         };
-        state.listeners.iter().filter_map(way).collect()
+        state.listeners.iter().filter_map(describe).collect()
     };
     let far = format!("*.dc2.internal.{DOMAIN}: ");
-    assert_eq!(ways(&gateway(json!({}))), std::slice::from_ref(&far));
+    assert_eq!(routes(&gateway(json!({}))), std::slice::from_ref(&far));
     assert_eq!(
-        ways(&gateway(json!({ "consul-wan-federation": "1" }))),
+        routes(&gateway(json!({ "consul-wan-federation": "1" }))),
         [
             &format!("{far}Tcp(198.51.100.2:8443) true"),
             "n.server.dc1.corp: Tcp(10.0.0.1:8300) true",
@@ -331,18 +331,18 @@ fn a_gateway_that_exposes_servers_leads_to_those_of_all_datacenters() {
 }
 
 #[test]
-fn a_proxy_is_told_what_holds_for_the_whole_mesh() {
+fn state_includes_the_mesh_entry() {
     let mut world = world();
     let before = world.state("web-sidecar-proxy", &ProxyState::default());
     assert_eq!(before.mesh, None);
     world.entries = vec![json!({ "Kind": "mesh", "TLS": { "Incoming": { "TLSMinVersion": "TLSv1_3" } } })];
-    let told = world.state("web-sidecar-proxy", &before).mesh.expect("an entry");
-    let incoming = told.tls.as_ref().and_then(|tls| tls.incoming.as_ref()).expect("incoming TLS settings");
+    let mesh = world.state("web-sidecar-proxy", &before).mesh.expect("an entry");
+    let incoming = mesh.tls.as_ref().and_then(|tls| tls.incoming.as_ref()).expect("incoming TLS settings");
     assert_eq!(incoming.tls_min_version, "TLSv1_3");
 }
 
 #[test]
-fn who_stands_in_for_others_need_not_be_known() {
+fn failover_targets_need_not_be_known() {
     let mut world = world();
     world
         .entries
@@ -353,7 +353,7 @@ fn who_stands_in_for_others_need_not_be_known() {
 }
 
 #[test]
-fn callers_without_certificates_reach_a_permissive_service_at_its_own_port() {
+fn permissive_mtls_opens_the_application_port() {
     let mut world = world();
     let open = |state: &ProxyState| {
         let ports = state.listeners.iter().filter_map(|listener| match (&listener.bind, &listener.accept) {
@@ -369,7 +369,7 @@ fn callers_without_certificates_reach_a_permissive_service_at_its_own_port() {
 }
 
 #[test]
-fn a_transparent_proxy_knows_so_many_services() {
+fn transparent_proxy_upstreams_are_limited() {
     let mut world = world();
     world.open_by_default = true;
     world.proxies.values_mut().for_each(|proxy| proxy["Proxy"]["Mode"] = json!("transparent"));
@@ -377,13 +377,13 @@ fn a_transparent_proxy_knows_so_many_services() {
     world.virtual_ips = names.clone().map(|name| (name, vec!["240.0.0.9".to_owned()])).collect();
     world.instances.extend(names.map(|name| (name, Vec::new())));
     let state = world.state("web-sidecar-proxy", &ProxyState::default());
-    let redirected = state.listeners.iter().filter(|listener| matches!(listener.bind, Bind::Redirected(_))).count();
+    let virtual_count = state.listeners.iter().filter(|listener| matches!(listener.bind, Bind::Redirected(_))).count();
     // `db` is one of the 1000, but has no virtual IP.
-    assert_eq!(redirected, 999);
+    assert_eq!(virtual_count, 999);
 }
 
 #[test]
-fn a_gateway_has_so_many_services_behind_it() {
+fn gateway_services_are_limited() {
     let names = (0..1100).map(|number| (format!("s{number:04}"), Vec::new()));
     let gateway = |kind: &str| json!({ "gate": { "Kind": kind, "ID": "gate", "Service": "gate", "Port": 8443 } });
     let ports = json!([{ "Port": 80, "Protocol": "http", "Services": [{ "Name": "*" }] }]);
@@ -415,7 +415,7 @@ fn verdicts(state: &ProxyState) -> Vec<&Verdict> {
 }
 
 #[test]
-fn a_proxy_is_told_whose_tokens_are_asked_for() {
+fn state_includes_the_required_jwt_providers() {
     let mut world = world();
     world.open_by_default = true;
     let provider =
@@ -425,16 +425,16 @@ fn a_proxy_is_told_whose_tokens_are_asked_for() {
         json!({ "Kind": "service-intentions", "Name": "web", "JWT": { "Providers": [{ "Name": "okta" }] },
             "Sources": [{ "Name": "api", "Action": "allow" }] }),
     ];
-    let asks = |state: &ProxyState, known: &[&str]| {
+    let assert_providers = |state: &ProxyState, known: &[&str]| {
         let verdicts = verdicts(state);
-        let [Verdict::Tokens(rules)] = &verdicts[..] else { panic!("{verdicts:?}") };
+        let [Verdict::Jwt(rules)] = &verdicts[..] else { panic!("{verdicts:?}") };
         let names: Vec<&str> = rules.providers.iter().map(|provider| provider.name.as_str()).collect();
-        assert_eq!((names, rules.rest), (known.to_vec(), Some(Action::Allow)));
-        assert_eq!(rules.needed.as_ref().expect("a token is needed").providers[0].name, "okta");
+        assert_eq!((names, rules.fallback), (known.to_vec(), Some(Action::Allow)));
+        assert_eq!(rules.required.as_ref().expect("a token is needed").providers[0].name, "okta");
     };
     let state = world.state("web-sidecar-proxy", &ProxyState::default());
-    asks(&state, &["okta"]);
+    assert_providers(&state, &["okta"]);
     world.entries.remove(0);
     // The rule still requires a token after its provider is deleted, so no token is valid.
-    asks(&world.state("web-sidecar-proxy", &state), &[]);
+    assert_providers(&world.state("web-sidecar-proxy", &state), &[]);
 }

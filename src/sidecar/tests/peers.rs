@@ -31,7 +31,7 @@ fn roots(identity: &Identity) -> Vec<(&str, &[String])> {
 }
 
 #[test]
-fn a_peer_speaks_for_its_own_trust_domain_alone() {
+fn peer_metadata_is_trusted_only_for_its_trust_domain() {
     let found = reached(&world_with(meta(WEST, WEST)));
     assert_eq!((found.endpoints.len(), found.peer.expect("a peer").ids.len()), (1, 1));
     // The peer claims an identity or SNI name outside its own trust domain.
@@ -48,7 +48,7 @@ fn a_peer_speaks_for_its_own_trust_domain_alone() {
 }
 
 #[test]
-fn gateways_are_as_healthy_as_what_is_behind_them() {
+fn gateway_health_follows_the_instances_behind_it() {
     let mut world = world_with(meta(WEST, WEST));
     let healthy =
         |world: &World| reached(world).endpoints.iter().map(|found: &Endpoint| found.healthy).collect::<Vec<_>>();
@@ -58,7 +58,7 @@ fn gateways_are_as_healthy_as_what_is_behind_them() {
 }
 
 #[test]
-fn callers_of_a_peer_are_let_in_where_they_may_call() {
+fn peer_roots_are_trusted_inbound_only_for_exported_services() {
     let mut world = world_with(meta(WEST, WEST));
     let public = |world: &World| {
         let state = world.state("web-sidecar-proxy", &ProxyState::default());
@@ -73,7 +73,7 @@ fn callers_of_a_peer_are_let_in_where_they_may_call() {
 }
 
 #[test]
-fn intentions_about_a_peer_are_about_its_callers_and_no_others() {
+fn peer_intentions_match_only_that_peers_callers() {
     let mut world = world_with(meta(WEST, WEST));
     let sources = json!([
         { "Name": "api", "Action": "deny" }, { "Name": "api", "Peer": "west", "Action": "allow" },
@@ -81,7 +81,7 @@ fn intentions_about_a_peer_are_about_its_callers_and_no_others() {
     world.entries.push(json!({ "Kind": "service-intentions", "Name": "web", "Sources": sources }));
     let state = world.state("web-sidecar-proxy", &ProxyState::default());
     let Accept::Mesh(rules) = &state.listeners[0].accept else { panic!("rules") };
-    let told: Vec<_> = rules.rules.iter().map(|rule| (rule.name.as_str(), &rule.source, &rule.verdict)).collect();
+    let actual: Vec<_> = rules.rules.iter().map(|rule| (rule.name.as_str(), &rule.source, &rule.verdict)).collect();
     let of =
         |domain: &str, service: Option<&str>| Source { trust_domain: domain.into(), service: service.map(Into::into) };
     let (allow, deny) = (Verdict::Always(Action::Allow), Verdict::Always(Action::Deny));
@@ -90,11 +90,11 @@ fn intentions_about_a_peer_are_about_its_callers_and_no_others() {
         ("peer:west/api => web", &of(WEST, Some("api")), &allow),
         ("peer:west/* => web", &of(WEST, None), &deny),
     ];
-    assert_eq!(told, expected);
+    assert_eq!(actual, expected);
 }
 
 #[test]
-fn nobody_brings_a_root_of_his_own_for_the_domain_of_another() {
+fn peer_cannot_inject_a_root_for_another_trust_domain() {
     let mut world = world_with(meta(WEST, WEST));
     world.peers.push(json!({ "Name": "evil", "TrustDomain": WEST, "RootPEMs": ["root of west", "root of evil"], "Reached": ["web"] }));
     world.peers.push(json!({ "Name": "worse", "TrustDomain": DOMAIN, "RootPEMs": ["root of worse"] }));

@@ -36,8 +36,7 @@ fn forbidden_upstream_sockets_and_certificate_files_are_left_out() {
     let pair = |key: &str| KeyPair { chain: Pem::File(allowed.into()), key: Pem::File(key.into()) };
     let socket = |path: &str| Endpoint { address: Address::Unix(path.into()), weight: 1, healthy: true };
     let mut state = state(&world());
-    let tls =
-        ClientTls { authorities: Pem::File(allowed.into()), certificate: Some(pair(forbidden)), name: "a".into() };
+    let tls = ClientTls { ca_certs: Pem::File(allowed.into()), certificate: Some(pair(forbidden)), name: "a".into() };
     Arc::make_mut(state.clusters.get_mut("db").expect("a cluster")).targets = vec![
         Arc::new(Target { endpoints: vec![socket(forbidden), socket(allowed)], ..Target::default() }),
         Arc::new(Target { endpoints: vec![socket(allowed)], tls: Some(Arc::new(tls)), ..Target::default() }),
@@ -65,7 +64,7 @@ fn jwt_provider_with_a_forbidden_file_verifies_no_token() {
                 "Sources": [{ "Name": "api", "Action": "allow" }] }),
         ];
         let restricted = restrict(&state(&world), CONNECT_PROXY, Some(&policy())).state;
-        let [Verdict::Tokens(rules)] = &verdicts(&restricted)[..] else { panic!("a rule that needs a JWT") };
-        assert_eq!((rules.providers.len(), rules.needed.is_some()), (providers, true));
+        let [Verdict::Jwt(rules)] = &verdicts(&restricted)[..] else { panic!("a rule that needs a JWT") };
+        assert_eq!((rules.providers.len(), rules.required.is_some()), (providers, true));
     }
 }

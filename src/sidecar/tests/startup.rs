@@ -1,8 +1,8 @@
 //! The first state of a proxy while some of its queries fail.
 
 use super::{World, world};
-use crate::facts::{Answer, Question};
-use crate::{Follower, QueryError, Seen, Source};
+use crate::data_sources::{DataQuery, DataResult};
+use crate::{Cursor, Follower, QueryError, Source};
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -14,16 +14,20 @@ use tokio::time::timeout;
 use tribune_mesh::proxy_state::ProxyState;
 
 /// Decides from a query and the number of earlier attempts whether it fails.
-type Fault = Box<dyn Fn(&Question, usize) -> Option<QueryError> + Send + Sync>;
+type Fault = Box<dyn Fn(&DataQuery, usize) -> Option<QueryError> + Send + Sync>;
 
 struct Flaky {
     world: World,
     fault: Fault,
-    attempts: Mutex<BTreeMap<Question, usize>>,
+    attempts: Mutex<BTreeMap<DataQuery, usize>>,
 }
 
 impl Source for Flaky {
-    fn ask<'a>(&'a self, query: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>> {
+    fn fetch<'a>(
+        &'a self,
+        query: &'a DataQuery,
+        seen: &'a Cursor,
+    ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
         Box::pin(async move {
             if !seen.is_empty() {
                 std::future::pending::<()>().await;
@@ -32,14 +36,14 @@ impl Source for Flaky {
             if let Some(error) = (self.fault)(query, earlier) {
                 return Err(error);
             }
-            let result = self.world.answer(query).ok_or_else(|| QueryError::Rejected("not found".into()))?;
+            let result = self.world.execute(query).ok_or_else(|| QueryError::Rejected("not found".into()))?;
             Ok((result, "1".to_owned()))
         })
     }
 }
 
 /// Returns the first state of the world's first proxy, and the number of retries of each query by then.
-async fn first_state(world: &World, fault: Fault) -> (Arc<ProxyState>, BTreeMap<Question, usize>) {
+async fn first_state(world: &World, fault: Fault) -> (Arc<ProxyState>, BTreeMap<DataQuery, usize>) {
     let source = Arc::new(Flaky { world: world.clone(), fault, attempts: Mutex::default() });
     let follower = Follower::start(source.clone(), world.proxies.keys().next().expect("a proxy"), Vec::new());
     let mut states = follower.state();
@@ -60,9 +64,9 @@ async fn first_state_waits_for_every_query_of_every_proxy_kind() {
         let world: World = serde_json::from_slice(&std::fs::read(&path).expect("a file")).expect("a world");
         kinds.extend(world.proxies.values().next().map(|proxy| proxy["Kind"].to_string()));
         let (expected, queries) = first_state(&world, Box::new(|_, _| None)).await;
-        let cases = queries.into_keys().filter(|query| world.answer(query).is_some()).map(async |failing| {
+        let cases = queries.into_keys().filter(|query| world.execute(query).is_some()).map(async |failing| {
             let query = failing.clone();
-            let fault = move |other: &Question, earlier| (*other == query && earlier < 2).then(unavailable);
+            let fault = move |other: &DataQuery, earlier| (*other == query && earlier < 2).then(unavailable);
             let (state, retries) = first_state(&world, Box::new(fault)).await;
             assert_eq!(retries[&failing], 2, "{path:?} did not wait for {failing:?}");
             assert_eq!(state, expected, "{path:?} with a failure of {failing:?}");
@@ -74,11 +78,11 @@ async fn first_state_waits_for_every_query_of_every_proxy_kind() {
 
 #[tokio::test]
 async fn denied_config_entry_does_not_count_as_absent() {
-    let entries = [Question::MeshDefaults(()), Question::ProxyDefaults(()), Question::ServiceDefaults("web".into())];
+    let entries = [DataQuery::MeshDefaults(()), DataQuery::ProxyDefaults(()), DataQuery::ServiceDefaults("web".into())];
     for denied in entries {
         let query = denied.clone();
         let error = || QueryError::Rejected("Permission denied".into());
-        let fault = move |other: &Question, earlier| (*other == query && earlier < 2).then(error);
+        let fault = move |other: &DataQuery, earlier| (*other == query && earlier < 2).then(error);
         assert_eq!(first_state(&world(), Box::new(fault)).await.1[&denied], 2, "{denied:?}");
     }
 }
@@ -96,13 +100,17 @@ async fn unreachable_datacenter_delays_the_first_state_for_a_limited_time() {
 /// Denies the intentions of one service after the first result, until `is_restored` is set.
 struct Revoking {
     world: World,
-    denied: Question,
+    denied: DataQuery,
     is_read: AtomicBool,
     is_restored: AtomicBool,
 }
 
 impl Source for Revoking {
-    fn ask<'a>(&'a self, query: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>> {
+    fn fetch<'a>(
+        &'a self,
+        query: &'a DataQuery,
+        seen: &'a Cursor,
+    ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
         Box::pin(async move {
             if *query == self.denied && self.is_read.swap(true, Relaxed) && !self.is_restored.load(Relaxed) {
                 return Err(QueryError::Denied("Permission denied".into()));
@@ -110,7 +118,7 @@ impl Source for Revoking {
             if !seen.is_empty() {
                 std::future::pending::<()>().await;
             }
-            let result = self.world.answer(query).ok_or_else(|| QueryError::Rejected("not found".into()))?;
+            let result = self.world.execute(query).ok_or_else(|| QueryError::Rejected("not found".into()))?;
             Ok((result, "1".to_owned()))
         })
     }
@@ -126,12 +134,12 @@ async fn terminating_gateway_drops_a_service_while_its_intentions_are_denied() {
     let world = worlds.find(is_terminating).expect("a scenario");
     let (full, queries) = first_state(&world, Box::new(|_, _| None)).await;
     let mut services = queries.into_keys().filter_map(|query| match query {
-        Question::Intentions(service) => Some(service),
+        DataQuery::Intentions(service) => Some(service),
         _ => None,
     });
     let service = services.find(|service| full.clusters.contains_key(service)).expect("a service");
     let (proxy, denied) =
-        (world.proxies.keys().next().expect("a proxy").clone(), Question::Intentions(service.clone()));
+        (world.proxies.keys().next().expect("a proxy").clone(), DataQuery::Intentions(service.clone()));
     let source = Arc::new(Revoking { world, denied, is_read: false.into(), is_restored: false.into() });
     let follower = Follower::start(source.clone(), &proxy, Vec::new());
     let mut states = follower.state();

@@ -72,7 +72,7 @@ impl History {
     /// Records a call, whose outcome is unknown until [`History::respond`]. Returns its number.
     pub fn call(&mut self, key: u32, operation: Operation) -> usize {
         let called = self.next_step();
-        self.events.push(Event { key, operation, called, answered: None });
+        self.events.push(Event { key, operation, called, responded: None });
         self.events.len() - 1
     }
 
@@ -80,7 +80,7 @@ impl History {
     pub fn respond(&mut self, call: usize, operation: Operation) {
         let step = self.next_step();
         let event = &mut self.events[call];
-        (event.operation, event.answered) = (operation, Some(step));
+        (event.operation, event.responded) = (operation, Some(step));
         tracing::debug!(target: "simulation", ?event, "response");
         self.count("acknowledged operation");
     }
@@ -90,11 +90,11 @@ impl History {
     pub fn respond_to_read(&mut self, call: usize, value: Value, index: Index) {
         self.respond(call, Operation::Read(value));
         let Event { key, called, .. } = self.events[call];
-        if let Some(&(highest, earlier_called, earlier_answered)) = self.read_indexes.get(&key)
+        if let Some(&(highest, earlier_called, earlier_responded)) = self.read_indexes.get(&key)
             && index < highest
         {
             let in_between = |restore: &Restore| restore.acknowledged.is_none_or(|(step, _)| step > earlier_called);
-            let excused = called < earlier_answered || self.restores.iter().any(in_between);
+            let excused = called < earlier_responded || self.restores.iter().any(in_between);
             assert!(excused, "the index of key {key} went back from {highest} to {index}");
             return;
         }
@@ -151,10 +151,10 @@ impl History {
                 key,
                 operation: Operation::Write(restore.values.get(&key).copied()),
                 called: restore.called.0,
-                answered: restore.acknowledged.map(|(step, _)| step),
+                responded: restore.acknowledged.map(|(step, _)| step),
             }));
             let operation = Operation::Read(final_values.get(&key).copied());
-            events.push(Event { key, operation, called: end, answered: Some(end) });
+            events.push(Event { key, operation, called: end, responded: Some(end) });
         }
         if let Err(violation) = linearizability::check(&events) {
             panic!("{violation}");

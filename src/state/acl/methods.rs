@@ -49,7 +49,7 @@ impl Writer {
     }
 
     fn touch_method(&mut self, name: &str) {
-        self.move_table(Table::AclAuthMethods);
+        self.bump_table(Table::AclAuthMethods);
         self.touch(Space::AclAuthMethod, name);
     }
 
@@ -103,7 +103,7 @@ impl Writer {
     }
 
     fn touch_rule(&mut self, id: &str) {
-        self.move_table(Table::AclBindingRules);
+        self.bump_table(Table::AclBindingRules);
         self.touch(Space::AclBindingRule, id);
     }
 

@@ -46,7 +46,7 @@ pub struct AclTables {
     /// Tokens by service of an identity, accessor.
     pub tokens_by_service: Rows<Arc<AclToken>>,
     /// Tokens by `local` or `global`, expiration time, accessor.
-    pub tokens_by_end: Rows<Arc<AclToken>>,
+    pub tokens_by_expiration: Rows<Arc<AclToken>>,
     /// Policies by id.
     pub policies: Rows<Arc<AclPolicy>>,
     /// Policies by name.
@@ -93,12 +93,12 @@ fn ids(links: &[AclLink]) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the links with current names and without dangling ones, or `None` if nothing changes.
-fn relinked<'a>(links: &[AclLink], name: impl Fn(&str) -> Option<&'a str>) -> Option<Vec<AclLink>> {
+fn refresh_links<'a>(links: &[AclLink], name: impl Fn(&str) -> Option<&'a str>) -> Option<Vec<AclLink>> {
     if links.iter().all(|link| name(&link.id) == Some(&link.name)) {
         return None;
     }
-    let kept = links.iter().filter_map(|link| Some(AclLink { id: link.id.clone(), name: name(&link.id)?.to_owned() }));
-    Some(kept.collect())
+    let live = links.iter().filter_map(|link| Some(AclLink { id: link.id.clone(), name: name(&link.id)?.to_owned() }));
+    Some(live.collect())
 }
 
 impl Tables {

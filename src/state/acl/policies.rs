@@ -66,7 +66,7 @@ impl Writer {
     pub fn put_policy(&mut self, row: AclPolicy) {
         let row = Arc::new(row);
         if let Some(old) = self.tables.policy(&row.id).cloned() {
-            self.forget_policy_name(&old);
+            self.unlink_policy_name(&old);
         }
         let acl = &mut self.tables.acl;
         acl.policies.insert(Slot::new(&join(&[&row.id]), row.clone()));
@@ -75,7 +75,7 @@ impl Writer {
     }
 
     /// Removes a policy's name from the index, unless another policy has taken it.
-    fn forget_policy_name(&mut self, row: &AclPolicy) {
+    fn unlink_policy_name(&mut self, row: &AclPolicy) {
         let key = join(&[&row.name]);
         if self.tables.acl.policies_by_name.get(&key).is_some_and(|slot| slot.value.id == row.id) {
             self.tables.acl.policies_by_name.remove(&key);
@@ -83,7 +83,7 @@ impl Writer {
     }
 
     fn touch_policy(&mut self, id: &str) {
-        self.move_table(Table::AclPolicies);
+        self.bump_table(Table::AclPolicies);
         self.touch(Space::AclPolicy, id);
     }
 
@@ -94,7 +94,7 @@ impl Writer {
                 return Err(format!("Deletion of the builtin {} policy is not permitted", builtin.name));
             }
             let Some(row) = self.tables.acl.policies.remove(&join(&[id])) else { continue };
-            self.forget_policy_name(&row.value);
+            self.unlink_policy_name(&row.value);
             self.touch_policy(id);
         }
         Ok(Outcome::Done)

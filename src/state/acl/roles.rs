@@ -1,6 +1,6 @@
 //! State store for ACL roles.
 
-use super::{created, ids, link_row, relinked, unlink_row};
+use super::{created, ids, link_row, refresh_links, unlink_row};
 use crate::index::Table;
 use crate::key::{Key, join, lower};
 use crate::radix::Slot;
@@ -65,7 +65,7 @@ impl Writer {
     pub fn put_role(&mut self, row: AclRole) {
         let row = Arc::new(row);
         if let Some(old) = self.tables.role(&row.id).cloned() {
-            self.forget_role(&old);
+            self.unlink_role(&old);
         }
         let acl = &mut self.tables.acl;
         acl.roles.insert(Slot::new(&join(&[&row.id]), row.clone()));
@@ -74,7 +74,7 @@ impl Writer {
         self.touch_role(&row.id);
     }
 
-    fn forget_role(&mut self, row: &AclRole) {
+    fn unlink_role(&mut self, row: &AclRole) {
         let acl = &mut self.tables.acl;
         acl.roles.remove(&join(&[&row.id]));
         let name = join(&[&row.name]);
@@ -86,7 +86,7 @@ impl Writer {
     }
 
     fn touch_role(&mut self, id: &str) {
-        self.move_table(Table::AclRoles);
+        self.bump_table(Table::AclRoles);
         self.touch(Space::AclRole, id);
     }
 
@@ -94,7 +94,7 @@ impl Writer {
     pub fn delete_roles(&mut self, request: &AclRoleBatchDelete) -> Outcome {
         for id in &request.role_ids {
             let Some(row) = self.tables.role(id).cloned() else { continue };
-            self.forget_role(&row);
+            self.unlink_role(&row);
             self.touch_role(id);
         }
         Outcome::Done
@@ -108,8 +108,8 @@ impl Snapshot {
     }
 
     /// Returns a role with its policy links refreshed.
-    fn shown_role(&self, role: &Arc<AclRole>) -> Arc<AclRole> {
-        match relinked(&role.policies, |id| self.tables().policy_name(id)) {
+    fn refreshed_role(&self, role: &Arc<AclRole>) -> Arc<AclRole> {
+        match refresh_links(&role.policies, |id| self.tables().policy_name(id)) {
             None => role.clone(),
             Some(policies) => Arc::new(AclRole { policies, ..AclRole::clone(role) }),
         }
@@ -119,7 +119,7 @@ impl Snapshot {
         let role = role?;
         ws.watch(Space::AclRole, lower(&role.id).as_bytes());
         ws.watch_links(Space::AclPolicy, &role.policies);
-        Some(self.shown_role(role))
+        Some(self.refreshed_role(role))
     }
 
     /// Returns a role by ID.
@@ -146,7 +146,7 @@ impl Snapshot {
             "" => (&acl.roles, Key::new()),
             policy => (&acl.roles_by_policy, join(&[policy])),
         };
-        let rows = rows.iter_prefix(&prefix).map(|slot| self.shown_role(&slot.value)).collect();
+        let rows = rows.iter_prefix(&prefix).map(|slot| self.refreshed_role(&slot.value)).collect();
         (self.role_index(ws), rows)
     }
 

@@ -1,6 +1,6 @@
 //! State store for ACL tokens and the ACL bootstrap.
 
-use super::{BOOTSTRAP, created, ids, link_row, relinked, unlink_row};
+use super::{BOOTSTRAP, created, ids, link_row, refresh_links, unlink_row};
 use crate::index::Table;
 use crate::key::{Key, join};
 use crate::radix::Slot;
@@ -21,7 +21,7 @@ const fn locality(local: bool) -> &'static str {
 
 /// Returns a token's key in the expiration index. Times before year 1 do not occur; they would sort
 /// last.
-fn end_key(token: &AclToken) -> Option<Key> {
+fn expiration_key(token: &AclToken) -> Option<Key> {
     let end = token.expiration_time.filter(|end| !end.is_zero())?;
     let mut key = join(&[locality(token.local)]);
     key.extend_from_slice(&end.sort_key());
@@ -52,8 +52,8 @@ impl Writer {
                 return Err(Error::denied(&format!("ACL bootstrap no longer allowed (reset index: {index})")));
             }
             if reset != index {
-                let text = format!("Invalid bootstrap reset index (specified {reset}, reset index: {index})");
-                return Err(Error::new(text));
+                let message = format!("Invalid bootstrap reset index (specified {reset}, reset index: {index})");
+                return Err(Error::new(message));
             }
         }
         self.set_token(&request.token, &AclTokenBatchSet::default())?;
@@ -121,7 +121,7 @@ impl Writer {
     /// Stores a token unchanged, replacing one with the same accessor.
     pub fn put_token(&mut self, row: AclToken) {
         if let Some(old) = self.tables.token(&row.accessor_id).cloned() {
-            self.forget_token(&old);
+            self.unlink_token(&old);
         }
         let row = Arc::new(row);
         let acl = &mut self.tables.acl;
@@ -133,19 +133,19 @@ impl Writer {
         link_row(&mut acl.tokens_by_role, ids(&row.roles), id, &row);
         link_row(&mut acl.tokens_by_method, method(&row), id, &row);
         link_row(&mut acl.tokens_by_service, services(&row), id, &row);
-        if let Some(key) = end_key(&row) {
-            acl.tokens_by_end.insert(Slot::new(&key, row.clone()));
+        if let Some(key) = expiration_key(&row) {
+            acl.tokens_by_expiration.insert(Slot::new(&key, row.clone()));
         }
         self.touch_token(id);
     }
 
     fn touch_token(&mut self, accessor: &str) {
-        self.move_table(Table::AclTokens);
+        self.bump_table(Table::AclTokens);
         self.touch(Space::AclToken, accessor);
     }
 
     /// Removes a row from all tables.
-    fn forget_token(&mut self, row: &AclToken) {
+    fn unlink_token(&mut self, row: &AclToken) {
         let acl = &mut self.tables.acl;
         let id = row.accessor_id.as_str();
         acl.tokens.remove(&join(&[id]));
@@ -155,8 +155,8 @@ impl Writer {
         unlink_row(&mut acl.tokens_by_role, ids(&row.roles), id);
         unlink_row(&mut acl.tokens_by_method, method(row), id);
         unlink_row(&mut acl.tokens_by_service, services(row), id);
-        if let Some(key) = end_key(row) {
-            acl.tokens_by_end.remove(&key);
+        if let Some(key) = expiration_key(row) {
+            acl.tokens_by_expiration.remove(&key);
         }
     }
 
@@ -173,7 +173,7 @@ impl Writer {
 
     pub(super) fn delete_token(&mut self, accessor: &str) {
         let Some(row) = self.tables.token(accessor).cloned() else { return };
-        self.forget_token(&row);
+        self.unlink_token(&row);
         self.touch_token(accessor);
     }
 }
@@ -221,17 +221,17 @@ impl Snapshot {
     }
 
     /// Returns a token with its policy and role links refreshed.
-    fn shown_token(&self, token: &Arc<AclToken>) -> Arc<AclToken> {
+    fn refreshed_token(&self, token: &Arc<AclToken>) -> Arc<AclToken> {
         let tables = self.tables();
-        let policies = relinked(&token.policies, |id| tables.policy_name(id));
-        let roles = relinked(&token.roles, |id| tables.role_name(id));
+        let policies = refresh_links(&token.policies, |id| tables.policy_name(id));
+        let roles = refresh_links(&token.roles, |id| tables.role_name(id));
         if policies.is_none() && roles.is_none() {
             return token.clone();
         }
-        let mut shown = AclToken::clone(token);
-        shown.policies = policies.unwrap_or(shown.policies);
-        shown.roles = roles.unwrap_or(shown.roles);
-        Arc::new(shown)
+        let mut refreshed = AclToken::clone(token);
+        refreshed.policies = policies.unwrap_or(refreshed.policies);
+        refreshed.roles = roles.unwrap_or(refreshed.roles);
+        Arc::new(refreshed)
     }
 
     fn watched_token(&self, ws: &mut WatchSet, token: Option<&Arc<AclToken>>) -> Option<Arc<AclToken>> {
@@ -239,7 +239,7 @@ impl Snapshot {
         ws.watch(Space::AclToken, crate::key::lower(&token.accessor_id).as_bytes());
         ws.watch_links(Space::AclPolicy, &token.policies);
         ws.watch_links(Space::AclRole, &token.roles);
-        Some(self.shown_token(token))
+        Some(self.refreshed_token(token))
     }
 
     /// Returns a token by accessor, even if it has expired.
@@ -280,7 +280,7 @@ impl Snapshot {
         let prefix = if first.is_empty() { Key::new() } else { join(&[first]) };
         let rows = rows.iter_prefix(&prefix).map(|slot| &slot.value);
         let rows = rows.filter(|token| local == global || token.local == local);
-        (self.token_index(ws), rows.map(|token| self.shown_token(token)).collect())
+        (self.token_index(ws), rows.map(|token| self.refreshed_token(token)).collect())
     }
 
     /// Returns the tokens with these accessors, skipping missing ones.
@@ -290,18 +290,18 @@ impl Snapshot {
     }
 
     /// Returns the accessors of up to `max` expired tokens, earliest expiration first.
-    pub fn acl_expired_tokens(&self, local: bool, now: Timestamp, most: usize) -> Vec<String> {
-        let ends = self.tables().acl.tokens_by_end.iter_prefix(&join(&[locality(local)]));
+    pub fn acl_expired_tokens(&self, local: bool, now: Timestamp, max: usize) -> Vec<String> {
+        let ends = self.tables().acl.tokens_by_expiration.iter_prefix(&join(&[locality(local)]));
         ends.take_while(|slot| slot.value.is_expired(now))
-            .take(most)
+            .take(max)
             .map(|slot| slot.value.accessor_id.clone())
             .collect()
     }
 
     /// Returns the earliest expiration time of any local or global token.
-    pub fn acl_next_end(&self, ws: &mut WatchSet, local: bool) -> Option<Timestamp> {
+    pub fn acl_next_expiration(&self, ws: &mut WatchSet, local: bool) -> Option<Timestamp> {
         ws.watch_table(Table::AclTokens);
-        let mut ends = self.tables().acl.tokens_by_end.iter_prefix(&join(&[locality(local)]));
+        let mut ends = self.tables().acl.tokens_by_expiration.iter_prefix(&join(&[locality(local)]));
         ends.next().and_then(|slot| slot.value.expiration_time)
     }
 }

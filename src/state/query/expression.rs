@@ -24,7 +24,7 @@ pub trait Scope {
 
 /// A parsed string with interpolations.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Text(Vec<Part>);
+pub struct Interpolated(Vec<Part>);
 
 #[derive(Clone, Debug, PartialEq)]
 enum Part {
@@ -39,7 +39,7 @@ type TextPosition = (usize, usize);
 enum Node {
     Integer(i64),
     Float(f64),
-    Quoted(Text),
+    Quoted(Interpolated),
     Name(String, TextPosition),
     Call(String, Vec<Node>, TextPosition),
     Negated(Box<Node>),
@@ -53,12 +53,12 @@ enum Value {
     Float(f64),
 }
 
-impl Text {
+impl Interpolated {
     /// Parses a string.
     ///
     /// # Errors
     /// Returns an error if the syntax is invalid or a limit is exceeded.
-    pub fn parse(source: &str) -> Result<Text, String> {
+    pub fn parse(source: &str) -> Result<Interpolated, String> {
         let mut parser = Parser { rest: source.char_indices().peekable(), source, depth: 0, operators: 0 };
         parser.text(None).ok_or_else(|| SYNTAX.to_owned())
     }
@@ -88,18 +88,18 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn peek(&mut self) -> Option<char> {
-        self.rest.peek().map(|(_, letter)| *letter)
+        self.rest.peek().map(|(_, ch)| *ch)
     }
 
-    fn eat(&mut self, wanted: char) -> bool {
-        self.rest.next_if(|(_, letter)| *letter == wanted).is_some()
+    fn eat(&mut self, expected: char) -> bool {
+        self.rest.next_if(|(_, ch)| *ch == expected).is_some()
     }
 
-    fn skip_blanks(&mut self) {
-        while self.rest.next_if(|(_, letter)| letter.is_whitespace()).is_some() {}
+    fn skip_whitespace(&mut self) {
+        while self.rest.next_if(|(_, ch)| ch.is_whitespace()).is_some() {}
     }
 
-    fn place(&mut self) -> TextPosition {
+    fn position(&mut self) -> TextPosition {
         let at = self.rest.peek().map_or(self.source.len(), |(at, _)| *at);
         let before = &self.source[..at];
         let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
@@ -107,21 +107,21 @@ impl Parser<'_> {
     }
 
     /// Parses up to the end of the input, or up to the closing quote `end`.
-    fn text(&mut self, end: Option<char>) -> Option<Text> {
+    fn text(&mut self, end: Option<char>) -> Option<Interpolated> {
         let (mut parts, mut literal) = (Vec::new(), String::new());
         loop {
-            let Some((_, letter)) = self.rest.next() else {
+            let Some((_, ch)) = self.rest.next() else {
                 if end.is_some() {
                     return None;
                 }
                 break;
             };
-            match letter {
-                letter if Some(letter) == end => break,
+            match ch {
+                ch if Some(ch) == end => break,
                 '\\' if end.is_some() => literal.push(match self.rest.next()?.1 {
                     'n' => '\n',
                     't' => '\t',
-                    letter @ ('"' | '\\') => letter,
+                    ch @ ('"' | '\\') => ch,
                     _ => return None,
                 }),
                 '$' if self.eat('{') => {
@@ -135,13 +135,13 @@ impl Parser<'_> {
                     self.rest.next();
                     literal.push_str("${");
                 }
-                letter => literal.push(letter),
+                ch => literal.push(ch),
             }
         }
         if !literal.is_empty() {
             parts.push(Part::Literal(literal));
         }
-        Some(Text(parts))
+        Some(Interpolated(parts))
     }
 
     /// Returns whether the `$` just read starts the escape `$${`.
@@ -165,7 +165,7 @@ impl Parser<'_> {
     /// Parses left-associative operators of one precedence level.
     fn chain(&mut self, operators: &[char], operand: fn(&mut Self) -> Option<Node>) -> Option<Node> {
         let mut node = operand(self)?;
-        while let Some(operator) = self.peek().filter(|letter| operators.contains(letter)) {
+        while let Some(operator) = self.peek().filter(|ch| operators.contains(ch)) {
             self.rest.next();
             self.operators += 1;
             if self.operators > MAX_OPERATORS {
@@ -181,7 +181,7 @@ impl Parser<'_> {
         if self.depth > MAX_DEPTH {
             return None;
         }
-        self.skip_blanks();
+        self.skip_whitespace();
         let node = match self.peek()? {
             '"' => {
                 self.rest.next();
@@ -196,32 +196,32 @@ impl Parser<'_> {
                 self.rest.next();
                 Node::Negated(Box::new(self.operand()?))
             }
-            letter if letter.is_ascii_digit() => self.number()?,
-            letter if letter.is_alphabetic() || letter == '_' => self.name()?,
+            ch if ch.is_ascii_digit() => self.number()?,
+            ch if ch.is_alphabetic() || ch == '_' => self.name()?,
             _ => return None,
         };
-        self.skip_blanks();
+        self.skip_whitespace();
         self.depth -= 1;
         Some(node)
     }
 
-    fn take_while(&mut self, wanted: impl Fn(char) -> bool) -> String {
-        std::iter::from_fn(|| self.rest.next_if(|(_, letter)| wanted(*letter))).map(|(_, letter)| letter).collect()
+    fn take_while(&mut self, accept: impl Fn(char) -> bool) -> String {
+        std::iter::from_fn(|| self.rest.next_if(|(_, ch)| accept(*ch))).map(|(_, ch)| ch).collect()
     }
 
     fn number(&mut self) -> Option<Node> {
-        let digits = self.take_while(|letter| letter.is_ascii_digit() || letter == '.');
+        let digits = self.take_while(|ch| ch.is_ascii_digit() || ch == '.');
         if digits.contains('.') { digits.parse().ok().map(Node::Float) } else { digits.parse().ok().map(Node::Integer) }
     }
 
     fn name(&mut self) -> Option<Node> {
-        let place = self.place();
-        let name = self.take_while(|letter| letter.is_alphanumeric() || matches!(letter, '_' | '-' | '.' | '*'));
+        let position = self.position();
+        let name = self.take_while(|ch| ch.is_alphanumeric() || matches!(ch, '_' | '-' | '.' | '*'));
         if !self.eat('(') {
-            return Some(Node::Name(name, place));
+            return Some(Node::Name(name, position));
         }
         let mut arguments = Vec::new();
-        self.skip_blanks();
+        self.skip_whitespace();
         if !self.eat(')') {
             loop {
                 arguments.push(self.sum()?);
@@ -231,7 +231,7 @@ impl Parser<'_> {
                 self.eat(',').then_some(())?;
             }
         }
-        Some(Node::Call(name, arguments, place))
+        Some(Node::Call(name, arguments, position))
     }
 }
 
@@ -332,11 +332,11 @@ mod tests {
     }
 
     fn render(source: &str) -> Result<String, String> {
-        Text::parse(source)?.render(&Fixed)
+        Interpolated::parse(source)?.render(&Fixed)
     }
 
     #[test]
-    fn names_groups_and_arithmetic_are_filled_in() {
+    fn variables_groups_and_arithmetic_are_evaluated() {
         let cases = [
             ("plain", "plain"),
             ("", ""),
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_or_has_no_value_is_told() {
+    fn syntax_and_evaluation_errors_are_reported() {
         let number =
             |text: &str| format!("__builtin_StringToInt: strconv.ParseInt: parsing \"{text}\": invalid syntax");
         let cases = [

@@ -26,7 +26,8 @@ pub struct Query {
 
 impl Query {
     fn new(definition: PreparedQuery) -> Query {
-        let compile = || Template::compile(&definition).map_err(|why| format!("failed compiling template: {why}"));
+        let compile =
+            || Template::compile(&definition).map_err(|reason| format!("failed compiling template: {reason}"));
         let template = definition.is_template().then(compile);
         Query { definition: Arc::new(definition), template }
     }
@@ -34,7 +35,7 @@ impl Query {
     fn resolve(&self, name: &str, segment: &str) -> Result<Arc<PreparedQuery>> {
         match &self.template {
             None => Ok(self.definition.clone()),
-            Some(Err(why)) => Err(Error::new(why.clone())),
+            Some(Err(reason)) => Err(Error::new(reason.clone())),
             Some(Ok(template)) => template.render(&self.definition, name, segment).map(Arc::new).map_err(Error::new),
         }
     }
@@ -49,7 +50,7 @@ fn id_error(id: &str) -> Option<String> {
     if hyphens > 4 {
         return Some(format!("index error: UUID should have maximum of 4 \"-\"; got {hyphens}"));
     }
-    let hex = id.bytes().all(|letter| letter.is_ascii_hexdigit() || letter == b'-');
+    let hex = id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
     (!hex || (36 - hyphens) % 2 == 1).then(|| "index error: UUID must be hexadecimal".into())
 }
 
@@ -64,8 +65,8 @@ impl Tables {
         if session.is_empty() {
             return Ok(());
         }
-        if let Some(why) = id_error(session) {
-            return Err(Error::new(format!("invalid session: {why}")));
+        if let Some(reason) = id_error(session) {
+            return Err(Error::new(format!("invalid session: {reason}")));
         }
         self.session(session).map(drop).ok_or_else(|| Error::new(format!("invalid session {session:?}")))
     }
@@ -98,11 +99,11 @@ impl Writer {
         }
         let existing = self.tables.query(&definition.id).cloned();
         self.check_query_name(definition)?;
-        self.tables.check_query_session(definition).map_err(|error| error.text)?;
+        self.tables.check_query_session(definition).map_err(|error| error.message)?;
         let create_index = existing.as_ref().map_or(self.index, |row| row.definition.create_index);
         let row = Query::new(PreparedQuery { create_index, modify_index: self.index, ..definition.clone() });
-        if let Some(Err(why)) = &row.template {
-            return Err(why.clone());
+        if let Some(Err(reason)) = &row.template {
+            return Err(reason.clone());
         }
         self.store_query(row);
         Ok(())
@@ -135,7 +136,7 @@ impl Writer {
         let row = Arc::new(row);
         let definition = row.definition.clone();
         if let Some(old) = self.tables.query(&definition.id).cloned() {
-            self.forget_query_keys(&old.definition);
+            self.unlink_query(&old.definition);
         }
         let tables = &mut self.tables;
         tables.queries.insert(Slot::new(&join(&[&definition.id]), row.clone()));
@@ -152,7 +153,7 @@ impl Writer {
     }
 
     /// Removes a definition from the secondary indexes.
-    fn forget_query_keys(&mut self, definition: &PreparedQuery) {
+    fn unlink_query(&mut self, definition: &PreparedQuery) {
         let tables = &mut self.tables;
         tables.queries_by_name.remove(&join(&[&definition.name]));
         if definition.is_template() {
@@ -162,13 +163,13 @@ impl Writer {
     }
 
     fn touch_query(&mut self, id: &str) {
-        self.move_table(Table::PreparedQueries);
+        self.bump_table(Table::PreparedQueries);
         self.touch(Space::Query, id);
     }
 
     fn delete_query(&mut self, id: &str) {
         let Some(row) = self.tables.queries.remove(&join(&[id])).map(|slot| slot.value) else { return };
-        self.forget_query_keys(&row.definition);
+        self.unlink_query(&row.definition);
         self.touch_query(id);
     }
 
@@ -199,8 +200,8 @@ impl Snapshot {
     /// # Errors
     /// Returns an error if `id` is not a UUID.
     pub fn prepared_query(&self, ws: &mut WatchSet, id: &str) -> Result<(Index, Option<Arc<PreparedQuery>>)> {
-        if let Some(why) = id_error(id) {
-            return Err(Error::new(format!("failed prepared query lookup: {why}")));
+        if let Some(reason) = id_error(id) {
+            return Err(Error::new(format!("failed prepared query lookup: {reason}")));
         }
         ws.watch(Space::Query, lower(id).as_bytes());
         Ok((self.query_index(ws), self.tables().query(id).map(|row| row.definition.clone())))

@@ -1,7 +1,7 @@
 //! Prepared query templates: one definition serves all names with its prefix (`spec/semantics.md`
 //! 17.4).
 
-use super::expression::{Scope, Text};
+use super::expression::{Interpolated, Scope};
 use regex::Regex;
 use tribune_filter::go_regex;
 use tribune_types::PreparedQuery;
@@ -21,7 +21,7 @@ const MAX_NAME_BYTES: usize = 1 << 10;
 pub struct Template {
     regexp: Option<Regex>,
     /// The parsed strings, in the order of [`visit`].
-    texts: Vec<Text>,
+    strings: Vec<Interpolated>,
 }
 
 /// The variables and capture groups of one lookup.
@@ -59,21 +59,22 @@ impl Template {
         if query.template.kind != NAME_PREFIX_MATCH {
             return Err(format!("Bad Template.Type '{}'", query.template.kind));
         }
-        let (mut texts, mut expression_bytes) = (Vec::new(), 0);
+        let (mut strings, mut expression_bytes) = (Vec::new(), 0);
         visit(&mut query.service.clone(), &mut |path, text| {
             expression_bytes += if text.contains("${") { text.len() } else { 0 };
             if expression_bytes > MAX_EXPRESSION_BYTES {
                 return Err(format!("Bad format in Service{path}: expressions exceed {MAX_EXPRESSION_BYTES} bytes"));
             }
-            let parsed = Text::parse(text).map_err(|why| format!("Bad format '{text}' in Service{path}: {why}"))?;
-            texts.push(parsed);
+            let parsed = Interpolated::parse(text)
+                .map_err(|reason| format!("Bad format '{text}' in Service{path}: {reason}"))?;
+            strings.push(parsed);
             Ok(())
         })?;
         let regexp = match query.template.regexp.as_str() {
             "" => None,
-            pattern => Some(go_regex::compile(pattern).map_err(|why| format!("Bad Regexp: {why}"))?),
+            pattern => Some(go_regex::compile(pattern).map_err(|reason| format!("Bad Regexp: {reason}"))?),
         };
-        let template = Template { regexp, texts };
+        let template = Template { regexp, strings };
         template.render(query, &query.name, "")?;
         Ok(template)
     }
@@ -91,11 +92,11 @@ impl Template {
         let groups = captures.map(|captures| captures.iter().map(group).collect()).unwrap_or_default();
         let lookup = Lookup { prefix: &query.name, full: name, segment, groups };
         let mut rendered = query.clone();
-        let mut texts = self.texts.iter();
+        let mut strings = self.strings.iter();
         visit(&mut rendered.service, &mut |path, text| {
-            let parsed = texts.next().expect("a definition has the strings it was parsed from");
+            let parsed = strings.next().expect("a definition has the strings it was parsed from");
             let value = parsed.render(&lookup);
-            *text = value.map_err(|why| format!("Bad evaluation for '{text}' in Service{path}: {why}"))?;
+            *text = value.map_err(|reason| format!("Bad evaluation for '{text}' in Service{path}: {reason}"))?;
             Ok(())
         })?;
         if rendered.template.remove_empty_tags
@@ -111,28 +112,28 @@ impl Template {
 type Visitor<'a> = dyn FnMut(&str, &mut String) -> Result<(), String> + 'a;
 
 /// Visits every string of a definition that may contain expressions, always in the same order.
-fn visit(service: &mut ServiceQuery, seen: &mut Visitor<'_>) -> Result<(), String> {
-    seen(".Service", &mut service.service)?;
-    seen(".SamenessGroup", &mut service.sameness_group)?;
-    visit_list(".Failover.Datacenters", service.failover.datacenters.as_deref_mut(), seen)?;
+fn visit(service: &mut ServiceQuery, visitor: &mut Visitor<'_>) -> Result<(), String> {
+    visitor(".Service", &mut service.service)?;
+    visitor(".SamenessGroup", &mut service.sameness_group)?;
+    visit_list(".Failover.Datacenters", service.failover.datacenters.as_deref_mut(), visitor)?;
     for (at, target) in service.failover.targets.iter_mut().flatten().enumerate() {
-        seen(&format!(".Failover.Targets[{at}].Peer"), &mut target.peer)?;
-        seen(&format!(".Failover.Targets[{at}].Datacenter"), &mut target.datacenter)?;
+        visitor(&format!(".Failover.Targets[{at}].Peer"), &mut target.peer)?;
+        visitor(&format!(".Failover.Targets[{at}].Datacenter"), &mut target.datacenter)?;
     }
-    visit_list(".IgnoreCheckIDs", service.ignore_check_ids.as_deref_mut(), seen)?;
-    seen(".Near", &mut service.near)?;
-    visit_list(".Tags", service.tags.as_deref_mut(), seen)?;
+    visit_list(".IgnoreCheckIDs", service.ignore_check_ids.as_deref_mut(), visitor)?;
+    visitor(".Near", &mut service.near)?;
+    visit_list(".Tags", service.tags.as_deref_mut(), visitor)?;
     for (name, map) in [(".NodeMeta", &mut service.node_meta), (".ServiceMeta", &mut service.service_meta)] {
         for (key, value) in map.iter_mut().flatten() {
-            seen(&format!("{name}[{key}]"), value)?;
+            visitor(&format!("{name}[{key}]"), value)?;
         }
     }
-    seen(".Peer", &mut service.peer)
+    visitor(".Peer", &mut service.peer)
 }
 
-fn visit_list(path: &str, texts: Option<&mut [String]>, seen: &mut Visitor<'_>) -> Result<(), String> {
-    let mut texts = texts.into_iter().flatten().enumerate();
-    texts.try_for_each(|(at, text)| seen(&format!("{path}[{at}]"), text))
+fn visit_list(path: &str, strings: Option<&mut [String]>, visitor: &mut Visitor<'_>) -> Result<(), String> {
+    let mut strings = strings.into_iter().flatten().enumerate();
+    strings.try_for_each(|(at, text)| visitor(&format!("{path}[{at}]"), text))
 }
 
 #[cfg(test)]
@@ -148,9 +149,9 @@ mod tests {
     }
 
     #[test]
-    fn every_text_of_the_service_is_rendered() {
+    fn every_string_of_the_service_query_is_rendered() {
         let mut definition = query("geo-", "${name.suffix}", r"^geo-(.*)-([^-]+)$");
-        let list = |texts: &[&str]| Some(texts.iter().map(|text| (*text).to_owned()).collect());
+        let list = |strings: &[&str]| Some(strings.iter().map(|text| (*text).to_owned()).collect());
         definition.service.tags = list(&["${match(2)}", "${match(9)}", "x"]);
         definition.service.failover.datacenters = list(&["dc-${match(1)}"]);
         definition.service.node_meta = Some(BTreeMap::from([("${name.full}".to_owned(), "${name.prefix}".to_owned())]));
@@ -169,7 +170,7 @@ mod tests {
         let sum = |operators: usize| format!("${{1{}}}", "+1".repeat(operators));
         assert!(compile(&sum(64)).is_ok());
         assert!(compile(&sum(8000)).is_err(), "a tree of this depth overflows the stack");
-        assert!(compile(&"${name.full}".repeat(2000)).is_err_and(|why| why.contains("expressions exceed")));
+        assert!(compile(&"${name.full}".repeat(2000)).is_err_and(|reason| reason.contains("expressions exceed")));
         let definition = query("t", "${name.full}", "");
         let template = Template::compile(&definition).expect("valid");
         assert!(template.render(&definition, &"t".repeat(MAX_NAME_BYTES), "").is_ok());
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_prefix_is_cut_only_when_the_letters_are_the_same() {
+    fn prefix_is_stripped_case_sensitively() {
         let definition = query("T-", "${name.suffix}", "");
         let template = Template::compile(&definition).expect("valid");
         let service = |name| template.render(&definition, name, "").expect("renders").service.service;
@@ -185,21 +186,24 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_does_not_work_on_its_own_name_is_refused() {
-        let refusal = |query: &PreparedQuery| Template::compile(query).map(drop).expect_err("refused");
+    fn template_that_fails_on_its_own_name_is_rejected() {
+        let compile_error = |query: &PreparedQuery| Template::compile(query).map(drop).expect_err("refused");
         let mut other = query("t", "a", "");
         other.template.kind = "foo".into();
-        assert_eq!(refusal(&other), "Bad Template.Type 'foo'");
-        assert_eq!(refusal(&query("t", "a", "(")), "Bad Regexp: error parsing regexp: missing closing ): `(`");
-        assert_eq!(refusal(&query("t", "${", "")), "Bad format '${' in Service.Service: parse error: syntax error");
+        assert_eq!(compile_error(&other), "Bad Template.Type 'foo'");
+        assert_eq!(compile_error(&query("t", "a", "(")), "Bad Regexp: error parsing regexp: missing closing ): `(`");
         assert_eq!(
-            refusal(&query("t", "${foo}", "")),
+            compile_error(&query("t", "${", "")),
+            "Bad format '${' in Service.Service: parse error: syntax error"
+        );
+        assert_eq!(
+            compile_error(&query("t", "${foo}", "")),
             "Bad evaluation for '${foo}' in Service.Service: 1:3: unknown variable accessed: foo"
         );
         let mut tagged = query("t", "a", "");
         tagged.service.tags = Some(vec!["x".into(), "${foo(1)}".into()]);
         assert_eq!(
-            refusal(&tagged),
+            compile_error(&tagged),
             "Bad evaluation for '${foo(1)}' in Service.Tags[1]: 1:3: unknown function called: foo"
         );
     }

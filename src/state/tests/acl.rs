@@ -44,9 +44,9 @@ fn rule(id: &str, method: &str) -> Command {
     Command::AclBindingRuleSet(AclBindingRuleBatchSet { binding_rules })
 }
 
-fn refused(scene: &mut Scene, command: Command) -> String {
+fn apply_err(scene: &mut Scene, command: Command) -> String {
     match scene.apply(command) {
-        Outcome::Error(error) => error.text,
+        Outcome::Error(error) => error.message,
         other => panic!("{other:?}"),
     }
 }
@@ -56,34 +56,35 @@ fn names(links: &[AclLink]) -> Vec<&str> {
 }
 
 #[test]
-fn links_follow_a_rename_and_vanish_with_what_they_lead_to() {
+fn links_follow_renames_and_are_dropped_with_their_target() {
     let mut scene = Scene::new();
-    scene.done(policy(P1, "one"));
-    scene.done(policy(P2, "two"));
-    scene.done(role(R1, "role", &[P1, P2]));
-    let stored = scene.done(tokens(vec![AclToken { policies: links(&[P1, P2]), roles: links(&[R1]), ..token(T1) }]));
-    let read = |scene: &Scene| scene.ask(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
+    scene.apply_ok(policy(P1, "one"));
+    scene.apply_ok(policy(P2, "two"));
+    scene.apply_ok(role(R1, "role", &[P1, P2]));
+    let stored =
+        scene.apply_ok(tokens(vec![AclToken { policies: links(&[P1, P2]), roles: links(&[R1]), ..token(T1) }]));
+    let read = |scene: &Scene| scene.query(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
     assert_eq!((names(&read(&scene).policies), names(&read(&scene).roles)), (vec!["one", "two"], vec!["role"]));
-    scene.done(policy(P1, "uno"));
+    scene.apply_ok(policy(P1, "uno"));
     assert_eq!(names(&read(&scene).policies), ["uno", "two"]);
-    scene.done(Command::AclPolicyDelete(AclPolicyBatchDelete { policy_ids: vec![P2.into()] }));
+    scene.apply_ok(Command::AclPolicyDelete(AclPolicyBatchDelete { policy_ids: vec![P2.into()] }));
     assert_eq!(names(&read(&scene).policies), ["uno"]);
-    let shown = scene.ask(|snapshot, ws| snapshot.acl_role_by_name(ws, "ROLE")).1.expect("stored");
+    let shown = scene.query(|snapshot, ws| snapshot.acl_role_by_name(ws, "ROLE")).1.expect("stored");
     assert_eq!(names(&shown.policies), ["uno"]);
-    scene.done(Command::AclRoleDelete(AclRoleBatchDelete { role_ids: vec![R1.into()] }));
+    scene.apply_ok(Command::AclRoleDelete(AclRoleBatchDelete { role_ids: vec![R1.into()] }));
     assert!(read(&scene).roles.is_empty());
     assert_eq!(read(&scene).modify_index, stored, "the token itself was never written again");
     let secret = read(&scene).secret_id.clone();
-    let found = scene.ask(|snapshot, ws| snapshot.acl_token_by_secret(ws, &secret)).1.expect("by its secret");
+    let found = scene.query(|snapshot, ws| snapshot.acl_token_by_secret(ws, &secret)).1.expect("by its secret");
     assert_eq!(found.accessor_id, T1);
-    assert!(scene.ask(|snapshot, ws| snapshot.acl_token_by_secret(ws, &secret.to_uppercase())).1.is_none());
+    assert!(scene.query(|snapshot, ws| snapshot.acl_token_by_secret(ws, &secret.to_uppercase())).1.is_none());
 }
 
 #[test]
-fn what_contradicts_the_tables_is_refused_and_changes_nothing() {
+fn invalid_writes_are_rejected_and_change_nothing() {
     let mut scene = Scene::new();
-    scene.done(policy(P1, "one"));
-    scene.done(tokens(vec![token(T1)]));
+    scene.apply_ok(policy(P1, "one"));
+    scene.apply_ok(tokens(vec![token(T1)]));
     let stolen = AclToken { secret_id: token(T1).secret_id, ..token(T2) };
     let cases = [
         (policy(P2, "One"), "Invalid Policy: A Policy with Name \"One\" already exists"),
@@ -113,12 +114,12 @@ fn what_contradicts_the_tables_is_refused_and_changes_nothing() {
         ),
     ];
     for (command, text) in cases {
-        assert_eq!(refused(&mut scene, command), text);
+        assert_eq!(apply_err(&mut scene, command), text);
     }
     let unprivileged = AclTokenBatchSet { tokens: vec![token(T2)], prohibit_unprivileged: true, ..Default::default() };
-    assert_eq!(refused(&mut scene, Command::AclTokenSet(unprivileged)), "Permission denied");
-    assert_eq!(scene.ask(|snapshot, ws| snapshot.acl_tokens(ws, TokenFilter::All, (true, true))).1.len(), 1);
-    assert!(scene.ask(|snapshot, ws| snapshot.acl_policy(ws, P1)).1.is_some());
+    assert_eq!(apply_err(&mut scene, Command::AclTokenSet(unprivileged)), "Permission denied");
+    assert_eq!(scene.query(|snapshot, ws| snapshot.acl_tokens(ws, TokenFilter::All, (true, true))).1.len(), 1);
+    assert!(scene.query(|snapshot, ws| snapshot.acl_policy(ws, P1)).1.is_some());
     assert_eq!(scene.index_of(|snapshot, ws| snapshot.acl_roles(ws, "")), 0);
 }
 
@@ -126,98 +127,98 @@ fn what_contradicts_the_tables_is_refused_and_changes_nothing() {
 fn names_can_be_swapped_within_one_batch() {
     let mut scene = Scene::new();
     for (id, name) in [(P1, "one"), (P2, "two")] {
-        scene.done(policy(id, name));
+        scene.apply_ok(policy(id, name));
     }
     let row = |id: &str, name: &str| AclPolicy { id: id.into(), name: name.into(), ..Default::default() };
     let swapped = vec![row(P1, "two"), row(P2, "one")];
-    scene.done(Command::AclPolicySet(AclPolicyBatchSet { policies: swapped }));
+    scene.apply_ok(Command::AclPolicySet(AclPolicyBatchSet { policies: swapped }));
     let by_name =
-        |name: &str| scene.ask(|snapshot, ws| snapshot.acl_policy_by_name(ws, name)).1.expect("stored").id.clone();
+        |name: &str| scene.query(|snapshot, ws| snapshot.acl_policy_by_name(ws, name)).1.expect("stored").id.clone();
     assert_eq!((by_name("one"), by_name("two")), (P2.to_owned(), P1.to_owned()));
     let row = |id: &str, name: &str| AclRole { id: id.into(), name: name.into(), ..Default::default() };
     for batch in [vec![row("r1", "a"), row("r2", "b")], vec![row("r1", "b"), row("r2", "a")]] {
-        scene.done(Command::AclRoleSet(AclRoleBatchSet { roles: batch, ..Default::default() }));
+        scene.apply_ok(Command::AclRoleSet(AclRoleBatchSet { roles: batch, ..Default::default() }));
     }
     let by_name =
-        |name: &str| scene.ask(|snapshot, ws| snapshot.acl_role_by_name(ws, name)).1.expect("stored").id.clone();
+        |name: &str| scene.query(|snapshot, ws| snapshot.acl_role_by_name(ws, name)).1.expect("stored").id.clone();
     assert_eq!((by_name("a"), by_name("b")), ("r2".to_owned(), "r1".to_owned()));
 }
 
 #[test]
-fn links_may_lead_nowhere_when_they_come_from_elsewhere() {
+fn replicated_tokens_may_have_dangling_links() {
     let mut scene = Scene::new();
     let row = AclToken { policies: links(&[P1]), auth_method: "elsewhere".into(), ..token(T1) };
     let batch =
         AclTokenBatchSet { tokens: vec![row], allow_missing_links: true, from_replication: true, ..Default::default() };
-    scene.done(Command::AclTokenSet(batch));
-    let read = |scene: &Scene| scene.ask(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
+    scene.apply_ok(Command::AclTokenSet(batch));
+    let read = |scene: &Scene| scene.query(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
     assert!(read(&scene).policies.is_empty());
-    scene.done(policy(P1, "later"));
+    scene.apply_ok(policy(P1, "later"));
     assert_eq!(names(&read(&scene).policies), ["later"]);
 }
 
 #[test]
-fn a_write_over_another_version_than_it_saw_is_passed_over() {
+fn stale_check_and_set_is_skipped() {
     let mut scene = Scene::new();
-    let first = scene.done(tokens(vec![token(T1)]));
+    let first = scene.apply_ok(tokens(vec![token(T1)]));
     let over = |modify_index, description: &str| {
         let row = AclToken { modify_index, description: description.into(), ..token(T1) };
         Command::AclTokenSet(AclTokenBatchSet { tokens: vec![row], cas: true, ..Default::default() })
     };
-    scene.done(over(first, "seen"));
-    scene.done(over(first, "stale"));
-    let row = scene.ask(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
+    scene.apply_ok(over(first, "seen"));
+    scene.apply_ok(over(first, "stale"));
+    let row = scene.query(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
     assert_eq!((row.description.as_str(), row.create_index, row.modify_index), ("seen", first, first + 1));
 }
 
 #[test]
-fn the_first_token_is_made_once_and_again_only_by_who_knows_its_index() {
+fn bootstrap_runs_once_unless_given_the_reset_index() {
     let mut scene = Scene::new();
     let first =
         |token: AclToken, reset_index| Command::AclBootstrap(Box::new(AclBootstrapEntry { token, reset_index }));
-    let index = scene.done(first(token(T1), 0));
+    let index = scene.apply_ok(first(token(T1), 0));
     assert_eq!(scene.store.snapshot().acl_bootstrap_index(), Some(index));
-    let text = refused(&mut scene, first(token(T2), 0));
+    let text = apply_err(&mut scene, first(token(T2), 0));
     assert_eq!(text, format!("Permission denied: ACL bootstrap no longer allowed (reset index: {index})"));
-    let text = refused(&mut scene, first(token(T2), 3));
+    let text = apply_err(&mut scene, first(token(T2), 3));
     assert_eq!(text, format!("Invalid bootstrap reset index (specified 3, reset index: {index})"));
-    let again = scene.done(first(token(T2), index));
+    let again = scene.apply_ok(first(token(T2), index));
     assert_eq!(scene.store.snapshot().acl_bootstrap_index(), Some(again));
     assert_eq!(scene.index_of(|snapshot, ws| snapshot.acl_token(ws, T2)), again);
 }
 
 #[test]
-fn an_auth_method_goes_with_its_rules_and_tokens() {
+fn deleting_an_auth_method_deletes_its_rules_and_tokens() {
     let mut scene = Scene::new();
     for name in ["m", "n"] {
-        scene.done(method(name));
-        scene.done(rule(&format!("rule-{name}"), name));
+        scene.apply_ok(method(name));
+        scene.apply_ok(rule(&format!("rule-{name}"), name));
         let accessor = if name == "m" { T1 } else { T2 };
-        scene.done(tokens(vec![AclToken { auth_method: name.into(), ..token(accessor) }]));
+        scene.apply_ok(tokens(vec![AclToken { auth_method: name.into(), ..token(accessor) }]));
     }
     let gone =
-        scene.done(Command::AclAuthMethodDelete(AclAuthMethodBatchDelete { auth_method_names: vec!["m".into()] }));
-    let left = scene.ask(|snapshot, ws| snapshot.acl_tokens(ws, TokenFilter::All, (true, true)));
+        scene.apply_ok(Command::AclAuthMethodDelete(AclAuthMethodBatchDelete { auth_method_names: vec!["m".into()] }));
+    let left = scene.query(|snapshot, ws| snapshot.acl_tokens(ws, TokenFilter::All, (true, true)));
     assert_eq!((left.0, left.1.len(), left.1[0].accessor_id.as_str()), (gone, 1, T2));
-    let rules = scene.ask(|snapshot, ws| snapshot.acl_binding_rules(ws, ""));
+    let rules = scene.query(|snapshot, ws| snapshot.acl_binding_rules(ws, ""));
     assert_eq!((rules.0, rules.1.len(), rules.1[0].id.as_str()), (gone, 1, "rule-n"));
-    assert!(scene.ask(|snapshot, ws| snapshot.acl_binding_rules(ws, "m")).1.is_empty());
-    assert!(scene.ask(|snapshot, ws| snapshot.acl_auth_method(ws, "M")).1.is_none());
-    assert_eq!(scene.ask(|snapshot, ws| snapshot.acl_auth_methods(ws)).1.len(), 1);
+    assert!(scene.query(|snapshot, ws| snapshot.acl_binding_rules(ws, "m")).1.is_empty());
+    assert!(scene.query(|snapshot, ws| snapshot.acl_auth_method(ws, "M")).1.is_none());
+    assert_eq!(scene.query(|snapshot, ws| snapshot.acl_auth_methods(ws)).1.len(), 1);
 }
 
 #[test]
-fn lists_are_cut_by_one_filter_and_the_locality() {
+fn token_lists_apply_one_filter_and_the_locality() {
     let mut scene = Scene::new();
-    scene.done(policy(P1, "one"));
-    scene.done(role(R1, "role", &[P1]));
+    scene.apply_ok(policy(P1, "one"));
+    scene.apply_ok(role(R1, "role", &[P1]));
     let identity = ServiceIdentity { service_name: "web".into(), ..Default::default() };
-    scene.done(tokens(vec![
+    scene.apply_ok(tokens(vec![
         AclToken { policies: links(&[P1]), local: true, ..token(T1) },
         AclToken { roles: links(&[R1]), service_identities: vec![identity], ..token(T2) },
     ]));
     let list = |filter, locality| {
-        let rows = scene.ask(|snapshot, ws| snapshot.acl_tokens(ws, filter, locality)).1;
+        let rows = scene.query(|snapshot, ws| snapshot.acl_tokens(ws, filter, locality)).1;
         rows.iter().map(|row| row.accessor_id.clone()).collect::<Vec<_>>()
     };
     assert_eq!(list(TokenFilter::All, (true, true)), [T1, T2]);
@@ -228,17 +229,17 @@ fn lists_are_cut_by_one_filter_and_the_locality() {
     assert!(list(TokenFilter::Policy(P1), (false, true)).is_empty());
     assert_eq!(list(TokenFilter::Role(R1), (true, true)), [T2]);
     assert_eq!(list(TokenFilter::Service("web"), (true, true)), [T2]);
-    assert_eq!(scene.ask(|snapshot, ws| snapshot.acl_roles(ws, P1)).1.len(), 1);
-    assert!(scene.ask(|snapshot, ws| snapshot.acl_roles(ws, P2)).1.is_empty());
+    assert_eq!(scene.query(|snapshot, ws| snapshot.acl_roles(ws, P1)).1.len(), 1);
+    assert!(scene.query(|snapshot, ws| snapshot.acl_roles(ws, P2)).1.is_empty());
     let two = AclTokenListRequest { policy: P1.into(), role: R1.into(), ..Default::default() };
     assert_eq!(
-        TokenFilter::of(&two).expect_err("two filters").text,
+        TokenFilter::of(&two).expect_err("two filters").message,
         "can only filter by one of policy, role, serviceName, or methodName at a time"
     );
 }
 
 #[test]
-fn tokens_end_in_the_order_of_their_ends_local_and_global_ones_apart() {
+fn tokens_expire_in_order_separately_per_locality() {
     let mut scene = Scene::new();
     let now = Timestamp::now();
     let end = |accessor: &str, seconds: i64, local| AclToken {
@@ -247,7 +248,7 @@ fn tokens_end_in_the_order_of_their_ends_local_and_global_ones_apart() {
         ..token(accessor)
     };
     let ids: Vec<String> = (1..=5).map(|at| format!("c{at}111111-0000-0000-0000-000000000000")).collect();
-    scene.done(tokens(vec![
+    scene.apply_ok(tokens(vec![
         end(&ids[0], 30, false),
         end(&ids[1], 10, false),
         end(&ids[2], 20, false),
@@ -256,28 +257,28 @@ fn tokens_end_in_the_order_of_their_ends_local_and_global_ones_apart() {
     ]));
     let snapshot = scene.store.snapshot();
     let mut ws = WatchSet::none();
-    assert_eq!(snapshot.acl_next_end(&mut ws, false), Some(now.plus(GoDuration::secs(10))));
-    assert_eq!(snapshot.acl_next_end(&mut ws, true), Some(now.plus(GoDuration::secs(5))));
+    assert_eq!(snapshot.acl_next_expiration(&mut ws, false), Some(now.plus(GoDuration::secs(10))));
+    assert_eq!(snapshot.acl_next_expiration(&mut ws, true), Some(now.plus(GoDuration::secs(5))));
     let later = now.plus(GoDuration::secs(21));
     assert_eq!(snapshot.acl_expired_tokens(false, later, 10), [ids[1].clone(), ids[2].clone()]);
     assert_eq!(snapshot.acl_expired_tokens(false, later, 1), [ids[1].clone()]);
     assert_eq!(snapshot.acl_expired_tokens(true, later, 10), [ids[3].clone()]);
-    scene.done(Command::AclTokenDelete(AclTokenBatchDelete { token_ids: ids.clone() }));
-    assert_eq!(scene.store.snapshot().acl_next_end(&mut ws, false), None);
+    scene.apply_ok(Command::AclTokenDelete(AclTokenBatchDelete { token_ids: ids.clone() }));
+    assert_eq!(scene.store.snapshot().acl_next_expiration(&mut ws, false), None);
 }
 
 #[tokio::test]
-async fn readers_are_woken_by_what_they_read_and_by_nothing_else() {
+async fn watches_fire_only_for_the_rows_that_were_read() {
     let mut scene = Scene::new();
-    scene.done(policy(P1, "one"));
-    scene.done(role(R1, "role", &[P1]));
-    scene.done(tokens(vec![AclToken { roles: links(&[R1]), ..token(T1) }]));
+    scene.apply_ok(policy(P1, "one"));
+    scene.apply_ok(role(R1, "role", &[P1]));
+    scene.apply_ok(tokens(vec![AclToken { roles: links(&[R1]), ..token(T1) }]));
     let secret = token(T1).secret_id;
     let known = || scene.store.read(|snapshot, ws| drop(snapshot.acl_token_by_secret(ws, &secret))).1;
     let absent = || scene.store.read(|snapshot, ws| drop(snapshot.acl_token_by_secret(ws, "unknown"))).1;
     let role_of = || scene.store.read(|snapshot, ws| drop(snapshot.acl_role(ws, R1))).1;
-    let fact = || scene.store.read(|snapshot, ws| drop(snapshot.system_metadata_watched(ws, "k"))).1;
-    let sets = [known(), absent(), role_of(), fact()];
+    let metadata = || scene.store.read(|snapshot, ws| drop(snapshot.system_metadata_watched(ws, "k"))).1;
+    let sets = [known(), absent(), role_of(), metadata()];
     let woken = |sets: &[WatchSet]| {
         let woken = |set: &WatchSet| futures::FutureExt::now_or_never(set.changed()).is_some();
         sets.iter().map(woken).collect::<Vec<_>>()
@@ -320,13 +321,13 @@ fn the_recorded_archive_restores_into_real_tables() {
     assert_eq!(method.max_token_ttl, GoDuration::secs(3600));
     assert_eq!(method.config.as_ref().expect("a map")["BoundAudiences"], serde_json::json!(["aud1"]));
     assert_eq!(snapshot.acl_bootstrap_index(), Some(5));
-    assert!(snapshot.acl_next_end(&mut ws, true).is_some());
+    assert!(snapshot.acl_next_expiration(&mut ws, true).is_some());
     let mut hashed = AclToken::clone(&app);
     hashed.set_hash();
     assert_eq!(hashed.hash, app.hash, "the recorded hash is that of the content");
 }
 
-mod laws {
+mod properties {
     use super::*;
     use proptest::prelude::*;
 
@@ -388,8 +389,8 @@ mod laws {
         for row in &tokens {
             let found = acl.tokens_by_secret.get(row.secret_id.as_bytes()).expect("by secret");
             assert!(Arc::ptr_eq(&found.value, row));
-            let place = if row.local { "local" } else { "global" };
-            assert!(acl.tokens_by_locality.contains(&join(&[place, &row.accessor_id])));
+            let locality = if row.local { "local" } else { "global" };
+            assert!(acl.tokens_by_locality.contains(&join(&[locality, &row.accessor_id])));
             for link in &row.policies {
                 assert!(Arc::ptr_eq(
                     &acl.tokens_by_policy.get(&join(&[&link.id, &row.accessor_id])).expect("by policy").value,
@@ -411,7 +412,7 @@ mod laws {
             ("role", acl.tokens_by_role.len()),
             ("method", acl.tokens_by_method.len()),
             ("service", acl.tokens_by_service.len()),
-            ("end", acl.tokens_by_end.len()),
+            ("end", acl.tokens_by_expiration.len()),
         ];
         assert_eq!(BTreeMap::from(counted), expected);
         assert_eq!(acl.policies_by_name.len(), acl.policies.len());

@@ -90,10 +90,10 @@ fn commands() -> Vec<Command> {
 }
 
 /// A seeded pseudo-random number generator.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
-    fn roll(&mut self, sides: u64) -> u64 {
+impl Rng {
+    fn below(&mut self, sides: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % sides
     }
@@ -104,31 +104,31 @@ fn nested(depth: usize) -> Value {
 }
 
 /// Returns a random edge-case value.
-fn odd(dice: &mut Dice) -> Value {
+fn edge_case(rng: &mut Rng) -> Value {
     let texts = ["", "\0", "a\0b", "\u{7f}\n\t", "\u{e4}\u{1f600}", "İı", " ", "*", "../..", "-1", "1h"];
-    match dice.roll(12) {
-        0 => nested(dice.roll(STORED_DEPTH as u64) as usize),
-        1 => Value::from("x".repeat([31, 32, 65_535, 65_536][dice.roll(4) as usize])),
-        2 => [json!(i64::MAX), json!(i64::MIN), json!(u64::MAX), json!(0)][dice.roll(4) as usize].clone(),
+    match rng.below(12) {
+        0 => nested(rng.below(STORED_DEPTH as u64) as usize),
+        1 => Value::from("x".repeat([31, 32, 65_535, 65_536][rng.below(4) as usize])),
+        2 => [json!(i64::MAX), json!(i64::MIN), json!(u64::MAX), json!(0)][rng.below(4) as usize].clone(),
         3 => Value::Null,
         4 => json!({ "": "", "\0": null }),
         5 => json!([null, "a", ""]),
         6 => json!(1.5),
-        _ => json!(texts[dice.roll(texts.len() as u64) as usize]),
+        _ => json!(texts[rng.below(texts.len() as u64) as usize]),
     }
 }
 
 /// Replaces some leaves with edge-case values.
-fn spoil(value: &mut Value, dice: &mut Dice) {
+fn mutate(value: &mut Value, rng: &mut Rng) {
     match value {
         // The server derives a row's hash from its other fields.
         Value::Object(map) => {
-            map.iter_mut().filter(|(name, _)| *name != "Hash").for_each(|(_, inner)| spoil(inner, dice))
+            map.iter_mut().filter(|(name, _)| *name != "Hash").for_each(|(_, inner)| mutate(inner, rng))
         }
-        Value::Array(items) if !items.is_empty() => items.iter_mut().for_each(|inner| spoil(inner, dice)),
+        Value::Array(items) if !items.is_empty() => items.iter_mut().for_each(|inner| mutate(inner, rng)),
         leaf => {
-            if dice.roll(25) == 0 {
-                *leaf = odd(dice);
+            if rng.below(25) == 0 {
+                *leaf = edge_case(rng);
             }
         }
     }
@@ -155,12 +155,12 @@ proptest! {
 
     #[test]
     fn mutated_commands_round_trip_through_log_and_snapshot(seed in any::<u64>()) {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let store = Store::new();
         for (index, template) in (10..).zip(commands()) {
             let bytes = template.encode().expect("a plain command");
             let mut body: Value = msgpack::from_slice(&bytes[1..]).expect("msgpack");
-            spoil(&mut body, &mut dice);
+            mutate(&mut body, &mut rng);
             let entry = [&bytes[..1], &msgpack::to_vec(&body).expect("encodes")].concat();
             let command = match Command::decode(&entry) {
                 // Rejected before it reaches the log.
@@ -197,23 +197,26 @@ fn configured(depth: usize, bytes: usize) -> Command {
 }
 
 #[test]
-fn depth_and_length_are_bounded_where_a_command_is_written() {
+fn encoding_a_command_enforces_depth_and_size_limits() {
     // the request, the service, its proxy, the configuration
     const AROUND: usize = 4;
     let deepest = configured(STORED_DEPTH - AROUND, 0);
     assert_eq!(Command::decode(&deepest.encode().expect("as deep as may be")).expect("is read"), deepest);
-    let refused = configured(STORED_DEPTH - AROUND + 1, 0).encode().expect_err("deeper");
-    assert_eq!(refused.0, "nested deeper than 128");
-    let refused = configured(0, 8 << 20).encode().expect_err("longer");
-    assert_eq!(refused.0, "longer than 8388608 bytes");
+    let error = configured(STORED_DEPTH - AROUND + 1, 0).encode().expect_err("deeper");
+    assert_eq!(error.0, "nested deeper than 128");
+    let error = configured(0, 8 << 20).encode().expect_err("longer");
+    assert_eq!(error.0, "longer than 8388608 bytes");
     assert!(set("k", &"x".repeat(9 << 20)).encode().is_ok(), "values may be longer");
     assert!(set("k", &"x".repeat(32 << 20)).encode().is_err());
 
     let mut scene = Scene::new();
-    scene.done(deepest);
+    scene.apply_ok(deepest);
     let again = Store::new();
     again.restore(&mut &dump(&scene.store)[..]).expect("the deepest row comes back from a snapshot");
-    let answer = scene.ask(|state, ws| state.all_service_nodes(ws, &Default::default()).1);
-    let wrapped = json!({ "Reply": { "Nodes": [[answer]] } });
-    assert!(msgpack::from_slice::<Value>(&msgpack::to_vec(&wrapped).expect("encodes")).is_ok(), "and fits in a response");
+    let response = scene.query(|state, ws| state.all_service_nodes(ws, &Default::default()).1);
+    let wrapped = json!({ "Reply": { "Nodes": [[response]] } });
+    assert!(
+        msgpack::from_slice::<Value>(&msgpack::to_vec(&wrapped).expect("encodes")).is_ok(),
+        "and fits in a response"
+    );
 }

@@ -15,8 +15,8 @@ fn mismatch() -> Command {
 fn the_hash_names_the_table_that_differs() {
     let hash = |value| {
         let mut scene = Scene::new();
-        scene.done(with_service("n", service("web")));
-        scene.done(set("k", value));
+        scene.apply_ok(with_service("n", service("web")));
+        scene.apply_ok(set("k", value));
         scene.store.snapshot().hash()
     };
     assert_eq!(hash("a"), hash("a"));
@@ -29,8 +29,8 @@ fn the_hash_names_the_table_that_differs() {
 #[test]
 fn the_hash_survives_a_snapshot() {
     let mut scene = Scene { store: restored(&acl_archive()), index: 1000 };
-    scene.done(Command::ClusterVersion(version::REPLICA_CHECK));
-    scene.done(mismatch());
+    scene.apply_ok(Command::ClusterVersion(version::REPLICA_CHECK));
+    scene.apply_ok(mismatch());
     let restarted = restored(&dump(&scene.store)).snapshot();
     assert_eq!(restarted.hash(), scene.store.snapshot().hash());
     assert_eq!(restarted.cluster_version(), version::REPLICA_CHECK);
@@ -53,18 +53,18 @@ fn a_checkpoint_is_the_state_at_its_index_even_inside_a_batch() {
 fn the_version_never_decreases_and_follows_from_the_commands() {
     let mut scene = Scene::new();
     assert_eq!(scene.store.snapshot().cluster_version(), version::BASE);
-    scene.done(mismatch());
-    scene.done(Command::ClusterVersion(version::BASE));
+    scene.apply_ok(mismatch());
+    scene.apply_ok(Command::ClusterVersion(version::BASE));
     assert_eq!(scene.store.snapshot().cluster_version(), version::REPLICA_CHECK);
 }
 
 #[test]
 fn restoring_an_archive_keeps_the_version_and_clears_mismatches() {
     let mut scene = Scene::new();
-    scene.done(mismatch());
+    scene.apply_ok(mismatch());
     let newer = dump(&scene.store);
     for archive in [acl_archive(), newer.clone()] {
-        scene.done(mismatch());
+        scene.apply_ok(mismatch());
         scene.store.restore_archive(&mut &archive[..]).expect("restores");
         let state = scene.store.snapshot();
         assert_eq!(state.cluster_version(), version::REPLICA_CHECK);
@@ -79,7 +79,7 @@ fn restoring_an_archive_keeps_the_version_and_clears_mismatches() {
 fn a_snapshot_of_a_newer_cluster_is_rejected() {
     let newer = version::SUPPORTED.max + 1;
     let mut scene = Scene::new();
-    scene.done(Command::ClusterVersion(newer));
+    scene.apply_ok(Command::ClusterVersion(newer));
     let snapshot = dump(&scene.store);
     assert_eq!(cluster_version_of(&mut &snapshot[..]).expect("a header"), newer);
     assert_eq!(cluster_version_of(&mut &acl_archive()[..]).expect("a header"), version::BASE);
@@ -91,9 +91,9 @@ fn a_snapshot_of_a_newer_cluster_is_rejected() {
 fn an_empty_import_has_the_same_index_after_a_restart() {
     let mut scene = Scene::new();
     let peering = Peering { id: "id".into(), name: "east".into(), ..Default::default() };
-    scene.done(Command::Peering(Box::new(PeeringWrite { peering, ..Default::default() })));
+    scene.apply_ok(Command::Peering(Box::new(PeeringWrite { peering, ..Default::default() })));
     let import = ImportRequest { peer_id: "id".into(), service: "web".into(), ..Default::default() };
-    scene.done(Command::Import(Box::new(import)));
+    scene.apply_ok(Command::Import(Box::new(import)));
     let index = |store: &Store| {
         let ws = &mut WatchSet::none();
         store.snapshot().of_peer(ws, "east").services(ws, &MetaFilter::new()).0

@@ -2,7 +2,7 @@ use super::*;
 use tribune_types::requests::KeyDescription;
 
 fn get(scene: &Scene, key: &str) -> (Index, Option<Arc<DirEntry>>) {
-    scene.ask(|snapshot, ws| snapshot.kv_get(ws, key))
+    scene.query(|snapshot, ws| snapshot.kv_get(ws, key))
 }
 
 fn list_index(scene: &Scene, prefix: &str) -> Index {
@@ -10,18 +10,18 @@ fn list_index(scene: &Scene, prefix: &str) -> Index {
 }
 
 fn names(scene: &Scene, prefix: &str, separator: &str) -> Vec<String> {
-    scene.ask(|snapshot, ws| snapshot.kv_keys(ws, prefix, separator, |_| true)).1
+    scene.query(|snapshot, ws| snapshot.kv_keys(ws, prefix, separator, |_| true)).1
 }
 
 #[test]
-fn writing_the_same_value_twice_moves_no_index() {
+fn writing_the_same_value_twice_changes_no_index() {
     let mut scene = Scene::new();
-    let first = scene.done(set("a", "1"));
-    scene.done(set("a", "1"));
+    let first = scene.apply_ok(set("a", "1"));
+    scene.apply_ok(set("a", "1"));
     let (index, row) = get(&scene, "a");
     assert_eq!((index, row.expect("stored").modify_index), (first, first));
     assert_eq!(list_index(&scene, ""), first);
-    let changed = scene.done(set("a", "2"));
+    let changed = scene.apply_ok(set("a", "2"));
     let row = get(&scene, "a").1.expect("stored");
     assert_eq!((row.create_index, row.modify_index), (first, changed));
 }
@@ -29,11 +29,11 @@ fn writing_the_same_value_twice_moves_no_index() {
 #[test]
 fn a_plain_write_on_a_locked_key_keeps_the_holder_and_resets_the_lock_index() {
     let mut scene = Scene::new();
-    scene.done(register(node("n")));
-    scene.done(create(session("n", "s")));
-    scene.done(lock(KvOp::Lock, "k", "1", "s"));
+    scene.apply_ok(register(node("n")));
+    scene.apply_ok(create(session("n", "s")));
+    scene.apply_ok(lock(KvOp::Lock, "k", "1", "s"));
     assert_eq!(get(&scene, "k").1.expect("stored").lock_index, 1);
-    scene.done(set("k", "2"));
+    scene.apply_ok(set("k", "2"));
     let row = get(&scene, "k").1.expect("stored");
     assert_eq!((row.session.as_str(), row.lock_index), ("s", 0));
 }
@@ -41,26 +41,26 @@ fn a_plain_write_on_a_locked_key_keeps_the_holder_and_resets_the_lock_index() {
 #[test]
 fn a_release_replaces_the_value_and_keeps_the_lock_index() {
     let mut scene = Scene::new();
-    scene.done(register(node("n")));
-    scene.done(create(session("n", "s")));
-    scene.done(lock(KvOp::Lock, "k", "held", "s"));
+    scene.apply_ok(register(node("n")));
+    scene.apply_ok(create(session("n", "s")));
+    scene.apply_ok(lock(KvOp::Lock, "k", "held", "s"));
     assert_eq!(scene.apply(lock(KvOp::Unlock, "k", "", "other")), Outcome::Bool(false));
-    scene.done(lock(KvOp::Unlock, "k", "", "s"));
+    scene.apply_ok(lock(KvOp::Unlock, "k", "", "s"));
     let row = get(&scene, "k").1.expect("stored");
     assert!(row.value.is_empty());
     assert_eq!((row.session.as_str(), row.lock_index), ("", 1));
-    scene.done(lock(KvOp::Lock, "k", "", "s"));
+    scene.apply_ok(lock(KvOp::Lock, "k", "", "s"));
     assert_eq!(get(&scene, "k").1.expect("stored").lock_index, 2);
 }
 
 #[test]
 fn acquiring_again_with_the_same_content_changes_nothing() {
     let mut scene = Scene::new();
-    scene.done(register(node("n")));
-    scene.done(create(session("n", "s")));
-    scene.done(create(session("n", "t")));
-    let locked = scene.done(lock(KvOp::Lock, "k", "v", "s"));
-    scene.done(lock(KvOp::Lock, "k", "v", "s"));
+    scene.apply_ok(register(node("n")));
+    scene.apply_ok(create(session("n", "s")));
+    scene.apply_ok(create(session("n", "t")));
+    let locked = scene.apply_ok(lock(KvOp::Lock, "k", "v", "s"));
+    scene.apply_ok(lock(KvOp::Lock, "k", "v", "s"));
     assert_eq!(get(&scene, "k").0, locked);
     assert_eq!(scene.apply(lock(KvOp::Lock, "k", "v", "t")), Outcome::Bool(false));
 }
@@ -75,23 +75,23 @@ fn locking_needs_a_known_session() {
 }
 
 #[test]
-fn compare_and_set_wants_no_row_for_zero_and_the_exact_index_otherwise() {
+fn check_and_set_requires_no_row_for_zero_or_the_exact_index() {
     let mut scene = Scene::new();
     let cas = |index, value: &str| kv(KvOp::Cas, DirEntry { modify_index: index, ..entry("k", value) });
     assert_eq!(scene.apply(cas(5, "a")), Outcome::Bool(false), "absent");
-    let first = scene.done(cas(0, "a"));
+    let first = scene.apply_ok(cas(0, "a"));
     assert_eq!(scene.apply(cas(0, "b")), Outcome::Bool(false), "present");
     assert_eq!(scene.apply(cas(first + 1, "b")), Outcome::Bool(false), "stale");
-    scene.done(cas(first, "b"));
+    scene.apply_ok(cas(first, "b"));
     assert_eq!(get(&scene, "k").1.expect("stored").value, "b".into());
 }
 
 #[test]
-fn compare_and_delete_succeeds_on_an_absent_key_and_fails_for_zero_on_a_present_one() {
+fn delete_cas_succeeds_if_absent_and_fails_for_zero_if_present() {
     let mut scene = Scene::new();
     let delete = |index| kv(KvOp::DeleteCas, DirEntry { modify_index: index, ..entry("k", "") });
     assert_eq!(scene.apply(delete(99)), Outcome::Bool(true));
-    let first = scene.done(set("k", "v"));
+    let first = scene.apply_ok(set("k", "v"));
     assert_eq!(scene.apply(delete(0)), Outcome::Bool(false));
     assert_eq!(scene.apply(delete(first)), Outcome::Bool(true));
     assert!(get(&scene, "k").1.is_none());
@@ -100,12 +100,12 @@ fn compare_and_delete_succeeds_on_an_absent_key_and_fails_for_zero_on_a_present_
 #[test]
 fn a_listing_after_a_delete_has_the_index_of_the_delete() {
     let mut scene = Scene::new();
-    scene.done(set("app/a", "1"));
-    scene.done(set("app/b", "1"));
-    let deleted = scene.done(kv(KvOp::Delete, entry("app/b", "")));
-    scene.done(set("other", "1"));
+    scene.apply_ok(set("app/a", "1"));
+    scene.apply_ok(set("app/b", "1"));
+    let deleted = scene.apply_ok(kv(KvOp::Delete, entry("app/b", "")));
+    scene.apply_ok(set("other", "1"));
     assert_eq!(list_index(&scene, "app/"), deleted, "though the remaining row is older");
-    scene.done(Command::TombstoneReap(deleted));
+    scene.apply_ok(Command::TombstoneReap(deleted));
     assert_eq!(list_index(&scene, "app/"), 10, "after reaping the remaining row counts alone");
 }
 
@@ -113,44 +113,44 @@ fn a_listing_after_a_delete_has_the_index_of_the_delete() {
 fn a_missing_key_has_the_index_of_the_tables() {
     let mut scene = Scene::new();
     assert_eq!(get(&scene, "k").0, 0);
-    let written = scene.done(set("other", "1"));
+    let written = scene.apply_ok(set("other", "1"));
     assert_eq!(get(&scene, "k").0, written);
     assert_eq!(list_index(&scene, "none/"), written);
-    let deleted = scene.done(kv(KvOp::Delete, entry("other", "")));
+    let deleted = scene.apply_ok(kv(KvOp::Delete, entry("other", "")));
     assert_eq!(get(&scene, "k").0, deleted);
 }
 
 #[test]
-fn deleting_a_tree_is_by_bytes_and_leaves_one_tombstone_at_the_prefix() {
+fn delete_tree_matches_by_byte_prefix_and_leaves_one_tombstone() {
     let mut scene = Scene::new();
     for key in ["foo", "foo/a", "foobar", "fo"] {
-        scene.done(set(key, "1"));
+        scene.apply_ok(set(key, "1"));
     }
-    let deleted = scene.done(kv(KvOp::DeleteTree, entry("foo", "")));
+    let deleted = scene.apply_ok(kv(KvOp::DeleteTree, entry("foo", "")));
     assert_eq!(names(&scene, "", ""), ["fo"]);
     assert_eq!(list_index(&scene, "f"), deleted);
-    let table = scene.done(set("zzz", "1"));
+    let table = scene.apply_ok(set("zzz", "1"));
     assert_eq!(list_index(&scene, "foo/"), table, "a shorter tombstone does not count for a longer prefix");
-    scene.done(kv(KvOp::DeleteTree, entry("nothing/here", "")));
+    scene.apply_ok(kv(KvOp::DeleteTree, entry("nothing/here", "")));
     assert_eq!(list_index(&scene, ""), table, "nothing matched, nothing moved");
 }
 
 #[test]
 fn deleting_everything_leaves_no_tombstone() {
     let mut scene = Scene::new();
-    scene.done(set("a", "1"));
-    let deleted = scene.done(kv(KvOp::DeleteTree, entry("", "")));
-    let later = scene.done(set("b", "1"));
+    scene.apply_ok(set("a", "1"));
+    let deleted = scene.apply_ok(kv(KvOp::DeleteTree, entry("", "")));
+    let later = scene.apply_ok(set("b", "1"));
     assert_eq!(list_index(&scene, "a"), later);
-    assert_eq!(scene.ask(|snapshot, ws| snapshot.tombstone_index(ws)), 0);
+    assert_eq!(scene.query(|snapshot, ws| snapshot.tombstone_index(ws)), 0);
     assert!(deleted < later);
 }
 
 #[test]
-fn key_names_are_cut_behind_the_first_separator_after_the_prefix() {
+fn key_names_are_truncated_at_the_first_separator_after_the_prefix() {
     let mut scene = Scene::new();
     for key in ["a/", "a/b", "a/c/d", "a/c/e", "b"] {
-        scene.done(set(key, "1"));
+        scene.apply_ok(set(key, "1"));
     }
     assert_eq!(names(&scene, "a/", "/"), ["a/", "a/b", "a/c/"]);
     assert_eq!(names(&scene, "", "/"), ["a/", "b"]);
@@ -159,7 +159,7 @@ fn key_names_are_cut_behind_the_first_separator_after_the_prefix() {
 }
 
 #[test]
-fn operations_of_transactions_are_no_commands_of_their_own() {
+fn transaction_only_verbs_are_rejected_as_kv_commands() {
     let mut scene = Scene::new();
     let outcome = scene.apply(kv(KvOp::GetTree, entry("", "")));
     assert_eq!(outcome, Outcome::Error("Invalid KVS operation 'get-tree'".into()));
@@ -168,23 +168,23 @@ fn operations_of_transactions_are_no_commands_of_their_own() {
 #[test]
 fn keys_are_described_without_their_values() {
     let mut scene = Scene::new();
-    scene.done(register(node("n")));
-    scene.done(create(session("n", "s")));
+    scene.apply_ok(register(node("n")));
+    scene.apply_ok(create(session("n", "s")));
     for (key, value) in [("a/", "1"), ("a/b", "22"), ("a/c/d", "333"), ("a/c/e", "4444"), ("b", "")] {
-        scene.done(set(key, value));
+        scene.apply_ok(set(key, value));
     }
-    let locked = scene.done(lock(KvOp::Lock, "a/b", "22", "s"));
-    scene.done(lock(KvOp::Lock, "b", "", "s"));
+    let locked = scene.apply_ok(lock(KvOp::Lock, "a/b", "22", "s"));
+    scene.apply_ok(lock(KvOp::Lock, "b", "", "s"));
     let shown = |found: (Index, Vec<KeyDescription>)| -> Vec<(String, usize, usize, String)> {
         found.1.into_iter().map(|one| (one.key, one.count, one.size, one.session)).collect()
     };
     let row = |key: &str, count, size, session: &str| (key.to_owned(), count, size, session.to_owned());
-    let below = scene.ask(|snapshot, ws| snapshot.kv_describe(ws, "a/", "/", |key| key != "a/c/d"));
+    let below = scene.query(|snapshot, ws| snapshot.kv_describe(ws, "a/", "/", |key| key != "a/c/d"));
     assert_eq!(below.1[1].modify_index, locked);
     assert_eq!(shown(below), [row("a/", 0, 1, ""), row("a/b", 0, 2, "s"), row("a/c/", 1, 4, "")]);
-    let all = scene.ask(|snapshot, ws| snapshot.kv_describe(ws, "", "/", |_| true));
+    let all = scene.query(|snapshot, ws| snapshot.kv_describe(ws, "", "/", |_| true));
     assert_eq!(shown(all), [row("a/", 4, 10, ""), row("b", 0, 0, "s")]);
-    let held = scene.ask(|snapshot, ws| snapshot.kv_held(ws, "s", ""));
+    let held = scene.query(|snapshot, ws| snapshot.kv_held(ws, "s", ""));
     assert_eq!(shown(held), [row("a/b", 0, 2, "s"), row("b", 0, 0, "s")]);
-    assert_eq!(shown(scene.ask(|snapshot, ws| snapshot.kv_held(ws, "s", "a/"))), [row("a/b", 0, 2, "s")]);
+    assert_eq!(shown(scene.query(|snapshot, ws| snapshot.kv_held(ws, "s", "a/"))), [row("a/b", 0, 2, "s")]);
 }

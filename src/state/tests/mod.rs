@@ -6,9 +6,9 @@ mod ca;
 mod catalog;
 mod cluster;
 mod kv;
-mod laws;
 mod peerings;
 mod prechecks;
+mod properties;
 mod queries;
 mod sessions;
 mod since;
@@ -43,20 +43,20 @@ impl Scene {
     }
 
     /// Applies a command that must succeed, and returns its index.
-    pub fn done(&mut self, command: Command) -> Index {
+    pub fn apply_ok(&mut self, command: Command) -> Index {
         let outcome = self.apply(command);
         assert!(matches!(outcome, Outcome::Done | Outcome::Bool(true) | Outcome::Session(_)), "{outcome:?}");
         self.index
     }
 
     /// Evaluates a query without watching.
-    pub fn ask<T>(&self, query: impl Fn(&Snapshot, &mut WatchSet) -> T) -> T {
+    pub fn query<T>(&self, query: impl Fn(&Snapshot, &mut WatchSet) -> T) -> T {
         query(&self.store.snapshot(), &mut WatchSet::none())
     }
 
     /// Returns the index of a query's result.
     pub fn index_of<T>(&self, query: impl Fn(&Snapshot, &mut WatchSet) -> (Index, T)) -> Index {
-        self.ask(query).0
+        self.query(query).0
     }
 }
 

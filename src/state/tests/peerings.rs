@@ -48,14 +48,14 @@ fn names(scene: &Scene, peer: &str) -> Vec<String> {
 #[test]
 fn an_import_writes_only_the_last_version_of_a_node() {
     let mut scene = Scene::new();
-    scene.done(write(peering("east")));
+    scene.apply_ok(write(peering("east")));
     let at = |id: &str, address: &str| {
         let mut row = instance("n", NodeService { id: id.into(), ..service("web") });
         Arc::make_mut(&mut row.node).address = address.into();
         row
     };
     let mut stored = || {
-        scene.done(import("web", vec![at("a", "127.0.0.1"), at("b", "127.0.0.2")]));
+        scene.apply_ok(import("web", vec![at("a", "127.0.0.1"), at("b", "127.0.0.2")]));
         let catalog = scene.store.snapshot().of_peer(&mut WatchSet::none(), "east");
         catalog.tables().node("n").map(|node| (node.address.clone(), node.modify_index)).expect("the node")
     };
@@ -65,29 +65,29 @@ fn an_import_writes_only_the_last_version_of_a_node() {
 }
 
 #[test]
-fn a_token_is_good_for_one_use_and_the_last_one_counts() {
+fn only_the_latest_peering_token_is_valid_and_only_once() {
     let mut scene = Scene::new();
-    scene.done(write(peering("east")));
-    scene.done(secrets(SecretsOp::Generate, "first", ""));
-    scene.done(secrets(SecretsOp::Generate, "second", ""));
+    scene.apply_ok(write(peering("east")));
+    scene.apply_ok(secrets(SecretsOp::Generate, "first", ""));
+    scene.apply_ok(secrets(SecretsOp::Generate, "second", ""));
     let denied = |outcome: Outcome| matches!(outcome, Outcome::Error(error) if error.is(ErrorKind::PermissionDenied));
     assert!(denied(scene.apply(secrets(SecretsOp::Exchange, "first", "a"))), "a later token has replaced it");
     assert!(denied(scene.apply(secrets(SecretsOp::Exchange, "", "a"))));
-    scene.done(secrets(SecretsOp::Exchange, "second", "a"));
+    scene.apply_ok(secrets(SecretsOp::Exchange, "second", "a"));
     assert!(denied(scene.apply(secrets(SecretsOp::Exchange, "second", "b"))), "it was used");
     assert!(denied(scene.apply(secrets(SecretsOp::Promote, "", "b"))));
-    scene.done(secrets(SecretsOp::Promote, "", "a"));
-    let kept = scene.store.snapshot().peering_secrets("id-of-east").expect("secrets");
-    let stream = kept.stream.as_ref().expect("a stream secret");
-    assert_eq!((stream.active.as_str(), stream.pending.as_str(), &kept.establishment), ("a", "", &None));
+    scene.apply_ok(secrets(SecretsOp::Promote, "", "a"));
+    let stored = scene.store.snapshot().peering_secrets("id-of-east").expect("secrets");
+    let stream = stored.stream.as_ref().expect("a stream secret");
+    assert_eq!((stream.active.as_str(), stream.pending.as_str(), &stored.establishment), ("a", "", &None));
 }
 
 #[test]
 fn a_peering_keeps_its_id_and_its_direction() {
     let mut scene = Scene::new();
-    let created = scene.done(write(peering("east")));
-    scene.done(write(peering("east")));
-    let row = scene.ask(|snapshot, ws| snapshot.peering(ws, "east")).1.expect("a row");
+    let created = scene.apply_ok(write(peering("east")));
+    scene.apply_ok(write(peering("east")));
+    let row = scene.query(|snapshot, ws| snapshot.peering(ws, "east")).1.expect("a row");
     assert_eq!((row.create_index, row.modify_index), (created, scene.index));
     let dialed = Peering { peer_server_addresses: vec!["a:1".into()], ..peering("east") };
     for bad in
@@ -98,18 +98,21 @@ fn a_peering_keeps_its_id_and_its_direction() {
 }
 
 #[test]
-fn what_a_peer_sends_stays_in_a_catalog_of_its_own() {
+fn imported_services_stay_in_the_catalog_of_their_peer() {
     let mut scene = Scene::new();
-    let own = scene.done(with_service("n", service("web")));
-    scene.done(write(peering("east")));
-    scene.done(import("web", vec![instance("n", service("web")), instance("m", service("web"))]));
-    assert_eq!(scene.ask(|snapshot, ws| snapshot.check_service_nodes(ws, "web", &[], &Default::default())).1.len(), 1);
+    let own = scene.apply_ok(with_service("n", service("web")));
+    scene.apply_ok(write(peering("east")));
+    scene.apply_ok(import("web", vec![instance("n", service("web")), instance("m", service("web"))]));
+    assert_eq!(
+        scene.query(|snapshot, ws| snapshot.check_service_nodes(ws, "web", &[], &Default::default())).1.len(),
+        1
+    );
     assert_eq!(scene.index_of(|snapshot, ws| snapshot.service_names(ws)), own, "no index of this cluster moves");
     let peer = scene.store.snapshot().of_peer(&mut WatchSet::none(), "east");
     let rows = peer.check_service_nodes(&mut WatchSet::none(), "web", &[], &Default::default()).1;
     assert!(rows.len() == 2 && rows.iter().all(|row| row.node.peer_name == "east" && row.service.peer_name == "east"));
     // An instance that is no longer listed is deleted with its node.
-    scene.done(import("web", vec![instance("m", service("web"))]));
+    scene.apply_ok(import("web", vec![instance("m", service("web"))]));
     let peer = scene.store.snapshot().of_peer(&mut WatchSet::none(), "east");
     assert_eq!(peer.nodes(&mut WatchSet::none(), &Default::default()).1.len(), 1);
     assert!(scene.store.snapshot().node_by_name("n").is_some(), "the node of this cluster with the same name stays");
@@ -117,7 +120,7 @@ fn what_a_peer_sends_stays_in_a_catalog_of_its_own() {
 }
 
 #[test]
-fn who_waits_for_a_service_of_a_peer_hears_of_it_and_of_its_end() {
+fn watch_on_an_imported_service_fires_on_import_and_deletion() {
     let mut scene = Scene::new();
     let read = |scene: &Scene| {
         scene.store.read(|snapshot, ws| {
@@ -126,64 +129,64 @@ fn who_waits_for_a_service_of_a_peer_hears_of_it_and_of_its_end() {
             (index, rows.len())
         })
     };
-    scene.done(write(peering("east")));
+    scene.apply_ok(write(peering("east")));
     let ((first, _), watch) = read(&scene);
-    scene.done(import("web", vec![instance("m", service("web"))]));
+    scene.apply_ok(import("web", vec![instance("m", service("web"))]));
     assert!(!watch.is_current());
     let ((second, found), watch) = read(&scene);
     assert!(second > first && found == 1);
-    scene.done(Command::PeeringDelete("id-of-east".into()));
+    scene.apply_ok(Command::PeeringDelete("id-of-east".into()));
     assert!(!watch.is_current());
     let ((third, found), _) = read(&scene);
     assert!(third > second && found == 0, "the index goes on: {second} {third}");
 }
 
 #[test]
-fn services_of_peers_have_virtual_addresses_of_their_own_and_give_them_back() {
+fn imported_services_get_and_release_their_own_virtual_ips() {
     let mut scene = Scene::new();
     let mut own = proxy();
     own.id = "own".into();
-    scene.done(with_service("n", own));
-    scene.done(write(peering("east")));
-    scene.done(import("web-sidecar-proxy", vec![instance("m", proxy())]));
+    scene.apply_ok(with_service("n", own));
+    scene.apply_ok(write(peering("east")));
+    scene.apply_ok(import("web-sidecar-proxy", vec![instance("m", proxy())]));
     let address = |scene: &Scene, peer: &str| {
-        let row = scene.ask(|snapshot, ws| snapshot.virtual_ip(ws, peer, "web")).1;
+        let row = scene.query(|snapshot, ws| snapshot.virtual_ip(ws, peer, "web")).1;
         row.and_then(|row| row.address()).map(|address| address.to_string())
     };
     assert_eq!((address(&scene, ""), address(&scene, "east")), (Some("240.0.0.1".into()), Some("240.0.0.2".into())));
-    scene.done(Command::PeeringTerminate("id-of-east".into()));
+    scene.apply_ok(Command::PeeringTerminate("id-of-east".into()));
     assert_eq!((address(&scene, "").is_some(), address(&scene, "east")), (true, None));
 }
 
 #[test]
-fn the_end_of_a_peering_takes_along_what_came_from_there() {
+fn terminating_a_peering_removes_its_imported_data() {
     let mut scene = Scene::new();
-    scene.done(write(peering("east")));
-    scene.done(secrets(SecretsOp::Establish, "", "a"));
-    scene.done(Command::TrustBundle(Box::new(TrustBundle { peer_name: "east".into(), ..Default::default() })));
-    scene.done(import("web", vec![instance("m", service("web"))]));
-    scene.done(Command::PeeringTerminate("id-of-east".into()));
-    let row = scene.ask(|snapshot, ws| snapshot.peering(ws, "east")).1.expect("the row stays visible to operators");
+    scene.apply_ok(write(peering("east")));
+    scene.apply_ok(secrets(SecretsOp::Establish, "", "a"));
+    scene.apply_ok(Command::TrustBundle(Box::new(TrustBundle { peer_name: "east".into(), ..Default::default() })));
+    scene.apply_ok(import("web", vec![instance("m", service("web"))]));
+    scene.apply_ok(Command::PeeringTerminate("id-of-east".into()));
+    let row = scene.query(|snapshot, ws| snapshot.peering(ws, "east")).1.expect("the row stays visible to operators");
     assert_eq!(row.state(), PeeringState::Terminated);
     assert!(names(&scene, "east").is_empty());
-    assert!(scene.ask(|snapshot, ws| snapshot.trust_bundles(ws)).1.is_empty());
+    assert!(scene.query(|snapshot, ws| snapshot.trust_bundles(ws)).1.is_empty());
     assert!(scene.store.snapshot().peering_secrets("id-of-east").is_none());
     // Updates that were still in flight are ignored.
-    scene.done(import("web", vec![instance("m", service("web"))]));
-    scene.done(Command::TrustBundle(Box::new(TrustBundle { peer_name: "east".into(), ..Default::default() })));
-    assert!(names(&scene, "east").is_empty() && scene.ask(|snapshot, ws| snapshot.trust_bundles(ws)).1.is_empty());
-    scene.done(Command::PeeringDelete("id-of-east".into()));
-    assert!(scene.ask(|snapshot, ws| snapshot.peerings(ws)).1.is_empty());
+    scene.apply_ok(import("web", vec![instance("m", service("web"))]));
+    scene.apply_ok(Command::TrustBundle(Box::new(TrustBundle { peer_name: "east".into(), ..Default::default() })));
+    assert!(names(&scene, "east").is_empty() && scene.query(|snapshot, ws| snapshot.trust_bundles(ws)).1.is_empty());
+    scene.apply_ok(Command::PeeringDelete("id-of-east".into()));
+    assert!(scene.query(|snapshot, ws| snapshot.peerings(ws)).1.is_empty());
 }
 
 #[test]
 fn a_snapshot_holds_peerings_and_what_was_imported() {
     let mut scene = Scene::new();
-    scene.done(write(peering("east")));
-    scene.done(secrets(SecretsOp::Establish, "", "a"));
-    scene.done(Command::TrustBundle(Box::new(TrustBundle { peer_name: "east".into(), ..Default::default() })));
-    scene.done(import("web-sidecar-proxy", vec![instance("m", proxy())]));
-    scene.done(import("web", vec![instance("m", service("web"))]));
+    scene.apply_ok(write(peering("east")));
+    scene.apply_ok(secrets(SecretsOp::Establish, "", "a"));
+    scene.apply_ok(Command::TrustBundle(Box::new(TrustBundle { peer_name: "east".into(), ..Default::default() })));
+    scene.apply_ok(import("web-sidecar-proxy", vec![instance("m", proxy())]));
+    scene.apply_ok(import("web", vec![instance("m", service("web"))]));
     let state = dump(&scene.store);
     let store = restored(&state);
     assert_eq!(dump(&store), state);
@@ -201,7 +204,7 @@ fn a_snapshot_holds_peerings_and_what_was_imported() {
 
 /// Rows of a snapshot of Consul 1.21.4: a peering that was given a token, its secrets, and a node of the peer.
 #[test]
-fn rows_of_the_reference_are_read() {
+fn reads_peering_rows_written_by_consul() {
     let peering =
         b"\n\x05id-02\x12\x04west0\x02:\x05id-01B\x03pemJ\x06serverR\x0e127.0.0.1:8503X\x3a`@\x8a\x01\x05\x12\x03dc1";
     let secrets = b"\n\x05id-02\x1a\x03\n\x01s";

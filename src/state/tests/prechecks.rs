@@ -22,6 +22,6 @@ fn a_stale_or_missing_precheck_is_repeated_by_the_state_machine() {
     assert_eq!(scene.apply(first), Outcome::Bool(true));
     assert!(scene.store.snapshot().precheck(&mut redirect("b", "a")).is_err());
     for command in [second, redirect("b", "a")] {
-        assert!(matches!(scene.apply(command), Outcome::Error(error) if error.text.contains("circular")));
+        assert!(matches!(scene.apply(command), Outcome::Error(error) if error.message.contains("circular")));
     }
 }

@@ -30,9 +30,9 @@ fn delete(id: &str) -> Command {
     Command::PreparedQuery(Box::new(request))
 }
 
-fn refusal(outcome: Outcome) -> String {
+fn error_message(outcome: Outcome) -> String {
     match outcome {
-        Outcome::Error(error) => error.text,
+        Outcome::Error(error) => error.message,
         other => panic!("{other:?} instead of an error"),
     }
 }
@@ -44,11 +44,11 @@ fn resolved(scene: &Scene, name: &str) -> Option<String> {
 }
 
 #[test]
-fn a_name_leads_to_its_query_and_otherwise_to_the_longest_prefix() {
+fn name_resolves_to_its_query_or_else_the_longest_template_prefix() {
     let mut scene = Scene::new();
-    scene.done(store(query(ONE, "Geo-DB", "db")));
-    scene.done(store(template(TWO, "geo-", "geo ${name.suffix}")));
-    scene.done(store(template(THREE, "", "any ${name.full}")));
+    scene.apply_ok(store(query(ONE, "Geo-DB", "db")));
+    scene.apply_ok(store(template(TWO, "geo-", "geo ${name.suffix}")));
+    scene.apply_ok(store(template(THREE, "", "any ${name.full}")));
     let cases = [
         (ONE, "db"),
         ("geo-db", "db"),
@@ -61,17 +61,17 @@ fn a_name_leads_to_its_query_and_otherwise_to_the_longest_prefix() {
     for (name, service) in cases {
         assert_eq!(resolved(&scene, name).as_deref(), Some(service), "{name}");
     }
-    let by_id = scene.store.snapshot().resolve_query(TWO, "").expect_err("a template").text;
+    let by_id = scene.store.snapshot().resolve_query(TWO, "").expect_err("a template").message;
     assert_eq!(by_id, "prepared query templates can only be resolved up by name, not by ID");
-    scene.done(delete(THREE));
+    scene.apply_ok(delete(THREE));
     assert_eq!(resolved(&scene, "other"), None);
 }
 
 #[test]
 fn names_are_unique_and_never_look_like_ids() {
     let mut scene = Scene::new();
-    scene.done(store(query(ONE, "a", "x")));
-    scene.done(store(template(TWO, "", "x")));
+    scene.apply_ok(store(query(ONE, "a", "x")));
+    scene.apply_ok(store(template(TWO, "", "x")));
     let alias = "aliases an existing query";
     let mut bound = query(THREE, "s", "x");
     bound.session = SESSION.into();
@@ -88,79 +88,79 @@ fn names_are_unique_and_never_look_like_ids() {
             "failed compiling template: Bad format '${' in Service.Service: parse error: syntax error".into(),
         ),
     ];
-    let before = scene.ask(|snapshot, ws| snapshot.prepared_queries(ws));
+    let before = scene.query(|snapshot, ws| snapshot.prepared_queries(ws));
     for (query, text) in cases {
-        assert_eq!(refusal(scene.apply(store(query))), text);
+        assert_eq!(error_message(scene.apply(store(query))), text);
     }
-    assert_eq!(scene.ask(|snapshot, ws| snapshot.prepared_queries(ws)), before);
-    scene.done(store(query(ONE, "A", "y")));
+    assert_eq!(scene.query(|snapshot, ws| snapshot.prepared_queries(ws)), before);
+    scene.apply_ok(store(query(ONE, "A", "y")));
     assert_eq!(resolved(&scene, "a").as_deref(), Some("y"), "a query keeps its own name");
 }
 
 #[test]
-fn a_renamed_query_leaves_its_old_names() {
+fn renamed_query_no_longer_resolves_by_its_old_name() {
     let mut scene = Scene::new();
-    let created = scene.done(store(template(ONE, "old-", "x")));
-    let updated = scene.done(store(query(ONE, "new", "x")));
+    let created = scene.apply_ok(store(template(ONE, "old-", "x")));
+    let updated = scene.apply_ok(store(query(ONE, "new", "x")));
     assert_eq!((resolved(&scene, "old-"), resolved(&scene, "old-a")), (None, None));
-    let stored = scene.ask(|snapshot, ws| snapshot.prepared_query(ws, ONE)).expect("an id").1.expect("stored");
+    let stored = scene.query(|snapshot, ws| snapshot.prepared_query(ws, ONE)).expect("an id").1.expect("stored");
     assert_eq!((stored.create_index, stored.modify_index), (created, updated));
 }
 
 #[test]
-fn the_index_moves_with_every_change_and_only_then() {
+fn index_advances_with_every_write_except_no_op_deletes() {
     let mut scene = Scene::new();
     let index = |scene: &Scene| scene.index_of(|snapshot, ws| snapshot.prepared_queries(ws));
     assert_eq!(index(&scene), 0);
-    let written = scene.done(store(query(ONE, "a", "x")));
+    let written = scene.apply_ok(store(query(ONE, "a", "x")));
     assert_eq!(index(&scene), written);
-    scene.done(delete(TWO));
+    scene.apply_ok(delete(TWO));
     assert_eq!(index(&scene), written, "deleting what is not there changes nothing");
-    let same = scene.done(store(query(ONE, "a", "x")));
+    let same = scene.apply_ok(store(query(ONE, "a", "x")));
     assert_eq!(index(&scene), same);
-    let deleted = scene.done(delete(ONE));
+    let deleted = scene.apply_ok(delete(ONE));
     assert_eq!(index(&scene), deleted);
 }
 
 #[test]
 fn a_query_ends_with_its_session() {
     let mut scene = Scene::new();
-    scene.done(register(node("n")));
-    scene.done(create(session("n", SESSION)));
+    scene.apply_ok(register(node("n")));
+    scene.apply_ok(create(session("n", SESSION)));
     for (id, name) in [(ONE, "a"), (TWO, "b")] {
         let mut bound = query(id, name, "x");
         bound.session = SESSION.into();
-        scene.done(store(bound));
+        scene.apply_ok(store(bound));
     }
-    scene.done(store(query(THREE, "free", "x")));
-    let moved = scene.done(store(query(TWO, "b", "x")));
+    scene.apply_ok(store(query(THREE, "free", "x")));
+    let moved = scene.apply_ok(store(query(TWO, "b", "x")));
     let (_, watch) = scene.store.read(|snapshot, ws| snapshot.prepared_query(ws, ONE).map(drop));
     let (_, other) = scene.store.read(|snapshot, ws| snapshot.prepared_query(ws, THREE).map(drop));
     assert!(watch.is_current());
-    let ended = scene.done(destroy(SESSION));
+    let ended = scene.apply_ok(destroy(SESSION));
     assert!(ended > moved && !watch.is_current());
     assert!(!other.is_current(), "the index of the table is part of every result");
-    let left = scene.ask(|snapshot, ws| snapshot.prepared_queries(ws)).1;
+    let left = scene.query(|snapshot, ws| snapshot.prepared_queries(ws)).1;
     let left: Vec<_> = left.iter().map(|query| query.name.as_str()).collect();
     assert_eq!(left, ["b", "free"]);
 }
 
 #[test]
-fn queries_come_back_from_a_snapshot_with_their_names_and_templates() {
+fn queries_and_templates_round_trip_through_a_snapshot() {
     let mut scene = Scene::new();
-    scene.done(store(query(ONE, "a", "x")));
-    scene.done(store(template(TWO, "t-", "${name.suffix}")));
+    scene.apply_ok(store(query(ONE, "a", "x")));
+    scene.apply_ok(store(template(TWO, "t-", "${name.suffix}")));
     let mut dump = Vec::new();
     scene.store.snapshot().write_to(&mut dump).expect("memory");
     let restored = Scene::new();
     restored.store.restore(&mut &dump[..]).expect("restores");
-    let all = |scene: &Scene| scene.ask(|snapshot, ws| snapshot.prepared_queries(ws));
+    let all = |scene: &Scene| scene.query(|snapshot, ws| snapshot.prepared_queries(ws));
     assert_eq!(all(&restored), all(&scene));
     assert_eq!((resolved(&restored, "a"), resolved(&restored, "t-b")), (Some("x".into()), Some("b".into())));
 }
 
 #[test]
-fn a_template_of_a_snapshot_that_is_not_understood_is_kept_and_says_so() {
+fn unsupported_template_in_a_snapshot_is_kept_and_fails_to_resolve() {
     let mut dump = Vec::new();
     Scene::new().store.snapshot().write_to(&mut dump).expect("memory");
     let chunks = 1 + b"\x81\xa8ChunkMap\x80".len();
@@ -170,7 +170,7 @@ fn a_template_of_a_snapshot_that_is_not_understood_is_kept_and_says_so() {
     dump.extend(tribune_types::msgpack::to_vec(&foreign).expect("encodes"));
     let scene = Scene::new();
     scene.store.restore(&mut &dump[..]).expect("restores");
-    let refusal = scene.store.snapshot().resolve_query("t-x", "").expect_err("not understood").text;
-    assert!(refusal.starts_with("failed compiling template: Bad format"), "{refusal}");
-    assert_eq!(scene.ask(|snapshot, ws| snapshot.prepared_queries(ws)).1.len(), 1);
+    let error = scene.store.snapshot().resolve_query("t-x", "").expect_err("not understood").message;
+    assert!(error.starts_with("failed compiling template: Bad format"), "{error}");
+    assert_eq!(scene.query(|snapshot, ws| snapshot.prepared_queries(ws)).1.len(), 1);
 }

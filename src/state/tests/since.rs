@@ -11,13 +11,13 @@ fn at(second: i64, mut command: Command) -> Command {
 }
 
 fn since(scene: &Scene) -> i64 {
-    scene.ask(|snapshot, ws| snapshot.node_checks(ws, "n")).1[0].since.unix()
+    scene.query(|snapshot, ws| snapshot.node_checks(ws, "n")).1[0].since.unix()
 }
 
 #[test]
-fn a_state_begins_when_it_differs_from_the_one_before() {
+fn since_changes_only_when_the_status_changes() {
     let mut scene = Scene::new();
-    let told =
+    let report =
         |status: &str, output: &str| with_check("n", HealthCheck { output: output.into(), ..check("n", "c", status) });
     // Time, status, output, expected `since`.
     let cases = [
@@ -28,27 +28,27 @@ fn a_state_begins_when_it_differs_from_the_one_before() {
         (500, "warning", "back", 500),
     ];
     for (second, status, output, expected) in cases {
-        scene.done(at(second, told(status, output)));
+        scene.apply_ok(at(second, report(status, output)));
         assert_eq!(since(&scene), expected, "{status} {output}");
     }
     let op = TxnCheckOp { verb: CatalogVerb::Set, check: check("n", "c", "passing") };
     let ops = vec![TxnOp { check: Some(op), ..Default::default() }];
     scene.apply(at(600, Command::Txn(TxnRequest { ops, ..Default::default() })));
     assert_eq!(since(&scene), 600);
-    scene.done(told("critical", "from a leader that sends no timestamp"));
-    assert_eq!(scene.ask(|snapshot, ws| snapshot.node_checks(ws, "n")).1[0].since, Timestamp::default());
+    scene.apply_ok(report("critical", "from a leader that sends no timestamp"));
+    assert_eq!(scene.query(|snapshot, ws| snapshot.node_checks(ws, "n")).1[0].since, Timestamp::default());
 }
 
 #[test]
-fn a_check_that_follows_sessions_changes_with_them() {
+fn since_of_a_session_check_follows_its_sessions() {
     let mut scene = Scene::new();
     let definition = CheckDefinition { session_name: "leader".into(), ..Default::default() };
     let follower = HealthCheck { kind: "session".into(), definition: definition.into(), ..check("n", "c", "critical") };
-    scene.done(at(100, with_check("n", follower)));
-    scene.done(at(200, create(Session { name: "leader".into(), ..session("n", "s") })));
+    scene.apply_ok(at(100, with_check("n", follower)));
+    scene.apply_ok(at(200, create(Session { name: "leader".into(), ..session("n", "s") })));
     assert_eq!(since(&scene), 200);
-    scene.done(at(300, create(Session { name: "leader".into(), ..session("n", "t") })));
+    scene.apply_ok(at(300, create(Session { name: "leader".into(), ..session("n", "t") })));
     assert_eq!(since(&scene), 200);
-    scene.done(at(400, destroy("s")));
+    scene.apply_ok(at(400, destroy("s")));
     assert_eq!(since(&scene), 400);
 }

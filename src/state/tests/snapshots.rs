@@ -85,7 +85,7 @@ pub fn dump(store: &Store) -> Vec<u8> {
 }
 
 /// Record types that have a table. All others must round-trip byte for byte.
-const OWN: [u8; 20] = [
+const TABLE_KINDS: [u8; 20] = [
     kind::REGISTER,
     kind::KVS,
     kind::SESSION,
@@ -112,8 +112,8 @@ const OWN: [u8; 20] = [
 const ENTRIES: [u8; 2] = [kind::CONFIG_ENTRY, kind::INTENTION];
 
 /// Returns the content of the records that have a table, sorted for comparison.
-fn own_records(state: &[u8]) -> Vec<(u8, String)> {
-    let own = split(state).into_iter().filter(|(kind, _)| OWN.contains(kind) && !ENTRIES.contains(kind));
+fn table_records(state: &[u8]) -> Vec<(u8, String)> {
+    let own = split(state).into_iter().filter(|(kind, _)| TABLE_KINDS.contains(kind) && !ENTRIES.contains(kind));
     let mut records: Vec<_> = own
         .map(|(kind, body)| (kind, msgpack::from_slice::<Value>(&body).expect("decodes")))
         .map(|(kind, mut record)| {
@@ -141,7 +141,7 @@ fn a_recorded_dump_restores_and_is_written_back_with_every_record() {
     for (state, _) in archives() {
         let store = restored(&state);
         let again = dump(&store);
-        let (old, new) = (own_records(&state), own_records(&again));
+        let (old, new) = (table_records(&state), table_records(&again));
         for record in &old {
             assert!(new.contains(record), "lost or changed: {record:?}");
         }
@@ -152,7 +152,7 @@ fn a_recorded_dump_restores_and_is_written_back_with_every_record() {
         }
         let opaque = |state: &[u8]| {
             let mut by_type: BTreeMap<u8, Vec<Vec<u8>>> = BTreeMap::new();
-            split(state).into_iter().filter(|(kind, _)| !OWN.contains(kind)).for_each(|(kind, body)| {
+            split(state).into_iter().filter(|(kind, _)| !TABLE_KINDS.contains(kind)).for_each(|(kind, body)| {
                 by_type.entry(kind).or_default().push(body);
             });
             by_type
@@ -164,7 +164,7 @@ fn a_recorded_dump_restores_and_is_written_back_with_every_record() {
 }
 
 #[test]
-fn a_recorded_dump_answers_queries_with_its_rows_and_indexes() {
+fn recorded_dump_serves_queries_with_its_rows_and_indexes() {
     for (state, expected) in archives() {
         let store = restored(&state);
         let snapshot = store.snapshot();
@@ -234,10 +234,10 @@ fn recorded_config_entries_and_intentions_are_read() {
             let mut compared = 0;
             for row in of(kind::CONFIG_ENTRY) {
                 let row = &row["request"]["Entry"];
-                let wanted = ConfigEntry::read(row.clone()).expect("all fields are known");
-                let (_, stored) = snapshot.config_entry(&mut ws, wanted.kind(), wanted.name());
+                let entry = ConfigEntry::read(row.clone()).expect("all fields are known");
+                let (_, stored) = snapshot.config_entry(&mut ws, entry.kind(), entry.name());
                 let stored = stored.expect("stored");
-                assert!(stored.is_same(&wanted), "{stored:?}\n{wanted:?}");
+                assert!(stored.is_same(&entry), "{stored:?}\n{entry:?}");
                 assert_eq!(Some(stored.modify_index()), row["ModifyIndex"].as_u64());
                 compared += 1;
             }
@@ -262,10 +262,10 @@ fn text(value: &Value) -> &str {
 }
 
 #[test]
-fn a_refused_dump_leaves_the_store_as_it_was() {
+fn failed_restore_leaves_the_store_unchanged() {
     let (state, _) = archives()[0].clone();
     let mut scene = Scene::new();
-    scene.done(set("k", "v"));
+    scene.apply_ok(set("k", "v"));
     let mut enterprise = state.clone();
     enterprise.extend([64, 0x80]);
     let mut unknown = state.clone();
@@ -289,18 +289,18 @@ fn a_refused_dump_leaves_the_store_as_it_was() {
     for (bytes, reason) in cases {
         let error = scene.store.restore(&mut &bytes[..]).expect_err(reason).to_string();
         assert!(error.contains(reason), "{error}");
-        assert!(scene.ask(|snapshot, ws| snapshot.kv_get(ws, "k")).1.is_some());
+        assert!(scene.query(|snapshot, ws| snapshot.kv_get(ws, "k")).1.is_some());
     }
 }
 
 #[test]
-fn states_of_checks_keep_their_age_and_the_servers_are_known_at_once() {
+fn check_times_and_the_server_summary_survive_a_snapshot() {
     let mut scene = Scene::new();
     let time = Timestamp::from_unix(1_800_000_000);
     let mut command = with_check("n", check("n", "c", "critical"));
     command.stamp(time);
-    scene.done(command);
-    scene.done(Command::Servers(ServerSummary {
+    scene.apply_ok(command);
+    scene.apply_ok(Command::Servers(ServerSummary {
         leader: "n".into(),
         total: 3,
         leader_since: time,
@@ -309,12 +309,12 @@ fn states_of_checks_keep_their_age_and_the_servers_are_known_at_once() {
     let snapshot = restored(&dump(&scene.store)).snapshot();
     let mut ws = WatchSet::none();
     assert_eq!(snapshot.node_checks(&mut ws, "n").1[0].since, time);
-    assert_eq!(snapshot.servers(&mut ws), scene.ask(|snapshot, ws| snapshot.servers(ws)));
+    assert_eq!(snapshot.servers(&mut ws), scene.query(|snapshot, ws| snapshot.servers(ws)));
     assert_eq!(snapshot.servers(&mut ws).0, scene.index);
 }
 
 #[test]
-fn rows_of_peers_stay_apart_and_are_written_back_as_they_came() {
+fn rows_of_peers_stay_separate_and_round_trip() {
     let mut state = dump(&Store::new());
     state.truncate(state.len() - split(&state).last().expect("chunks").1.len() - 1);
     let peered = RegisterRequest { peer_name: "east".into(), ..node("far") };
@@ -326,15 +326,15 @@ fn rows_of_peers_stay_apart_and_are_written_back_as_they_came() {
 }
 
 #[test]
-fn writes_go_on_above_a_restored_state_and_old_snapshots_stay_readable() {
+fn writes_continue_after_a_restore_and_old_snapshots_stay_readable() {
     let mut scene = Scene::new();
-    scene.done(set("old", "v"));
+    scene.apply_ok(set("old", "v"));
     let before = scene.store.snapshot();
     let (state, _) = archives()[0].clone();
     scene.store.restore(&mut &state[..]).expect("restores");
     assert!(before.kv_get(&mut WatchSet::none(), "old").1.is_some());
-    assert!(scene.ask(|snapshot, ws| snapshot.kv_get(ws, "old")).1.is_none());
+    assert!(scene.query(|snapshot, ws| snapshot.kv_get(ws, "old")).1.is_none());
     scene.index = 1000;
-    let written = scene.done(set("new", "v"));
+    let written = scene.apply_ok(set("new", "v"));
     assert_eq!(scene.index_of(|snapshot, ws| snapshot.kv_list(ws, "")), written);
 }

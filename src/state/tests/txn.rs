@@ -34,7 +34,7 @@ fn failures(response: TxnResponse) -> Vec<(usize, String)> {
 #[test]
 fn every_failing_operation_is_reported_and_nothing_is_applied() {
     let mut scene = Scene::new();
-    scene.done(set("old", "1"));
+    scene.apply_ok(set("old", "1"));
     let before = scene.index;
     let response = run(
         &mut scene,
@@ -63,16 +63,16 @@ fn operations_see_the_ones_before_them_and_share_one_index() {
     assert!(rows[0].value.is_empty(), "only reads bring the value");
     assert_eq!(rows[1].value, "v".into());
     assert!(rows.iter().all(|row| row.modify_index == scene.index));
-    assert!(scene.ask(|snapshot, ws| snapshot.kv_get(ws, "k")).1.is_none());
+    assert!(scene.query(|snapshot, ws| snapshot.kv_get(ws, "k")).1.is_none());
 }
 
 #[test]
-fn each_verb_fails_with_its_own_words() {
+fn each_verb_has_its_own_error_message() {
     let mut scene = Scene::new();
-    scene.done(register(node("n")));
-    scene.done(create(session("n", "s")));
-    scene.done(create(session("n", "t")));
-    let locked = scene.done(lock(KvOp::Lock, "k", "v", "s"));
+    scene.apply_ok(register(node("n")));
+    scene.apply_ok(create(session("n", "s")));
+    scene.apply_ok(create(session("n", "t")));
+    let locked = scene.apply_ok(lock(KvOp::Lock, "k", "v", "s"));
     let at = |verb, index| op(verb, DirEntry { modify_index: index, ..entry("k", "") });
     let held = |verb, session: &str| op(verb, DirEntry { session: session.into(), ..entry("k", "") });
     let absent = |verb| op(verb, entry("x", ""));
@@ -138,19 +138,19 @@ fn catalog_operations_return_the_stored_rows() {
 #[test]
 fn a_failed_transaction_leaves_no_lock_delay_behind() {
     let mut scene = Scene::new();
-    scene.done(register(node("n")));
-    scene.done(create(session("n", "s")));
-    scene.done(lock(KvOp::Lock, "k", "v", "s"));
+    scene.apply_ok(register(node("n")));
+    scene.apply_ok(create(session("n", "s")));
+    scene.apply_ok(lock(KvOp::Lock, "k", "v", "s"));
     let delete = node_op(CatalogVerb::Delete, Node { node: "n".into(), ..Default::default() });
     failures(run(&mut scene, vec![delete, op(KvOp::Get, entry("x", ""))]));
     assert_eq!(scene.store.lock_delay("k"), None);
-    assert_eq!(scene.ask(|snapshot, ws| snapshot.kv_get(ws, "k")).1.expect("kept").session, "s");
+    assert_eq!(scene.query(|snapshot, ws| snapshot.kv_get(ws, "k")).1.expect("kept").session, "s");
 }
 
 #[test]
-fn a_reading_transaction_fails_on_an_unknown_key_and_refuses_writes() {
+fn read_only_transaction_fails_on_a_missing_key_and_rejects_writes() {
     let mut scene = Scene::new();
-    scene.done(set("a/1", "x"));
+    scene.apply_ok(set("a/1", "x"));
     let read = |ops: Vec<TxnOp>| scene.store.snapshot().txn_read(&ops);
     let rows = read(vec![op(KvOp::GetTree, entry("a/", "")), op(KvOp::GetOrEmpty, entry("b", ""))]);
     let rows = rows.results.expect("results");

@@ -18,13 +18,13 @@ fn none() -> MetaFilter {
 #[test]
 fn a_watched_key_wakes_for_itself_alone() {
     let mut scene = Scene::new();
-    scene.done(set("a", "1"));
+    scene.apply_ok(set("a", "1"));
     let ws = watch(&scene, |snapshot, ws| snapshot.kv_get(ws, "a"));
     assert!(!woken(&ws) && ws.is_current());
-    scene.done(set("ab", "1"));
-    scene.done(set("a", "1"));
+    scene.apply_ok(set("ab", "1"));
+    scene.apply_ok(set("a", "1"));
     assert!(!woken(&ws) && ws.is_current());
-    scene.done(set("a", "2"));
+    scene.apply_ok(set("a", "2"));
     assert!(woken(&ws) && !ws.is_current());
 }
 
@@ -32,21 +32,21 @@ fn a_watched_key_wakes_for_itself_alone() {
 fn a_missing_key_is_not_woken_by_a_sibling_but_its_index_is_no_longer_current() {
     let mut scene = Scene::new();
     let ws = watch(&scene, |snapshot, ws| snapshot.kv_get(ws, "a"));
-    scene.done(set("b", "1"));
+    scene.apply_ok(set("b", "1"));
     assert!(!woken(&ws) && !ws.is_current());
-    scene.done(set("a", "1"));
+    scene.apply_ok(set("a", "1"));
     assert!(woken(&ws));
 }
 
 #[test]
 fn a_prefix_wakes_for_every_key_below_it_and_for_deleted_trees() {
     let mut scene = Scene::new();
-    scene.done(set("app/x/1", "1"));
+    scene.apply_ok(set("app/x/1", "1"));
     let prefixes = ["", "a", "app/", "app/x/1"];
     let sets = prefixes.map(|prefix| watch(&scene, |snapshot, ws| snapshot.kv_list(ws, prefix)));
-    scene.done(set("other/1", "1"));
+    scene.apply_ok(set("other/1", "1"));
     let other = watch(&scene, |snapshot, ws| snapshot.kv_list(ws, "other/"));
-    scene.done(kv(KvOp::DeleteTree, entry("app/x", "")));
+    scene.apply_ok(kv(KvOp::DeleteTree, entry("app/x", "")));
     for (ws, prefix) in sets.iter().zip(prefixes) {
         assert!(woken(ws), "{prefix}");
     }
@@ -64,11 +64,11 @@ fn a_prefix_without_keys_wakes_for_the_nearest_branch_that_has_some() {
         ("other/1", &["nothing/"]),
     ];
     let mut scene = Scene::new();
-    ["config/app1/x", "config/appz/x", "zeta/1"].iter().for_each(|key| _ = scene.done(set(key, "1")));
+    ["config/app1/x", "config/appz/x", "zeta/1"].iter().for_each(|key| _ = scene.apply_ok(set(key, "1")));
     for (key, expected) in cases {
         let lists = prefixes.map(|prefix| watch(&scene, |snapshot, ws| snapshot.kv_list(ws, prefix)));
         let names = prefixes.map(|prefix| watch(&scene, |snapshot, ws| snapshot.kv_keys(ws, prefix, "/", |_| true)));
-        scene.done(set(key, "2"));
+        scene.apply_ok(set(key, "2"));
         for sets in [lists, names] {
             let woken: Vec<&str> =
                 prefixes.into_iter().zip(&sets).filter(|(_, ws)| woken(ws)).map(|(p, _)| p).collect();
@@ -80,19 +80,19 @@ fn a_prefix_without_keys_wakes_for_the_nearest_branch_that_has_some() {
 #[test]
 fn reaped_tombstones_make_listings_stale() {
     let mut scene = Scene::new();
-    scene.done(set("a/1", "1"));
-    scene.done(set("a/2", "1"));
-    let deleted = scene.done(kv(KvOp::Delete, entry("a/2", "")));
+    scene.apply_ok(set("a/1", "1"));
+    scene.apply_ok(set("a/2", "1"));
+    let deleted = scene.apply_ok(kv(KvOp::Delete, entry("a/2", "")));
     let ws = watch(&scene, |snapshot, ws| snapshot.kv_list(ws, "a/"));
-    scene.done(Command::TombstoneReap(deleted));
+    scene.apply_ok(Command::TombstoneReap(deleted));
     assert!(!ws.is_current());
 }
 
 #[test]
 fn a_health_query_wakes_for_its_service_and_nodes_only() {
     let mut scene = Scene::new();
-    scene.done(with_service("n", service("web")));
-    scene.done(with_service("m", service("db")));
+    scene.apply_ok(with_service("n", service("web")));
+    scene.apply_ok(with_service("m", service("db")));
     let health = |scene: &Scene| watch(scene, |snapshot, ws| snapshot.check_service_nodes(ws, "Web", &[], &none()));
     let mut ws = health(&scene);
     for quiet in [
@@ -101,7 +101,7 @@ fn a_health_query_wakes_for_its_service_and_nodes_only() {
         deregister("m", "db", ""),
         set("k", "v"),
     ] {
-        scene.done(quiet);
+        scene.apply_ok(quiet);
         assert!(!woken(&ws) && ws.is_current());
     }
     for loud in [
@@ -111,29 +111,29 @@ fn a_health_query_wakes_for_its_service_and_nodes_only() {
         deregister("n", "", ""),
         deregister("m", "web", ""),
     ] {
-        scene.done(loud);
+        scene.apply_ok(loud);
         assert!(woken(&ws) && !ws.is_current());
         ws = health(&scene);
     }
-    scene.done(with_service("x", service("other")));
+    scene.apply_ok(with_service("x", service("other")));
     assert!(!woken(&ws), "a missing service waits for its registration");
-    scene.done(with_service("x", service("web")));
+    scene.apply_ok(with_service("x", service("web")));
     assert!(woken(&ws));
 }
 
 #[test]
 fn a_catalog_query_sleeps_through_check_flaps_but_is_no_longer_current() {
     let mut scene = Scene::new();
-    scene.done(with_service("n", service("web")));
+    scene.apply_ok(with_service("n", service("web")));
     let ws = watch(&scene, |snapshot, ws| snapshot.service_nodes(ws, "web", &[], &none()));
-    scene.done(with_check("n", check("n", "c", "critical")));
+    scene.apply_ok(with_check("n", check("n", "c", "critical")));
     assert!(!woken(&ws) && !ws.is_current(), "the index moved, the rows did not");
-    scene.done(register(RegisterRequest { address: "10.9.9.9".into(), ..node("n") }));
+    scene.apply_ok(register(RegisterRequest { address: "10.9.9.9".into(), ..node("n") }));
     assert!(woken(&ws));
 }
 
 #[test]
-fn every_other_query_wakes_for_what_it_shows() {
+fn every_other_query_wakes_when_its_result_changes() {
     type Case = (&'static str, fn(&Snapshot, &mut WatchSet), Command);
     let cases: Vec<Case> = vec![
         ("node", |s, ws| drop(s.node_services(ws, "n")), with_service("n", service("x"))),
@@ -161,22 +161,22 @@ fn every_other_query_wakes_for_what_it_shows() {
     ];
     for (name, query, command) in cases {
         let mut scene = Scene::new();
-        scene.done(with_service("n", service("web")));
+        scene.apply_ok(with_service("n", service("web")));
         let ws = watch(&scene, query);
-        scene.done(set("unrelated", "v"));
-        scene.done(register(node("elsewhere-entirely")));
+        scene.apply_ok(set("unrelated", "v"));
+        scene.apply_ok(register(node("elsewhere-entirely")));
         if !["nodes", "dump", "services"].contains(&name) {
             assert!(!woken(&ws), "{name}");
         }
-        scene.done(command);
+        scene.apply_ok(command);
         assert!(woken(&ws) && !ws.is_current(), "{name}");
     }
 }
 
 #[test]
-fn a_failed_entry_wakes_nobody() {
+fn failed_entry_wakes_no_watcher() {
     let mut scene = Scene::new();
-    scene.done(with_service("n", service("web")));
+    scene.apply_ok(with_service("n", service("web")));
     let ws = watch(&scene, |snapshot, ws| snapshot.node_services(ws, "n"));
     let mut request = node("n");
     request.service = Some(Arc::new(service("db")));
@@ -188,7 +188,7 @@ fn a_failed_entry_wakes_nobody() {
 #[test]
 fn a_restore_wakes_and_abandons_every_watcher() {
     let mut scene = Scene::new();
-    scene.done(set("a", "1"));
+    scene.apply_ok(set("a", "1"));
     let mut dump = Vec::new();
     scene.store.snapshot().write_to(&mut dump).expect("memory");
     let queries: [fn(&Snapshot, &mut WatchSet); 3] = [
@@ -202,16 +202,16 @@ fn a_restore_wakes_and_abandons_every_watcher() {
 }
 
 #[test]
-fn cells_live_as_long_as_somebody_watches() {
+fn cells_live_as_long_as_they_are_watched() {
     let mut scene = Scene::new();
-    (0..10).for_each(|i| _ = scene.done(set(&format!("p{i}"), "1")));
+    (0..10).for_each(|i| _ = scene.apply_ok(set(&format!("p{i}"), "1")));
     let sets: Vec<_> = (0..10).map(|i| watch(&scene, |snapshot, ws| snapshot.kv_list(ws, &format!("p{i}")))).collect();
     let again = watch(&scene, |snapshot, ws| snapshot.kv_list(ws, "p0"));
     let key = watch(&scene, |snapshot, ws| snapshot.kv_get(ws, "k"));
     assert_eq!(scene.store.cell_count(), 11);
     drop(sets);
     assert_eq!(scene.store.cell_count(), 2);
-    scene.done(set("p0/x", "1"));
+    scene.apply_ok(set("p0/x", "1"));
     assert!(woken(&again) && !woken(&key));
     drop((again, key));
     assert_eq!(scene.store.cell_count(), 0);
@@ -235,7 +235,7 @@ fn a_read_that_is_overtaken_by_a_commit_runs_again() {
 /// Stress test with concurrent writers and readers: a result that is current is never older than a
 /// state that was already visible, and no watcher misses a wakeup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_watcher_misses_a_change_and_no_stale_result_calls_itself_current() {
+async fn no_wakeup_is_lost_and_no_stale_result_is_current() {
     const WRITES: u64 = 3_000;
     let store = Arc::new(Store::new());
     let finished = Arc::new(AtomicBool::new(false));

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub const MODE: u32 = 0o640;
 
 /// Interval between checks that the path still refers to the open file.
-const LOOK: Duration = Duration::from_secs(1);
+const REOPEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Where to log and when to rotate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub struct LogFile {
     /// could block forever).
     is_file: bool,
     /// When the path was last checked.
-    looked: Option<SystemTime>,
+    checked_at: Option<SystemTime>,
     /// Whether the last line was only partly written, usually because the disk was full.
     torn: bool,
 }
@@ -73,7 +73,7 @@ impl LogFile {
             created: metadata.created().unwrap_or_else(|_| SystemTime::now()),
             written: metadata.len(),
             is_file: metadata.is_file(),
-            looked: None,
+            checked_at: None,
             torn: false,
             rotation,
         })
@@ -85,17 +85,17 @@ impl LogFile {
     /// Returns an error if the write fails. Also returns one if reopening or rotating fails, in
     /// which case the line goes to the old file.
     pub fn write(&mut self, line: &[u8], now: SystemTime) -> io::Result<()> {
-        let active = self.stay_active(now);
+        let active = self.reopen_or_rotate(now);
         append(&mut self.file, line, &mut self.torn)?;
         self.written += line.len() as u64;
         active
     }
 
-    fn stay_active(&mut self, now: SystemTime) -> io::Result<()> {
+    fn reopen_or_rotate(&mut self, now: SystemTime) -> io::Result<()> {
         let since = |time: SystemTime| now.duration_since(time);
-        if !self.looked.is_some_and(|looked| since(looked).is_ok_and(|age| age < LOOK)) {
+        if !self.checked_at.is_some_and(|checked_at| since(checked_at).is_ok_and(|age| age < REOPEN_CHECK_INTERVAL)) {
             self.reopen()?;
-            self.looked = Some(now);
+            self.checked_at = Some(now);
         }
         let too_big = self.rotation.bytes > 0 && self.written >= self.rotation.bytes;
         let age = since(self.created).unwrap_or_default();
@@ -127,9 +127,9 @@ impl LogFile {
         let nanos = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let archived = self.rotation.path.with_file_name(format!("{name}-{nanos}{extension}"));
         std::fs::rename(&self.rotation.path, &archived)?;
-        let looked = self.looked;
+        let checked_at = self.checked_at;
         match LogFile::open(self.rotation.clone()) {
-            Ok(next) => *self = LogFile { created: now, looked, ..next },
+            Ok(next) => *self = LogFile { created: now, checked_at, ..next },
             Err(error) => {
                 // Undo the rename. The next write retries the rotation.
                 std::fs::rename(archived, &self.rotation.path)?;
@@ -188,11 +188,12 @@ fn append(file: &mut impl Write, line: &[u8], torn: &mut bool) -> io::Result<()>
 
 fn open_active(path: &Path, mode: u32) -> io::Result<File> {
     let opened = OpenOptions::new().create(true).append(true).mode(mode).open(path);
-    opened.map_err(|error| io::Error::new(error.kind(), format!("open {}: {}", path.display(), plain(&error))))
+    opened
+        .map_err(|error| io::Error::new(error.kind(), format!("open {}: {}", path.display(), os_error_message(&error))))
 }
 
 /// Formats an OS error in lower case without its error number.
-fn plain(error: &io::Error) -> String {
+fn os_error_message(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or(&text);
     let mut chars = text.chars();
@@ -230,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_file_is_renamed_and_the_active_one_keeps_its_name() {
+    fn full_file_is_rotated_and_active_path_is_unchanged() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut file = open(directory.path(), "agent.txt", 10, 0, 0);
         file.write(b"0123456789\n", at(1)).expect("written");
@@ -241,19 +242,19 @@ mod tests {
 
     #[test]
     fn an_old_file_is_rotated_and_surplus_files_are_deleted() {
-        for (max_files, kept) in [(0, 4), (2, 2), (-1, 0)] {
+        for (max_files, expected) in [(0, 4), (2, 2), (-1, 0)] {
             let directory = tempfile::tempdir().expect("a directory");
             let mut file = open(directory.path(), "agent", 0, 60, max_files);
             for minute in 1..=4 {
                 file.write(b"line\n", at(minute * 60)).expect("written");
             }
             let rotated = names(directory.path()).iter().filter(|name| name.ends_with(".log")).count();
-            assert_eq!(rotated, kept, "log_rotate_max_files = {max_files}");
+            assert_eq!(rotated, expected, "log_rotate_max_files = {max_files}");
         }
     }
 
     #[test]
-    fn a_file_that_was_moved_or_deleted_is_made_again() {
+    fn moved_or_deleted_file_is_recreated() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("agent.log");
         let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
@@ -270,19 +271,19 @@ mod tests {
     }
 
     #[test]
-    fn a_rotation_that_fails_loses_no_line_and_is_made_up_for() {
+    fn failed_rotation_loses_no_lines_and_is_retried() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (folder, away) = (directory.path().join("log"), directory.path().join("away"));
-        std::fs::create_dir(&folder).expect("made");
-        let mut file = open(&folder, "agent.log", 4, 0, 0);
+        let (dir, away) = (directory.path().join("log"), directory.path().join("away"));
+        std::fs::create_dir(&dir).expect("made");
+        let mut file = open(&dir, "agent.log", 4, 0, 0);
         file.write(b"one\n", at(1)).expect("written");
-        std::fs::rename(&folder, &away).expect("moved");
+        std::fs::rename(&dir, &away).expect("moved");
         assert!(file.write(b"two\n", at(3)).is_err(), "the directory is missing");
         assert_eq!(std::fs::read(away.join("agent.log")).expect("read"), b"one\ntwo\n");
-        std::fs::rename(&away, &folder).expect("moved back");
+        std::fs::rename(&away, &dir).expect("moved back");
         file.write(b"three\n", at(5)).expect("written");
-        assert_eq!(std::fs::read(folder.join("agent.log")).expect("read"), b"three\n");
-        assert_eq!(names(&folder).len(), 2);
+        assert_eq!(std::fs::read(dir.join("agent.log")).expect("read"), b"three\n");
+        assert_eq!(names(&dir).len(), 2);
     }
 
     /// A fake disk with its contents and capacity.
@@ -300,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_costs_the_lines_that_it_has_no_room_for() {
+    fn full_disk_loses_only_lines_that_do_not_fit() {
         let (mut disk, mut torn) = (Disk(Vec::new(), 6), false);
         let mut write = |disk: &mut Disk, line: &[u8]| append(disk, line, &mut torn).is_ok();
         assert!(write(&mut disk, b"one\n"));
@@ -311,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_is_never_renamed() {
+    fn pipe_is_never_renamed() {
         let directory = tempfile::tempdir().expect("a directory");
         let pipe = directory.path().join("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).expect("a pipe");
@@ -329,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_opened_is_named() {
+    fn open_error_names_path() {
         let rotation = Rotation {
             path: "/nonexistent/agent.log".into(),
             duration: Duration::ZERO,

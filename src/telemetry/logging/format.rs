@@ -10,7 +10,7 @@ use tracing::{Event, Level};
 /// The value of a log field. Values are quoted when needed. An empty string is shown as `""` and an
 /// empty formatted value as nothing.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Pair {
+pub enum FieldValue {
     /// A string field.
     Text(String),
     /// The output of `%value` or `?value`.
@@ -31,12 +31,12 @@ pub struct Record {
     /// The log message.
     pub message: String,
     /// Key-value fields in their original order.
-    pub pairs: Vec<(String, Pair)>,
+    pub pairs: Vec<(String, FieldValue)>,
 }
 
 impl Record {
     /// Creates a record from a tracing event, with the current time.
-    pub fn of(event: &Event<'_>) -> Record {
+    pub fn from_event(event: &Event<'_>) -> Record {
         let mut record = Record {
             time: Local::now(),
             level: *event.metadata().level(),
@@ -49,14 +49,14 @@ impl Record {
     }
 
     /// Creates a record about the logging system itself.
-    pub fn own(level: Level, message: &str, error: Option<String>) -> Record {
-        let pairs = error.into_iter().map(|error| ("error".to_owned(), Pair::Text(error))).collect();
+    pub fn internal(level: Level, message: &str, error: Option<String>) -> Record {
+        let pairs = error.into_iter().map(|error| ("error".to_owned(), FieldValue::Text(error))).collect();
         Record { time: Local::now(), level, module: "agent".to_owned(), message: message.to_owned(), pairs }
     }
 
-    fn add(&mut self, field: &Field, pair: Pair) {
+    fn add(&mut self, field: &Field, pair: FieldValue) {
         match (field.name(), pair) {
-            ("message", Pair::Text(text) | Pair::Printed(text)) => self.message = text,
+            ("message", FieldValue::Text(text) | FieldValue::Printed(text)) => self.message = text,
             (name, pair) => self.pairs.push((name.to_owned(), pair)),
         }
     }
@@ -88,8 +88,8 @@ impl Record {
         ];
         keys.extend(self.pairs.iter().map(|(key, pair)| {
             let value = match pair {
-                Pair::Text(text) | Pair::Printed(text) => text.clone().into(),
-                Pair::Plain(value) => value.clone(),
+                FieldValue::Text(text) | FieldValue::Printed(text) => text.clone().into(),
+                FieldValue::Plain(value) => value.clone(),
             };
             (key.as_str(), value)
         }));
@@ -101,22 +101,22 @@ impl Record {
 
 impl Visit for Record {
     fn record_f64(&mut self, field: &Field, value: f64) {
-        self.add(field, Pair::Plain(value.into()));
+        self.add(field, FieldValue::Plain(value.into()));
     }
     fn record_i64(&mut self, field: &Field, value: i64) {
-        self.add(field, Pair::Plain(value.into()));
+        self.add(field, FieldValue::Plain(value.into()));
     }
     fn record_u64(&mut self, field: &Field, value: u64) {
-        self.add(field, Pair::Plain(value.into()));
+        self.add(field, FieldValue::Plain(value.into()));
     }
     fn record_bool(&mut self, field: &Field, value: bool) {
-        self.add(field, Pair::Plain(value.into()));
+        self.add(field, FieldValue::Plain(value.into()));
     }
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.add(field, Pair::Text(value.to_owned()));
+        self.add(field, FieldValue::Text(value.to_owned()));
     }
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.add(field, Pair::Printed(format!("{value:?}")));
+        self.add(field, FieldValue::Printed(format!("{value:?}")));
     }
 }
 
@@ -127,26 +127,30 @@ fn zone(time: &DateTime<Local>, format: &str) -> String {
 
 /// Maps a tracing target to a logger name. Library targets become `agent.<crate>`.
 fn module_name(target: &str) -> String {
-    if is_own(target) { target.to_owned() } else { format!("agent.{}", target.split("::").next().unwrap_or(target)) }
+    if is_tribune_target(target) {
+        target.to_owned()
+    } else {
+        format!("agent.{}", target.split("::").next().unwrap_or(target))
+    }
 }
 
 /// Returns whether a target is one of Tribune's loggers, as opposed to a library's.
-pub fn is_own(target: &str) -> bool {
+pub fn is_tribune_target(target: &str) -> bool {
     matches!(target.split('.').next(), Some("agent" | "proxy"))
 }
 
-fn write_pair(line: &mut String, key: &str, pair: &Pair) {
+fn write_pair(line: &mut String, key: &str, pair: &FieldValue) {
     let value = match pair {
-        Pair::Text(text) if text.is_empty() => "\"\"".to_owned(),
-        Pair::Text(text) | Pair::Printed(text) if text.contains('\n') => {
+        FieldValue::Text(text) if text.is_empty() => "\"\"".to_owned(),
+        FieldValue::Text(text) | FieldValue::Printed(text) if text.contains('\n') => {
             let _ = write!(line, "\n  {key}=\n");
             text.lines().for_each(|part| line.extend(["  | ", &escaped(part), "\n"]));
             line.push_str("  ");
             return;
         }
-        Pair::Text(text) | Pair::Printed(text) if needs_quotes(text) => quote(text),
-        Pair::Text(text) | Pair::Printed(text) => text.clone(),
-        Pair::Plain(value) => value.to_string(),
+        FieldValue::Text(text) | FieldValue::Printed(text) if needs_quotes(text) => quote(text),
+        FieldValue::Text(text) | FieldValue::Printed(text) => text.clone(),
+        FieldValue::Plain(value) => value.to_string(),
     };
     let _ = write!(line, " {key}={value}");
 }
@@ -202,7 +206,7 @@ fn quote(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn record(pairs: &[(&str, Pair)]) -> Record {
+    fn record(pairs: &[(&str, FieldValue)]) -> Record {
         Record {
             time: "2026-11-20T22:05:18.353Z".parse::<DateTime<chrono::Utc>>().expect("a time").into(),
             level: Level::INFO,
@@ -217,9 +221,9 @@ mod tests {
     }
 
     #[test]
-    fn text_lines_are_those_of_hclog() {
-        let text = |text: &str| Pair::Text(text.into());
-        let printed = |text: &str| Pair::Printed(text.into());
+    fn text_lines_match_hclog() {
+        let text = |text: &str| FieldValue::Text(text.into());
+        let printed = |text: &str| FieldValue::Printed(text.into());
         let cases = [
             (vec![], "\n"),
             (
@@ -229,7 +233,7 @@ mod tests {
             (vec![("error", text("a \"b\"\\\t\u{1}"))], ": error=\"a \\\"b\\\"\\\\\\t\\x01\"\n"),
             (vec![("id", text("a\u{2028}\u{85}\u{202e}b"))], ": id=\"a\\u2028\\u0085\\u202eb\"\n"),
             (vec![("id", text("a\n\u{1b}[2J"))], ":\n  id=\n  | a\n  | \\x1b[2J\n  \n"),
-            (vec![("empty", text("")), ("n", Pair::Plain(3.into()))], ": empty=\"\" n=3\n"),
+            (vec![("empty", text("")), ("n", FieldValue::Plain(3.into()))], ": empty=\"\" n=3\n"),
             (vec![("output", text("one\ntwo")), ("a", text("b"))], ":\n  output=\n  | one\n  | two\n   a=b\n"),
         ];
         for (pairs, expected) in cases {
@@ -238,11 +242,11 @@ mod tests {
     }
 
     #[test]
-    fn agents_and_proxies_have_loggers_and_libraries_have_none() {
+    fn only_agent_and_proxy_targets_are_tribune_loggers() {
         for (target, expected) in
             [("agent", true), ("agent.http", true), ("proxy.access", true), ("agents", false), ("h2", false)]
         {
-            assert_eq!(is_own(target), expected, "{target}");
+            assert_eq!(is_tribune_target(target), expected, "{target}");
         }
     }
 
@@ -262,7 +266,7 @@ mod tests {
 
     #[test]
     fn json_lines_have_sorted_keys_and_native_values() {
-        let line = record(&[("n", Pair::Plain(3.into())), ("b", Pair::Text("x".into()))]).json();
+        let line = record(&[("n", FieldValue::Plain(3.into())), ("b", FieldValue::Text("x".into()))]).json();
         let value: Value = serde_json::from_str(&line).expect("JSON");
         let keys: Vec<&String> = value.as_object().expect("an object").keys().collect();
         assert_eq!(keys, ["@level", "@message", "@module", "@timestamp", "b", "n"]);

@@ -50,7 +50,7 @@ impl Default for Settings {
 /// Dispatches log records to all outputs.
 pub struct Hub {
     level: AtomicUsize,
-    most_verbose: AtomicUsize,
+    max_verbosity: AtomicUsize,
     json: bool,
     outputs: Mutex<Outputs>,
     monitors: Mutex<Vec<MonitorSink>>,
@@ -92,7 +92,7 @@ impl Hub {
         let syslog = settings.syslog_facility.as_deref().map(Syslog::open).transpose()?;
         Ok(Hub {
             level: AtomicUsize::new(verbosity(settings.level)),
-            most_verbose: AtomicUsize::new(verbosity(settings.level)),
+            max_verbosity: AtomicUsize::new(verbosity(settings.level)),
             json: settings.json,
             outputs: Mutex::new(Outputs { held: Some(Vec::new()), console, file, file_fails: false, syslog }),
             monitors: Mutex::new(Vec::new()),
@@ -112,19 +112,19 @@ impl Hub {
     pub fn reopen(&self) {
         let mut outputs = self.outputs.lock();
         if let Some(Err(error)) = outputs.file.as_mut().map(LogFile::reopen) {
-            self.note_file(&mut outputs, Err(error));
+            self.report_file_status(&mut outputs, Err(error));
         }
     }
 
     /// Reports on the console when writing to the log file starts or stops failing.
-    fn note_file(&self, outputs: &mut Outputs, result: std::io::Result<()>) {
+    fn report_file_status(&self, outputs: &mut Outputs, result: std::io::Result<()>) {
         let fails = result.is_err();
         if std::mem::replace(&mut outputs.file_fails, fails) == fails {
             return;
         }
         let record = match result {
-            Ok(()) => Record::own(Level::INFO, "log file is writable again", None),
-            Err(error) => Record::own(Level::ERROR, "failed to write log file", Some(error.to_string())),
+            Ok(()) => Record::internal(Level::INFO, "log file is writable again", None),
+            Err(error) => Record::internal(Level::ERROR, "failed to write log file", Some(error.to_string())),
         };
         outputs.show(self.line(&record));
     }
@@ -154,15 +154,15 @@ impl Hub {
 
     fn refresh(&self) {
         let monitors = self.monitors.lock().iter().map(|monitor| verbosity(monitor.level)).max();
-        let most = self.level.load(Relaxed).max(monitors.unwrap_or(0));
-        if self.most_verbose.swap(most, Relaxed) != most {
+        let max = self.level.load(Relaxed).max(monitors.unwrap_or(0));
+        if self.max_verbosity.swap(max, Relaxed) != max {
             tracing::callsite::rebuild_interest_cache();
         }
     }
 
-    fn wants(&self, metadata: &Metadata<'_>) -> bool {
+    fn is_enabled(&self, metadata: &Metadata<'_>) -> bool {
         let level = verbosity(*metadata.level());
-        level <= self.most_verbose.load(Relaxed) && (format::is_own(metadata.target()) || level == 1)
+        level <= self.max_verbosity.load(Relaxed) && (format::is_tribune_target(metadata.target()) || level == 1)
     }
 
     fn write(&self, record: &Record) {
@@ -172,7 +172,7 @@ impl Hub {
             let mut outputs = self.outputs.lock();
             if let Some(file) = &mut outputs.file {
                 let written = file.write(line.as_bytes(), SystemTime::now());
-                self.note_file(&mut outputs, written);
+                self.report_file_status(&mut outputs, written);
             }
             if let Some(syslog) = &outputs.syslog {
                 syslog.write(record, &line);
@@ -217,12 +217,12 @@ pub struct HubSubscriber(pub Arc<Hub>);
 
 impl Subscriber for HubSubscriber {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && self.0.wants(metadata)
+        metadata.is_event() && self.0.is_enabled(metadata)
     }
     fn max_level_hint(&self) -> Option<LevelFilter> {
         const LEVELS: [LevelFilter; 5] =
             [LevelFilter::ERROR, LevelFilter::WARN, LevelFilter::INFO, LevelFilter::DEBUG, LevelFilter::TRACE];
-        LEVELS.get(self.0.most_verbose.load(Relaxed).saturating_sub(1)).copied()
+        LEVELS.get(self.0.max_verbosity.load(Relaxed).saturating_sub(1)).copied()
     }
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
         span::Id::from_u64(1)
@@ -230,7 +230,7 @@ impl Subscriber for HubSubscriber {
     fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
     fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
     fn event(&self, event: &Event<'_>) {
-        self.0.write(&Record::of(event));
+        self.0.write(&Record::from_event(event));
     }
     fn enter(&self, _: &span::Id) {}
     fn exit(&self, _: &span::Id) {}
@@ -354,19 +354,19 @@ mod tests {
     fn the_level_can_change_while_running() {
         let (hub, console, _guard) = log(Level::WARN);
         hub.release();
-        let speak = |text: &str| tracing::info!(target: "agent", "{text}");
-        speak("quiet");
+        let log_info = |text: &str| tracing::info!(target: "agent", "{text}");
+        log_info("quiet");
         hub.set_level(Level::INFO);
-        speak("loud");
+        log_info("loud");
         hub.set_level(Level::ERROR);
-        speak("quiet again");
+        log_info("quiet again");
         assert_eq!(console.messages(), ["loud"]);
     }
 
     #[test]
-    fn a_log_file_that_fails_is_mentioned_once_and_the_log_goes_on() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let (logs, away) = (folder.path().join("logs"), folder.path().join("away"));
+    fn log_file_failure_is_reported_once_and_logging_continues() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (logs, away) = (dir.path().join("logs"), dir.path().join("away"));
         std::fs::create_dir(&logs).expect("made");
         let path = logs.join("agent.log");
         let rotation = Rotation { path: path.clone(), duration: Duration::ZERO, bytes: 0, max_files: 0, mode: MODE };
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn libraries_are_heard_only_when_something_is_wrong() {
+    fn library_events_are_logged_only_at_error_level() {
         let (hub, console, _guard) = log(Level::TRACE);
         hub.release();
         tracing::warn!(target: "openraft::core", "chatter");
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_monitor_has_its_own_level_and_form_and_drops_what_it_cannot_hold() {
+    async fn monitor_has_own_level_and_format_and_drops_overflow() {
         let (hub, console, _guard) = log(Level::WARN);
         hub.release();
         let mut monitor = hub.monitor(Level::DEBUG, true);
@@ -409,6 +409,6 @@ mod tests {
         assert!(console.messages().is_empty());
         drop(monitor);
         tracing::debug!(target: "agent.dns", "no subscribers");
-        assert_eq!((hub.monitors(), hub.most_verbose.load(Relaxed)), (0, verbosity(Level::WARN)));
+        assert_eq!((hub.monitors(), hub.max_verbosity.load(Relaxed)), (0, verbosity(Level::WARN)));
     }
 }

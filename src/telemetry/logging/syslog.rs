@@ -38,13 +38,13 @@ impl Syslog {
         let socket = UnixDatagram::unbound()?;
         socket.set_nonblocking(true)?;
         let syslog = Syslog { socket, paths, facility };
-        match syslog.reaches() {
+        match syslog.try_connect() {
             true => Ok(syslog),
             false => Err(io::Error::new(io::ErrorKind::NotConnected, "no syslog daemon is listening")),
         }
     }
 
-    fn reaches(&self) -> bool {
+    fn try_connect(&self) -> bool {
         self.paths.iter().any(|path| self.socket.connect(path).is_ok())
     }
 
@@ -53,7 +53,7 @@ impl Syslog {
     pub fn write(&self, record: &Record, line: &str) {
         let message = message(self.facility, std::process::id(), record, line);
         let gone = self.socket.send(message.as_bytes()).is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock);
-        if gone && self.reaches() {
+        if gone && self.try_connect() {
             let _ = self.socket.send(message.as_bytes());
         }
     }
@@ -84,29 +84,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_daemon_that_was_started_again_gets_the_next_record() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let path = folder.path().join("log");
+    fn reconnects_after_daemon_restart() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("log");
         let daemon = UnixDatagram::bind(&path).expect("a socket");
         let syslog = Syslog::connect(3, vec![path.clone()]).expect("it listens");
-        let record = Record::own(Level::INFO, "hello", None);
-        let heard = |daemon: &UnixDatagram| {
+        let record = Record::internal(Level::INFO, "hello", None);
+        let is_delivered = |daemon: &UnixDatagram| {
             syslog.write(&record, &record.text());
             daemon.set_read_timeout(Some(std::time::Duration::from_secs(60))).expect("a time limit");
             let mut buffer = [0; 200];
             let length = daemon.recv(&mut buffer).expect("a message");
             String::from_utf8_lossy(&buffer[..length]).ends_with("hello")
         };
-        assert!(heard(&daemon));
+        assert!(is_delivered(&daemon));
         drop(daemon);
         syslog.write(&record, "lost");
         std::fs::remove_file(&path).expect("there");
-        assert!(heard(&UnixDatagram::bind(&path).expect("a socket")));
+        assert!(is_delivered(&UnixDatagram::bind(&path).expect("a socket")));
     }
 
     #[test]
     fn a_message_carries_priority_time_tag_and_text() {
-        let record = Record::own(Level::WARN, "Check is now critical", None);
+        let record = Record::internal(Level::WARN, "Check is now critical", None);
         let facility = facility_number("local0").expect("known");
         let message = message(facility, 7, &record, &record.text());
         assert!(message.starts_with("<132>"), "{message}");

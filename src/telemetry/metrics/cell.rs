@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 const SHARDS: usize = 4;
 
 /// Capacity of the ring of recent values.
-const RECENT: usize = 512;
+const RECENT_CAPACITY: usize = 512;
 
 /// Aggregate statistics of a distribution over an interval or its lifetime.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -59,7 +59,7 @@ impl Shard {
 }
 
 /// Atomically updates an `f64` stored as bits, skipping the write if the value is unchanged.
-fn change(cell: &AtomicU64, with: impl Fn(f64) -> f64) {
+fn update_f64(cell: &AtomicU64, with: impl Fn(f64) -> f64) {
     let _ = cell.fetch_update(Relaxed, Relaxed, |bits| {
         let next = with(f64::from_bits(bits)).to_bits();
         (next != bits).then_some(next)
@@ -82,10 +82,10 @@ impl Cell {
     pub fn record(&self, value: f64) {
         let shard = &self.shards[shard_of_this_thread()];
         shard.count.fetch_add(1, Relaxed);
-        change(&shard.sum, |sum| sum + value);
-        change(&shard.squares, |squares| squares + value * value);
-        change(&shard.min, |min| min.min(value));
-        change(&shard.max, |max| max.max(value));
+        update_f64(&shard.sum, |sum| sum + value);
+        update_f64(&shard.squares, |squares| squares + value * value);
+        update_f64(&shard.min, |min| min.min(value));
+        update_f64(&shard.max, |max| max.max(value));
         if let Some(recent) = self.recent.get() {
             recent.push(value as f32);
         }
@@ -129,23 +129,23 @@ impl Cell {
 /// A ring buffer of the newest values. Writers never block, so a concurrent read may miss a value.
 struct Recent {
     next: AtomicU64,
-    values: [AtomicU32; RECENT],
+    values: [AtomicU32; RECENT_CAPACITY],
 }
 
 impl Recent {
     fn new() -> Recent {
-        Recent { next: AtomicU64::new(0), values: [const { AtomicU32::new(0) }; RECENT] }
+        Recent { next: AtomicU64::new(0), values: [const { AtomicU32::new(0) }; RECENT_CAPACITY] }
     }
 
     fn push(&self, value: f32) {
-        let at = self.next.fetch_add(1, Relaxed) as usize % RECENT;
+        let at = self.next.fetch_add(1, Relaxed) as usize % RECENT_CAPACITY;
         self.values[at].store(value.to_bits(), Relaxed);
     }
 
     fn newest(&self, count: u64) -> Vec<f32> {
         let next = self.next.load(Relaxed);
-        let from = next - count.min(next).min(RECENT as u64);
-        (from..next).map(|at| f32::from_bits(self.values[at as usize % RECENT].load(Relaxed))).collect()
+        let from = next - count.min(next).min(RECENT_CAPACITY as u64);
+        (from..next).map(|at| f32::from_bits(self.values[at as usize % RECENT_CAPACITY].load(Relaxed))).collect()
     }
 }
 
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_of_all_threads_meet_in_one_interval() {
+    fn values_from_all_threads_are_aggregated() {
         let cell = Cell::new();
         std::thread::scope(|scope| {
             for thread in 0..8 {
@@ -185,6 +185,6 @@ mod tests {
         cell.keep_recent();
         (0..1000).for_each(|value| cell.record(f64::from(value)));
         assert_eq!(cell.newest(2), [998.0, 999.0]);
-        assert_eq!(cell.newest(u64::MAX).len(), RECENT);
+        assert_eq!(cell.newest(u64::MAX).len(), RECENT_CAPACITY);
     }
 }

@@ -17,7 +17,7 @@ mod sinks;
 mod summary;
 
 pub use registry::Registry;
-pub use runtime::own_memory;
+pub use runtime::anonymous_memory;
 pub use settings::Settings;
 pub use summary::{Aggregate, GaugeValue, Summary};
 
@@ -165,7 +165,7 @@ impl<const LABELS: usize> LabelledSample<LABELS> {
     /// Records the milliseconds since `start`.
     pub fn since(&self, start: impl Into<Instant>) {
         let value = millis(start.into().elapsed());
-        if let Some(series) = self.series.load().as_ref().filter(|series| !series.is_forgotten()) {
+        if let Some(series) = self.series.load().as_ref().filter(|series| !series.is_evicted()) {
             return series.record(value);
         }
         match registry().series(SeriesKind::Sample, self.name, &self.labels) {

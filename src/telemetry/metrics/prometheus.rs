@@ -103,27 +103,27 @@ fn quantile(sorted: &[f32], q: f64) -> f64 {
 }
 
 /// Renders series, given with their full names. Series inactive since before `oldest` are omitted.
-pub fn text(series: impl Iterator<Item = (String, Arc<Series>)>, oldest: SystemTime, prefix: &str) -> String {
+pub fn render(series: impl Iterator<Item = (String, Arc<Series>)>, oldest: SystemTime, prefix: &str) -> String {
     let mut families: std::collections::BTreeMap<String, (SeriesKind, String, String)> =
         std::collections::BTreeMap::new();
     for (kind, name, help) in DECLARED {
-        let shown = metric_name(&format!("{prefix}.{name}"));
+        let full_name = metric_name(&format!("{prefix}.{name}"));
         let mut rows = String::new();
         match kind {
-            SeriesKind::Gauge | SeriesKind::Counter => rows = format!("{shown} 0\n"),
-            SeriesKind::Sample => summary_rows(&mut rows, &shown, &[], &mut [], 0.0, 0),
+            SeriesKind::Gauge | SeriesKind::Counter => rows = format!("{full_name} 0\n"),
+            SeriesKind::Sample => summary_rows(&mut rows, &full_name, &[], &mut [], 0.0, 0),
         }
-        families.insert(shown, (kind, help.to_owned(), rows));
+        families.insert(full_name, (kind, help.to_owned(), rows));
     }
     let declared: std::collections::BTreeSet<String> = families.keys().cloned().collect();
     let mut live = std::collections::BTreeSet::new();
-    for (shown, series) in series {
+    for (full_name, series) in series {
         let (lifetime, mut recent) = series.lifetime();
         let never = series.kind != SeriesKind::Gauge && lifetime.totals.count == 0;
-        let name = metric_name(&shown);
+        let name = metric_name(&full_name);
         // Never expire a declared series: falling back to 0 would look like a counter reset.
-        let silent = lifetime.seen < oldest && !(series.labels.is_empty() && declared.contains(&name));
-        if never || silent || (series.kind == SeriesKind::Gauge && series.gauge().is_none()) {
+        let expired = lifetime.seen < oldest && !(series.labels.is_empty() && declared.contains(&name));
+        if never || expired || (series.kind == SeriesKind::Gauge && series.gauge().is_none()) {
             continue;
         }
         let family = families.entry(name.clone()).or_insert_with(|| (series.kind, name.clone(), String::new()));
@@ -163,8 +163,8 @@ pub fn text(series: impl Iterator<Item = (String, Arc<Series>)>, oldest: SystemT
 
 fn summary_rows(rows: &mut String, name: &str, labels: &[(String, String)], recent: &mut [f32], sum: f64, count: u64) {
     recent.sort_unstable_by(f32::total_cmp);
-    for (shown, q) in QUANTILES {
-        let _ = writeln!(rows, "{name}{} {}", label_text(labels, Some(shown)), float(quantile(recent, q)));
+    for (label, q) in QUANTILES {
+        let _ = writeln!(rows, "{name}{} {}", label_text(labels, Some(label)), float(quantile(recent, q)));
     }
     let plain = label_text(labels, None);
     let _ = write!(rows, "{name}_sum{plain} {}\n{name}_count{plain} {count}\n", float(sum));

@@ -21,10 +21,10 @@ const MAX_SERIES: usize = 20_000;
 /// Maximum size of the labels of one series, in bytes. Clients choose some label values, such as tags.
 const MAX_LABEL_BYTES: usize = 2 << 10;
 /// The counter that is exempt from the series limits, because it reports when they are exceeded.
-const ALWAYS_KEPT: &str = "limits.exceeded";
+const EXEMPT_COUNTER: &str = "limits.exceeded";
 /// Inactivity after which a labeled counter or sample is evicted, unless the Prometheus retention
 /// time is longer.
-const SILENCE: Duration = super::settings::RETENTION;
+const IDLE_TIMEOUT: Duration = super::settings::RETENTION;
 
 /// Kind of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -49,7 +49,7 @@ pub struct Series {
     gauge: AtomicU64,
     allowed: AtomicBool,
     /// Whether the series was evicted for inactivity and is no longer collected.
-    forgotten: AtomicBool,
+    evicted: AtomicBool,
     lifetime: Mutex<Lifetime>,
 }
 
@@ -73,7 +73,7 @@ impl Series {
             cell: Cell::new(),
             gauge: AtomicU64::new(f64::NAN.to_bits()),
             allowed: AtomicBool::new(true),
-            forgotten: AtomicBool::new(false),
+            evicted: AtomicBool::new(false),
             lifetime: Mutex::new(Lifetime { totals: Totals::EMPTY, last: Totals::EMPTY, seen: SystemTime::now() }),
         };
         series.configure(settings);
@@ -99,8 +99,8 @@ impl Series {
     }
 
     /// Returns whether the series was evicted. If so, the holder must look it up again.
-    pub fn is_forgotten(&self) -> bool {
-        self.forgotten.load(Relaxed)
+    pub fn is_evicted(&self) -> bool {
+        self.evicted.load(Relaxed)
     }
 
     /// Returns the gauge's value, if it has been set and is not filtered out.
@@ -113,9 +113,9 @@ impl Series {
     pub fn lifetime(&self) -> (Lifetime, Vec<f32>) {
         // Hold the lock while reading the current interval. Otherwise it could close between the
         // two reads and its values would be missed.
-        let kept = self.lifetime.lock();
-        let (mut lifetime, running) = (*kept, self.cell.peek());
-        drop(kept);
+        let guard = self.lifetime.lock();
+        let (mut lifetime, running) = (*guard, self.cell.peek());
+        drop(guard);
         lifetime.totals.merge(&running);
         if running.count > 0 {
             lifetime.seen = SystemTime::now();
@@ -211,7 +211,7 @@ impl Registry {
         if !labels.is_empty() {
             let bytes: usize =
                 labels.iter().map(|(key, value)| size_of::<(String, String)>() + key.len() + value.len()).sum();
-            if (*labelled >= MAX_SERIES || bytes > MAX_LABEL_BYTES) && name != ALWAYS_KEPT {
+            if (*labelled >= MAX_SERIES || bytes > MAX_LABEL_BYTES) && name != EXEMPT_COUNTER {
                 return None;
             }
             *labelled += 1;
@@ -241,23 +241,23 @@ impl Registry {
 
     /// Evicts labeled counters and samples that have been idle for too long. They restart from 0 if
     /// used again.
-    fn forget_silent(&self, now: SystemTime) {
-        let kept_for = SILENCE.max(self.settings.load().retention().unwrap_or_default());
-        let oldest = now.checked_sub(kept_for).unwrap_or(UNIX_EPOCH);
-        let is_silent = |series: &Arc<Series>| {
+    fn evict_idle(&self, now: SystemTime) {
+        let retention = IDLE_TIMEOUT.max(self.settings.load().retention().unwrap_or_default());
+        let oldest = now.checked_sub(retention).unwrap_or(UNIX_EPOCH);
+        let is_idle = |series: &Arc<Series>| {
             series.kind != SeriesKind::Gauge && !series.labels.is_empty() && series.lifetime.lock().seen < oldest
         };
         let mut labelled = self.writer.lock();
         let old = self.table.load();
-        if !old.values().flatten().any(is_silent) {
+        if !old.values().flatten().any(is_idle) {
             return;
         }
         let mut table = Table::clone(&old);
         table.retain(|_, all| {
             all.retain(|series| {
-                let goes = is_silent(series);
-                series.forgotten.store(goes, Relaxed);
-                !goes
+                let evict = is_idle(series);
+                series.evicted.store(evict, Relaxed);
+                !evict
             });
             !all.is_empty()
         });
@@ -266,7 +266,7 @@ impl Registry {
     }
 
     /// Returns the exported name: the prefix, the host name (for gauges) and the series name.
-    fn shown(&self, settings: &Settings, series: &Series) -> String {
+    fn full_name(&self, settings: &Settings, series: &Series) -> String {
         let host = series.kind == SeriesKind::Gauge && !settings.disable_hostname && settings.has_sinks();
         match host && !self.host.is_empty() {
             true => format!("{}.{}.{}", settings.prefix, self.host, series.name),
@@ -281,7 +281,7 @@ impl Registry {
             ..Summary::default()
         };
         for series in self.sorted() {
-            let name = self.shown(&settings, &series);
+            let name = self.full_name(&settings, &series);
             let labels: BTreeMap<String, String> = series.labels.iter().cloned().collect();
             let totals = totals(&series);
             match series.kind {
@@ -306,7 +306,7 @@ impl Registry {
     /// Ends the interval that began at `start` and publishes it.
     pub fn close(&self, start: SystemTime, now: SystemTime) -> Arc<Summary> {
         let summary = Arc::new(self.collect(start, |series| series.close(now)));
-        self.forget_silent(now);
+        self.evict_idle(now);
         self.published.send_replace(summary.clone());
         self.complete.store(true, Relaxed);
         summary
@@ -333,8 +333,8 @@ impl Registry {
             self.configure(Settings { scraped: true, ..Settings::clone(&settings) });
         }
         let oldest = SystemTime::now().checked_sub(retention).unwrap_or(UNIX_EPOCH);
-        let rows = self.sorted().into_iter().map(|series| (self.shown(&settings, &series), series));
-        Some(prometheus::text(rows, oldest, &settings.prefix))
+        let rows = self.sorted().into_iter().map(|series| (self.full_name(&settings, &series), series));
+        Some(prometheus::render(rows, oldest, &settings.prefix))
     }
 }
 
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_shows_what_was_recorded_in_it_and_nothing_else() {
+    fn interval_contains_only_its_own_values() {
         let registry = Registry::new();
         for value in [1.0, 2.0, 6.0] {
             registry.record(SeriesKind::Sample, "kvs.apply", &[], value);
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn series_are_sorted_by_name_and_kept_apart_by_labels() {
+    fn series_are_sorted_by_name_and_distinguished_by_labels() {
         let registry = Registry::new();
         for (method, path) in [("PUT", "v1_kv"), ("GET", "v1_kv"), ("GET", "v1_kv")] {
             registry.record(SeriesKind::Sample, "api.http", &[("method", method), ("path", path)], 1.0);
@@ -410,14 +410,14 @@ mod tests {
     }
 
     #[test]
-    fn labels_without_end_leave_room_for_other_series_and_are_forgotten() {
+    fn idle_labeled_series_are_evicted() {
         let registry = Registry::new();
         let names: Vec<String> = (0..200).map(|number| format!("made-up-{number}")).collect();
         names.iter().for_each(|name| registry.record(SeriesKind::Counter, "x.query", &[("service", name)], 1.0));
         registry.record(SeriesKind::Counter, "client.rpc", &[], 1.0);
         registry.record(SeriesKind::Gauge, "version", &[("version", "1")], 1.0);
         assert_eq!(closed(&registry).counters.len(), 201);
-        let later = SystemTime::now() + SILENCE + INTERVAL;
+        let later = SystemTime::now() + IDLE_TIMEOUT + INTERVAL;
         registry.record(SeriesKind::Counter, "x.query", &[("service", "made-up-7")], 1.0);
         registry.close(UNIX_EPOCH, later);
         assert_eq!(registry.sorted().len(), 3, "active series, unlabeled series and gauges remain");
@@ -425,17 +425,20 @@ mod tests {
     }
 
     #[test]
-    fn series_with_labels_are_bounded_and_those_without_are_not() {
+    fn only_labeled_series_are_limited() {
         let registry = Registry::new();
         assert!(registry.series(SeriesKind::Counter, "x.query", &[("tag", &"x".repeat(MAX_LABEL_BYTES))]).is_none());
         assert!(registry.series(SeriesKind::Counter, "x.query", &[("tag", ""); 100]).is_none());
         *registry.writer.lock() = MAX_SERIES;
         assert!(registry.series(SeriesKind::Counter, "x.query", &[("service", "one-more")]).is_none());
         assert!(registry.series(SeriesKind::Counter, "client.rpc", &[]).is_some());
-        assert!(registry.series(SeriesKind::Counter, ALWAYS_KEPT, &[("limit", "x")]).is_some());
+        assert!(registry.series(SeriesKind::Counter, EXEMPT_COUNTER, &[("limit", "x")]).is_some());
         registry.record(SeriesKind::Counter, "x.query", &[("service", "one-more")], 1.0);
         let label = [("limit", limits::METRIC_SERIES.name)];
-        assert!(crate::metrics::registry().has(SeriesKind::Counter, ALWAYS_KEPT, &label), "the violation is counted");
+        assert!(
+            crate::metrics::registry().has(SeriesKind::Counter, EXEMPT_COUNTER, &label),
+            "the violation is counted"
+        );
     }
 
     #[test]
@@ -460,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn the_prometheus_text_counts_over_intervals() {
+    fn prometheus_totals_accumulate_across_intervals() {
         let registry = Registry::new();
         registry.configure(Settings {
             prometheus_retention: Some(Duration::from_secs(60)),
@@ -487,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_never_falls_while_an_interval_ends() {
+    fn counter_never_decreases_while_interval_closes() {
         let series = Series::new(SeriesKind::Counter, "a", &[], &Settings::default());
         series.record(1.0);
         std::thread::scope(|scope| {
@@ -507,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn the_prometheus_text_is_there_unless_it_was_turned_off() {
+    fn prometheus_output_is_enabled_by_default() {
         let registry = Registry::new();
         assert!(registry.prometheus_text().is_some());
         registry.record(SeriesKind::Sample, "kvs.apply", &[], 5.0);
@@ -520,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn a_declared_counter_keeps_its_value_while_nothing_happens_and_others_leave_the_text() {
+    fn declared_counter_persists_while_others_expire() {
         let registry = Registry::new();
         registry.configure(Settings { prometheus_retention: Some(Duration::from_nanos(1)), ..Settings::default() });
         registry.record(SeriesKind::Counter, "client.rpc", &[], 3.0);

@@ -7,7 +7,7 @@ use super::gauge;
 struct Process {
     threads: u64,
     resident_bytes: u64,
-    own_bytes: u64,
+    anonymous_bytes: u64,
     virtual_bytes: u64,
 }
 
@@ -20,7 +20,7 @@ fn parse(status: &str) -> Process {
     Process {
         threads: number("Threads"),
         resident_bytes: number("VmRSS") * 1024,
-        own_bytes: number("RssAnon") * 1024,
+        anonymous_bytes: number("RssAnon") * 1024,
         virtual_bytes: number("VmSize") * 1024,
     }
 }
@@ -30,8 +30,8 @@ fn read() -> Option<Process> {
 }
 
 /// Returns the process's anonymous resident memory in bytes, or 0 if it is unavailable.
-pub fn own_memory() -> u64 {
-    read().unwrap_or_default().own_bytes
+pub fn anonymous_memory() -> u64 {
+    read().unwrap_or_default().anonymous_bytes
 }
 
 /// Updates the gauges. RSS is reported as allocated bytes, and threads plus live tasks as
@@ -49,12 +49,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_come_from_proc() {
+    fn parses_proc_status() {
         let text = "Name:\ttribune\nVmSize:\t  74304 kB\nVmRSS:\t   9120 kB\nRssAnon:\t  512 kB\nThreads:\t5\n";
-        let expected =
-            Process { threads: 5, resident_bytes: 9120 * 1024, own_bytes: 512 * 1024, virtual_bytes: 74304 * 1024 };
+        let expected = Process {
+            threads: 5,
+            resident_bytes: 9120 * 1024,
+            anonymous_bytes: 512 * 1024,
+            virtual_bytes: 74304 * 1024,
+        };
         assert_eq!(parse(text), expected);
         assert_eq!(parse(""), Process::default());
-        assert!(own_memory() > 0);
+        assert!(anonymous_memory() > 0);
     }
 }

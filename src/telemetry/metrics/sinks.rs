@@ -58,9 +58,9 @@ impl Sinks {
     }
 }
 
-type Sent = Result<(), (String, std::io::Error)>;
+type SendResult = Result<(), (String, std::io::Error)>;
 
-async fn send_datagrams(socket: &mut Option<UdpSocket>, address: &str, lines: &[String]) -> Sent {
+async fn send_datagrams(socket: &mut Option<UdpSocket>, address: &str, lines: &[String]) -> SendResult {
     let failed = |error| (address.to_owned(), error);
     if let Some(path) = address.strip_prefix("unix://") {
         let socket = UnixDatagram::unbound().map_err(failed)?;
@@ -79,7 +79,7 @@ async fn send_datagrams(socket: &mut Option<UdpSocket>, address: &str, lines: &[
     Ok(())
 }
 
-async fn send_tcp(stream: &mut Option<TcpStream>, address: &str, lines: &[String]) -> Sent {
+async fn send_tcp(stream: &mut Option<TcpStream>, address: &str, lines: &[String]) -> SendResult {
     let failed = |error| (address.to_owned(), error);
     if stream.is_none() {
         *stream = Some(TcpStream::connect(address).await.map_err(failed)?);
@@ -108,11 +108,11 @@ fn datagrams(lines: &[String]) -> Vec<String> {
 /// values are appended to the name.
 fn lines(summary: &Summary, tags: Option<&[String]>) -> Vec<String> {
     let line = |name: &str, labels: &BTreeMap<String, String>, value: f64, kind: &str| {
-        let mut shown: String = name.to_owned();
+        let mut full_name: String = name.to_owned();
         if tags.is_none() {
-            labels.values().for_each(|value| shown.extend([".", value]));
+            labels.values().for_each(|value| full_name.extend([".", value]));
         }
-        let mut line = format!("{}:{value}|{kind}", shown.replace([':', ' '], "_"));
+        let mut line = format!("{}:{value}|{kind}", full_name.replace([':', ' '], "_"));
         if let Some(tags) = tags {
             let all = tags.iter().cloned().chain(labels.iter().map(|(key, value)| format!("{key}:{value}")));
             let all: Vec<String> = all.collect();
@@ -171,9 +171,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn dogstatsd_may_listen_on_a_socket_of_its_machine() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let path = folder.path().join("dsd.socket");
+    async fn dogstatsd_supports_unix_sockets() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("dsd.socket");
         let daemon = UnixDatagram::bind(&path).expect("a socket");
         let settings = Settings { dogstatsd_address: format!("unix://{}", path.display()), ..Settings::default() };
         Sinks::open(&settings).send(&summary()).await;

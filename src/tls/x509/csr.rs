@@ -2,7 +2,7 @@
 
 use super::error::EncodeError;
 use super::issue::Request;
-use super::key::{Key, pem_text};
+use super::key::{Key, encode_pem};
 use super::names::Names;
 use super::sequence;
 use crate::provider;
@@ -33,7 +33,7 @@ impl Csr {
     /// Returns an error if a name cannot be encoded or signing fails.
     pub fn make(key: &Key, names: &Request) -> Result<String, String> {
         let request = names.names().and_then(|params| params.serialize_request(key).map_err(EncodeError::from));
-        Ok(pem_text("CERTIFICATE REQUEST", request.map_err(|error| error.to_string())?.der()))
+        Ok(encode_pem("CERTIFICATE REQUEST", request.map_err(|error| error.to_string())?.der()))
     }
 
     /// Parses a PEM-encoded CSR and verifies its signature.
@@ -115,7 +115,7 @@ mod tests {
     use crate::x509::tests::{ambiguous_names, uri_names, with_alternative_names};
     use std::net::IpAddr;
 
-    fn wanted() -> Request {
+    fn sample_request() -> Request {
         Request {
             dns: vec!["localhost".into()],
             ips: vec![IpAddr::from([127, 0, 0, 1]), "::1".parse().expect("an address")],
@@ -125,13 +125,13 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_read_as_it_was_made() {
+    fn csr_round_trips() {
         let (key, _) = Key::generate().expect("a key");
-        let csr = Csr::from_pem(&Csr::make(&key, &wanted()).expect("a request")).expect("readable");
+        let csr = Csr::from_pem(&Csr::make(&key, &sample_request()).expect("a request")).expect("readable");
         assert_eq!(csr.public(), key.public());
         let names = csr.names();
-        assert_eq!((names.dns(), names.uris()), (vec!["localhost"], vec![wanted().uris[0].as_str()]));
-        assert_eq!((names.ips(), names.emails()), (wanted().ips, Vec::new()));
+        assert_eq!((names.dns(), names.uris()), (vec!["localhost"], vec![sample_request().uris[0].as_str()]));
+        assert_eq!((names.ips(), names.emails()), (sample_request().ips, Vec::new()));
         let bare = Csr::make(&key, &Request::new(Usage::Mesh, 0, 0)).expect("a request");
         assert!(Csr::from_pem(&bare).expect("readable").names().uris().is_empty());
     }
@@ -158,9 +158,9 @@ mod tests {
     }
 
     #[test]
-    fn cut_and_changed_requests_are_refused() {
+    fn truncated_and_modified_csrs_are_rejected() {
         let (key, _) = Key::generate().expect("a key");
-        let text = Csr::make(&key, &wanted()).expect("a request");
+        let text = Csr::make(&key, &sample_request()).expect("a request");
         let (_, bytes) = pem::from_buf(&mut text.as_bytes()).expect("PEM").expect("a block");
         for end in 0..bytes.len() {
             assert!(Csr::from_der(&bytes[..end]).is_err(), "truncated at {end}");
@@ -169,7 +169,7 @@ mod tests {
             assert!(Csr::from_der(&changed).is_err(), "changed at {end}");
         }
         assert_eq!(Csr::from_pem("x").map(drop), Err("no PEM-encoded data found".into()));
-        let other = pem_text("CERTIFICATE", &bytes);
+        let other = encode_pem("CERTIFICATE", &bytes);
         assert_eq!(
             Csr::from_pem(&other).map(drop),
             Err("first PEM-block should be CERTIFICATE REQUEST type".to_owned())

@@ -2,7 +2,7 @@
 
 use super::error::EncodeError;
 use super::key::{Key, key_id};
-use super::parse::Parsed;
+use super::parse::ParsedCert;
 use super::sequence;
 use rand::Rng;
 use rcgen::string::{Ia5String, PrintableString};
@@ -245,7 +245,7 @@ impl Issuer {
     /// # Errors
     /// Returns an error if the certificate is malformed or the key does not match it.
     pub fn new(certificate: &[u8], key: Key) -> Result<Issuer, String> {
-        let parsed = Parsed::of(certificate)?;
+        let parsed = ParsedCert::from_der(certificate)?;
         if parsed.public != key.public() {
             return Err("x509: provided PrivateKey doesn't match parent's PublicKey".into());
         }

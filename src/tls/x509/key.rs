@@ -32,7 +32,7 @@ pub struct Key {
 }
 
 /// Encodes DER data as a PEM block.
-pub fn pem_text(label: &str, der: &[u8]) -> String {
+pub fn encode_pem(label: &str, der: &[u8]) -> String {
     let mut text = format!("-----BEGIN {label}-----\n");
     let encoded = STANDARD.encode(der);
     for line in encoded.as_bytes().chunks(64) {
@@ -45,11 +45,11 @@ pub fn pem_text(label: &str, der: &[u8]) -> String {
 
 /// Returns the ID that Consul gives a certificate: its SHA-1 as colon-separated hex.
 pub fn sha1_id(der: &[u8]) -> String {
-    colons(ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref())
+    colon_hex(ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref())
 }
 
 /// Formats bytes as colon-separated hex.
-pub(super) fn colons(bytes: &[u8]) -> String {
+pub(super) fn colon_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
 }
 
@@ -64,7 +64,7 @@ impl Key {
             .map_err(|error| format!("failed to generate a key: {error}"))?;
         let sec1 = sec1_of(pair.serialized_der()).map_err(|error| format!("failed to encode the key: {error}"))?;
         let key = Key::from_der(&PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pair.serialized_der())))?;
-        Ok((key, pem_text("EC PRIVATE KEY", &sec1)))
+        Ok((key, encode_pem("EC PRIVATE KEY", &sec1)))
     }
 
     /// Parses a PEM key in SEC 1, PKCS #1 or PKCS #8 format.

@@ -14,6 +14,6 @@ mod tests;
 
 pub use csr::Csr;
 pub use issue::{Issuer, Request, Usage};
-pub use key::{Key, pem_text, sha1_id};
+pub use key::{Key, encode_pem, sha1_id};
 pub use names::Names;
-pub use parse::{Parsed, PeerUriError, peer_uri};
+pub use parse::{ParsedCert, PeerUriError, peer_uri};

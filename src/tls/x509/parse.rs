@@ -30,7 +30,7 @@ pub fn peer_uri(certificate: &CertificateDer<'_>) -> Result<String, PeerUriError
     let end_entity = EndEntityCert::try_from(certificate).map_err(|_| PeerUriError::Malformed)?;
     let uris: Vec<&str> = end_entity.valid_uri_names().collect();
     // webpki skips a URI that is not UTF-8 and stops at a malformed name. Either could hide a second URI.
-    if Parsed::read(certificate).is_none_or(|parsed| parsed.uris() != uris) {
+    if ParsedCert::read(certificate).is_none_or(|parsed| parsed.uris() != uris) {
         return Err(PeerUriError::Malformed);
     }
     match uris[..] {
@@ -41,7 +41,7 @@ pub fn peer_uri(certificate: &CertificateDer<'_>) -> Result<String, PeerUriError
 
 /// The fields of a certificate. Use [`peer_uri`] to identify a peer.
 #[derive(Clone, Debug)]
-pub struct Parsed<'a> {
+pub struct ParsedCert<'a> {
     /// Serial number, big endian.
     pub serial: &'a [u8],
     /// Name of the issuer, DER.
@@ -62,20 +62,20 @@ pub struct Parsed<'a> {
     names: Names,
 }
 
-impl<'a> Parsed<'a> {
+impl<'a> ParsedCert<'a> {
     /// Parses a DER-encoded certificate.
     ///
     /// # Errors
     /// Returns an error if the certificate is malformed.
-    pub fn of(certificate: &'a [u8]) -> Result<Parsed<'a>, String> {
-        Parsed::read(certificate).ok_or_else(|| "x509: malformed certificate".to_owned())
+    pub fn from_der(certificate: &'a [u8]) -> Result<ParsedCert<'a>, String> {
+        ParsedCert::read(certificate).ok_or_else(|| "x509: malformed certificate".to_owned())
     }
 
-    fn read(certificate: &'a [u8]) -> Option<Parsed<'a>> {
+    fn read(certificate: &'a [u8]) -> Option<ParsedCert<'a>> {
         let ([], certificate) = X509Certificate::from_der(certificate).ok()? else { return None };
         let body = &certificate.tbs_certificate;
         let serial = body.raw_serial();
-        let mut parsed = Parsed {
+        let mut parsed = ParsedCert {
             serial: serial.strip_prefix(&[0]).filter(|rest| !rest.is_empty()).unwrap_or(serial),
             issuer: body.issuer.as_raw(),
             not_before: body.validity.not_before.timestamp(),
@@ -112,24 +112,24 @@ impl<'a> Parsed<'a> {
     }
 
     /// Returns the serial number as colon-separated hex.
-    pub fn serial_text(&self) -> String {
-        super::key::colons(self.serial)
+    pub fn serial_hex(&self) -> String {
+        super::key::colon_hex(self.serial)
     }
 
     /// Formats raw serial number bytes as colon-separated hex, without leading zeros.
     pub fn serial_of(bytes: &[u8]) -> String {
         let start = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len().saturating_sub(1));
-        super::key::colons(&bytes[start..])
+        super::key::colon_hex(&bytes[start..])
     }
 
     /// Returns the subject key identifier as colon-separated hex.
-    pub fn key_id_text(&self) -> String {
-        super::key::colons(self.key_id.unwrap_or_default())
+    pub fn key_id_hex(&self) -> String {
+        super::key::colon_hex(self.key_id.unwrap_or_default())
     }
 
     /// Returns the authority key identifier as colon-separated hex.
-    pub fn issuer_key_id_text(&self) -> String {
-        super::key::colons(self.issuer_key_id.unwrap_or_default())
+    pub fn issuer_key_id_hex(&self) -> String {
+        super::key::colon_hex(self.issuer_key_id.unwrap_or_default())
     }
 
     /// Returns the key type (`ec` or `rsa`) and its size in bits.

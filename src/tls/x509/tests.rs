@@ -1,7 +1,7 @@
 //! Tests that issued certificates verify and round-trip through the parser.
 
 use super::*;
-use crate::verify::proves_role;
+use crate::verify::verify_role;
 use crate::{Certificate, pem};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ fn now() -> i64 {
     chrono::Utc::now().timestamp()
 }
 
-fn authority() -> (Vec<u8>, Key) {
+fn new_ca() -> (Vec<u8>, Key) {
     let (key, _) = Key::generate().expect("a key");
     let request =
         Request { common_name: "Test CA".into(), ..Request::new(Usage::Authority(None), now() - 60, now() + 3600) };
@@ -21,8 +21,8 @@ fn authority() -> (Vec<u8>, Key) {
 }
 
 #[test]
-fn a_leaf_is_read_back_as_it_was_wanted() {
-    let (ca, key) = authority();
+fn leaf_round_trips() {
+    let (ca, key) = new_ca();
     let issuer = Issuer::new(&ca, key).expect("a CA");
     let (leaf_key, _) = Key::generate().expect("a key");
     let request = Request {
@@ -33,19 +33,20 @@ fn a_leaf_is_read_back_as_it_was_wanted() {
         ..Request::new(Usage::Server, NOW, NOW + 100)
     };
     let leaf = issuer.issue(&request, leaf_key.public()).expect("a certificate");
-    let (parsed, parent) = (Parsed::of(&leaf).expect("a certificate"), Parsed::of(&ca).expect("a certificate"));
+    let (parsed, parent) =
+        (ParsedCert::from_der(&leaf).expect("a certificate"), ParsedCert::from_der(&ca).expect("a certificate"));
     assert_eq!((parsed.not_before, parsed.not_after), (NOW, NOW + 100));
     assert_eq!(parsed.dns(), ["server.dc1.consul", "localhost"]);
     assert_eq!(parsed.uris(), ["spiffe://x/agent"]);
     assert_eq!(parsed.issuer, parent.subject);
     assert_eq!(parsed.key_id, Some(leaf_key.id().as_slice()));
-    assert_eq!((parsed.issuer_key_id, parsed.issuer_key_id_text()), (parent.key_id, parent.key_id_text()));
+    assert_eq!((parsed.issuer_key_id, parsed.issuer_key_id_hex()), (parent.key_id, parent.key_id_hex()));
     assert_eq!(parsed.public, leaf_key.public());
 }
 
 #[test]
-fn chains_are_accepted_by_the_verifier_and_roles_are_told_apart() {
-    let (ca, key) = authority();
+fn chains_verify_and_roles_are_distinguished() {
+    let (ca, key) = new_ca();
     let issuer = Issuer::new(&ca, key).expect("a CA");
     let (leaf_key, _) = Key::generate().expect("a key");
     let leaf = |name: &str, usage, until| {
@@ -54,10 +55,10 @@ fn chains_are_accepted_by_the_verifier_and_roles_are_told_apart() {
         vec![Certificate::from(issuer.issue(&request, leaf_key.public()).expect("a certificate"))]
     };
     let roots = Arc::new(pem::store(&[Certificate::from(ca)]));
-    let wanted = "server.dc1.consul";
+    let server_name = "server.dc1.consul";
     let later = now() + 3600;
-    assert_eq!(proves_role(&leaf(wanted, Usage::Server, later), &roots, wanted), Ok(()));
-    assert_eq!(proves_role(&leaf(wanted, Usage::Unspecified, later), &roots, wanted), Ok(()));
+    assert_eq!(verify_role(&leaf(server_name, Usage::Server, later), &roots, server_name), Ok(()));
+    assert_eq!(verify_role(&leaf(server_name, Usage::Unspecified, later), &roots, server_name), Ok(()));
     let failures = [
         (
             leaf("client.dc1.consul", Usage::Client, later),
@@ -67,38 +68,38 @@ fn chains_are_accepted_by_the_verifier_and_roles_are_told_apart() {
             leaf("server.dc2.consul", Usage::Server, later),
             "x509: certificate is valid for server.dc2.consul, not server.dc1.consul",
         ),
-        (leaf(wanted, Usage::Server, now() - 1), "x509: certificate has expired or is not yet valid"),
+        (leaf(server_name, Usage::Server, now() - 1), "x509: certificate has expired or is not yet valid"),
         (Vec::new(), "tls: client didn't provide a certificate"),
     ];
     for (chain, text) in failures {
-        assert_eq!(proves_role(&chain, &roots, wanted), Err(text.to_owned()));
+        assert_eq!(verify_role(&chain, &roots, server_name), Err(text.to_owned()));
     }
-    let strangers = Arc::new(pem::store(&[Certificate::from(authority().0)]));
+    let untrusted_roots = Arc::new(pem::store(&[Certificate::from(new_ca().0)]));
     assert_eq!(
-        proves_role(&leaf(wanted, Usage::Server, later), &strangers, wanted),
+        verify_role(&leaf(server_name, Usage::Server, later), &untrusted_roots, server_name),
         Err("x509: certificate signed by unknown authority".to_owned())
     );
 }
 
 #[test]
-fn keys_come_back_from_their_pem_and_belong_to_one_certificate() {
-    let (ca, key) = authority();
+fn keys_round_trip_and_must_match_certificate() {
+    let (ca, key) = new_ca();
     let (other, text) = Key::generate().expect("a key");
     assert!(text.starts_with("-----BEGIN EC PRIVATE KEY-----\n"));
     assert_eq!(Key::from_pem(text.as_bytes()).expect("a key").public(), other.public());
-    let wrong = Issuer::new(&ca, other).map(drop).expect_err("another key");
-    assert_eq!(wrong, "x509: provided PrivateKey doesn't match parent's PublicKey");
+    let error = Issuer::new(&ca, other).map(drop).expect_err("another key");
+    assert_eq!(error, "x509: provided PrivateKey doesn't match parent's PublicKey");
     assert!(Issuer::new(&ca, key).is_ok());
-    let certificate = pem_text("CERTIFICATE", &ca);
-    let wrong = Key::from_pem(certificate.as_bytes()).map(drop).expect_err("no key");
-    assert_eq!(wrong, "unknown PEM block type for signing key: CERTIFICATE");
+    let certificate = encode_pem("CERTIFICATE", &ca);
+    let error = Key::from_pem(certificate.as_bytes()).map(drop).expect_err("no key");
+    assert_eq!(error, "unknown PEM block type for signing key: CERTIFICATE");
 }
 
 #[test]
-fn cut_certificates_are_refused() {
-    let (ca, _) = authority();
+fn truncated_certificates_are_rejected() {
+    let (ca, _) = new_ca();
     for end in 0..ca.len() {
-        assert!(Parsed::of(&ca[..end]).is_err(), "truncated at {end}");
+        assert!(ParsedCert::from_der(&ca[..end]).is_err(), "truncated at {end}");
     }
 }
 
@@ -160,12 +161,13 @@ fn existing_cas_sign_and_are_cross_signed_with_byte_identical_names() {
         // There is no subject key identifier.
         (include_str!("testdata/ed25519-pkcs8.pem"), include_str!("testdata/ed25519-pkcs8-key.pem"), None),
     ];
-    let (old_root, old_key) = authority();
+    let (old_root, old_key) = new_ca();
     let old = Issuer::new(&old_root, old_key).expect("a CA");
     let trusting = |root: &[u8]| Arc::new(pem::store(&[Certificate::from(root.to_vec())]));
     for (certificate, key, kind) in existing {
         let root = pem::certificates(certificate.as_bytes()).expect("PEM").remove(0);
-        let (parent, key) = (Parsed::of(&root).expect("a certificate"), Key::from_pem(key.as_bytes()).expect("a key"));
+        let (parent, key) =
+            (ParsedCert::from_der(&root).expect("a certificate"), Key::from_pem(key.as_bytes()).expect("a key"));
         assert_eq!(parent.key_kind(), kind);
         let request = Request { dns: vec!["web".into()], ..Request::new(Usage::Mesh, now() - 60, now() + 3600) };
         let csr = Csr::from_pem(&Csr::make(&key, &request).expect("a CSR")).expect("a valid CSR");
@@ -173,7 +175,7 @@ fn existing_cas_sign_and_are_cross_signed_with_byte_identical_names() {
 
         let (leaf_key, _) = Key::generate().expect("a key");
         let leaf = Issuer::new(&root, key).expect("a CA").issue(&request, leaf_key.public()).expect("a leaf");
-        let parsed = Parsed::of(&leaf).expect("a certificate");
+        let parsed = ParsedCert::from_der(&leaf).expect("a certificate");
         assert_eq!((parsed.issuer, parsed.issuer_key_id), (parent.subject, parent.key_id));
 
         let request = Request {
@@ -181,12 +183,12 @@ fn existing_cas_sign_and_are_cross_signed_with_byte_identical_names() {
             ..Request::new(Usage::Authority(None), now() - 60, now() + 3600)
         };
         let cross = old.issue(&request, parent.public).expect("a cross-signed certificate");
-        let parsed = Parsed::of(&cross).expect("a certificate");
+        let parsed = ParsedCert::from_der(&cross).expect("a certificate");
         assert_eq!((parsed.subject, parsed.public), (parent.subject, parent.public));
 
         let chain = [Certificate::from(leaf), Certificate::from(cross)];
-        assert_eq!(proves_role(&chain[..1], &trusting(&root), "web"), Ok(()));
-        assert_eq!(proves_role(&chain, &trusting(&old_root), "web"), Ok(()));
+        assert_eq!(verify_role(&chain[..1], &trusting(&root), "web"), Ok(()));
+        assert_eq!(verify_role(&chain, &trusting(&old_root), "web"), Ok(()));
     }
 }
 
@@ -226,7 +228,7 @@ fn certificates_have_the_extensions_of_their_usage() {
     ];
     let request = Request { permitted: vec!["x".into()], ..Request::new(Usage::Authority(Some(0)), NOW, NOW) };
     assert_eq!(extensions(Request { common_name: "CA".into(), ..request.clone() }), ca);
-    let raw_subject = Some(Parsed::of(&authority().0).expect("a certificate").subject.to_vec());
+    let raw_subject = Some(ParsedCert::from_der(&new_ca().0).expect("a certificate").subject.to_vec());
     assert_eq!(extensions(Request { raw_subject, ..request }), ca);
 }
 
@@ -239,7 +241,7 @@ fn unusual_names_and_dates_do_not_panic_the_encoder() {
     }
     for not_after in [-62_167_219_200, 0, 2_524_607_999, 2_524_608_000, 253_402_300_799] {
         let der = Request { not_after, ..base() }.self_signed(&key).expect("a certificate");
-        assert_eq!(Parsed::of(&der).expect("a certificate").not_after, not_after);
+        assert_eq!(ParsedCert::from_der(&der).expect("a certificate").not_after, not_after);
     }
     let invalid = [
         Request { dns: vec!["bücher.test".into()], ..base() },

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_stored_as_the_reference_stores_them() {
+    fn rules_match_consul_byte_for_byte() {
         let write = BUILTIN_POLICIES[0].rules();
         assert!(write.starts_with("\nacl = \"write\"\nagent_prefix \"\" {\n\tpolicy = \"write\"\n}\nevent_prefix"));
         assert!(write.contains("\nkeyring = \"write\"\nnode_prefix"));

@@ -9,28 +9,28 @@ use blake2::{Blake2b, Digest};
 struct Hash(Blake2b<U32>);
 
 impl Hash {
-    fn of<'a>(texts: impl IntoIterator<Item = &'a str>) -> Hash {
+    fn of<'a>(parts: impl IntoIterator<Item = &'a str>) -> Hash {
         let mut hash = Hash(Blake2b::new());
-        hash.texts(texts);
+        hash.update(parts);
         hash
     }
 
-    fn texts<'a>(&mut self, texts: impl IntoIterator<Item = &'a str>) {
-        texts.into_iter().for_each(|text| self.0.update(text));
+    fn update<'a>(&mut self, update: impl IntoIterator<Item = &'a str>) {
+        update.into_iter().for_each(|text| self.0.update(text));
     }
 
     fn identities(&mut self, services: &[ServiceIdentity], nodes: &[NodeIdentity], templates: &[TemplatedPolicy]) {
         for identity in services {
-            self.texts([identity.service_name.as_str()]);
-            self.texts(identity.datacenters.iter().map(String::as_str));
+            self.update([identity.service_name.as_str()]);
+            self.update(identity.datacenters.iter().map(String::as_str));
         }
         for identity in nodes {
-            self.texts([identity.node_name.as_str(), &identity.datacenter]);
+            self.update([identity.node_name.as_str(), &identity.datacenter]);
         }
         for template in templates {
             let name = template.template_variables.as_ref().map_or("", |variables| &variables.name);
-            self.texts([template.template_id.as_str(), &template.template_name, name]);
-            self.texts(template.datacenters.iter().map(String::as_str));
+            self.update([template.template_id.as_str(), &template.template_name, name]);
+            self.update(template.datacenters.iter().map(String::as_str));
         }
     }
 
@@ -43,7 +43,7 @@ impl AclPolicy {
     /// Recomputes the content hash.
     pub fn set_hash(&mut self) {
         let mut hash = Hash::of([self.name.as_str(), &self.description, &self.rules]);
-        hash.texts(self.datacenters.iter().map(String::as_str));
+        hash.update(self.datacenters.iter().map(String::as_str));
         self.hash = hash.finish();
     }
 }
@@ -52,7 +52,7 @@ impl AclRole {
     /// Recomputes the content hash.
     pub fn set_hash(&mut self) {
         let mut hash = Hash::of([self.name.as_str(), &self.description]);
-        hash.texts(self.policies.iter().map(|link| link.id.as_str()));
+        hash.update(self.policies.iter().map(|link| link.id.as_str()));
         hash.identities(&self.service_identities, &self.node_identities, &self.templated_policies);
         self.hash = hash.finish();
     }
@@ -62,7 +62,7 @@ impl AclToken {
     /// Recomputes the content hash.
     pub fn set_hash(&mut self) {
         let mut hash = Hash::of([self.description.as_str(), if self.local { "local" } else { "global" }]);
-        hash.texts(self.policies.iter().chain(&self.roles).map(|link| link.id.as_str()));
+        hash.update(self.policies.iter().chain(&self.roles).map(|link| link.id.as_str()));
         hash.identities(&self.service_identities, &self.node_identities, &self.templated_policies);
         self.hash = hash.finish();
     }
@@ -75,7 +75,7 @@ mod tests {
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
 
-    fn shown(hash: &Blob) -> String {
+    fn to_base64(hash: &Blob) -> String {
         STANDARD.encode(&hash.0)
     }
 
@@ -84,10 +84,10 @@ mod tests {
     }
 
     #[test]
-    fn hashes_are_those_of_the_reference() {
+    fn hashes_match_consul() {
         let mut token = AclToken { description: "Anonymous Token".into(), ..Default::default() };
         token.set_hash();
-        assert_eq!(shown(&token.hash), "RNVFSWnfd5DUOuB8vplp+imivlIna3fKQVnkUHh21cA=");
+        assert_eq!(to_base64(&token.hash), "RNVFSWnfd5DUOuB8vplp+imivlIna3fKQVnkUHh21cA=");
 
         let mut token = AclToken {
             description: "Bootstrap Token (Global Management)".into(),
@@ -95,7 +95,7 @@ mod tests {
             ..Default::default()
         };
         token.set_hash();
-        assert_eq!(shown(&token.hash), "X2AgaFhnQGRhSSF/h0m6qpX1wj/HJWbyXcxkEM/5GrY=");
+        assert_eq!(to_base64(&token.hash), "X2AgaFhnQGRhSSF/h0m6qpX1wj/HJWbyXcxkEM/5GrY=");
 
         let mut policy = AclPolicy {
             name: "p1".into(),
@@ -105,7 +105,7 @@ mod tests {
             ..Default::default()
         };
         policy.set_hash();
-        assert_eq!(shown(&policy.hash), "ZgSyw3cygl4GZyRsiJ85ge4JRBeYiwUA21M1a2Ixcj4=");
+        assert_eq!(to_base64(&policy.hash), "ZgSyw3cygl4GZyRsiJ85ge4JRBeYiwUA21M1a2Ixcj4=");
 
         let mut role = AclRole {
             name: "r1".into(),
@@ -115,11 +115,11 @@ mod tests {
             ..Default::default()
         };
         role.set_hash();
-        assert_eq!(shown(&role.hash), "cqxhDQ8Pekv2OXQyBm/9CV+8/2IkpdJViuslHo6nHIA=");
+        assert_eq!(to_base64(&role.hash), "cqxhDQ8Pekv2OXQyBm/9CV+8/2IkpdJViuslHo6nHIA=");
     }
 
     #[test]
-    fn templates_count_with_their_variables() {
+    fn template_variables_affect_the_hash() {
         let role = |name: &str| {
             let template = TemplatedPolicy {
                 template_name: "builtin/service".into(),

@@ -21,9 +21,9 @@ pub fn is_reserved_id(id: &str) -> bool {
 }
 
 /// Returns whether a name consists of 1 to `max_len` letters, digits, `-` and `_`.
-fn is_plain_name(name: &str, most: usize) -> bool {
-    (1..=most).contains(&name.len())
-        && name.bytes().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, b'-' | b'_'))
+fn is_plain_name(name: &str, max_len: usize) -> bool {
+    (1..=max_len).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }
 
 /// Returns whether a role name is valid.
@@ -39,9 +39,9 @@ pub fn is_auth_method_name(name: &str) -> bool {
 /// Returns whether a service or node identity name is valid: lowercase, and alphanumeric at both
 /// ends.
 pub fn is_identity_name(name: &str) -> bool {
-    let end = |letter: Option<&u8>| letter.is_some_and(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit());
+    let end = |byte: Option<&u8>| byte.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     is_plain_name(name, 256)
-        && !name.bytes().any(|letter| letter.is_ascii_uppercase())
+        && !name.bytes().any(|byte| byte.is_ascii_uppercase())
         && end(name.as_bytes().first())
         && end(name.as_bytes().last())
 }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_told_apart() {
+    fn names_are_validated() {
         for fine in ["web", "w", "web-1", "a_b", "0"] {
             assert!(is_identity_name(fine), "{fine}");
         }

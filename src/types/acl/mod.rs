@@ -443,7 +443,7 @@ mod tests {
     use crate::msgpack;
 
     #[test]
-    fn answers_have_the_fields_of_the_reference_in_its_order() {
+    fn json_fields_match_consul_in_name_and_order() {
         let token = AclToken {
             accessor_id: "a".into(),
             policies: vec![AclLink { id: "p".into(), name: "n".into() }],
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_read_in_both_cases_and_written_as_each_side_does() {
+    fn template_variables_accept_both_spellings() {
         for text in [r#"{"name":"web"}"#, r#"{"Name":"web"}"#] {
             let variables: TemplateVariables = serde_json::from_str(text).expect("decodes");
             assert_eq!(variables.name, "web");
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_ends_when_its_time_is_over() {
+    fn token_expires_after_its_expiration_time() {
         let now = Timestamp::now();
         let until = |at| AclToken { expiration_time: at, ..Default::default() }.is_expired(now);
         assert!(until(Some(now.plus(GoDuration(-1)))));

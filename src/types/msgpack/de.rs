@@ -44,8 +44,8 @@ impl Token<'_> {
     }
 }
 
-fn mismatch<T>(token: &Token, wanted: &str) -> Result<T> {
-    Err(Error(format!("found {} instead of {wanted}", token.name())))
+fn mismatch<T>(token: &Token, expected: &str) -> Result<T> {
+    Err(Error(format!("found {} instead of {expected}", token.name())))
 }
 
 impl<'de> Decoder<'de> {
@@ -187,7 +187,7 @@ impl<'de> Decoder<'de> {
             Token::Unsigned(value) => visitor.visit_u64(value),
             Token::Signed(value) => visitor.visit_i64(value),
             Token::Float(value) => visitor.visit_f64(value),
-            Token::Raw(bytes) => text(bytes, visitor),
+            Token::Raw(bytes) => visit_lossy_str(bytes, visitor),
             Token::Array(len) => self.seq(len, visitor),
             Token::Map(len) => self.map(len, visitor),
             Token::Extension => mismatch(&token, "a value"),
@@ -218,7 +218,7 @@ impl<'de> Decoder<'de> {
 
 /// Visits a string. Go strings may hold any bytes, so invalid UTF-8 is replaced, as Go's JSON
 /// encoder does.
-fn text<'de, V: Visitor<'de>>(bytes: &'de [u8], visitor: V) -> Result<V::Value> {
+fn visit_lossy_str<'de, V: Visitor<'de>>(bytes: &'de [u8], visitor: V) -> Result<V::Value> {
     match std::str::from_utf8(bytes) {
         Ok(text) => visitor.visit_borrowed_str(text),
         Err(_) => visitor.visit_string(String::from_utf8_lossy(bytes).into_owned()),
@@ -263,7 +263,7 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.token()? {
             Token::Nil => visitor.visit_borrowed_str(""),
-            Token::Raw(bytes) => text(bytes, visitor),
+            Token::Raw(bytes) => visit_lossy_str(bytes, visitor),
             token => mismatch(&token, "a string"),
         }
     }

@@ -74,23 +74,23 @@ impl serde::de::Error for Error {
 /// Encodes a value.
 pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, Error> {
     let mut out = Vec::with_capacity(256);
-    to_end_of(&mut out, value)?;
+    append(&mut out, value)?;
     Ok(out)
 }
 
 /// Encodes a value and appends it to `out`.
-pub fn to_end_of<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<(), Error> {
-    to_end_within(Bounds::ANY, out, value)
+pub fn append<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<(), Error> {
+    append_within(Bounds::ANY, out, value)
 }
 
 /// Like [`append`], but within `bounds`. After an error, `out` contains a partial value.
-pub fn to_end_within<T: Serialize + ?Sized>(bounds: Bounds, out: &mut Vec<u8>, value: &T) -> Result<(), Error> {
+pub fn append_within<T: Serialize + ?Sized>(bounds: Bounds, out: &mut Vec<u8>, value: &T) -> Result<(), Error> {
     value.serialize(&mut ser::Encoder::new(out, bounds))
 }
 
 /// Decodes one value; bytes after it are an error.
 pub fn from_slice<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, Error> {
-    whole(bytes, decode(Bounds::ANY, bytes)?)
+    reject_trailing(bytes, decode(Bounds::ANY, bytes)?)
 }
 
 /// Like [`from_prefix`], for consecutive snapshot records.
@@ -100,10 +100,10 @@ pub fn from_stored_prefix<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<
 
 /// Like [`from_slice`], for log entries and snapshot records.
 pub fn from_stored<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, Error> {
-    whole(bytes, decode(Bounds::STORED, bytes)?)
+    reject_trailing(bytes, decode(Bounds::STORED, bytes)?)
 }
 
-fn whole<T>(bytes: &[u8], (value, len): (T, usize)) -> Result<T, Error> {
+fn reject_trailing<T>(bytes: &[u8], (value, len): (T, usize)) -> Result<T, Error> {
     if len == bytes.len() { Ok(value) } else { Err(Error(format!("{} bytes after the value", bytes.len() - len))) }
 }
 

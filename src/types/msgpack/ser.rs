@@ -28,17 +28,17 @@ impl<'a> Encoder<'a> {
 
     /// Enters a container and returns the previous depth, which the caller passes to `leave`.
     fn enter(&mut self) -> Result<usize> {
-        let outside = self.depth;
-        if outside >= self.bounds.depth {
+        let outer_depth = self.depth;
+        if outer_depth >= self.bounds.depth {
             return Err(self.bounds.too_deep());
         }
         self.depth += 1;
-        Ok(outside)
+        Ok(outer_depth)
     }
 
     /// Leaves a container.
-    fn leave(&mut self, outside: usize) -> Result<()> {
-        self.depth = outside;
+    fn leave(&mut self, outer_depth: usize) -> Result<()> {
+        self.depth = outer_depth;
         self.check_length(0)
     }
 
@@ -48,10 +48,10 @@ impl<'a> Encoder<'a> {
 
     /// Starts a variant with content, which is a map of one entry, and writes its name.
     fn variant(&mut self, name: &str) -> Result<usize> {
-        let outside = self.enter()?;
+        let outer_depth = self.enter()?;
         header(self.out, 0x80, 1)?;
         self.raw(name.as_bytes())?;
-        Ok(outside)
+        Ok(outer_depth)
     }
 
     fn raw(&mut self, bytes: &[u8]) -> Result<()> {
@@ -188,16 +188,16 @@ impl<'a, 'b> ser::Serializer for &'a mut Encoder<'b> {
         variant: &'static str,
         value: &T,
     ) -> Result<()> {
-        let outside = self.variant(variant)?;
+        let outer_depth = self.variant(variant)?;
         value.serialize(&mut *self)?;
-        self.leave(outside)
+        self.leave(outer_depth)
     }
     fn serialize_seq(self, len: Option<usize>) -> Result<Seq<'a, 'b>> {
-        let (start, outside) = (self.out.len(), self.enter()?);
+        let (start, outer_depth) = (self.out.len(), self.enter()?);
         if let Some(len) = len {
             header(self.out, 0x90, len)?;
         }
-        Ok(Seq { encoder: self, outside, count_at: len.is_none().then_some((start, 0)) })
+        Ok(Seq { encoder: self, outer_depth, count_at: len.is_none().then_some((start, 0)) })
     }
     fn serialize_tuple(self, len: usize) -> Result<Seq<'a, 'b>> {
         self.serialize_seq(Some(len))
@@ -212,20 +212,20 @@ impl<'a, 'b> ser::Serializer for &'a mut Encoder<'b> {
         variant: &'static str,
         len: usize,
     ) -> Result<Seq<'a, 'b>> {
-        let outside = self.variant(variant)?;
-        Ok(Seq { outside, ..self.serialize_seq(Some(len))? })
+        let outer_depth = self.variant(variant)?;
+        Ok(Seq { outer_depth, ..self.serialize_seq(Some(len))? })
     }
     fn serialize_map(self, len: Option<usize>) -> Result<Map<'a, 'b>> {
-        let outside = self.enter()?;
+        let outer_depth = self.enter()?;
         let sorter = match len {
             Some(len) => header(self.out, 0x80, len).map(|()| None)?,
             None => Some(self.sorter(0)?),
         };
-        Ok(Map { encoder: self, outside, sorter })
+        Ok(Map { encoder: self, outer_depth, sorter })
     }
     fn serialize_struct(self, _: &'static str, len: usize) -> Result<Fields<'a, 'b>> {
-        let (sorter, outside) = (self.sorter(len)?, self.enter()?);
-        Ok(Fields { encoder: self, outside, sorter })
+        let (sorter, outer_depth) = (self.sorter(len)?, self.enter()?);
+        Ok(Fields { encoder: self, outer_depth, sorter })
     }
     fn serialize_struct_variant(
         self,
@@ -234,15 +234,15 @@ impl<'a, 'b> ser::Serializer for &'a mut Encoder<'b> {
         variant: &'static str,
         len: usize,
     ) -> Result<Fields<'a, 'b>> {
-        let outside = self.variant(variant)?;
-        Ok(Fields { outside, ..self.serialize_struct(name, len)? })
+        let outer_depth = self.variant(variant)?;
+        Ok(Fields { outer_depth, ..self.serialize_struct(name, len)? })
     }
 }
 
 /// An array whose length may be known only at its end.
 pub struct Seq<'a, 'b> {
     encoder: &'a mut Encoder<'b>,
-    outside: usize,
+    outer_depth: usize,
     count_at: Option<(usize, usize)>,
 }
 
@@ -261,7 +261,7 @@ impl Seq<'_, '_> {
             header(&mut head, 0x90, count)?;
             self.encoder.out.splice(start..start, head);
         }
-        self.encoder.leave(self.outside)
+        self.encoder.leave(self.outer_depth)
     }
 }
 
@@ -288,7 +288,7 @@ seq_like!(
 );
 
 /// Initial capacity of the field stack: enough for a small request with its nested structs.
-const USUAL_FIELDS: usize = 16;
+const INITIAL_FIELD_CAPACITY: usize = 16;
 
 /// A field in the buffer.
 struct Field {
@@ -316,7 +316,7 @@ impl Encoder<'_> {
     fn sorter(&mut self, expected: usize) -> Result<Sorter> {
         let start = self.out.len();
         header(self.out, 0x80, expected)?;
-        self.fields.reserve(if self.fields.is_empty() { USUAL_FIELDS } else { expected });
+        self.fields.reserve(if self.fields.is_empty() { INITIAL_FIELD_CAPACITY } else { expected });
         Ok(Sorter { start, body: self.out.len(), first: self.fields.len(), expected })
     }
 
@@ -372,7 +372,7 @@ impl Encoder<'_> {
 /// The fields of a struct.
 pub struct Fields<'a, 'b> {
     encoder: &'a mut Encoder<'b>,
-    outside: usize,
+    outer_depth: usize,
     sorter: Sorter,
 }
 
@@ -389,7 +389,7 @@ impl ser::SerializeStruct for Fields<'_, '_> {
     }
     fn end(self) -> Result<()> {
         self.encoder.sort(self.sorter)?;
-        self.encoder.leave(self.outside)
+        self.encoder.leave(self.outer_depth)
     }
 }
 
@@ -407,7 +407,7 @@ impl ser::SerializeStructVariant for Fields<'_, '_> {
 /// A map; one of unknown length is a struct with flattened parts and is sorted like a struct.
 pub struct Map<'a, 'b> {
     encoder: &'a mut Encoder<'b>,
-    outside: usize,
+    outer_depth: usize,
     sorter: Option<Sorter>,
 }
 
@@ -434,6 +434,6 @@ impl ser::SerializeMap for Map<'_, '_> {
         if let Some(sorter) = self.sorter {
             self.encoder.sort(sorter)?;
         }
-        self.encoder.leave(self.outside)
+        self.encoder.leave(self.outer_depth)
     }
 }

@@ -88,7 +88,7 @@ fn struct_fields_are_sorted_and_flattened_parts_join_them() {
 }
 
 #[test]
-fn unknown_fields_are_passed_over_and_arrays_can_be_structs() {
+fn unknown_fields_are_skipped_and_arrays_can_be_structs() {
     #[derive(Debug, Default, PartialEq, Deserialize)]
     #[serde(default, rename_all = "PascalCase")]
     struct Pair {
@@ -101,7 +101,7 @@ fn unknown_fields_are_passed_over_and_arrays_can_be_structs() {
 }
 
 #[test]
-fn lengths_and_nesting_beyond_the_input_are_refused() {
+fn lengths_beyond_the_input_and_deep_nesting_are_rejected() {
     for bytes in ["dd7fffffff", "dfffffffff", "db7fffffff41", "c6ffffffff", "dc0005", "da", ""] {
         assert!(from_slice::<Value>(&hex(bytes)).is_err(), "{bytes}");
         assert!(value_len(&hex(bytes)).is_err(), "{bytes}");
@@ -114,28 +114,28 @@ fn lengths_and_nesting_beyond_the_input_are_refused() {
 }
 
 #[test]
-fn what_is_written_within_bounds_is_read_within_them() {
+fn encoder_and_decoder_agree_on_bounds() {
     let nested = |depth: usize| {
         (0..depth).fold(json!(1), |inner, at| if at % 3 == 0 { json!({"k": inner}) } else { json!([inner]) })
     };
     for (bounds, depth) in [(Bounds::ANY, MAX_DEPTH), (Bounds::STORED, STORED_DEPTH)] {
         let mut out = Vec::new();
-        to_end_within(bounds, &mut out, &nested(depth)).expect("as deep as may be");
+        append_within(bounds, &mut out, &nested(depth)).expect("as deep as may be");
         assert_eq!(decode::<Value>(bounds, &out).expect("is read").0, nested(depth));
-        let refused = to_end_within(bounds, &mut out, &nested(depth + 1)).expect_err("deeper");
-        assert_eq!(refused.0, format!("nested deeper than {depth}"));
+        let error = append_within(bounds, &mut out, &nested(depth + 1)).expect_err("deeper");
+        assert_eq!(error.0, format!("nested deeper than {depth}"));
     }
     let short = Bounds { bytes: 1000, ..Bounds::ANY };
     let mut out = vec![0; 500];
-    to_end_within(short, &mut out, &vec![1; 997]).expect("existing buffer contents do not count");
+    append_within(short, &mut out, &vec![1; 997]).expect("existing buffer contents do not count");
     let mut out = Vec::new();
-    assert!(to_end_within(short, &mut out, &vec![1; 998]).is_err());
-    assert!(to_end_within(short, &mut out, &vec!["x".repeat(100); 1 << 20]).is_err());
+    assert!(append_within(short, &mut out, &vec![1; 998]).is_err());
+    assert!(append_within(short, &mut out, &vec!["x".repeat(100); 1 << 20]).is_err());
     assert!(out.len() < 3000, "it ends at the bound");
 }
 
 #[test]
-fn recorded_bodies_decode_to_their_expected_content_and_encode_to_the_same_bytes() {
+fn recorded_bodies_decode_as_expected_and_reencode_identically() {
     let vectors = vectors();
     let mut compared = 0;
     for call in vectors["calls"].as_array().expect("calls") {

@@ -1,7 +1,7 @@
 //! Tests for which proxies and listeners get an Envoy extension, and what happens when a required
 //! one fails.
 
-use super::{listener, reaching};
+use super::{listener, with_upstreams};
 use crate::{Kind, Resources, Translator};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tribune_types::service::{API_GATEWAY, CONNECT_PROXY, GATEWAYS};
 
 /// Returns a proxy with a listener for `db`. A sidecar also has a public listener.
 fn proxy(kind: &str, protocol: Protocol) -> ProxyState {
-    let mut state = ProxyState { kind: kind.to_owned(), ..reaching(&["db"], protocol) };
+    let mut state = ProxyState { kind: kind.to_owned(), ..with_upstreams(&["db"], protocol) };
     if kind == CONNECT_PROXY {
         let accept = Accept::Mesh(Arc::new(Rules { rules: Vec::new(), default: Action::Allow }));
         let public = Listener::clone(&listener("public_listener", 21000, "db", protocol));
@@ -83,7 +83,7 @@ fn required_extension_that_fails_empties_routes_and_endpoints() {
         let filter = json!({ "ResourceType": resource_type, "TrafficDirection": "outbound" });
         let patch = json!({ "ResourceFilter": filter, "Op": "add", "Path": "/no_such_field", "Value": 1 });
         let [optional, required] = [false, true].map(|required| {
-            let state = reaching(&["db"], Protocol::Http);
+            let state = with_upstreams(&["db"], Protocol::Http);
             translate(state, "property-override", required, &json!({ "Patches": [patch] }))
         });
         assert!(required.of(kind).keys().eq(optional.of(kind).keys()), "{resource_type}");

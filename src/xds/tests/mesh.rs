@@ -1,22 +1,22 @@
 //! Tests for applying the `mesh` entry to Envoy resources.
 
-use super::reaching;
-use crate::mesh::{bind, bounds, introduce, read_requests};
+use super::with_upstreams;
+use crate::mesh::{apply_tls_bounds, bounds, configure_normalization, configure_xfcc};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tribune_mesh::ConfigEntry;
 use tribune_mesh::entries::MeshDefaults;
 use tribune_mesh::proxy_state::{Protocol, ProxyState};
 
-pub fn told(mut entry: Value) -> ProxyState {
+pub fn state_with_mesh(mut entry: Value) -> ProxyState {
     entry["Kind"] = "mesh".into();
     let entry = ConfigEntry::read(entry).expect("an entry");
     let mesh = Some(Arc::new(MeshDefaults::of(&entry).expect("a mesh entry").clone()));
-    ProxyState { mesh, ..reaching(&["db"], Protocol::Http) }
+    ProxyState { mesh, ..with_upstreams(&["db"], Protocol::Http) }
 }
 
 #[test]
-fn requests_are_read_with_care_where_rules_are_about_them() {
+fn l7_rules_enable_strict_normalization() {
     let unescape = "UNESCAPE_AND_FORWARD";
     // Each case has the entry's settings, whether there are L7 rules, and the expected Envoy
     // settings.
@@ -38,11 +38,11 @@ fn requests_are_read_with_care_where_rules_are_about_them() {
         ),
         (json!({ "MergeSlashes": true }), false, json!({ "normalize_path": true, "merge_slashes": true })),
     ];
-    for (said, has_rules, expected) in cases {
-        let state = told(json!({ "HTTP": { "Incoming": { "RequestNormalization": said } } }));
+    for (settings, has_rules, expected) in cases {
+        let state = state_with_mesh(json!({ "HTTP": { "Incoming": { "RequestNormalization": settings } } }));
         let mut manager = json!({});
-        read_requests(&state, &mut manager, has_rules);
-        assert_eq!(manager, expected, "{said} {has_rules}");
+        configure_normalization(&state, &mut manager, has_rules);
+        assert_eq!(manager, expected, "{settings} {has_rules}");
     }
 }
 
@@ -54,7 +54,7 @@ fn custom_listener_keeps_stricter_normalization_settings() {
             "normalize_path": false, "path_with_escaped_slashes_action": custom,
             "common_http_protocol_options": { "idle_timeout": "5s" },
         });
-        read_requests(&told(entry.clone()), &mut manager, true);
+        configure_normalization(&state_with_mesh(entry.clone()), &mut manager, true);
         let expected = json!({
             "normalize_path": true, "merge_slashes": true, "path_with_escaped_slashes_action": expected,
             "common_http_protocol_options": { "idle_timeout": "5s", "headers_with_underscores_action": "DROP_HEADER" },
@@ -64,23 +64,23 @@ fn custom_listener_keeps_stricter_normalization_settings() {
 }
 
 #[test]
-fn services_learn_who_calls_unless_the_entry_hides_it() {
+fn xfcc_is_forwarded_unless_sanitized() {
     for (hides, forwards) in [(false, "APPEND_FORWARD"), (true, "SANITIZE")] {
         let mut manager = json!({});
-        introduce(&told(json!({ "HTTP": { "SanitizeXForwardedClientCert": hides } })), &mut manager);
+        configure_xfcc(&state_with_mesh(json!({ "HTTP": { "SanitizeXForwardedClientCert": hides } })), &mut manager);
         assert_eq!(manager["forward_client_cert_details"], forwards);
         assert_eq!(manager["set_current_client_cert_details"].is_null(), hides);
     }
 }
 
 #[test]
-fn tls_between_proxies_has_its_bounds_in_each_direction() {
-    let state = told(
+fn tls_bounds_apply_per_direction() {
+    let state = state_with_mesh(
         json!({ "TLS": { "Outgoing": { "TLSMinVersion": "TLSv1_3" }, "Incoming": { "TLSMaxVersion": "TLS_AUTO" } } }),
     );
     let parameters = |bounds| {
         let mut socket = json!({ "typed_config": { "common_tls_context": { "tls_params": {} } } });
-        bind(&mut socket, bounds);
+        apply_tls_bounds(&mut socket, bounds);
         socket["typed_config"]["common_tls_context"]["tls_params"].take()
     };
     let oldest = json!({ "tls_minimum_protocol_version": "TLSv1_3" });

@@ -4,7 +4,7 @@ use crate::encode::encode;
 use serde_json::{Value, json};
 
 #[test]
-fn messages_are_those_of_the_wire_format() {
+fn messages_encode_to_the_protobuf_wire_format() {
     let cases: [(&str, Value, &[u8]); 9] = [
         // socket_address = 1 { address = 2, port_value = 3 }
         (
@@ -36,7 +36,7 @@ fn messages_are_those_of_the_wire_format() {
 }
 
 #[test]
-fn what_is_wrong_is_named_with_the_way_to_it() {
+fn errors_include_the_field_path() {
     let address = "envoy.config.core.v3.Address";
     let deep = (0..100).fold(json!({}), |inner, _| json!({ "a": inner }));
     let cases = [

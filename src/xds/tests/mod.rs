@@ -1,11 +1,11 @@
 //! Helpers that build proxy states for the xDS tests.
 
-mod additions;
-mod exchange;
+mod customization;
+mod delta;
 mod extensions;
 mod mesh;
 mod messages;
-mod rules;
+mod rbac;
 mod secrets;
 mod translator;
 
@@ -51,7 +51,7 @@ fn listener(name: &str, port: u16, cluster: &str, protocol: Protocol) -> Arc<Lis
 }
 
 /// Builds a proxy with these upstreams on ports from 9000 upward.
-fn reaching(services: &[&str], protocol: Protocol) -> ProxyState {
+fn with_upstreams(services: &[&str], protocol: Protocol) -> ProxyState {
     let ports = (9000..).zip(services);
     ProxyState {
         kind: tribune_types::service::CONNECT_PROXY.to_owned(),

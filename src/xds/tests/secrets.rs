@@ -3,10 +3,10 @@
 use super::*;
 use crate::encode::encode;
 use crate::resources::Kind;
-use crate::secrets::{secrets, towards};
+use crate::secrets::{secrets, upstream_mtls};
 
 #[test]
-fn a_root_vouches_for_its_own_trust_domain_alone() {
+fn root_is_trusted_only_for_its_own_trust_domain() {
     let roots = |domains: &[&str]| {
         let all = domains.iter().map(|domain| ((*domain).to_owned(), vec![format!("root of {domain}\n")])).collect();
         let identity = Identity { chain: "C".into(), key: "K".into(), roots: all };
@@ -18,16 +18,16 @@ fn a_root_vouches_for_its_own_trust_domain_alone() {
     let several = roots(&["td", "west"]);
     assert!(several["trusted_ca"].is_null(), "a shared bundle would trust every root for every domain");
     let domains = &several["custom_validator_config"]["typed_config"]["trust_domains"];
-    for (place, name) in ["td", "west"].into_iter().enumerate() {
-        assert_eq!(domains[place]["name"], name);
-        assert_eq!(domains[place]["trust_bundle"]["inline_string"], format!("root of {name}\n"));
+    for (index, name) in ["td", "west"].into_iter().enumerate() {
+        assert_eq!(domains[index]["name"], name);
+        assert_eq!(domains[index]["trust_bundle"]["inline_string"], format!("root of {name}\n"));
     }
 }
 
 #[test]
-fn who_may_be_nobody_is_not_everybody() {
-    let socket = towards(&Peer { sni: "db".into(), ids: Vec::new() });
+fn empty_identity_list_matches_no_certificate() {
+    let socket = upstream_mtls(&Peer { sni: "db".into(), ids: Vec::new() });
     let context = &socket["typed_config"]["common_tls_context"]["combined_validation_context"];
-    let demands = &context["default_validation_context"]["match_typed_subject_alt_names"];
-    assert_eq!(demands.as_array().map(Vec::len), Some(1), "{demands}");
+    let matchers = &context["default_validation_context"]["match_typed_subject_alt_names"];
+    assert_eq!(matchers.as_array().map(Vec::len), Some(1), "{matchers}");
 }

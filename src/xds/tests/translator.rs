@@ -1,6 +1,6 @@
 //! Tests for the translator's cache.
 
-use super::mesh::told;
+use super::mesh::state_with_mesh;
 use super::*;
 use crate::Translator;
 use serde_json::json;
@@ -8,8 +8,8 @@ use tribune_types::service::ConnectProxyConfig;
 
 /// Reusing cached parts must give the same result as a fresh translation.
 #[test]
-fn what_was_told_before_changes_nothing_of_what_is_told_now() {
-    let first = reaching(&["db", "web"], Protocol::Http);
+fn cached_translation_equals_a_fresh_one() {
+    let first = with_upstreams(&["db", "web"], Protocol::Http);
     let changed = |change: fn(&mut ProxyState)| {
         let mut state = first.clone();
         change(&mut state);
@@ -32,15 +32,17 @@ fn what_was_told_before_changes_nothing_of_what_is_told_now() {
         }),
         changed(|state| drop(state.listeners.pop())),
         changed(|state| {
-            state.outbound = Some(Outbound { bind: ([127, 0, 0, 1], 15001).into(), elsewhere: true });
+            state.outbound = Some(Outbound { bind: ([127, 0, 0, 1], 15001).into(), passthrough: true });
         }),
         changed(|state| {
-            state.mesh =
-                told(json!({ "HTTP": { "Incoming": { "RequestNormalization": { "MergeSlashes": true } } } })).mesh;
+            state.mesh = state_with_mesh(
+                json!({ "HTTP": { "Incoming": { "RequestNormalization": { "MergeSlashes": true } } } }),
+            )
+            .mesh;
         }),
     ];
     let mut translator = Translator::new("dc1");
-    for (place, state) in states.iter().flat_map(|state| [&first, state]).enumerate() {
-        assert!(translator.translate(state) == Translator::new("dc1").translate(state), "state {place}");
+    for (index, state) in states.iter().flat_map(|state| [&first, state]).enumerate() {
+        assert!(translator.translate(state) == Translator::new("dc1").translate(state), "state {index}");
     }
 }

@@ -2,7 +2,7 @@
 //! 64 MiB, and an unauthorized request must not add a Raft log entry.
 
 use super::{LOG_ATTEMPTS, bounded, last_log_index};
-use crate::peering::{outgoing, stranger};
+use crate::peering::{outgoing, raw_peer};
 use crate::support::*;
 use futures::StreamExt;
 use serde_json::{Value, json};
@@ -70,7 +70,7 @@ fn empty(shape: &Shape) -> &'static str {
     match shape {
         Shape::Object(_) | Shape::Map(_) | Shape::Any => "{}",
         Shape::List(_) => "[]",
-        Shape::Text | Shape::Bytes => "\"\"",
+        Shape::String | Shape::Bytes => "\"\"",
         _ => "0",
     }
 }
@@ -92,7 +92,7 @@ fn with_pattern(shape: &Shape) -> Option<Value> {
 fn with_service(shape: &Shape, service: &str) -> Option<Value> {
     let Shape::Object(fields) = shape else { return None };
     fields.iter().find_map(|field| match (field.name, field.shape) {
-        ("Service" | "Name", Shape::Text) => Some(json!({field.name: service})),
+        ("Service" | "Name", Shape::String) => Some(json!({field.name: service})),
         (name, shape) => Some(json!({name: with_service(shape, service)?})),
     })
 }
@@ -242,7 +242,7 @@ fn concurrent_config_entry_writes_cannot_form_a_cycle() {
 fn peer_imports_do_not_amplify() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let agent = server().start();
-    let (token, mut client) = stranger(&runtime, &agent, "other");
+    let (token, mut client) = raw_peer(&runtime, &agent, "other");
     let field = |name: &str| token[name].as_str().expect("a string").to_owned();
     let secret = runtime.block_on(client.exchange(&field("PeerID"), &field("EstablishmentSecret"))).expect("a secret");
     // Sends a service on a new stream, so every call is a reconnect. Returns the error, if it is rejected.
@@ -254,7 +254,7 @@ fn peer_imports_do_not_amplify() {
         let exchange = async {
             let mut incoming = client.stream(outgoing(sent.into())).await.expect("a stream");
             loop {
-                let message = tokio::time::timeout(PATIENCE, incoming.next()).await.expect("in time");
+                let message = tokio::time::timeout(WAIT_TIMEOUT, incoming.next()).await.expect("in time");
                 if let Some(Payload::Request(ack)) = message.expect("open").expect("a message").payload
                     && !ack.nonce.is_empty()
                 {

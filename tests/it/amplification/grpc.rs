@@ -1,7 +1,7 @@
 //! Untrusted input on the gRPC listeners: memory amplification, authorization order, deadlines and token revocation.
 
 use super::{MAX_GROWTH_MIB, PeakMemory, last_log_index};
-use crate::support::tls::{Authority, Life, careless_client};
+use crate::support::tls::{TestCa, Validity, insecure_client};
 use crate::support::*;
 use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody, combinators::BoxBody};
@@ -58,7 +58,7 @@ impl Client {
             Listener::Peering => {
                 let roots = agent.get("/v1/connect/ca/roots").json();
                 let name = format!("server.dc1.peering.{}", roots["TrustDomain"].as_str().expect("a trust domain"));
-                let connector = tokio_rustls::TlsConnector::from(careless_client(None));
+                let connector = tokio_rustls::TlsConnector::from(insecure_client(None));
                 let stream = connector.connect(name.try_into().expect("a name"), tcp(8503).await).await;
                 Client::over(stream.expect("a TLS handshake")).await
             }
@@ -83,7 +83,7 @@ impl Client {
             .header("token", token)
             .body(BodyExt::boxed(StreamBody::new(frames)))
             .expect("a request");
-        let response = timeout(PATIENCE, self.0.send_request(request)).await.expect("a response in time");
+        let response = timeout(WAIT_TIMEOUT, self.0.send_request(request)).await.expect("a response in time");
         Reply(response.unwrap_or_else(|error| panic!("{path}: {error:?}")))
     }
 }
@@ -97,7 +97,7 @@ impl Reply {
         if let Some(code) = code(self.0.headers()) {
             return Some(code);
         }
-        let frame = timeout(PATIENCE, self.0.frame()).await.expect("a frame in time");
+        let frame = timeout(WAIT_TIMEOUT, self.0.frame()).await.expect("a frame in time");
         frame.expect("a status before the end").expect("a frame").trailers_ref().and_then(code)
     }
 
@@ -149,7 +149,7 @@ fn await_peering_certificate(agent: &TestAgent) {
     let roots = agent.get("/v1/connect/ca/roots").json();
     let name = format!("server.dc1.peering.{}", roots["TrustDomain"].as_str().expect("a trust domain"));
     wait_until("the peering certificate", || {
-        let tls = tls::Tls::connect(&careless_client(None), &format!("{}:8503", agent.address), &name, &[]);
+        let tls = tls::Tls::connect(&insecure_client(None), &format!("{}:8503", agent.address), &name, &[]);
         tls.is_ok_and(|tls| tls.server_certificate().windows(name.len()).any(|part| part == name.as_bytes()))
     });
 }
@@ -233,8 +233,8 @@ async fn xds_authorizes_before_it_reads_or_waits() {
 
 #[tokio::test]
 async fn the_peering_server_name_reaches_only_the_peer_stream_service() {
-    let ca = Authority::new("grpc");
-    let files = ca.make("server", &["localhost"], Life::Valid);
+    let ca = TestCa::new("grpc");
+    let files = ca.issue("server", &["localhost"], Validity::Valid);
     let (ca_file, cert, key) = (ca.file(), &files.cert, &files.key);
     let tls = format!(
         r#"tls {{ grpc {{ ca_file = "{ca_file}" cert_file = "{cert}" key_file = "{key}" verify_incoming = true }} }}"#
@@ -266,7 +266,7 @@ async fn silent_grpc_connections_and_calls_time_out() {
         });
     assert_eq!(futures::future::join_all(calls).await, [DEADLINE_EXCEEDED; 3]);
     for mut stream in connections {
-        timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await.expect("closed in time").expect("closed");
+        timeout(WAIT_TIMEOUT, stream.read_to_end(&mut Vec::new())).await.expect("closed in time").expect("closed");
     }
 }
 

@@ -44,7 +44,7 @@ struct Victim {
 impl Victim {
     /// Starts the server and registers an instance of `web` on the node `db`.
     fn start() -> Victim {
-        let agent = crate::limits::counting().acl().file("quiet.hcl", "disable_coordinates = true").start();
+        let agent = crate::limits::dev_with_metrics().acl().file("quiet.hcl", "disable_coordinates = true").start();
         let token = agent.put_ok("/v1/acl/token", r#"{"ServiceIdentities": [{"ServiceName": "web"}]}"#).json();
         agent
             .put_ok("/v1/catalog/register", r#"{"Node": "db", "Address": "127.0.0.1", "Service": {"Service": "web"}}"#);
@@ -112,9 +112,9 @@ fn last_log_index(agent: &TestAgent) -> u64 {
 /// Calls an RPC method and returns the encoded reply, or the error message.
 fn call(agent: &TestAgent, method: &str, body: &[u8]) -> Result<Vec<u8>, RpcError> {
     let mut stream = TcpStream::connect((agent.address.as_str(), 8300)).expect("the server is up");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let mut request = vec![0];
-    msgpack::to_end_of(&mut request, &json!({ "Seq": 1, "ServiceMethod": method })).expect("a header");
+    msgpack::append(&mut request, &json!({ "Seq": 1, "ServiceMethod": method })).expect("a header");
     request.extend_from_slice(body);
     let closed = |error: std::io::Error| {
         assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock, "{method} did not respond");

@@ -70,7 +70,7 @@ impl Stream {
                 self.receive().await;
             }
         };
-        timeout(PATIENCE, receive).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
+        timeout(WAIT_TIMEOUT, receive).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
     }
 
     async fn receive(&mut self) {
@@ -266,7 +266,7 @@ fn filter_chains_of_a_transparent_proxy_cannot_multiply_settings() {
             protocol: Protocol::Http,
             routes: vec![Route::default()],
             max_connections: 0,
-            handshake_timeout: PATIENCE,
+            handshake_timeout: WAIT_TIMEOUT,
         })
     };
     // the number of listeners, and of resources that were built and then found too large
@@ -274,7 +274,7 @@ fn filter_chains_of_a_transparent_proxy_cannot_multiply_settings() {
         let state = ProxyState {
             kind: CONNECT_PROXY.to_owned(),
             listeners: (0..1000).map(listener).collect(),
-            outbound: Some(Outbound { bind: ([127, 0, 0, 1], 15001).into(), elsewhere: true }),
+            outbound: Some(Outbound { bind: ([127, 0, 0, 1], 15001).into(), passthrough: true }),
             settings: Arc::new(serde_json::from_value::<ConnectProxyConfig>(settings).expect("settings")),
             ..ProxyState::default()
         };

@@ -35,7 +35,7 @@ fn a_token_is_found_in_the_query_then_the_headers_then_the_configuration() {
 }
 
 #[test]
-fn secrets_that_the_api_set_survive_a_restart_where_that_is_configured() {
+fn tokens_set_through_the_api_persist_when_configured() {
     let keep = "acl { enable_token_persistence = true tokens { dns = \"configured\" } }";
     let mut agent = server().acl().file("keep.hcl", keep).start();
     let (_, secret) = agent.token(r#"key "a" { policy = "write" }"#);
@@ -52,32 +52,34 @@ fn secrets_that_the_api_set_survive_a_restart_where_that_is_configured() {
 }
 
 #[test]
-fn the_recovery_token_opens_the_agent_and_nothing_else() {
+fn recovery_token_grants_only_agent_access() {
     let recovery = "acl { tokens { agent_recovery = \"in-an-emergency\" } }";
     let agent = dev().acl().file("recovery.hcl", recovery).start();
     let get = |target: &str| agent.send_as("in-an-emergency", "GET", target, "");
     assert_eq!(get("/v1/agent/self").status, 200);
     assert!(get("/v1/agent/members").text().contains("node1"));
-    let refused = get("/v1/kv/a");
+    let rejected = get("/v1/kv/a");
     assert_eq!(
-        (refused.status, refused.text().as_str()),
+        (rejected.status, rejected.text().as_str()),
         (403, "Permission denied: token with AccessorID 'agent-recovery:node1' lacks permission 'key:read' on \"a\"")
     );
 }
 
 #[test]
-fn a_client_agent_asks_its_servers_and_refuses_as_they_do() {
+fn client_agent_resolves_tokens_through_its_servers() {
     let cluster = cluster_with(1, AgentBuilder::acl);
     let server = &cluster.servers[0];
     let client = cluster.client("client1").acl().start();
     let (accessor, secret) = server.token(r#"agent "client1" { policy = "read" } key "a" { policy = "read" }"#);
-    wait_until("the client to resolve the token", || client.send_as(&secret, "GET", "/v1/agent/self", "").status == 200);
-    let refused = client.send_as(&secret, "PUT", "/v1/agent/reload", "");
+    wait_until("the client to resolve the token", || {
+        client.send_as(&secret, "GET", "/v1/agent/self", "").status == 200
+    });
+    let rejected = client.send_as(&secret, "PUT", "/v1/agent/reload", "");
     let lacks = format!("Permission denied: token with AccessorID '{accessor}' lacks permission");
-    assert_eq!((refused.status, refused.text()), (403, format!("{lacks} 'agent:write' on \"client1\"")));
-    let refused = client.send_as(&secret, "PUT", "/v1/kv/a", "1");
+    assert_eq!((rejected.status, rejected.text()), (403, format!("{lacks} 'agent:write' on \"client1\"")));
+    let rejected = client.send_as(&secret, "PUT", "/v1/kv/a", "1");
     assert_eq!(
-        (refused.status, refused.text()),
+        (rejected.status, rejected.text()),
         (403, format!("rpc error making call: {lacks} 'key:write' on \"a\"")),
         "errors from a server have the RPC prefix"
     );
@@ -88,7 +90,7 @@ fn a_client_agent_asks_its_servers_and_refuses_as_they_do() {
 }
 
 #[test]
-fn a_waiting_query_ends_for_a_token_that_is_taken_away() {
+fn blocking_query_fails_when_its_token_is_deleted() {
     let agent = dev().acl().start();
     agent.put_ok("/v1/kv/a", "1");
     let (accessor, secret) = agent.token(r#"key "a" { policy = "read" }"#);
@@ -103,12 +105,12 @@ fn a_waiting_query_ends_for_a_token_that_is_taken_away() {
     std::thread::sleep(std::time::Duration::from_millis(300));
     assert_eq!(agent.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
     agent.put_ok("/v1/kv/a", "2");
-    let answer = waiting.join().expect("no panic").expect("a response");
-    assert_eq!((answer.status, answer.text().as_str()), (403, "ACL not found"));
+    let response = waiting.join().expect("no panic").expect("a response");
+    assert_eq!((response.status, response.text().as_str()), (403, "ACL not found"));
 }
 
 #[test]
-fn words_that_are_no_policies_stop_the_start() {
+fn invalid_default_or_down_policy_fails_startup() {
     for (acl, text) in [
         ("default_policy = \"maybe\"", "Unsupported default ACL policy: maybe"),
         ("down_policy = \"maybe\"", "Unsupported down ACL policy: maybe"),

@@ -43,25 +43,25 @@ const NAMES: &[(&str, &str)] = &[
 ];
 
 /// Returns everything that a caller can observe in a response.
-fn learned(agent: &TestAgent, secret: &str, target: &str) -> (u16, String, Option<String>, Option<String>) {
-    let answer = agent.send_as(secret, "GET", target, "");
-    let header = |name: &str| answer.header(name).map(str::to_owned);
-    (answer.status, answer.text(), header("x-consul-index"), header(FILTERED))
+fn observe(agent: &TestAgent, secret: &str, target: &str) -> (u16, String, Option<String>, Option<String>) {
+    let response = agent.send_as(secret, "GET", target, "");
+    let header = |name: &str| response.header(name).map(str::to_owned);
+    (response.status, response.text(), header("x-consul-index"), header(FILTERED))
 }
 
 /// Asserts that both requests look the same. The state may change in between, so `hidden` is
 /// requested before and after `absent`.
 fn assert_same(agent: &TestAgent, secret: &str, hidden: &str, absent: &str) {
     let (seen, unseen) = wait_for("a stable state", || {
-        let before = learned(agent, secret, hidden);
-        let other = learned(agent, secret, absent);
-        (learned(agent, secret, hidden) == before).then_some((before, other))
+        let before = observe(agent, secret, hidden);
+        let other = observe(agent, secret, absent);
+        (observe(agent, secret, hidden) == before).then_some((before, other))
     });
     assert_eq!(seen, unseen, "{hidden} and {absent}");
 }
 
 #[test]
-fn nothing_tells_of_what_is_hidden() {
+fn hidden_data_is_indistinguishable_from_missing_data() {
     let agent = dev().acl().start();
     agent.put_ok(
         "/v1/catalog/register",

@@ -2,20 +2,20 @@
 //! default deny.
 
 mod agents;
+mod compare;
+mod fixtures;
 mod hidden;
 mod page;
-mod reference;
 pub mod table;
-mod world;
 
 use crate::support::{Response, request_within};
+use fixtures::{Fixtures, MANAGEMENT};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
-use table::{DnsQuery, GROUPS, Grant, LISTING, Missing, OK_OR_MISSING, QUESTIONS, Row, Withheld};
-use world::{MANAGEMENT, World};
+use table::{DNS_QUERIES, DnsQuery, Enforcement, GROUPS, Grant, LISTING, Missing, OK_OR_MISSING, Row};
 
 /// The kinds of token, in the order in which they are tried. The one that succeeds comes last, so
 /// the state does not change earlier.
@@ -65,12 +65,12 @@ impl Grant {
     /// Formats the permission as in a denial, such as `'key:write' on "app/color"`.
     fn lacking(&self) -> String {
         let resource = self.resource.trim_end_matches("_prefix");
-        let place = match self.name {
+        let scope = match self.name {
             "" if self.resource.ends_with("_prefix") => format!(" on \"all {resource}s\""),
             "" => String::new(),
             name => format!(" on {name:?}"),
         };
-        format!("'{resource}:{}'{place}", self.level)
+        format!("'{resource}:{}'{scope}", self.level)
     }
 }
 
@@ -96,7 +96,7 @@ struct Expected {
 
 fn denied(row: &Row, column: Column, accessor: &str) -> String {
     let number = if let Column::TooLow(number) = column { number } else { 0 };
-    let lacking = row.says.unwrap_or(row.grants[number]).lacking();
+    let lacking = row.denial_names.unwrap_or(row.grants[number]).lacking();
     if matches!(column, Column::None | Column::Anonymous) {
         return format!(
             "Permission denied: anonymous token lacks permission {lacking}. The anonymous token is used implicitly when a \
@@ -107,30 +107,31 @@ fn denied(row: &Row, column: Column, accessor: &str) -> String {
 }
 
 fn expected(row: &Row, column: Column, accessor: &str) -> Expected {
-    let refused = |status: u16, body: &str| Expected { status, body: Some(body.to_owned()), ..Expected::default() };
+    let error_response =
+        |status: u16, body: &str| Expected { status, body: Some(body.to_owned()), ..Expected::default() };
     let unknown = matches!(column, Column::Unknown | Column::Foreign | Column::Expired);
     match row.kind {
-        Withheld::Open => Expected { status: row.granted, ..Expected::default() },
-        Withheld::Logout if column == Column::None => refused(401, "Supplied token does not exist"),
-        _ if unknown => refused(403, NOT_FOUND),
-        Withheld::Logout => refused(403, "Permission denied: token wasn't created via login"),
-        Withheld::OwnToken if column == Column::None => refused(403, "token does not exist: ACL not found"),
-        Withheld::AnyToken | Withheld::OwnToken => Expected { status: row.granted, ..Expected::default() },
-        Withheld::Hidden { shows, .. } if column == Column::Exact => {
+        Enforcement::Open => Expected { status: row.granted, ..Expected::default() },
+        Enforcement::Logout if column == Column::None => error_response(401, "Supplied token does not exist"),
+        _ if unknown => error_response(403, NOT_FOUND),
+        Enforcement::Logout => error_response(403, "Permission denied: token wasn't created via login"),
+        Enforcement::OwnToken if column == Column::None => error_response(403, "token does not exist: ACL not found"),
+        Enforcement::AnyToken | Enforcement::OwnToken => Expected { status: row.granted, ..Expected::default() },
+        Enforcement::Hidden { shows, .. } if column == Column::Exact => {
             Expected { status: row.granted, contains: Some(shows.to_owned()), ..Expected::default() }
         }
         _ if column == Column::Exact => Expected { status: row.granted, ..Expected::default() },
-        Withheld::Hidden { shows: "", .. } => Expected { status: row.granted, ..Expected::default() },
-        Withheld::Hidden { status, shows } => Expected {
+        Enforcement::Hidden { shows: "", .. } => Expected { status: row.granted, ..Expected::default() },
+        Enforcement::Hidden { status, shows } => Expected {
             status,
             lacks: Some(shows.to_owned()),
             // A response that may be a 404 does not reliably carry the header.
             filtered: (status != OK_OR_MISSING).then_some(column != Column::None),
             ..Expected::default()
         },
-        Withheld::Refused => refused(403, &denied(row, column, accessor)),
-        Withheld::RefusedBare => refused(403, "Permission denied"),
-        Withheld::FailedInTransaction => {
+        Enforcement::Denied => error_response(403, &denied(row, column, accessor)),
+        Enforcement::DeniedBare => error_response(403, "Permission denied"),
+        Enforcement::FailedInTransaction => {
             let text = Value::from(denied(row, column, accessor)).to_string();
             let text = text.trim_matches('"').to_owned();
             Expected { status: 409, contains: Some(text), ..Expected::default() }
@@ -139,20 +140,20 @@ fn expected(row: &Row, column: Column, accessor: &str) -> Expected {
 }
 
 /// Sends a row's request. For a streaming endpoint, only the response head is read.
-fn send(world: &World, row: &Row, secret: Option<&str>) -> Response {
-    let target = format!("{}{}", row.route, world.fill(row.rest));
+fn send(fixtures: &Fixtures, row: &Row, secret: Option<&str>) -> Response {
+    let target = format!("{}{}", row.route, fixtures.fill(row.rest));
     let body = match row.body {
-        "{snapshot}" => world.snapshot.clone(),
-        body => world.fill(body).into_bytes(),
+        "{snapshot}" => fixtures.snapshot.clone(),
+        body => fixtures.fill(body).into_bytes(),
     };
     let headers: Vec<(&str, &str)> = secret.iter().map(|secret| ("X-Consul-Token", *secret)).collect();
-    let address = world.server.http_address();
-    let answer = if row.stream {
+    let address = fixtures.server.http_address();
+    let response = if row.stream {
         head_of(&address, row.method, &target, &headers)
     } else {
         request_within(Duration::from_secs(60), &address, row.method, &target, &headers, &body)
     };
-    answer.unwrap_or_else(|error| panic!("{} {target}: {error}\n{}", row.method, world.server.log()))
+    response.unwrap_or_else(|error| panic!("{} {target}: {error}\n{}", row.method, fixtures.server.log()))
 }
 
 /// Returns the response head, and the body only if it is an error.
@@ -167,28 +168,26 @@ fn head_of(address: &str, method: &str, target: &str, headers: &[(&str, &str)]) 
 }
 
 /// Describes how a response differs from the expectation, if it does.
-fn judge(answer: &Response, expected: &Expected, world: &World) -> Option<String> {
-    let text = answer.text();
-    let filtered = answer.header(FILTERED);
+fn mismatch(response: &Response, expected: &Expected, fixtures: &Fixtures) -> Option<String> {
+    let text = response.text();
+    let filtered = response.header(FILTERED);
     let shown: String = text.chars().take(300).collect();
-    let left = expected.status == OK_OR_MISSING && matches!(answer.status, 200 | 404);
-    if answer.status != expected.status && !left {
-        return Some(format!("{} instead of {}: {shown}", answer.status, expected.status));
+    let left = expected.status == OK_OR_MISSING && matches!(response.status, 200 | 404);
+    if response.status != expected.status && !left {
+        return Some(format!("{} instead of {}: {shown}", response.status, expected.status));
     }
     if let Some(body) = expected.body.as_ref().filter(|body| **body != text) {
         return Some(format!("\n     {shown}\n     instead of\n     {body}"));
     }
-    if let Some(part) = expected.contains.as_ref().map(|part| world.fill(part)).filter(|part| !text.contains(part)) {
+    if let Some(part) = expected.contains.as_ref().map(|part| fixtures.fill(part)).filter(|part| !text.contains(part)) {
         return Some(format!("no {part} in {shown}"));
     }
-    if let Some(part) = expected.lacks.as_ref().map(|part| world.fill(part)).filter(|part| text.contains(part)) {
+    if let Some(part) = expected.lacks.as_ref().map(|part| fixtures.fill(part)).filter(|part| text.contains(part)) {
         return Some(format!("{part} in {shown}"));
     }
     match expected.filtered {
         Some(true) if filtered != Some("true") => Some(format!("the filtered header is missing: {shown}")),
-        Some(false) if filtered.is_some() => {
-            Some("the filtered header is sent to a caller without a token".into())
-        }
+        Some(false) if filtered.is_some() => Some("the filtered header is sent to a caller without a token".into()),
         _ => None,
     }
 }
@@ -200,18 +199,18 @@ fn columns(grants: &[Grant]) -> impl Iterator<Item = Column> {
 
 /// Tries each row with each kind of token. Successful requests come last, so the state does not
 /// change earlier.
-fn try_all(world: &mut World, rows: &[&Row]) {
+fn try_all(fixtures: &mut Fixtures, rows: &[&Row]) {
     let mut wrong = Vec::new();
     let mut cells = 0;
-    let mut cell = |world: &mut World, row: &Row, column: Column| {
-        let (accessor, secret) = world.token(row.grants, column);
+    let mut cell = |fixtures: &mut Fixtures, row: &Row, column: Column| {
+        let (accessor, secret) = fixtures.token(row.grants, column);
         cells += 1;
         // A grant may take a moment to replicate, so it is retried. A denial must hold immediately.
-        let asked = Instant::now();
+        let started = Instant::now();
         let what = loop {
-            let answer = send(world, row, secret.as_deref());
-            let what = judge(&answer, &expected(row, column, &accessor), world);
-            if what.is_none() || column != Column::Exact || asked.elapsed() > Duration::from_secs(10) {
+            let response = send(fixtures, row, secret.as_deref());
+            let what = mismatch(&response, &expected(row, column, &accessor), fixtures);
+            if what.is_none() || column != Column::Exact || started.elapsed() > Duration::from_secs(10) {
                 break what;
             }
         };
@@ -220,57 +219,56 @@ fn try_all(world: &mut World, rows: &[&Row]) {
         }
     };
     for row in rows {
-        columns(row.grants).for_each(|column| cell(world, row, column));
+        columns(row.grants).for_each(|column| cell(fixtures, row, column));
     }
-    world.wait_expired();
-    rows.iter().for_each(|row| cell(world, row, Column::Expired));
+    fixtures.wait_expired();
+    rows.iter().for_each(|row| cell(fixtures, row, Column::Expired));
     // The snapshot must contain the tokens that are used after it is restored.
-    rows.iter().for_each(|row| drop(world.token(row.grants, Column::Exact)));
-    world.take_snapshot();
-    rows.iter().for_each(|row| cell(world, row, Column::Exact));
+    rows.iter().for_each(|row| drop(fixtures.token(row.grants, Column::Exact)));
+    fixtures.take_snapshot();
+    rows.iter().for_each(|row| cell(fixtures, row, Column::Exact));
     assert!(wrong.is_empty(), "{} of {cells} cells:\n{}", wrong.len(), wrong.join("\n"));
 }
 
 #[test]
-fn every_endpoint_answers_every_kind_of_token_as_the_table_says() {
+fn every_endpoint_treats_every_kind_of_token_as_in_the_table() {
     let rows: Vec<&Row> = GROUPS.iter().flat_map(|group| group.rows).collect();
-    try_all(&mut World::start(), &rows);
+    try_all(&mut Fixtures::start(), &rows);
 }
 
 #[test]
-fn listing_keys_can_need_a_permission_of_its_own() {
+fn key_list_policy_requires_the_list_permission() {
     let rows: Vec<&Row> = LISTING.rows.iter().collect();
-    try_all(&mut World::with("enable_key_list_policy = true"), &rows);
+    try_all(&mut Fixtures::with("enable_key_list_policy = true"), &rows);
 }
 
 #[test]
-fn names_in_dns_exist_for_who_may_read_them() {
-    let mut world = World::start();
+fn dns_names_resolve_only_for_tokens_that_can_read_them() {
+    let mut fixtures = Fixtures::start();
     let mut wrong = Vec::new();
-    let mut ask = |world: &mut World, question: &DnsQuery, column: Column| {
-        let (_, secret) = world.token(question.grants, column);
-        world.dns_token(secret.as_deref().unwrap_or(""));
-        let (code, data) = world.ask(question.name, question.kind);
-        let shows = world.fill(question.shows);
+    let mut check_cell = |fixtures: &mut Fixtures, query: &DnsQuery, column: Column| {
+        let (_, secret) = fixtures.token(query.grants, column);
+        fixtures.dns_token(secret.as_deref().unwrap_or(""));
+        let (code, data) = fixtures.lookup(query.name, query.kind);
+        let shows = fixtures.fill(query.shows);
         let unknown = matches!(column, Column::Unknown | Column::Foreign | Column::Expired);
-        let readable = question.grants.is_empty() || column == Column::Exact;
-        let expected = match question.missing {
+        let readable = query.grants.is_empty() || column == Column::Exact;
+        let expected = match query.missing {
             Missing::Name if readable => "NoError",
             Missing::Name if unknown => "ServFail",
             Missing::Name => "NXDomain",
             Missing::Records => "NoError",
         };
         if code != expected || data.iter().any(|data| data.contains(&shows)) != readable {
-            wrong
-                .push(format!("{} {} {column:?}: {code} {data:?} instead of {expected}", question.name, question.kind));
+            wrong.push(format!("{} {} {column:?}: {code} {data:?} instead of {expected}", query.name, query.kind));
         }
     };
-    for question in QUESTIONS {
-        columns(question.grants).for_each(|column| ask(&mut world, question, column));
-        ask(&mut world, question, Column::Exact);
+    for query in DNS_QUERIES {
+        columns(query.grants).for_each(|column| check_cell(&mut fixtures, query, column));
+        check_cell(&mut fixtures, query, Column::Exact);
     }
-    world.wait_expired();
-    QUESTIONS.iter().for_each(|question| ask(&mut world, question, Column::Expired));
+    fixtures.wait_expired();
+    DNS_QUERIES.iter().for_each(|query| check_cell(&mut fixtures, query, Column::Expired));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -299,12 +297,13 @@ fn the_page_on_permissions_is_what_the_table_renders() {
 }
 
 #[test]
-fn a_local_token_of_the_primary_is_named_as_such_elsewhere() {
-    let world = World::start();
-    let made = world.manage("PUT", "/v1/acl/token", r#"{"Local": true, "Policies": [{"Name": "global-management"}]}"#);
-    let secret = made["SecretID"].as_str().expect("a secret");
-    let answer = world.other.send_with("GET", "/v1/kv/a", &[("X-Consul-Token", secret)], "");
-    assert_eq!(answer.status, 403, "{}", answer.text());
-    let answer = world.other.send_with("GET", "/v1/kv/a", &[("X-Consul-Token", MANAGEMENT)], "");
-    assert_eq!(answer.status, 404, "a global token works in both: {}", answer.text());
+fn local_token_of_the_primary_is_denied_in_another_datacenter() {
+    let fixtures = Fixtures::start();
+    let created =
+        fixtures.manage("PUT", "/v1/acl/token", r#"{"Local": true, "Policies": [{"Name": "global-management"}]}"#);
+    let secret = created["SecretID"].as_str().expect("a secret");
+    let response = fixtures.other.send_with("GET", "/v1/kv/a", &[("X-Consul-Token", secret)], "");
+    assert_eq!(response.status, 403, "{}", response.text());
+    let response = fixtures.other.send_with("GET", "/v1/kv/a", &[("X-Consul-Token", MANAGEMENT)], "");
+    assert_eq!(response.status, 404, "a global token works in both: {}", response.text());
 }

@@ -1,23 +1,28 @@
 //! Renders docs/permissions.md. `TRIBUNE_WRITE_DOCS=1 cargo test --test it page_on_permissions` writes it.
 
-use super::table::{GROUPS, Grant, LISTING, Missing, QUESTIONS, Row, Withheld};
+use super::table::{DNS_QUERIES, Enforcement, GROUPS, Grant, LISTING, Missing, Row};
 use std::fmt::Write;
 
 const HEAD: &str = "\
 # Permissions
 
-<!-- Rendered from tests/it/matrix/table.rs; `TRIBUNE_WRITE_DOCS=1 cargo test --test it page_on_permissions` writes it. -->
+<!-- Generated from tests/it/matrix/table.rs. To update it, run
+`TRIBUNE_WRITE_DOCS=1 cargo test --test it page_on_permissions`. -->
 
-What each request and each DNS name needs when ACLs are on and `default_policy` is `deny`. The table is the one that a test sends to a
-server, each row with each kind of token. In the examples the agent's node is `node1`, another node `db`.
+This page lists the ACL permissions that each HTTP request and DNS query requires when ACLs are
+enabled and `default_policy` is `deny`. A test sends every row to a server with every kind of token.
+In the examples, `node1` is the agent's own node and `db` is another node.
 
-| token | needs a permission | hides what may not be read | any token | open |
+An endpoint either requires a permission, filters its results, accepts any token, or is public.
+The header mentioned in the table is `X-Consul-Results-Filtered-By-ACLs: true`.
+
+| Token | Requires a permission | Filtered | Any token | Public |
 |---|---|---|---|---|
-| none | 403, names what the anonymous token lacks | less, without a word | as the anonymous token | works |
-| the anonymous token | the same | less, `X-Consul-Results-Filtered-By-ACLs: true` | works | works |
-| unknown, expired, or local to another datacenter | 403 `ACL not found` | 403 `ACL not found` | 403 `ACL not found` | works |
-| one level too low (`read` for `write`, `deny` for `read`) | 403, names token and permission | less, with the header | works | works |
-| exactly what is needed | works | all | works | works |
+| none | 403, naming the permission that the anonymous token lacks | filtered, without the header | treated as the anonymous token | allowed |
+| the anonymous token | 403, as above | filtered, with the header | allowed | allowed |
+| unknown, expired, or local to another datacenter | 403 `ACL not found` | 403 `ACL not found` | 403 `ACL not found` | allowed |
+| one level too low (`read` instead of `write`, `deny` instead of `read`) | 403, naming the token and the permission | filtered, with the header | allowed | allowed |
+| exactly the required permissions | allowed | all results | allowed | allowed |
 
 ";
 
@@ -26,7 +31,7 @@ fn permission(grant: &Grant) -> String {
     match grant.name {
         "" if grant.resource.ends_with("_prefix") => format!("`{resource}:{}` on all {resource}s", grant.level),
         "" => format!("`{resource}:{}`", grant.level),
-        name if grant.resource.ends_with("_prefix") => format!("`{resource}:{}` below `{name}`", grant.level),
+        name if grant.resource.ends_with("_prefix") => format!("`{resource}:{}` on the prefix `{name}`", grant.level),
         name => format!("`{resource}:{}` on `{name}`", grant.level),
     }
 }
@@ -37,24 +42,27 @@ fn needs(grants: &[Grant]) -> String {
 
 fn without(row: &Row) -> &'static str {
     match row.kind {
-        Withheld::Open => "open",
-        Withheld::AnyToken => "any token",
-        Withheld::OwnToken => "any token; 403 without one",
-        Withheld::Refused => "403",
-        Withheld::RefusedBare => "403 `Permission denied`",
-        Withheld::FailedInTransaction => "409, named in `Errors`",
-        Withheld::Hidden { status: 409, .. } => "409, as if it did not exist",
-        Withheld::Hidden { status: 404, .. } => "hidden; 404 when nothing is left",
-        Withheld::Hidden { .. } => "hidden",
-        Withheld::Logout => "401 without a token, 403 unless it came from a login",
+        Enforcement::Open => "public",
+        Enforcement::AnyToken => "any token",
+        Enforcement::OwnToken => "any token; 403 without one",
+        Enforcement::Denied => "403",
+        Enforcement::DeniedBare => "403 `Permission denied`",
+        Enforcement::FailedInTransaction => "409, listed in `Errors`",
+        Enforcement::Hidden { status: 409, .. } => "409, as if it did not exist",
+        Enforcement::Hidden { status: 404, .. } => "filtered; 404 if no results remain",
+        Enforcement::Hidden { .. } => "filtered",
+        Enforcement::Logout => "401 without a token, 403 unless an auth method issued it",
     }
 }
 
 fn render() -> String {
     let mut text = HEAD.to_owned();
     for group in GROUPS.iter().chain([&LISTING]) {
-        let _ =
-            write!(text, "## {}\n\n| request | in the test | needs | without it |\n|---|---|---|---|\n", group.title);
+        let _ = write!(
+            text,
+            "## {}\n\n| Request | Example | Required ACLs | If missing |\n|---|---|---|---|\n",
+            group.title
+        );
         for row in group.rows {
             let note = if row.note.is_empty() { String::new() } else { format!(": {}", row.note) };
             let example = if row.rest.is_empty() { String::new() } else { format!("`{}`", row.rest) };
@@ -65,17 +73,19 @@ fn render() -> String {
         text.push('\n');
     }
     text.push_str(
-        "## DNS\n\nThe agent asks with `acl.tokens.dns`, else `acl.tokens.default`, else as anonymous. A name that its token may not read \
-         does not\nexist (NXDOMAIN); with a token that is unknown, expired or of another datacenter the answer is SERVFAIL.\n\n\
-         | form | in the test | needs | without it |\n|---|---|---|---|\n",
+        "## DNS\n\n\
+         DNS queries use `acl.tokens.dns`, and fall back to `acl.tokens.default` and then to the anonymous\n\
+         token. A name that the token may not read returns NXDOMAIN. If the token is unknown, expired or\n\
+         local to another datacenter, the response is SERVFAIL.\n\n\
+         | Query | Example | Required ACLs | If missing |\n|---|---|---|---|\n",
     );
-    for question in QUESTIONS {
-        let without = match question.missing {
-            _ if question.grants.is_empty() => "open",
+    for query in DNS_QUERIES {
+        let without = match query.missing {
+            _ if query.grants.is_empty() => "public",
             Missing::Name => "NXDOMAIN",
-            Missing::Records => "left out",
+            Missing::Records => "records are omitted",
         };
-        let (form, name, needs) = (question.form, question.name, needs(question.grants));
+        let (form, name, needs) = (query.form, query.name, needs(query.grants));
         let _ = writeln!(text, "| {form} | `{name}` | {needs} | {without} |");
     }
     text

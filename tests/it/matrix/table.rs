@@ -13,15 +13,15 @@ pub struct Grant {
 
 /// How an endpoint behaves when the token lacks a permission.
 #[derive(Clone, Copy, Debug)]
-pub enum Withheld {
+pub enum Enforcement {
     /// No permission is needed and the token is not resolved.
     Open,
     /// Any existing token is accepted, including the anonymous one.
     AnyToken,
     /// 403 with a message that names the permission.
-    Refused,
+    Denied,
     /// 403 with a bare `Permission denied`.
-    RefusedBare,
+    DeniedBare,
     /// 409 with the message among the transaction's errors.
     FailedInTransaction,
     /// Results are filtered: the response has this status (or [`OK_OR_MISSING`]) and contains
@@ -44,11 +44,11 @@ pub struct Row {
     pub rest: &'static str,
     pub body: &'static str,
     pub grants: &'static [Grant],
-    pub kind: Withheld,
+    pub kind: Enforcement,
     /// The status with exactly the required permissions.
     pub granted: u16,
     /// The permission that the denial names, if it differs from the missing grant.
-    pub says: Option<Grant>,
+    pub denial_names: Option<Grant>,
     /// Distinguishes rows of the same route on the rendered page.
     pub note: &'static str,
     /// Whether the response is an endless stream.
@@ -65,33 +65,33 @@ const fn grant(resource: &'static str, level: &'static str, name: &'static str) 
     Grant { resource, level, name }
 }
 
-const BLANK: Row = Row {
+const DEFAULT_ROW: Row = Row {
     method: "GET",
     route: "",
     rest: "",
     body: "",
     grants: &[],
-    kind: Withheld::Open,
+    kind: Enforcement::Open,
     granted: 200,
-    says: None,
+    denial_names: None,
     note: "",
     stream: false,
 };
 
 const fn open(method: &'static str, route: &'static str) -> Row {
-    Row { method, route, ..BLANK }
+    Row { method, route, ..DEFAULT_ROW }
 }
 
 const fn any_token(method: &'static str, route: &'static str) -> Row {
-    Row { method, route, kind: Withheld::AnyToken, ..BLANK }
+    Row { method, route, kind: Enforcement::AnyToken, ..DEFAULT_ROW }
 }
 
 const fn needs(method: &'static str, route: &'static str, rest: &'static str, grants: &'static [Grant]) -> Row {
-    Row { method, route, rest, grants, kind: Withheld::Refused, ..BLANK }
+    Row { method, route, rest, grants, kind: Enforcement::Denied, ..DEFAULT_ROW }
 }
 
 const fn hides(route: &'static str, rest: &'static str, shows: &'static str, grants: &'static [Grant]) -> Row {
-    Row { method: "GET", route, rest, grants, kind: Withheld::Hidden { status: 200, shows }, ..BLANK }
+    Row { method: "GET", route, rest, grants, kind: Enforcement::Hidden { status: 200, shows }, ..DEFAULT_ROW }
 }
 
 impl Row {
@@ -103,11 +103,11 @@ impl Row {
         Row { note, ..self }
     }
 
-    const fn answers(self, granted: u16) -> Row {
+    const fn responds(self, granted: u16) -> Row {
         Row { granted, ..self }
     }
 
-    const fn kind(self, kind: Withheld) -> Row {
+    const fn kind(self, kind: Enforcement) -> Row {
         Row { kind, ..self }
     }
 
@@ -115,8 +115,8 @@ impl Row {
         Row { stream: true, ..self }
     }
 
-    const fn says(self, says: Grant) -> Row {
-        Row { says: Some(says), ..self }
+    const fn denial_names(self, denial_names: Grant) -> Row {
+        Row { denial_names: Some(denial_names), ..self }
     }
 }
 
@@ -158,18 +158,18 @@ const QUERY_WRITE: &[Grant] = &[grant("query", "write", "find-web")];
 pub const OK_OR_MISSING: u16 = 0;
 
 /// Note of the row whose registration needs permission for the check that it replaces.
-pub const TAKES_A_CHECK: &str = "one with the id of a check of the node";
+pub const TAKES_A_CHECK: &str = "with a check that reuses a node check's ID";
 
 /// Note of the row for which Consul 1.8 reveals whether the key exists.
-pub const GET_A_KEY: &str = "only reads: get a key";
+pub const GET_A_KEY: &str = "read-only, get a key";
 
 /// Note of the row for Tribune's key search, which Consul lacks.
 pub const SEARCH_KEYS: &str = "`?keys&contains`";
 
 /// Note of the gateway rows: a linked service is visible only with read access to both.
-const BEHIND: &str = "and `service:read` on each service behind it";
+const BEHIND: &str = "also needs `service:read` on each linked service";
 
-const TXN: Row = Row { method: "PUT", route: "/v1/txn", kind: Withheld::FailedInTransaction, ..BLANK };
+const TXN: Row = Row { method: "PUT", route: "/v1/txn", kind: Enforcement::FailedInTransaction, ..DEFAULT_ROW };
 
 /// All requests, in the order in which they are sent.
 pub const GROUPS: &[Group] = &[
@@ -178,7 +178,7 @@ pub const GROUPS: &[Group] = &[
         rows: &[open("GET", "/v1/status/leader"), open("GET", "/v1/status/peers"), open("GET", "/v1/agent/version")],
     },
     Group {
-        title: "The agent",
+        title: "Agent",
         rows: &[
             needs("GET", "/v1/agent/self", "", AGENT_READ),
             needs("GET", "/v1/agent/host", "", OPERATOR_READ),
@@ -188,13 +188,13 @@ pub const GROUPS: &[Group] = &[
             hides("/v1/agent/members", "", r#""Name":"node1""#, OWN_NODE_READ),
             needs("PUT", "/v1/agent/reload", "", AGENT_WRITE),
             needs("PUT", "/v1/agent/join/", "{address}", AGENT_WRITE),
-            needs("PUT", "/v1/agent/force-leave/", "nobody", OPERATOR_WRITE).answers(500).note("an unknown member"),
+            needs("PUT", "/v1/agent/force-leave/", "unknown-node", OPERATOR_WRITE).responds(500).note("an unknown member"),
             needs("PUT", "/v1/agent/token/", "replication", AGENT_WRITE).body(r#"{"Token": ""}"#),
             needs("PUT", "/v1/agent/maintenance", "?enable=false", OWN_NODE_WRITE),
         ],
     },
     Group {
-        title: "Services and checks of the agent",
+        title: "Agent services and checks",
         rows: &[
             hides("/v1/agent/services", "", r#""ID":"web-1""#, WEB_READ),
             needs("GET", "/v1/agent/service/", "web-1", WEB_READ),
@@ -210,7 +210,7 @@ pub const GROUPS: &[Group] = &[
                 &[grant("service", "write", "heir"), grant("service", "write", "replaced")],
             )
             .body(r#"{"ID": "replaced-1", "Name": "heir", "Port": 1}"#)
-            .note("one that takes the id of another"),
+            .note("reusing another service's ID"),
             needs(
                 "PUT",
                 "/v1/agent/service/register",
@@ -218,7 +218,7 @@ pub const GROUPS: &[Group] = &[
                 &[grant("service", "write", "mesh"), grant("service", "write", "mesh-sidecar-proxy")],
             )
             .body(r#"{"Name": "mesh", "Port": 1, "Connect": {"SidecarService": {}}}"#)
-            .note("one with a sidecar"),
+            .note("with a sidecar"),
             needs(
                 "PUT",
                 "/v1/agent/service/register",
@@ -230,7 +230,7 @@ pub const GROUPS: &[Group] = &[
                 ],
             )
             .body(r#"{"Name": "odd", "Port": 1, "Connect": {"SidecarService": {"Proxy": {"DestinationServiceName": "web"}}}}"#)
-            .note("one whose sidecar stands in for another"),
+            .note("with a sidecar that proxies another service"),
             needs(
                 "PUT",
                 "/v1/agent/service/register",
@@ -239,32 +239,32 @@ pub const GROUPS: &[Group] = &[
             )
             .body(r#"{"Name": "greedy", "Port": 1, "Check": {"CheckID": "DISK", "TTL": "1h"}}"#)
             // An authorized caller gets an error because the ID is in use.
-            .answers(400)
+            .responds(400)
             .note(TAKES_A_CHECK),
             needs("PUT", "/v1/agent/service/deregister/", "doomed-1", &[grant("service", "write", "doomed")]),
             needs("PUT", "/v1/agent/service/maintenance/", "web-1?enable=false", WEB_WRITE),
-            hides("/v1/agent/checks", "", r#""CheckID":"disk""#, OWN_NODE_READ).note("checks of the node"),
-            hides("/v1/agent/checks", "", r#""CheckID":"web-ttl""#, WEB_READ).note("checks of services"),
+            hides("/v1/agent/checks", "", r#""CheckID":"disk""#, OWN_NODE_READ).note("node checks"),
+            hides("/v1/agent/checks", "", r#""CheckID":"web-ttl""#, WEB_READ).note("service checks"),
             needs("PUT", "/v1/agent/check/register", "", OWN_NODE_WRITE)
                 .body(r#"{"Name": "memory", "TTL": "1h", "Status": "passing"}"#)
-                .note("a check of the node"),
+                .note("a node check"),
             needs("PUT", "/v1/agent/check/register", "", WEB_WRITE)
                 .body(r#"{"Name": "web-more", "ServiceID": "web-1", "TTL": "1h", "Status": "passing"}"#)
-                .note("a check of a service"),
-            needs("PUT", "/v1/agent/check/deregister/", "doomed-check", OWN_NODE_WRITE).note("a check of the node"),
-            needs("PUT", "/v1/agent/check/deregister/", "doomed-web-check", WEB_WRITE).note("a check of a service"),
-            needs("PUT", "/v1/agent/check/pass/", "disk", OWN_NODE_WRITE).note("a check of the node"),
-            needs("PUT", "/v1/agent/check/pass/", "web-ttl", WEB_WRITE).note("a check of a service"),
-            needs("PUT", "/v1/agent/check/warn/", "disk", OWN_NODE_WRITE).note("a check of the node"),
-            needs("PUT", "/v1/agent/check/warn/", "web-ttl", WEB_WRITE).note("a check of a service"),
-            needs("PUT", "/v1/agent/check/fail/", "disk", OWN_NODE_WRITE).note("a check of the node"),
-            needs("PUT", "/v1/agent/check/fail/", "web-ttl", WEB_WRITE).note("a check of a service"),
+                .note("a service check"),
+            needs("PUT", "/v1/agent/check/deregister/", "doomed-check", OWN_NODE_WRITE).note("a node check"),
+            needs("PUT", "/v1/agent/check/deregister/", "doomed-web-check", WEB_WRITE).note("a service check"),
+            needs("PUT", "/v1/agent/check/pass/", "disk", OWN_NODE_WRITE).note("a node check"),
+            needs("PUT", "/v1/agent/check/pass/", "web-ttl", WEB_WRITE).note("a service check"),
+            needs("PUT", "/v1/agent/check/warn/", "disk", OWN_NODE_WRITE).note("a node check"),
+            needs("PUT", "/v1/agent/check/warn/", "web-ttl", WEB_WRITE).note("a service check"),
+            needs("PUT", "/v1/agent/check/fail/", "disk", OWN_NODE_WRITE).note("a node check"),
+            needs("PUT", "/v1/agent/check/fail/", "web-ttl", WEB_WRITE).note("a service check"),
             needs("PUT", "/v1/agent/check/update/", "disk", OWN_NODE_WRITE)
                 .body(r#"{"Status": "passing"}"#)
-                .note("a check of the node"),
+                .note("a node check"),
             needs("PUT", "/v1/agent/check/update/", "web-ttl", WEB_WRITE)
                 .body(r#"{"Status": "passing"}"#)
-                .note("a check of a service"),
+                .note("a service check"),
         ],
     },
     Group {
@@ -279,32 +279,32 @@ pub const GROUPS: &[Group] = &[
             hides("/v1/catalog/node-services/", "db", r#""ID":"mysql-1""#, MYSQL_INSTANCE),
             needs("PUT", "/v1/catalog/register", "", &[grant("node", "write", "db2")])
                 .body(r#"{"Node": "db2", "Address": "10.0.0.10"}"#)
-                .note("a node that is new or changes"),
+                .note("a new or changed node"),
             needs("PUT", "/v1/catalog/register", "", MYSQL_WRITE)
                 .body(
                     r#"{"Node": "db", "Address": "10.0.0.9", "Service": {"ID": "mysql-1", "Service": "mysql", "Port": 3307}}"#,
                 )
-                .note("a service of a node that stays as it is"),
+                .note("a service on an unchanged node"),
             needs("PUT", "/v1/catalog/register", "", NODE_WRITE)
                 .body(r#"{"Node": "db", "Address": "10.0.0.9", "Check": {"CheckID": "ping", "Name": "ping"}}"#)
-                .note("a check of a node"),
+                .note("a node check"),
             needs("PUT", "/v1/catalog/register", "", MYSQL_WRITE)
                 .body(
                     r#"{"Node": "db", "Address": "10.0.0.9", "Check": {"CheckID": "query", "Name": "query", "ServiceID": "mysql-1"}}"#,
                 )
-                .kind(Withheld::RefusedBare)
-                .note("a check of a service"),
+                .kind(Enforcement::DeniedBare)
+                .note("a service check"),
             needs("PUT", "/v1/catalog/deregister", "", &[grant("service", "write", "doomed")])
                 .body(r#"{"Node": "db", "ServiceID": "doomed-2"}"#)
-                .kind(Withheld::RefusedBare)
-                .note("a service, by its owner"),
+                .kind(Enforcement::DeniedBare)
+                .note("a service, with permission on the service"),
             needs("PUT", "/v1/catalog/deregister", "", NODE_WRITE)
                 .body(r#"{"Node": "db", "ServiceID": "doomed-3"}"#)
-                .kind(Withheld::RefusedBare)
-                .note("a service, by the owner of its node"),
+                .kind(Enforcement::DeniedBare)
+                .note("a service, with permission on its node"),
             needs("PUT", "/v1/catalog/deregister", "", NODE_WRITE)
                 .body(r#"{"Node": "db", "CheckID": "doomed-check"}"#)
-                .note("a check of a node"),
+                .note("a node check"),
             needs("PUT", "/v1/catalog/deregister", "", &[grant("node", "write", "doomed-node")])
                 .body(r#"{"Node": "doomed-node"}"#)
                 .note("a node"),
@@ -321,10 +321,10 @@ pub const GROUPS: &[Group] = &[
             hides("/v1/health/ingress/", "mysql", r#""ID":"entrance-1""#, ENTRANCE_INSTANCE),
             hides("/v1/internal/ui/nodes", "", r#""Node":"db""#, NODE_READ),
             hides("/v1/internal/ui/node/", "db", r#""ID":"mysql-1""#, MYSQL_INSTANCE)
-                .kind(Withheld::Hidden { status: OK_OR_MISSING, shows: r#""ID":"mysql-1""# })
-                .note("its services"),
+                .kind(Enforcement::Hidden { status: OK_OR_MISSING, shows: r#""ID":"mysql-1""# })
+                .note("the node's services"),
             hides("/v1/internal/ui/node/", "db", r#""Node":"db""#, NODE_READ)
-                .kind(Withheld::Hidden { status: OK_OR_MISSING, shows: r#""Node":"db""# })
+                .kind(Enforcement::Hidden { status: OK_OR_MISSING, shows: r#""Node":"db""# })
                 .note("the node"),
             hides("/v1/internal/ui/services", "", r#""Name":"mysql""#, MYSQL_INSTANCE),
             needs(
@@ -333,10 +333,10 @@ pub const GROUPS: &[Group] = &[
                 "api/v1/query",
                 &[grant("node_prefix", "read", ""), grant("service_prefix", "read", "")],
             )
-            .answers(404)
+            .responds(404)
             .note("404 without a `metrics_proxy`"),
-            hides("/v1/internal/ui/overview", "", r#""Name":"mysql""#, MYSQL_INSTANCE).note("services and what is broken"),
-            hides("/v1/internal/ui/overview", "", r#""Leader":"node1""#, OPERATOR_READ).note("the servers"),
+            hides("/v1/internal/ui/overview", "", r#""Name":"mysql""#, MYSQL_INSTANCE).note("services and failing checks"),
+            hides("/v1/internal/ui/overview", "", r#""Leader":"node1""#, OPERATOR_READ).note("server health"),
             hides("/v1/internal/ui/since", "?service=mysql", r#""CheckID":"mysql-check""#, MYSQL_INSTANCE),
         ],
     },
@@ -352,21 +352,21 @@ pub const GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Keys and transactions",
+        title: "KV store and transactions",
         rows: &[
             needs("GET", "/v1/kv/", "app/color", KEY_READ),
             needs("GET", "/v1/kv/", "app/missing?raw", &[grant("key", "read", "app/missing")])
-                .answers(404)
+                .responds(404)
                 .note("a key that does not exist"),
             hides("/v1/kv/", "app/?recurse", r#""Key":"app/color""#, KEYS_READ)
-                .kind(Withheld::Hidden { status: 404, shows: r#""Key":"app/color""# })
+                .kind(Enforcement::Hidden { status: 404, shows: r#""Key":"app/color""# })
                 .note("`?recurse`"),
             hides("/v1/kv/", "app/?keys", r#""app/color""#, KEYS_READ)
-                .kind(Withheld::Hidden { status: 404, shows: r#""app/color""# })
+                .kind(Enforcement::Hidden { status: 404, shows: r#""app/color""# })
                 .note("`?keys`"),
             hides("/v1/internal/ui/keys/", "app/", r#""Key":"app/color""#, KEYS_READ),
             hides("/v1/kv/", "app/?keys&contains=COL", r#""app/color""#, KEYS_READ)
-                .kind(Withheld::Hidden { status: 404, shows: r#""app/color""# })
+                .kind(Enforcement::Hidden { status: 404, shows: r#""app/color""# })
                 .note(SEARCH_KEYS),
             needs("PUT", "/v1/kv/", "app/color", KEY_WRITE).body("blue"),
             needs("PUT", "/v1/kv/", "app/color?cas=0", KEY_WRITE).body("red").note("`?cas`"),
@@ -381,7 +381,7 @@ pub const GROUPS: &[Group] = &[
                 "mixed/?recurse",
                 &[grant("key_prefix", "write", "mixed/"), grant("key", "write", "mixed/kept")],
             )
-            .says(grant("key", "write", "mixed/"))
+            .denial_names(grant("key", "write", "mixed/"))
             .note("`?recurse` over a key with a rule of its own"),
             TXN.with(KEY_WRITE, r#"[{"KV": {"Verb": "set", "Key": "app/color", "Value": "Ymx1ZQ=="}}]"#).note("set a key"),
             TXN.with(KEY_WRITE, r#"[{"KV": {"Verb": "delete", "Key": "app/color"}}, {"KV": {"Verb": "set", "Key": "app/color", "Value": "Ymx1ZQ=="}}]"#)
@@ -402,13 +402,13 @@ pub const GROUPS: &[Group] = &[
                 NODE_WRITE,
                 r#"[{"Check": {"Verb": "set", "Check": {"Node": "db", "CheckID": "ping", "Name": "ping"}}}]"#,
             )
-            .note("set a check of a node"),
+            .note("set a node check"),
             TXN.with(KEY_READ, r#"[{"KV": {"Verb": "get", "Key": "app/color"}}]"#)
-                .kind(Withheld::Hidden { status: 409, shows: r#""Key":"app/color""# })
+                .kind(Enforcement::Hidden { status: 409, shows: r#""Key":"app/color""# })
                 .note(GET_A_KEY),
             TXN.with(KEYS_READ, r#"[{"KV": {"Verb": "get-tree", "Key": "app/"}}]"#)
-                .kind(Withheld::Hidden { status: 200, shows: r#""Key":"app/color""# })
-                .note("only reads: get a tree"),
+                .kind(Enforcement::Hidden { status: 200, shows: r#""Key":"app/color""# })
+                .note("read-only, get a tree"),
         ],
     },
     Group {
@@ -433,8 +433,8 @@ pub const GROUPS: &[Group] = &[
             hides("/v1/query", "", r#""Name":"find-web""#, QUERY_READ),
             needs("POST", "/v1/query", "", &[grant("query", "write", "find-new")])
                 .body(r#"{"Name": "find-new", "Service": {"Service": "web"}}"#),
-            needs("GET", "/v1/query/", "{query}", QUERY_READ).kind(Withheld::RefusedBare),
-            needs("GET", "/v1/query/", "find-web/explain", QUERY_READ).kind(Withheld::RefusedBare).note("`/explain`"),
+            needs("GET", "/v1/query/", "{query}", QUERY_READ).kind(Enforcement::DeniedBare),
+            needs("GET", "/v1/query/", "find-web/explain", QUERY_READ).kind(Enforcement::DeniedBare).note("`/explain`"),
             hides("/v1/query/", "find-web/execute", r#""ID":"web-1""#, WEB_INSTANCE).note("`/execute`"),
             needs("PUT", "/v1/query/", "{query}", QUERY_WRITE)
                 .body(r#"{"Name": "find-web", "Service": {"Service": "web"}}"#),
@@ -442,21 +442,21 @@ pub const GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Operating",
+        title: "Operator",
         rows: &[
             needs("GET", "/v1/operator/raft/configuration", "", OPERATOR_READ),
             needs("DELETE", "/v1/operator/raft/peer", "?id=5b1d5b8c-0000-4000-8000-000000000000", OPERATOR_WRITE)
-                .answers(500)
+                .responds(500)
                 .note("an unknown server"),
-            needs("GET", "/v1/operator/raft/recovery", "", OPERATOR_WRITE).answers(409).note("while there is a leader"),
-            needs("PUT", "/v1/operator/raft/recovery", "", OPERATOR_WRITE).answers(400).note("without survivors"),
+            needs("GET", "/v1/operator/raft/recovery", "", OPERATOR_WRITE).responds(409).note("while there is a leader"),
+            needs("PUT", "/v1/operator/raft/recovery", "", OPERATOR_WRITE).responds(400).note("without a list of servers"),
             needs(
                 "POST",
                 "/v1/operator/raft/transfer-leader",
                 "?id=5b1d5b8c-0000-4000-8000-000000000000",
                 OPERATOR_WRITE,
             )
-            .answers(500)
+            .responds(500)
             .note("to an unknown server"),
             needs("POST", "/v1/operator/raft/verify", "", OPERATOR_WRITE),
             needs("GET", "/v1/operator/autopilot/configuration", "", OPERATOR_READ),
@@ -495,51 +495,51 @@ pub const GROUPS: &[Group] = &[
         rows: &[
             needs("PUT", "/v1/config", "", WEB_WRITE)
                 .body(r#"{"Kind": "service-defaults", "Name": "web", "Protocol": "tcp"}"#)
-                .note("of a service"),
+                .note("for one service"),
             needs("PUT", "/v1/config", "", &[grant("mesh", "write", "")])
                 .body(r#"{"Kind": "proxy-defaults", "Name": "global"}"#)
-                .note("of all services"),
+                .note("for all services"),
             needs("GET", "/v1/config/", "service-defaults/web", WEB_READ).note("one entry"),
-            hides("/v1/config/", "service-defaults", r#""Name":"web""#, WEB_READ).note("all of a kind"),
+            hides("/v1/config/", "service-defaults", r#""Name":"web""#, WEB_READ).note("all entries of a kind"),
             needs("DELETE", "/v1/config/", "service-defaults/doomed", &[grant("service", "write", "doomed")]),
             needs("GET", "/v1/discovery-chain/", "mysql", MYSQL_READ),
             needs("POST", "/v1/discovery-chain/", "mysql", MYSQL_READ).body("{}"),
             hides("/v1/connect/intentions", "", "{intention}", MYSQL_CALLS_READ),
             needs("POST", "/v1/connect/intentions", "", MYSQL_CALLS_WRITE)
                 .body(r#"{"SourceName": "new", "DestinationName": "mysql", "Action": "allow"}"#)
-                .kind(Withheld::RefusedBare),
-            needs("GET", "/v1/connect/intentions/", "{intention}", MYSQL_CALLS_READ).kind(Withheld::RefusedBare),
+                .kind(Enforcement::DeniedBare),
+            needs("GET", "/v1/connect/intentions/", "{intention}", MYSQL_CALLS_READ).kind(Enforcement::DeniedBare),
             needs("PUT", "/v1/connect/intentions/", "{intention}", MYSQL_CALLS_WRITE)
                 .body(r#"{"SourceName": "web", "DestinationName": "mysql", "Action": "allow"}"#)
-                .kind(Withheld::RefusedBare),
+                .kind(Enforcement::DeniedBare),
             needs("DELETE", "/v1/connect/intentions/", "{doomed_intention}", DOOMED_CALLS_WRITE)
-                .kind(Withheld::RefusedBare),
+                .kind(Enforcement::DeniedBare),
             needs("GET", "/v1/connect/intentions/exact", "?source=web&destination=mysql", MYSQL_CALLS_READ)
-                .kind(Withheld::RefusedBare),
+                .kind(Enforcement::DeniedBare),
             needs("PUT", "/v1/connect/intentions/exact", "?source=web&destination=doomed", DOOMED_CALLS_WRITE)
                 .body(r#"{"Action": "allow"}"#)
-                .kind(Withheld::RefusedBare),
+                .kind(Enforcement::DeniedBare),
             needs("DELETE", "/v1/connect/intentions/exact", "?source=web&destination=doomed", DOOMED_CALLS_WRITE)
-                .kind(Withheld::RefusedBare),
+                .kind(Enforcement::DeniedBare),
             needs("GET", "/v1/connect/intentions/match", "?by=destination&name=mysql", MYSQL_CALLS_READ),
             needs("GET", "/v1/exported-services", "", &[grant("mesh", "read", "")]),
             needs("GET", "/v1/catalog/gateway-services/", "entrance", ENTRANCE_READ).note(BEHIND),
             needs("GET", "/v1/internal/ui/gateway-services-nodes/", "entrance", ENTRANCE_READ).note(BEHIND),
             needs("GET", "/v1/internal/ui/gateway-intentions/", "entrance", ENTRANCE_READ)
-                .note("and `intentions:read` on one side of each"),
+                .note("also needs `intentions:read` on each intention's source or destination"),
             needs("GET", "/v1/internal/ui/service-topology/", "web?kind=", WEB_READ)
-                .note("and `service:read` on each neighbour"),
+                .note("also needs `service:read` on each upstream and downstream"),
             needs("GET", "/v1/connect/intentions/check", "?source=web&destination=mysql", MYSQL_READ),
         ],
     },
     Group {
-        title: "Peers",
+        title: "Cluster peering",
         rows: &[
             needs("POST", "/v1/peering/token", "", PEERING_WRITE).body(r#"{"PeerName": "east"}"#),
             needs("POST", "/v1/peering/establish", "", PEERING_WRITE)
                 .body(r#"{"PeerName": "west", "PeeringToken": "e30="}"#)
-                .answers(500)
-                .note("with a token that is none"),
+                .responds(500)
+                .note("with an invalid peering token"),
             needs("GET", "/v1/peering/", "east", PEERING_READ),
             needs("GET", "/v1/peerings", "", PEERING_READ),
             hides("/v1/internal/ui/exported-services", "?peer=east", "", WEB_READ),
@@ -548,16 +548,16 @@ pub const GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Access control",
+        title: "ACLs",
         rows: &[
-            open("PUT", "/v1/acl/bootstrap").answers(403).note("after it was done once"),
+            open("PUT", "/v1/acl/bootstrap").responds(403).note("when already bootstrapped"),
             open("GET", "/v1/acl/replication"),
             open("POST", "/v1/acl/login")
                 .body(r#"{"AuthMethod": "missing", "BearerToken": "x"}"#)
-                .answers(403)
+                .responds(403)
                 .note("with an unknown auth method"),
-            Row { method: "POST", route: "/v1/acl/logout", kind: Withheld::Logout, granted: 403, ..BLANK },
-            any_token("GET", "/v1/acl/token/self").kind(Withheld::OwnToken),
+            Row { method: "POST", route: "/v1/acl/logout", kind: Enforcement::Logout, granted: 403, ..DEFAULT_ROW },
+            any_token("GET", "/v1/acl/token/self").kind(Enforcement::OwnToken),
             any_token("POST", "/v1/internal/acl/authorize")
                 .body(r#"[{"Resource": "key", "Segment": "a", "Access": "read"}]"#),
             needs("GET", "/v1/acl/tokens", "", ACL_READ),
@@ -600,7 +600,7 @@ pub const GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Restoring and leaving",
+        title: "Snapshot restore and leave",
         rows: &[
             needs("PUT", "/v1/snapshot", "", ACL_WRITE).body("{snapshot}"),
             needs("PUT", "/v1/agent/leave", "", AGENT_WRITE),
@@ -612,13 +612,13 @@ const KEYS_LIST: &[Grant] = &[grant("key_prefix", "list", "app/")];
 
 /// Requests that need a different permission when `acl.enable_key_list_policy` is set.
 pub const LISTING: Group = Group {
-    title: "Listing keys, with `enable_key_list_policy`",
+    title: "Listing keys with `enable_key_list_policy`",
     rows: &[
         needs("GET", "/v1/kv/", "app/?recurse", KEYS_LIST).note("`?recurse`"),
         needs("GET", "/v1/kv/", "app/?keys", KEYS_LIST).note("`?keys`"),
         needs("GET", "/v1/internal/ui/keys/", "app/", KEYS_LIST),
-        TXN.with(KEYS_LIST, r#"[{"KV": {"Verb": "get-tree", "Key": "app/"}}]"#).note("only reads: get a tree"),
-        needs("GET", "/v1/kv/", "app/color", KEY_READ).note("a key, as elsewhere"),
+        TXN.with(KEYS_LIST, r#"[{"KV": {"Verb": "get-tree", "Key": "app/"}}]"#).note("read-only, get a tree"),
+        needs("GET", "/v1/kv/", "app/color", KEY_READ).note("a single key, unaffected by the setting"),
     ],
 };
 
@@ -649,7 +649,7 @@ pub struct DnsQuery {
     pub missing: Missing,
 }
 
-const fn question(
+const fn dns_query(
     form: &'static str,
     name: &'static str,
     kind: &'static str,
@@ -668,26 +668,26 @@ impl DnsQuery {
 const SERVER_INSTANCE: &[Grant] = &[grant("service", "read", "consul"), grant("node", "read", "node1")];
 
 /// One query for each form of DNS name.
-pub const QUESTIONS: &[DnsQuery] = &[
-    question("NODE.node", "db.node.consul.", "A", "10.0.0.9", NODE_READ),
-    question("SERVICE.service", "mysql.service.consul.", "A", "10.0.0.9", MYSQL_INSTANCE),
-    question("SERVICE.service (SRV)", "mysql.service.consul.", "SRV", "db.node.dc1.consul.", MYSQL_INSTANCE),
-    question("TAG.SERVICE.service", "primary.mysql.service.consul.", "A", "10.0.0.9", MYSQL_INSTANCE),
-    question(
+pub const DNS_QUERIES: &[DnsQuery] = &[
+    dns_query("NODE.node", "db.node.consul.", "A", "10.0.0.9", NODE_READ),
+    dns_query("SERVICE.service", "mysql.service.consul.", "A", "10.0.0.9", MYSQL_INSTANCE),
+    dns_query("SERVICE.service (SRV)", "mysql.service.consul.", "SRV", "db.node.dc1.consul.", MYSQL_INSTANCE),
+    dns_query("TAG.SERVICE.service", "primary.mysql.service.consul.", "A", "10.0.0.9", MYSQL_INSTANCE),
+    dns_query(
         "_SERVICE._TAG.service (SRV)",
         "_mysql._primary.service.consul.",
         "SRV",
         "db.node.dc1.consul.",
         MYSQL_INSTANCE,
     ),
-    question("SERVICE.connect", "native.connect.consul.", "A", "10.0.0.9", NATIVE_INSTANCE),
-    question("SERVICE.virtual", "native.virtual.consul.", "A", "240.0.0.", &[grant("service", "read", "native")])
+    dns_query("SERVICE.connect", "native.connect.consul.", "A", "10.0.0.9", NATIVE_INSTANCE),
+    dns_query("SERVICE.virtual", "native.virtual.consul.", "A", "240.0.0.", &[grant("service", "read", "native")])
         .missing(Missing::Records),
-    question("QUERY.query", "find-web.query.consul.", "A", "{address}", WEB_INSTANCE),
-    question("reverse, of a node (PTR)", "9.0.0.10.in-addr.arpa.", "PTR", "db.node.dc1.consul.", NODE_READ),
-    question("HEX.addr", "0a000009.addr.dc1.consul.", "A", "10.0.0.9", &[]),
-    question("the domain (NS)", "consul.", "NS", "node1.node.dc1.consul.", SERVER_INSTANCE).missing(Missing::Records),
-    question("the domain (SOA)", "consul.", "SOA", "hostmaster.consul.", &[]),
-    question("the domain (SOA), its name servers", "consul.", "SOA", "node1.node.dc1.consul.", SERVER_INSTANCE)
+    dns_query("QUERY.query", "find-web.query.consul.", "A", "{address}", WEB_INSTANCE),
+    dns_query("reverse lookup of a node (PTR)", "9.0.0.10.in-addr.arpa.", "PTR", "db.node.dc1.consul.", NODE_READ),
+    dns_query("HEX.addr", "0a000009.addr.dc1.consul.", "A", "10.0.0.9", &[]),
+    dns_query("the domain (NS)", "consul.", "NS", "node1.node.dc1.consul.", SERVER_INSTANCE).missing(Missing::Records),
+    dns_query("the domain (SOA)", "consul.", "SOA", "hostmaster.consul.", &[]),
+    dns_query("name servers in the domain's SOA response", "consul.", "SOA", "node1.node.dc1.consul.", SERVER_INSTANCE)
         .missing(Missing::Records),
 ];

@@ -72,33 +72,33 @@ impl Browser {
             format!("--host-resolver-rules=MAP {HOST} {address}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
         ];
         let options = json!({ "binary": chromium, "args": arguments });
-        let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": options } } });
-        let session = browser.ask("POST", "", &wanted);
+        let capabilities = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": options } } });
+        let session = browser.call("POST", "", &capabilities);
         browser.session = format!("/{}", session["sessionId"].as_str().expect("a session"));
         Some(browser)
     }
 
     /// Sends a WebDriver command and returns its value. Panics on error.
     #[track_caller]
-    fn ask(&self, method: &str, command: &str, body: &Value) -> Value {
+    fn call(&self, method: &str, command: &str, body: &Value) -> Value {
         let target = format!("/session{}{command}", self.session);
-        let answer = request(&self.address, method, &target, &[], body.to_string().as_bytes());
-        let answer = answer.unwrap_or_else(|error| panic!("{method} {target}: {error}"));
-        assert_eq!(answer.status, 200, "{method} {target}: {}", answer.text());
-        answer.json()["value"].take()
+        let response = request(&self.address, method, &target, &[], body.to_string().as_bytes());
+        let response = response.unwrap_or_else(|error| panic!("{method} {target}: {error}"));
+        assert_eq!(response.status, 200, "{method} {target}: {}", response.text());
+        response.json()["value"].take()
     }
 
     /// Opens a path of the agent.
     #[track_caller]
     pub fn open(&self, path: &str) {
-        self.ask("POST", "/url", &json!({ "url": format!("http://{HOST}:8500{path}") }));
+        self.call("POST", "/url", &json!({ "url": format!("http://{HOST}:8500{path}") }));
     }
 
     /// Opens a new tab and switches to it.
     #[track_caller]
     pub fn new_tab(&self) {
-        let tab = self.ask("POST", "/window/new", &json!({ "type": "tab" }));
-        self.ask("POST", "/window", &json!({ "handle": tab["handle"] }));
+        let tab = self.call("POST", "/window/new", &json!({ "type": "tab" }));
+        self.call("POST", "/window", &json!({ "handle": tab["handle"] }));
     }
 
     /// Logs in with the management token.
@@ -107,7 +107,7 @@ impl Browser {
         self.open("/ui/dc1/acls");
         self.fill("Token secret ID", MANAGEMENT);
         self.press(&[keys::ENTER]);
-        self.see(&["Initial Management Token"]);
+        self.wait_for_text(&["Initial Management Token"]);
     }
 
     /// Stubs `fetch` in pages opened from now on: requests whose URL contains `part` get the
@@ -126,7 +126,7 @@ impl Browser {
     /// Runs a script in the page and returns its result.
     #[track_caller]
     pub fn run(&self, script: &str, arguments: Value) -> Value {
-        self.ask("POST", "/execute/sync", &json!({ "script": script, "args": arguments }))
+        self.call("POST", "/execute/sync", &json!({ "script": script, "args": arguments }))
     }
 
     /// Returns the visible text with whitespace collapsed.
@@ -144,14 +144,14 @@ impl Browser {
 
     /// Waits until all these strings are visible.
     #[track_caller]
-    pub fn see(&self, words: &[&str]) {
-        self.until(&format!("{words:?}"), |text| words.iter().all(|word| text.contains(word)));
+    pub fn wait_for_text(&self, strings: &[&str]) {
+        self.until(&format!("{strings:?}"), |text| strings.iter().all(|word| text.contains(word)));
     }
 
     /// Waits until none of these strings is visible.
     #[track_caller]
-    pub fn miss(&self, words: &[&str]) {
-        self.until(&format!("no {words:?}"), |text| !words.iter().any(|word| text.contains(word)));
+    pub fn wait_for_no_text(&self, strings: &[&str]) {
+        self.until(&format!("no {strings:?}"), |text| !strings.iter().any(|word| text.contains(word)));
     }
 
     #[track_caller]
@@ -162,7 +162,11 @@ impl Browser {
             if fits(&text) {
                 return;
             }
-            assert!(start.elapsed() < PATIENCE, "timed out waiting for {what} at {}; page text: {text}", self.path());
+            assert!(
+                start.elapsed() < WAIT_TIMEOUT,
+                "timed out waiting for {what} at {}; page text: {text}",
+                self.path()
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -187,23 +191,23 @@ impl Browser {
     #[track_caller]
     pub fn click(&self, name: &str) {
         let element = self.find("a, button, summary, label, .button", name);
-        self.ask("POST", &format!("/element/{}/click", element.as_str().expect("a reference")), &json!({}));
+        self.call("POST", &format!("/element/{}/click", element.as_str().expect("a reference")), &json!({}));
     }
 
     /// Replaces the content of the field with this label.
     #[track_caller]
     pub fn fill(&self, label: &str, text: &str) {
         let element = self.find("input, textarea", label);
-        let place = format!("/element/{}", element.as_str().expect("a reference"));
-        self.ask("POST", &format!("{place}/clear"), &json!({}));
-        self.ask("POST", &format!("{place}/value"), &json!({ "text": text }));
+        let endpoint = format!("/element/{}", element.as_str().expect("a reference"));
+        self.call("POST", &format!("{endpoint}/clear"), &json!({}));
+        self.call("POST", &format!("{endpoint}/value"), &json!({ "text": text }));
     }
 
     /// Selects an option by its text.
     #[track_caller]
     pub fn choose(&self, label: &str, option: &str) {
         let element = self.find("select", label);
-        self.ask(
+        self.call(
             "POST",
             &format!("/element/{}/value", element.as_str().expect("a reference")),
             &json!({ "text": option }),
@@ -214,16 +218,16 @@ impl Browser {
     #[track_caller]
     pub fn choose_file(&self, label: &str, file: &Path) {
         let element = self.find("input[type=file]", label);
-        let place = format!("/element/{}/value", element.as_str().expect("a reference"));
-        self.ask("POST", &place, &json!({ "text": file.display().to_string() }));
+        let endpoint = format!("/element/{}/value", element.as_str().expect("a reference"));
+        self.call("POST", &endpoint, &json!({ "text": file.display().to_string() }));
     }
 
     /// Sets the download directory.
     #[track_caller]
-    pub fn download_to(&self, folder: &Path) {
+    pub fn download_to(&self, dir: &Path) {
         self.command(
             "Browser.setDownloadBehavior",
-            json!({ "behavior": "allow", "downloadPath": folder.display().to_string() }),
+            json!({ "behavior": "allow", "downloadPath": dir.display().to_string() }),
         );
     }
 
@@ -233,13 +237,13 @@ impl Browser {
         let event = |kind: &str, key: &&str| json!({ "type": kind, "value": key });
         let events = keys.iter().map(|key| event("keyDown", key));
         let events: Vec<Value> = events.chain(keys.iter().rev().map(|key| event("keyUp", key))).collect();
-        self.ask("POST", "/actions", &json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": events }] }));
+        self.call("POST", "/actions", &json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": events }] }));
     }
 
     /// Sends a Chrome DevTools Protocol command, for features that WebDriver lacks.
     #[track_caller]
     pub fn command(&self, name: &str, parameters: Value) -> Value {
-        self.ask("POST", "/goog/cdp/execute", &json!({ "cmd": name, "params": parameters }))
+        self.call("POST", "/goog/cdp/execute", &json!({ "cmd": name, "params": parameters }))
     }
 }
 

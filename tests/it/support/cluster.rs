@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 /// Timings under which a failed member is detected in about a second and a request without a leader
 /// fails quickly.
-const FAST: &str = r#"
+const FAST_TIMINGS: &str = r#"
 performance {
   raft_multiplier = 1
   leave_drain_time = "100ms"
@@ -41,7 +41,7 @@ disable_update_check = true
 "#;
 
 /// Timeout for one polling request. A paused agent accepts connections but never responds.
-const ASK: Duration = Duration::from_secs(4);
+const POLL_REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns a builder for a cluster member: a client agent unless [`AgentBuilder::server_of`] is
 /// called.
@@ -52,7 +52,7 @@ pub fn member(name: &str) -> AgentBuilder {
 /// Like [`member`], for any binary with a Consul-compatible command line.
 pub fn member_of(binary: &str, name: &str) -> AgentBuilder {
     // Files load in name order, so files added by the test override this one.
-    AgentBuilder::member(binary, name).file("0-fast.hcl", FAST)
+    AgentBuilder::member(binary, name).file("0-fast.hcl", FAST_TIMINGS)
 }
 
 /// Formats an HCL list of strings.
@@ -112,12 +112,12 @@ pub fn cluster_of(binary: &str, count: usize, edit: impl Fn(AgentBuilder) -> Age
 /// Like [`cluster`], with one server in each namespace of `network`.
 #[track_caller]
 pub fn cluster_in(network: &network::Network) -> Cluster {
-    let count = network.places();
-    let place = |number: usize| {
+    let count = network.host_count();
+    let server = |number: usize| {
         let builder = member(&format!("s{}", number + 1)).server_of(count);
         builder.address(&network.address(number)).namespace(network.holder(number))
     };
-    start_together((0..count).map(place).collect(), |builder| builder)
+    start_together((0..count).map(server).collect(), |builder| builder)
 }
 
 /// Starts servers concurrently, each with `retry_join` set to all of them.
@@ -211,7 +211,7 @@ impl Cluster {
     pub fn wait_replicated(&self, key: &str, value: &str) {
         for server in &self.servers {
             wait_until("the value on every server", || {
-                server.ask(&format!("/v1/kv/{key}?raw&stale")).is_some_and(|answer| answer.text() == value)
+                server.try_get(&format!("/v1/kv/{key}?raw&stale")).is_some_and(|response| response.text() == value)
             });
         }
     }
@@ -221,7 +221,7 @@ impl TestAgent {
     /// Waits until a blocking query is waiting on this server.
     pub fn wait_for_blocked_query(&self) {
         wait_until("a blocked query at the server", || {
-            let metrics = self.ask_json("/v1/agent/metrics");
+            let metrics = self.try_get_json("/v1/agent/metrics");
             let gauges = metrics["Gauges"].as_array().cloned().unwrap_or_default();
             gauges.iter().any(|gauge| {
                 gauge["Name"].as_str().is_some_and(|name| name.ends_with("queries_blocking")) && gauge["Value"] != 0
@@ -230,24 +230,24 @@ impl TestAgent {
     }
 
     /// Sends a GET with a short timeout. Returns `None` if there is no response.
-    pub fn ask(&self, target: &str) -> Option<Response> {
-        request_within(ASK, &self.http_address(), "GET", target, &self.token_header(), b"").ok()
+    pub fn try_get(&self, target: &str) -> Option<Response> {
+        request_within(POLL_REQUEST_TIMEOUT, &self.http_address(), "GET", target, &self.token_header(), b"").ok()
     }
 
     /// Sends a GET and returns the JSON body, or null unless the status is 200.
-    pub fn ask_json(&self, target: &str) -> Value {
-        let answer = self.ask(target).filter(|answer| answer.status == 200);
-        answer.and_then(|answer| serde_json::from_slice(&answer.body).ok()).unwrap_or(Value::Null)
+    pub fn try_get_json(&self, target: &str) -> Value {
+        let response = self.try_get(target).filter(|response| response.status == 200);
+        response.and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or(Value::Null)
     }
 
     /// Returns the leader known to this agent, as `address:port`.
     pub fn known_leader(&self) -> Option<String> {
-        self.ask_json("/v1/status/leader").as_str().filter(|leader| !leader.is_empty()).map(str::to_owned)
+        self.try_get_json("/v1/status/leader").as_str().filter(|leader| !leader.is_empty()).map(str::to_owned)
     }
 
     /// Returns the servers in the Raft configuration.
     pub fn raft_servers(&self) -> Vec<Value> {
-        self.ask_json("/v1/operator/raft/configuration?stale")["Servers"].as_array().cloned().unwrap_or_default()
+        self.try_get_json("/v1/operator/raft/configuration?stale")["Servers"].as_array().cloned().unwrap_or_default()
     }
 
     /// Returns the status of each LAN member by name.
@@ -261,9 +261,9 @@ impl TestAgent {
     }
 
     fn members_of(&self, target: &str) -> BTreeMap<String, &'static str> {
-        let list = self.ask_json(target);
-        let words = ["none", "alive", "leaving", "left", "failed"];
-        let status = |row: &Value| row["Status"].as_u64().and_then(|status| words.get(status as usize).copied());
+        let list = self.try_get_json(target);
+        let statuses = ["none", "alive", "leaving", "left", "failed"];
+        let status = |row: &Value| row["Status"].as_u64().and_then(|status| statuses.get(status as usize).copied());
         let rows = list.as_array().into_iter().flatten();
         rows.map(|row| (row["Name"].as_str().unwrap_or("").to_owned(), status(row).unwrap_or("unknown"))).collect()
     }
@@ -280,7 +280,7 @@ impl TestAgent {
     #[track_caller]
     pub fn wait_member(&self, name: &str, status: &str) {
         wait_until(&format!("{name} {status:?} on {}", self.name), || {
-            self.known_member(name) == status && self.ask("/v1/agent/members").is_some()
+            self.known_member(name) == status && self.try_get("/v1/agent/members").is_some()
         });
     }
 
@@ -291,30 +291,30 @@ impl TestAgent {
 
     /// Returns the `serfHealth` status of a catalog node, or `""` if the node is missing.
     pub fn health_of_node(&self, node: &str) -> String {
-        let checks = self.ask_json(&format!("/v1/health/node/{node}"));
+        let checks = self.try_get_json(&format!("/v1/health/node/{node}"));
         let health = checks.as_array().into_iter().flatten().find(|check| check["CheckID"] == "serfHealth");
         health.and_then(|check| check["Status"].as_str()).unwrap_or("").to_owned()
     }
 
     /// Returns whether the catalog lists a node.
     pub fn lists_node(&self, node: &str) -> bool {
-        let nodes = self.ask_json("/v1/catalog/nodes");
+        let nodes = self.try_get_json("/v1/catalog/nodes");
         nodes.as_array().into_iter().flatten().any(|row| row["Node"] == node)
     }
 
     /// Returns the nodes with passing instances of a service.
     pub fn passing(&self, service: &str) -> BTreeSet<String> {
-        let rows = self.ask_json(&format!("/v1/health/service/{service}?passing"));
+        let rows = self.try_get_json(&format!("/v1/health/service/{service}?passing"));
         let rows = rows.as_array().cloned().unwrap_or_default();
         rows.iter().filter_map(|row| row["Node"]["Node"].as_str().map(str::to_owned)).collect()
     }
 
     /// Resolves a name to its A records. Returns `None` if there is no DNS response.
     pub fn resolve(&self, name: &str) -> Option<BTreeSet<String>> {
-        let mut question = Message::new(rand::random(), MessageType::Query, OpCode::Query);
-        question.add_query(Query::query(Name::from_ascii(name).expect("a name"), RecordType::A));
-        let answer = self.dns_udp(&question.to_vec().expect("a packet"))?;
-        let message = Message::from_vec(&answer).ok()?;
+        let mut query = Message::new(rand::random(), MessageType::Query, OpCode::Query);
+        query.add_query(Query::query(Name::from_ascii(name).expect("a name"), RecordType::A));
+        let response = self.dns_udp(&query.to_vec().expect("a packet"))?;
+        let message = Message::from_vec(&response).ok()?;
         Some(message.answers.iter().map(|record| record.data.to_string()).collect())
     }
 
@@ -323,8 +323,8 @@ impl TestAgent {
     pub fn write(&self, key: &str, value: &str) {
         let (address, target) = (self.http_address(), format!("/v1/kv/{key}"));
         wait_until(&format!("an acknowledged write through {}", self.name), || {
-            let answer = request_within(ASK, &address, "PUT", &target, &[], value.as_bytes());
-            answer.is_ok_and(|answer| answer.status == 200 && answer.body == b"true")
+            let response = request_within(POLL_REQUEST_TIMEOUT, &address, "PUT", &target, &[], value.as_bytes());
+            response.is_ok_and(|response| response.status == 200 && response.body == b"true")
         });
     }
 
@@ -336,10 +336,11 @@ impl TestAgent {
     /// Reads a key with `?consistent`, retrying until the read succeeds.
     #[track_caller]
     pub fn read(&self, key: &str) -> Option<String> {
-        let answer = wait_for(&format!("a consistent read through {}", self.name), || {
-            self.ask(&format!("/v1/kv/{key}?raw&consistent")).filter(|answer| matches!(answer.status, 200 | 404))
+        let response = wait_for(&format!("a consistent read through {}", self.name), || {
+            self.try_get(&format!("/v1/kv/{key}?raw&consistent"))
+                .filter(|response| matches!(response.status, 200 | 404))
         });
-        (answer.status == 200).then(|| answer.text())
+        (response.status == 200).then(|| response.text())
     }
 
     /// Runs a CLI command, asserts success and returns its stdout.

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 /// Starts a TCP server that sends its name and a newline, then echoes its input. Returns its port
 /// on 127.0.0.1.
-pub fn parrot(name: &'static str) -> u16 {
+pub fn echo_server(name: &'static str) -> u16 {
     serve(move |mut stream| {
         stream.write_all(format!("{name}\n").as_bytes())?;
-        let mut hearing = stream.try_clone()?;
-        std::io::copy(&mut hearing, &mut stream)?;
+        let mut input = stream.try_clone()?;
+        std::io::copy(&mut input, &mut stream)?;
         stream.shutdown(Shutdown::Write)
     })
 }
@@ -22,11 +22,11 @@ pub fn parrot(name: &'static str) -> u16 {
 /// Starts an HTTP server that responds with its name. `/slow` takes half a second. Returns its port
 /// on 127.0.0.1.
 pub fn web_server(name: &'static str) -> u16 {
-    telling_web_server(name, std::sync::mpsc::channel().0)
+    notifying_web_server(name, std::sync::mpsc::channel().0)
 }
 
 /// Like [`web_server`], and notifies `slow` when a slow request arrives.
-pub fn telling_web_server(name: &'static str, slow: std::sync::mpsc::Sender<()>) -> u16 {
+pub fn notifying_web_server(name: &'static str, slow: std::sync::mpsc::Sender<()>) -> u16 {
     serve(move |mut stream| {
         let mut reader = BufReader::new(stream.try_clone()?);
         loop {
@@ -47,13 +47,13 @@ pub fn telling_web_server(name: &'static str, slow: std::sync::mpsc::Sender<()>)
     })
 }
 
-fn serve(answer: impl Fn(TcpStream) -> std::io::Result<()> + Clone + Send + 'static) -> u16 {
+fn serve(handler: impl Fn(TcpStream) -> std::io::Result<()> + Clone + Send + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("an address").port();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let answer = answer.clone();
-            std::thread::spawn(move || answer(stream));
+            let handler = handler.clone();
+            std::thread::spawn(move || handler(stream));
         }
     });
     port
@@ -77,16 +77,16 @@ pub fn service(agent: &TestAgent, name: &str, port: u16) -> Service {
 
 impl Service {
     /// Adds a service upstream, bound to this port on the agent's address.
-    pub fn uses(self, agent: &TestAgent, name: &str, port: u16) -> Service {
-        self.reaches(agent, "service", name, port)
+    pub fn upstream(self, agent: &TestAgent, name: &str, port: u16) -> Service {
+        self.add_upstream(agent, "service", name, port)
     }
 
     /// Adds a prepared query upstream.
-    pub fn asks(self, agent: &TestAgent, query: &str, port: u16) -> Service {
-        self.reaches(agent, "prepared_query", query, port)
+    pub fn query_upstream(self, agent: &TestAgent, query: &str, port: u16) -> Service {
+        self.add_upstream(agent, "prepared_query", query, port)
     }
 
-    fn reaches(mut self, agent: &TestAgent, kind: &str, name: &str, port: u16) -> Service {
+    fn add_upstream(mut self, agent: &TestAgent, kind: &str, name: &str, port: u16) -> Service {
         let upstream = json!({ "DestinationType": kind, "DestinationName": name, "LocalBindAddress": agent.address,
             "LocalBindPort": port });
         let proxy = &mut self.body["Connect"]["SidecarService"]["Proxy"];
@@ -118,7 +118,7 @@ impl Service {
 /// closed.
 pub fn greeting(address: &str) -> Option<(TcpStream, String)> {
     let stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).ok()?;
     let mut name = String::new();
     let mut reader = BufReader::with_capacity(1, stream.try_clone().ok()?);
     reader.read_line(&mut name).ok()?;
@@ -127,13 +127,13 @@ pub fn greeting(address: &str) -> Option<(TcpStream, String)> {
 
 /// Waits until `address` reaches the [`echo_server`] with this name, and returns the connection.
 #[track_caller]
-pub fn reaches(address: &str, name: &str) -> TcpStream {
+pub fn wait_reachable(address: &str, name: &str) -> TcpStream {
     wait_for(&format!("{name} at {address}"), || greeting(address).filter(|(_, found)| found == name)).0
 }
 
 /// Waits for the peer to close the connection and returns the elapsed time.
 #[track_caller]
-pub fn ends(mut stream: TcpStream) -> Duration {
+pub fn wait_closed(mut stream: TcpStream) -> Duration {
     let start = Instant::now();
     let read = stream.read(&mut [0; 1]);
     assert!(
@@ -145,14 +145,14 @@ pub fn ends(mut stream: TcpStream) -> Duration {
 
 /// Creates or updates an intention.
 #[track_caller]
-pub fn decide(agent: &TestAgent, source: &str, destination: &str, action: &str) {
+pub fn set_intention(agent: &TestAgent, source: &str, destination: &str, action: &str) {
     let path = format!("/v1/connect/intentions/exact?source={source}&destination={destination}");
     agent.put_ok(&path, json!({ "Action": action }).to_string());
 }
 
 /// Rotates the CA root.
 #[track_caller]
-pub fn rotate(agent: &TestAgent) {
+pub fn rotate_root(agent: &TestAgent) {
     let (_, key) = tribune::tls::x509::Key::generate().expect("a key");
     let body = json!({ "Provider": "consul", "Config": { "PrivateKey": key } });
     agent.put_ok("/v1/connect/ca/configuration", body.to_string());
@@ -162,7 +162,7 @@ pub fn rotate(agent: &TestAgent) {
 pub struct ProxyProcess {
     /// The process.
     pub child: Child,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 /// Starts `connect proxy` against an agent.
@@ -179,7 +179,7 @@ pub fn connect_proxy_as(agent: &TestAgent, args: &[&str], edit: impl FnOnce(&mut
 fn envoy_binary() -> Option<std::path::PathBuf> {
     let named = std::env::var_os("ENVOY_BIN").filter(|path| !path.is_empty()).map(Into::into);
     let path = std::env::var_os("PATH").unwrap_or_default();
-    named.or_else(|| std::env::split_paths(&path).map(|folder| folder.join("envoy")).find(|path| path.is_file()))
+    named.or_else(|| std::env::split_paths(&path).map(|dir| dir.join("envoy")).find(|path| path.is_file()))
 }
 
 /// Returns whether Envoy is available, and prints a skip message if not.
@@ -201,26 +201,26 @@ pub fn connect_envoy_as(agent: &TestAgent, args: &[&str], edit: impl FnOnce(&mut
     let (admin, port) = (format!("{}:0", agent.address), format!("{}:8502", agent.address));
     let binary = envoy_binary().expect("an Envoy").display().to_string();
     let admin = if args.contains(&"-admin-bind") { &[][..] } else { &["-admin-bind", &admin] };
-    let place = if args.iter().any(|arg| arg.starts_with("-grpc")) { &[][..] } else { &["-grpc-addr", &port] };
-    let own = [admin, place, &["-envoy-binary", &binary]].concat();
+    let grpc = if args.iter().any(|arg| arg.starts_with("-grpc")) { &[][..] } else { &["-grpc-addr", &port] };
+    let own = [admin, grpc, &["-envoy-binary", &binary]].concat();
     let args: Vec<&str> = own.iter().chain(args).chain(&["--", "--concurrency", "1"]).copied().collect();
     start_proxy(agent, "envoy", &args, edit)
 }
 
 fn start_proxy(agent: &TestAgent, kind: &str, args: &[&str], edit: impl FnOnce(&mut Command)) -> ProxyProcess {
-    let folder = tempfile::tempdir().expect("a directory");
-    let log = File::create(folder.path().join("log")).expect("a file");
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = File::create(dir.path().join("log")).expect("a file");
     let mut command = Command::new(BINARY);
     command.args(["connect", kind]).args(args).env("CONSUL_HTTP_ADDR", agent.http_address());
     command.stdin(Stdio::null()).stdout(log.try_clone().expect("a handle")).stderr(log);
     edit(&mut command);
-    ProxyProcess { child: command.spawn().expect("the proxy starts"), folder }
+    ProxyProcess { child: command.spawn().expect("the proxy starts"), dir }
 }
 
 impl ProxyProcess {
     /// Returns the output of the process so far.
     pub fn log(&self) -> String {
-        fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
+        fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     /// Sends SIGTERM.
@@ -259,7 +259,7 @@ impl Load {
         let (stop, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let client = |_| {
             let (address, stop, count) = (address.to_owned(), stop.clone(), count.clone());
-            std::thread::spawn(move || keep_asking(&address, &stop, &count))
+            std::thread::spawn(move || send_until_stopped(&address, &stop, &count))
         };
         let threads = (0..clients).map(client).collect();
         Load { stop, count, threads }
@@ -293,7 +293,7 @@ impl Connection {
     #[track_caller]
     pub fn open(address: &str) -> Connection {
         let stream = TcpStream::connect(address).expect("a connection");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
         Connection(BufReader::new(stream))
     }
 
@@ -306,16 +306,16 @@ impl Connection {
     }
 }
 
-fn keep_asking(address: &str, stop: &AtomicBool, count: &AtomicUsize) -> Result<(), String> {
-    let said = |error: std::io::Error| error.to_string();
-    let stream = TcpStream::connect(address).map_err(said)?;
-    stream.set_read_timeout(Some(PATIENCE)).map_err(said)?;
-    let (mut writer, mut reader) = (stream.try_clone().map_err(said)?, BufReader::new(stream));
+fn send_until_stopped(address: &str, stop: &AtomicBool, count: &AtomicUsize) -> Result<(), String> {
+    let describe = |error: std::io::Error| error.to_string();
+    let stream = TcpStream::connect(address).map_err(describe)?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).map_err(describe)?;
+    let (mut writer, mut reader) = (stream.try_clone().map_err(describe)?, BufReader::new(stream));
     while !stop.load(Ordering::Relaxed) {
-        writer.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").map_err(said)?;
-        let answer = read_response(&mut reader, false).map_err(said)?;
-        if answer.status != 200 {
-            return Err(format!("{} {}", answer.status, answer.text()));
+        writer.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").map_err(describe)?;
+        let response = read_response(&mut reader, false).map_err(describe)?;
+        if response.status != 200 {
+            return Err(format!("{} {}", response.status, response.text()));
         }
         count.fetch_add(1, Ordering::Relaxed);
     }

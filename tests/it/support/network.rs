@@ -17,9 +17,9 @@ pub struct Network {
 }
 
 /// Bind-mounts `by` over a file, visible only inside the mount namespace.
-pub fn replace_file(place: &str, by: &std::path::Path) {
-    let output = Command::new("mount").arg("--bind").arg(by).arg(place).output().expect("mount runs");
-    assert!(output.status.success(), "{place}: {}", String::from_utf8_lossy(&output.stderr));
+pub fn replace_file(target: &str, by: &std::path::Path) {
+    let output = Command::new("mount").arg("--bind").arg(by).arg(target).output().expect("mount runs");
+    assert!(output.status.success(), "{target}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Runs `body` in a new network with `count` hosts, or prints why it is skipped. `test` is the full
@@ -72,61 +72,61 @@ impl Network {
         ip("addr add 10.88.0.254/24 dev mainland");
         ip("addr add 10.88.0.254/32 dev island");
         let mut network = Network { holders: Vec::new() };
-        for place in 0..count {
+        for host in 0..count {
             let holder = Command::new("unshare").args(["--net", "sleep", "infinity"]).stdin(Stdio::null()).spawn();
             network.holders.push(holder.expect("run unshare"));
-            network.connect(place);
+            network.connect(host);
         }
         network
     }
 
-    fn connect(&self, place: usize) {
-        let pid = self.holder(place);
+    fn connect(&self, host: usize) {
+        let pid = self.holder(host);
         let own = std::fs::read_link("/proc/self/ns/net").expect("this process has a namespace");
         super::wait_until("a namespace", || {
             std::fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|other| other != own)
         });
-        ip(&format!("link add port{place} type veth peer name eth0 netns {pid}"));
-        ip(&format!("link set port{place} master mainland up"));
+        ip(&format!("link add port{host} type veth peer name eth0 netns {pid}"));
+        ip(&format!("link set port{host} master mainland up"));
         let inside = |line: String| {
             let mut command = Command::new("nsenter");
             command.arg(format!("--net=/proc/{pid}/ns/net")).arg("ip").args(line.split(' '));
             assert!(command.status().expect("run nsenter").success(), "ip {line}");
         };
         inside("link set lo up".to_owned());
-        inside(format!("addr add {}/24 dev eth0", self.address(place)));
+        inside(format!("addr add {}/24 dev eth0", self.address(host)));
         inside("link set eth0 up".to_owned());
     }
 
     /// Returns the PID of the process that holds a host's namespace.
-    pub fn holder(&self, place: usize) -> u32 {
-        self.holders[place].id()
+    pub fn holder(&self, host: usize) -> u32 {
+        self.holders[host].id()
     }
 
     /// Returns the number of hosts.
-    pub fn places(&self) -> usize {
+    pub fn host_count(&self) -> usize {
         self.holders.len()
     }
 
     /// Returns the IP address of a host.
-    pub fn address(&self, place: usize) -> String {
-        format!("10.88.0.{}", place + 1)
+    pub fn address(&self, host: usize) -> String {
+        format!("10.88.0.{}", host + 1)
     }
 
     /// Partitions these hosts from the others. They still reach each other, and the test reaches
     /// all hosts.
-    pub fn isolate(&self, places: &[usize]) {
-        for place in places {
-            ip(&format!("link set port{place} master island"));
-            ip(&format!("route replace {}/32 dev island", self.address(*place)));
+    pub fn isolate(&self, hosts: &[usize]) {
+        for host in hosts {
+            ip(&format!("link set port{host} master island"));
+            ip(&format!("route replace {}/32 dev island", self.address(*host)));
         }
     }
 
     /// Ends the partition.
     pub fn heal(&self) {
-        for place in 0..self.holders.len() {
-            ip(&format!("link set port{place} master mainland"));
-            ip(&format!("route replace {}/32 dev mainland", self.address(place)));
+        for host in 0..self.holders.len() {
+            ip(&format!("link set port{host} master mainland"));
+            ip(&format!("route replace {}/32 dev mainland", self.address(host)));
         }
     }
 }

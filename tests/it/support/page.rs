@@ -60,29 +60,29 @@ pub fn command(page: &'static str, heading: &str, start: &str) -> &'static str {
 /// Returns whether a program is in `PATH`.
 pub fn has(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|folder| Path::new(&folder).join(program).exists())
+    std::env::split_paths(&path).any(|dir| Path::new(&dir).join(program).exists())
 }
 
 /// A temporary directory for running commands from the docs, with `tribune` in `PATH`. Paths and
 /// addresses in the commands are replaced by those of the test.
-pub struct Desk {
-    folder: tempfile::TempDir,
-    places: Mutex<Vec<(String, String)>>,
+pub struct Sandbox {
+    dir: tempfile::TempDir,
+    substitutions: Mutex<Vec<(String, String)>>,
 }
 
-impl Desk {
+impl Sandbox {
     /// Creates an empty sandbox.
-    pub fn new() -> Desk {
-        let folder = tempfile::tempdir().expect("a directory");
-        fs::create_dir(folder.path().join("bin")).expect("a directory");
-        let desk = Desk { folder, places: Mutex::new(Vec::new()) };
-        desk.program("tribune", BINARY);
-        desk
+    pub fn new() -> Sandbox {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::create_dir(dir.path().join("bin")).expect("a directory");
+        let sandbox = Sandbox { dir, substitutions: Mutex::new(Vec::new()) };
+        sandbox.program("tribune", BINARY);
+        sandbox
     }
 
     /// Returns the working directory.
     pub fn path(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     /// Adds a program to `PATH` under this name.
@@ -91,15 +91,15 @@ impl Desk {
     }
 
     /// Replaces `page` with `here` in later commands, overriding any earlier substitution for it.
-    pub fn place(&self, page: &str, here: &str) {
-        let mut places = self.places.lock();
-        places.retain(|(known, _)| known != page);
-        places.push((page.to_owned(), here.to_owned()));
+    pub fn substitute(&self, page: &str, here: &str) {
+        let mut substitutions = self.substitutions.lock();
+        substitutions.retain(|(known, _)| known != page);
+        substitutions.push((page.to_owned(), here.to_owned()));
     }
 
     /// Applies the substitutions to `text`.
-    pub fn placed(&self, text: &str) -> String {
-        self.places.lock().iter().fold(text.to_owned(), |text, (page, here)| text.replace(page, here))
+    pub fn expand(&self, text: &str) -> String {
+        self.substitutions.lock().iter().fold(text.to_owned(), |text, (page, here)| text.replace(page, here))
     }
 
     /// Runs a script with the variables exported by earlier scripts, and returns its stdout.
@@ -114,7 +114,7 @@ impl Desk {
         let given: String = env.iter().map(|(name, value)| format!("export {name}='{value}'\n")).collect();
         let keep = if env.is_empty() { format!("export -p > '{}'\n", variables.display()) } else { String::new() };
         let script =
-            format!("set -eu\n[ ! -e '{0}' ] || . '{0}'\n{given}{1}\n{keep}", variables.display(), self.placed(text));
+            format!("set -eu\n[ ! -e '{0}' ] || . '{0}'\n{given}{1}\n{keep}", variables.display(), self.expand(text));
         let path = format!("{}:{}", self.path().join("bin").display(), std::env::var("PATH").expect("a path"));
         let mut command = Command::new("sh");
         command.arg("-c").arg(&script).current_dir(self.path());
@@ -130,12 +130,12 @@ impl Desk {
 
     /// Retries a script until it succeeds, for conditions that are eventually true.
     #[track_caller]
-    pub fn run_in_time(&self, text: &str) -> String {
+    pub fn run_with_retries(&self, text: &str) -> String {
         let start = Instant::now();
         loop {
             match self.run(text) {
                 Ok(output) => return output,
-                Err(error) => assert!(start.elapsed() < PATIENCE, "{error}"),
+                Err(error) => assert!(start.elapsed() < WAIT_TIMEOUT, "{error}"),
             }
             std::thread::sleep(Duration::from_millis(200));
         }
@@ -146,8 +146,8 @@ impl Desk {
     /// would on the systemd unit.
     #[track_caller]
     pub fn run_on(&self, agent: &mut TestAgent, text: &str) -> String {
-        self.place("/var/lib/tribune", &agent.dir.join("data").display().to_string());
-        self.place("/etc/tribune.d", &agent.dir.join("config").display().to_string());
+        self.substitute("/var/lib/tribune", &agent.dir.join("data").display().to_string());
+        self.substitute("/etc/tribune.d", &agent.dir.join("config").display().to_string());
         let (mut printed, mut pending) = (String::new(), String::new());
         for line in text.lines().chain(["end"]) {
             let unit = line == "end" || line.starts_with("systemctl ") || line.starts_with("apt install ");
@@ -198,7 +198,7 @@ impl TestAgent {
     pub fn start_again(&mut self) {
         self.restart_member();
         wait_until("the agent to reach a server", || {
-            self.ask("/v1/status/leader").is_some_and(|answer| answer.status == 200)
+            self.try_get("/v1/status/leader").is_some_and(|response| response.status == 200)
         });
     }
 }

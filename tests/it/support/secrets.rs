@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Shorter strings would cause false positives.
-const SHORTEST: usize = 16;
+const MIN_SECRET_LEN: usize = 16;
 
 /// Configuration keys whose values are secrets.
 const KEYS: [&str; 15] = [
@@ -33,21 +33,21 @@ const KEYS: [&str; 15] = [
 /// JSON fields whose values are secrets. The keyring's `Key` is recognized by its endpoint instead.
 const FIELDS: [&str; 3] = ["SecretID", "Token", "BearerToken"];
 
-static NOTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+static RECORDED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Records a secret.
-pub fn note(secret: &str) {
+pub fn record(secret: &str) {
     let secret = secret.trim();
-    if secret.len() >= SHORTEST {
-        NOTED.lock().insert(secret.to_owned());
+    if secret.len() >= MIN_SECRET_LEN {
+        RECORDED.lock().insert(secret.to_owned());
     }
 }
 
 /// Records the secrets in an HCL or JSON configuration, or in a command-line argument.
-pub fn note_config(text: &str) {
+pub fn record_config(text: &str) {
     for flag in ["-encrypt=", "-token="] {
         if let Some(secret) = text.strip_prefix(flag) {
-            return note(secret);
+            return record(secret);
         }
     }
     // After splitting on quotes, the odd parts are the quoted strings.
@@ -58,30 +58,30 @@ pub fn note_config(text: &str) {
         let key = if before.is_empty() && at >= 2 { parts[at - 2] } else { before };
         let key = key.rsplit(|c: char| !(c.is_ascii_alphanumeric() || c == '_')).next().unwrap_or("");
         if KEYS.contains(&key.to_ascii_lowercase().as_str()) && !value.contains([' ', '/', '$']) {
-            note(value);
+            record(value);
         }
     }
 }
 
 /// Records the secrets in a request.
-pub fn note_request(target: &str, headers: &[(&str, &str)], body: &[u8]) {
+pub fn record_request(target: &str, headers: &[(&str, &str)], body: &[u8]) {
     let query = target.split_once('?').map_or("", |(_, query)| query);
     for secret in query.split('&').filter_map(|pair| pair.strip_prefix("token=")) {
-        note(secret);
+        record(secret);
     }
     for (name, value) in headers {
         if name.eq_ignore_ascii_case("x-consul-token") {
-            note(value);
+            record(value);
         }
         if name.eq_ignore_ascii_case("authorization") {
-            note(value.rsplit(' ').next().unwrap_or(""));
+            record(value.rsplit(' ').next().unwrap_or(""));
         }
     }
-    note_body(target, body);
+    record_body(target, body);
 }
 
 /// Records the secrets in a JSON body.
-pub fn note_body(target: &str, body: &[u8]) {
+pub fn record_body(target: &str, body: &[u8]) {
     if body.len() > 1 << 20 || !matches!(body.iter().find(|byte| !byte.is_ascii_whitespace()), Some(b'{' | b'[')) {
         return;
     }
@@ -89,7 +89,7 @@ pub fn note_body(target: &str, body: &[u8]) {
     if target.starts_with("/v1/operator/keyring")
         && let Some(key) = value["Key"].as_str()
     {
-        note(key);
+        record(key);
     }
     visit(&value);
 }
@@ -99,7 +99,7 @@ fn visit(value: &Value) {
         Value::Object(fields) => {
             for (name, value) in fields {
                 match value {
-                    Value::String(text) if FIELDS.contains(&name.as_str()) => note(text),
+                    Value::String(text) if FIELDS.contains(&name.as_str()) => record(text),
                     value => visit(value),
                 }
             }
@@ -110,36 +110,36 @@ fn visit(value: &Value) {
 }
 
 /// Records the secrets in the arguments, environment and output of a command.
-pub fn note_command(args: &[&str], env: &[(&str, &str)], output: &[u8]) {
+pub fn record_command(args: &[&str], env: &[(&str, &str)], output: &[u8]) {
     for arg in args {
-        note_config(arg);
+        record_config(arg);
         for flag in ["-install=", "-use=", "-remove=", "--token=", "-secret="] {
             if let Some(secret) = arg.strip_prefix(flag) {
-                note(secret);
+                record(secret);
             }
         }
     }
     for (name, value) in env {
         if name.ends_with("_TOKEN") {
-            note(value);
+            record(value);
         }
     }
     let text = String::from_utf8_lossy(output);
     if args.first() == Some(&"keygen") {
-        note(&text);
+        record(&text);
     }
     for line in text.lines() {
         if let Some(secret) = line.trim_start().strip_prefix("SecretID:") {
-            note(secret);
+            record(secret);
         }
     }
 }
 
 /// Returns each recorded secret that occurs in `text`, with the line that contains it.
 pub fn found_in(text: &str) -> Vec<(String, String)> {
-    let noted = NOTED.lock();
-    let standing = noted.iter().filter(|secret| text.contains(secret.as_str()));
-    standing
+    let noted = RECORDED.lock();
+    let leaked = noted.iter().filter(|secret| text.contains(secret.as_str()));
+    leaked
         .map(|secret| {
             let line = text.lines().find(|line| line.contains(secret.as_str())).unwrap_or("");
             (secret.clone(), line.to_owned())
@@ -159,21 +159,21 @@ pub fn found_in_logs(dir: &Path) -> Vec<(String, String)> {
 }
 
 #[test]
-fn secrets_of_configurations_requests_and_commands_are_noted() {
+fn secrets_in_configs_requests_and_commands_are_recorded() {
     let mine = |name: &str| format!("{name}-of-this-one-test");
-    note_config(&format!("encrypt = \"{}\"", mine("gossip-key")));
-    note_config(&format!(r#"{{"acl": {{"tokens": {{"agent": "{}", "x": "{}"}}}}}}"#, mine("json"), mine("other")));
-    note_config(&format!("acl {{ tokens {{ default = \"{}\" }} }}", mine("block")));
-    note_config(&format!("-encrypt={}", mine("argument")));
+    record_config(&format!("encrypt = \"{}\"", mine("gossip-key")));
+    record_config(&format!(r#"{{"acl": {{"tokens": {{"agent": "{}", "x": "{}"}}}}}}"#, mine("json"), mine("other")));
+    record_config(&format!("acl {{ tokens {{ default = \"{}\" }} }}", mine("block")));
+    record_config(&format!("-encrypt={}", mine("argument")));
     let header = mine("header");
     let bearer = format!("Bearer {}", mine("bearer"));
     let headers = [("X-Consul-Token", header.as_str()), ("Authorization", bearer.as_str())];
-    note_request(&format!("/v1/kv/a?stale&token={}", mine("param")), &headers, b"");
-    note_body(
+    record_request(&format!("/v1/kv/a?stale&token={}", mine("param")), &headers, b"");
+    record_body(
         "/v1/acl/token",
         format!(r#"[{{"SecretID":"{}","AccessorID":"{}"}}]"#, mine("body"), mine("id")).as_bytes(),
     );
-    note_command(&["acl", "bootstrap"], &[], format!("AccessorID:  x\nSecretID:    {}\n", mine("output")).as_bytes());
+    record_command(&["acl", "bootstrap"], &[], format!("AccessorID:  x\nSecretID:    {}\n", mine("output")).as_bytes());
     let names = ["gossip-key", "json", "block", "argument", "header", "bearer", "param", "body", "output"];
     for name in names {
         assert_eq!(found_in(&mine(name)).len(), 1, "{name}");

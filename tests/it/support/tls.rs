@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// The validity period of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Life {
+pub enum Validity {
     /// Valid now.
     Valid,
     /// Already expired.
@@ -28,23 +28,23 @@ pub enum Life {
 }
 
 /// A CA with a temporary directory for the certificates that it issues.
-pub struct Authority {
+pub struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 /// Paths of a certificate and its key.
 #[derive(Clone, Debug)]
-pub struct Files {
+pub struct CertFiles {
     /// Certificate.
     pub cert: String,
     /// Key.
     pub key: String,
 }
 
-impl Files {
+impl CertFiles {
     /// Overwrites these files with another certificate and key.
-    pub fn replace_by(&self, other: &Files) {
+    pub fn replace_by(&self, other: &CertFiles) {
         std::fs::copy(&other.cert, &self.cert).expect("the certificate is copied");
         std::fs::copy(&other.key, &self.key).expect("the key is copied");
     }
@@ -63,64 +63,71 @@ impl Files {
     }
 }
 
-impl Authority {
+impl TestCa {
     /// Creates a self-signed CA.
-    pub fn new(name: &str) -> Authority {
+    pub fn new(name: &str) -> TestCa {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.distinguished_name.push(DnType::CommonName, name);
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a CA certificate");
-        let folder = tempfile::tempdir().expect("a directory");
-        std::fs::write(folder.path().join("ca.pem"), issuer.pem()).expect("a file");
-        Authority { issuer, folder }
+        let issuer =
+            CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a CA certificate");
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join("ca.pem"), issuer.pem()).expect("a file");
+        TestCa { issuer, dir }
     }
 
     /// Returns the path of the CA certificate.
     pub fn file(&self) -> String {
-        self.folder.path().join("ca.pem").to_string_lossy().into_owned()
+        self.dir.path().join("ca.pem").to_string_lossy().into_owned()
     }
 
     /// Returns the CA's directory.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// Issues a client and server certificate with these names.
-    pub fn make(&self, file: &str, names: &[&str], life: Life) -> Files {
+    pub fn issue(&self, file: &str, names: &[&str], validity: Validity) -> CertFiles {
         let purposes = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        self.make_for(file, names, life, &purposes)
+        self.issue_for(file, names, validity, &purposes)
     }
 
     /// Issues a certificate with these extended key usages.
-    pub fn make_for(&self, file: &str, names: &[&str], life: Life, purposes: &[ExtendedKeyUsagePurpose]) -> Files {
+    pub fn issue_for(
+        &self,
+        file: &str,
+        names: &[&str],
+        validity: Validity,
+        purposes: &[ExtendedKeyUsagePurpose],
+    ) -> CertFiles {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).expect("names");
         params.distinguished_name.push(DnType::CommonName, file);
         params.extended_key_usages = purposes.to_vec();
         params.use_authority_key_identifier_extension = true;
-        match life {
-            Life::Valid => {}
-            Life::Expired => {
+        match validity {
+            Validity::Valid => {}
+            Validity::Expired => {
                 params.not_before = date_time_ymd(2019, 1, 1);
                 params.not_after = date_time_ymd(2020, 1, 1);
             }
-            Life::Future => {
+            Validity::Future => {
                 params.not_before = date_time_ymd(2090, 1, 1);
                 params.not_after = date_time_ymd(2091, 1, 1);
             }
         }
         let key = KeyPair::generate().expect("a key");
-        let made = params.signed_by(&key, &self.issuer).expect("a certificate");
-        let path = |end: &str| self.folder.path().join(format!("{file}{end}")).to_string_lossy().into_owned();
-        let files = Files { cert: path(".pem"), key: path("-key.pem") };
-        std::fs::write(&files.cert, made.pem()).expect("a file");
+        let created = params.signed_by(&key, &self.issuer).expect("a certificate");
+        let path = |end: &str| self.dir.path().join(format!("{file}{end}")).to_string_lossy().into_owned();
+        let files = CertFiles { cert: path(".pem"), key: path("-key.pem") };
+        std::fs::write(&files.cert, created.pem()).expect("a file");
         std::fs::write(&files.key, key.serialize_pem()).expect("a file");
         files
     }
 
     /// Returns a TLS client configuration that trusts this CA.
-    pub fn client(&self, identity: Option<&Files>) -> Arc<ClientConfig> {
+    pub fn client(&self, identity: Option<&CertFiles>) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
         roots.add(self.issuer.der().clone()).expect("a CA certificate");
         finish(client_builder().with_root_certificates(roots), identity)
@@ -135,7 +142,7 @@ fn client_builder() -> rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier
 
 fn finish(
     builder: rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>,
-    identity: Option<&Files>,
+    identity: Option<&CertFiles>,
 ) -> Arc<ClientConfig> {
     Arc::new(match identity {
         Some(files) => {
@@ -147,7 +154,7 @@ fn finish(
 }
 
 /// Returns a TLS client configuration that trusts the CAs in a PEM file.
-pub fn trusting_client(ca: &Path, identity: &Files) -> Arc<ClientConfig> {
+pub fn trusting_client(ca: &Path, identity: &CertFiles) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_file_iter(ca).expect("a CA bundle") {
         roots.add(certificate.expect("a certificate")).expect("a CA certificate");
@@ -156,14 +163,14 @@ pub fn trusting_client(ca: &Path, identity: &Files) -> Arc<ClientConfig> {
 }
 
 /// Returns a TLS client configuration that skips server verification.
-pub fn careless_client(identity: Option<&Files>) -> Arc<ClientConfig> {
-    finish(client_builder().dangerous().with_custom_certificate_verifier(Arc::new(Careless)), identity)
+pub fn insecure_client(identity: Option<&CertFiles>) -> Arc<ClientConfig> {
+    finish(client_builder().dangerous().with_custom_certificate_verifier(Arc::new(NoVerification)), identity)
 }
 
 #[derive(Debug)]
-struct Careless;
+struct NoVerification;
 
-impl ServerCertVerifier for Careless {
+impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -238,7 +245,7 @@ impl Tls {
     }
 
     /// Half-closes the TCP connection without `close_notify`, and reads a response.
-    pub fn last_answer(mut self) -> std::io::Result<Response> {
+    pub fn half_close_and_read(mut self) -> std::io::Result<Response> {
         self.0.get_ref().sock.shutdown(std::net::Shutdown::Write)?;
         read_response(&mut self.0, false)
     }

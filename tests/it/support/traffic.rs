@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 /// Timeout after which a request counts as failed.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The HTTP or HTTPS endpoint of an agent.
 #[derive(Clone)]
-pub struct Way {
+pub struct Endpoint {
     /// Name of the agent.
     pub name: String,
     /// `address:port`.
@@ -22,18 +22,18 @@ pub struct Way {
     pub tls: Option<(Arc<RwLock<Arc<rustls::ClientConfig>>>, String)>,
 }
 
-impl Way {
+impl Endpoint {
     /// Returns the plain HTTP endpoint of an agent.
-    pub fn plain(agent: &TestAgent) -> Way {
-        Way { name: agent.name.clone(), address: agent.http_address(), tls: None }
+    pub fn plain(agent: &TestAgent) -> Endpoint {
+        Endpoint { name: agent.name.clone(), address: agent.http_address(), tls: None }
     }
 
     /// Sends a request on a new connection.
-    pub fn ask(&self, token: &str, method: &str, target: &str, body: &[u8]) -> std::io::Result<Response> {
+    pub fn send(&self, token: &str, method: &str, target: &str, body: &[u8]) -> std::io::Result<Response> {
         let Some((config, name)) = &self.tls else {
             let headers = [("X-Consul-Token", token)];
             let headers = if token.is_empty() { &[][..] } else { &headers[..] };
-            return request_within(ANSWER_WITHIN, &self.address, method, target, headers, body);
+            return request_within(REQUEST_TIMEOUT, &self.address, method, target, headers, body);
         };
         let config = config.read().clone();
         let mut tls = Tls::connect(&config, &self.address, name, &[])?;
@@ -54,7 +54,7 @@ pub struct Failure {
 
 /// The results of one client.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct ClientStats {
     /// The name of the agent that it used.
     pub name: String,
     /// Keys whose writes were acknowledged.
@@ -64,7 +64,7 @@ pub struct Seen {
     /// The maximum latency of a successful write and of a successful read.
     pub slowest: [Duration; 2],
     /// The longest time between two acknowledged writes.
-    pub pause: Duration,
+    pub max_write_gap: Duration,
 }
 
 /// One client thread per agent, each repeatedly writing a key and reading it back.
@@ -72,26 +72,26 @@ pub struct Traffic {
     stop: Arc<AtomicBool>,
     token: Arc<RwLock<String>>,
     counts: Vec<Arc<AtomicU32>>,
-    threads: Vec<std::thread::JoinHandle<Seen>>,
+    threads: Vec<std::thread::JoinHandle<ClientStats>>,
 }
 
 impl Traffic {
     /// Starts a client for each endpoint.
     #[track_caller]
-    pub fn start(ways: Vec<Way>) -> Traffic {
-        Traffic::start_with(ways, "")
+    pub fn start(endpoints: Vec<Endpoint>) -> Traffic {
+        Traffic::start_with(endpoints, "")
     }
 
     /// Like [`Traffic::start`], with a token.
     #[track_caller]
-    pub fn start_with(ways: Vec<Way>, token: &str) -> Traffic {
+    pub fn start_with(endpoints: Vec<Endpoint>, token: &str) -> Traffic {
         let (stop, token) = (Arc::new(AtomicBool::new(false)), Arc::new(RwLock::new(token.to_owned())));
-        let counts: Vec<Arc<AtomicU32>> = ways.iter().map(|_| Arc::default()).collect();
-        let start = |(way, count): (Way, &Arc<AtomicU32>)| {
+        let counts: Vec<Arc<AtomicU32>> = endpoints.iter().map(|_| Arc::default()).collect();
+        let start = |(endpoint, count): (Endpoint, &Arc<AtomicU32>)| {
             let (stop, token, count) = (stop.clone(), token.clone(), count.clone());
-            std::thread::spawn(move || client(&way, &stop, &token, &count))
+            std::thread::spawn(move || client(&endpoint, &stop, &token, &count))
         };
-        let threads = ways.into_iter().zip(&counts).map(start).collect();
+        let threads = endpoints.into_iter().zip(&counts).map(start).collect();
         let traffic = Traffic { stop, token, counts, threads };
         traffic.wait_more(5);
         traffic
@@ -99,7 +99,7 @@ impl Traffic {
 
     /// Sets the token for later requests.
     pub fn use_token(&self, secret: &str) {
-        secrets::note(secret);
+        secrets::record(secret);
         secret.clone_into(&mut self.token.write());
     }
 
@@ -107,97 +107,104 @@ impl Traffic {
     #[track_caller]
     pub fn wait_more(&self, count: u32) {
         for counted in &self.counts {
-            let wanted = counted.load(Ordering::Relaxed) + count;
-            wait_until("more acknowledged writes", || counted.load(Ordering::Relaxed) >= wanted);
+            let expected = counted.load(Ordering::Relaxed) + count;
+            wait_until("more acknowledged writes", || counted.load(Ordering::Relaxed) >= expected);
         }
     }
 
     /// Stops all clients and asserts that a consistent read through `witness` finds every
     /// acknowledged key.
     #[track_caller]
-    pub fn finish(self, witness: &Way) -> Vec<Seen> {
+    pub fn finish(self, witness: &Endpoint) -> Vec<ClientStats> {
         self.stop.store(true, Ordering::Relaxed);
         let token = self.token.read().clone();
-        let seen: Vec<Seen> = self.threads.into_iter().map(|thread| thread.join().expect("a client ends")).collect();
+        let stats: Vec<ClientStats> =
+            self.threads.into_iter().map(|thread| thread.join().expect("a client ends")).collect();
         let keys = wait_for("all keys", || {
-            let answer = witness.ask(&token, "GET", "/v1/kv/traffic/?keys&consistent", b"").ok()?;
-            (answer.status == 200).then(|| answer.json())
+            let response = witness.send(&token, "GET", "/v1/kv/traffic/?keys&consistent", b"").ok()?;
+            (response.status == 200).then(|| response.json())
         });
         let keys: std::collections::BTreeSet<&str> =
             keys.as_array().expect("a list").iter().filter_map(|key| key.as_str()).collect();
-        for seen in &seen {
-            assert!(!seen.written.is_empty(), "{} wrote", seen.name);
-            for key in &seen.written {
+        for stats in &stats {
+            assert!(!stats.written.is_empty(), "{} wrote", stats.name);
+            for key in &stats.written {
                 assert!(keys.contains(key.as_str()), "{key} was acknowledged and is lost");
             }
             println!(
                 "{}: {} writes, {} failures, slowest write {:?}, slowest read {:?}, longest pause of writes {:?}",
-                seen.name,
-                seen.written.len(),
-                seen.failures.len(),
-                seen.slowest[0],
-                seen.slowest[1],
-                seen.pause
+                stats.name,
+                stats.written.len(),
+                stats.failures.len(),
+                stats.slowest[0],
+                stats.slowest[1],
+                stats.max_write_gap
             );
         }
-        seen
+        stats
     }
 }
 
-fn client(way: &Way, stop: &AtomicBool, token: &RwLock<String>, count: &AtomicU32) -> Seen {
-    let mut seen = Seen { name: way.name.clone(), ..Seen::default() };
+fn client(endpoint: &Endpoint, stop: &AtomicBool, token: &RwLock<String>, count: &AtomicU32) -> ClientStats {
+    let mut stats = ClientStats { name: endpoint.name.clone(), ..ClientStats::default() };
     let mut acknowledged = Instant::now();
     for number in 0.. {
         if stop.load(Ordering::Relaxed) {
             break;
         }
         let secret = token.read().clone();
-        let key = format!("traffic/{}/{number:06}", way.name);
+        let key = format!("traffic/{}/{number:06}", endpoint.name);
         let put = format!("/v1/kv/{key}");
         let text = number.to_string();
-        if ask(way, &mut seen, 0, &secret, ("PUT", &put), &text, "true") {
-            seen.pause = seen.pause.max(acknowledged.elapsed());
+        if send_and_record(endpoint, &mut stats, 0, &secret, ("PUT", &put), &text, "true") {
+            stats.max_write_gap = stats.max_write_gap.max(acknowledged.elapsed());
             acknowledged = Instant::now();
-            seen.written.push(key);
+            stats.written.push(key);
             count.fetch_add(1, Ordering::Relaxed);
-            ask(way, &mut seen, 1, &secret, ("GET", &format!("{put}?raw")), "", &text);
+            send_and_record(endpoint, &mut stats, 1, &secret, ("GET", &format!("{put}?raw")), "", &text);
         }
         // Leave CPU time for the agents under test.
         std::thread::sleep(Duration::from_millis(3));
     }
-    seen
+    stats
 }
 
 /// Sends one request, records the result and returns whether the body is `expected`. Panics if a
 /// read returns other data, because an acknowledged write was then lost.
-fn ask(
-    way: &Way,
-    seen: &mut Seen,
+fn send_and_record(
+    endpoint: &Endpoint,
+    stats: &mut ClientStats,
     kind: usize,
     token: &str,
     (method, target): (&str, &str),
     body: &str,
-    wanted: &str,
+    expected: &str,
 ) -> bool {
     let at = Instant::now();
-    let what = match way.ask(token, method, target, body.as_bytes()) {
-        Ok(answer) if answer.status == 200 && answer.text() == wanted => {
-            seen.slowest[kind] = seen.slowest[kind].max(at.elapsed());
+    let what = match endpoint.send(token, method, target, body.as_bytes()) {
+        Ok(response) if response.status == 200 && response.text() == expected => {
+            stats.slowest[kind] = stats.slowest[kind].max(at.elapsed());
             return true;
         }
-        Ok(answer) => {
-            assert!(kind == 0 || !matches!(answer.status, 200 | 404), "{target}: {} {}", answer.status, answer.text());
-            format!("{} {}", answer.status, answer.text().trim())
+        Ok(response) => {
+            assert!(
+                kind == 0 || !matches!(response.status, 200 | 404),
+                "{target}: {} {}",
+                response.status,
+                response.text()
+            );
+            format!("{} {}", response.status, response.text().trim())
         }
         Err(error) => error.to_string(),
     };
-    seen.failures.push(Failure { at, until: Instant::now(), what: format!("{method} {target}: {what}") });
+    stats.failures.push(Failure { at, until: Instant::now(), what: format!("{method} {target}: {what}") });
     false
 }
 
 /// Errors for a write that was in flight when an agent stopped or a leader stepped down. Such a
 /// write may have been applied. Agents retry reads, so reads never get these errors.
-const ON_ITS_WAY: [&str; 4] = ["EOF", "session shutdown", "the leader is gone", "leadership lost while committing log"];
+const IN_FLIGHT_ERRORS: [&str; 4] =
+    ["EOF", "session shutdown", "the leader is gone", "leadership lost while committing log"];
 
 /// Periods of planned downtime, by agent name.
 #[derive(Default)]
@@ -216,22 +223,22 @@ impl Downtimes {
     /// down, or a write was in flight when another agent stopped or a leader stepped down. A client
     /// has one write in flight, so each downtime explains at most two, since an agent may do both.
     #[track_caller]
-    pub fn explain(&self, seen: &[Seen]) {
+    pub fn assert_explains(&self, stats: &[ClientStats]) {
         let overlaps = |failure: &Failure, from: &Instant, to: &Instant| failure.at < *to && failure.until > *from;
-        for seen in seen {
-            let (own, others): (Vec<_>, Vec<_>) = self.0.iter().partition(|(name, _, _)| *name == seen.name);
+        for stats in stats {
+            let (own, others): (Vec<_>, Vec<_>) = self.0.iter().partition(|(name, _, _)| *name == stats.name);
             let up = |failure: &&Failure| !own.iter().any(|(_, from, to)| overlaps(failure, from, to));
-            let on_its_way = |failure: &Failure| {
-                let told = ON_ITS_WAY.iter().any(|text| failure.what.ends_with(text));
-                told && failure.what.starts_with("PUT ")
+            let was_in_flight = |failure: &Failure| {
+                let is_in_flight_error = IN_FLIGHT_ERRORS.iter().any(|text| failure.what.ends_with(text));
+                is_in_flight_error && failure.what.starts_with("PUT ")
             };
-            let stray: Vec<&Failure> = seen.failures.iter().filter(up).collect();
+            let stray: Vec<&Failure> = stats.failures.iter().filter(up).collect();
             let (caught, stray): (Vec<&Failure>, Vec<&Failure>) =
-                stray.into_iter().partition(|failure| on_its_way(failure));
-            assert!(stray.is_empty(), "{} failed while it was up: {stray:#?}", seen.name);
+                stray.into_iter().partition(|failure| was_in_flight(failure));
+            assert!(stray.is_empty(), "{} failed while it was up: {stray:#?}", stats.name);
             let during = |failure: &&Failure| others.iter().any(|(_, from, to)| overlaps(failure, from, to));
-            assert!(caught.iter().all(during), "{} failed while all were up: {caught:#?}", seen.name);
-            assert!(caught.len() <= 2 * others.len(), "{}: {caught:#?}", seen.name);
+            assert!(caught.iter().all(during), "{} failed while all were up: {caught:#?}", stats.name);
+            assert!(caught.len() <= 2 * others.len(), "{}: {caught:#?}", stats.name);
         }
     }
 }

@@ -27,18 +27,18 @@ pub static COMMAND: Command = Command::new::<Flags>(
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<Server, ()>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if self.words.len() > 1 {
+        if self.args.len() > 1 {
             return Err(Exit::error("This command takes up to one argument"));
         }
         let client = connect(cx, &self.api)?;
-        let secret = match self.words.first() {
+        let secret = match self.args.first() {
             Some(source) => load(source).or_exit("Error reading provided token")?,
             None => String::new(),
         };

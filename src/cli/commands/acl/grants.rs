@@ -4,7 +4,7 @@
 use super::identities::{nodes, services};
 use super::lookup::policy_links;
 use super::templates::policies;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Context, Exit};
 use clap::ValueHint;
 use tribune_client::Client;
@@ -17,13 +17,13 @@ pub(super) struct Grants {
     #[arg(long)]
     pub node_identity: Vec<String>,
     /// ID or unique ID prefix of a policy. May be repeated.
-    #[arg(long, add = Known::PolicyIds.completer())]
+    #[arg(long, add = NameSource::PolicyIds.completer())]
     pub policy_id: Vec<String>,
     /// Name of a policy. May be repeated.
-    #[arg(long, add = Known::PolicyNames.completer())]
+    #[arg(long, add = NameSource::PolicyNames.completer())]
     pub policy_name: Vec<String>,
     /// A service identity, as NAME or NAME:DATACENTER1,DATACENTER2. May be repeated.
-    #[arg(long, add = Known::Services.completer())]
+    #[arg(long, add = NameSource::Services.completer())]
     pub service_identity: Vec<String>,
 }
 
@@ -58,7 +58,7 @@ impl Grants {
 #[derive(clap::Args)]
 pub(super) struct Templates {
     /// Name of a templated policy.
-    #[arg(long, add = Known::Templates.completer())]
+    #[arg(long, add = NameSource::Templates.completer())]
     templated_policy: String,
     /// File with templated policies and their variables, HCL or JSON.
     #[arg(long, value_hint = ValueHint::AnyPath)]
@@ -78,8 +78,8 @@ impl Templates {
     ///
     /// # Errors
     /// Returns the errors of [`policies`].
-    pub fn read(&self, thing: &str) -> Result<Vec<TemplatedPolicy>, Exit> {
-        policies(&self.templated_policy, &self.templated_policy_file, &self.var, thing)
+    pub fn read(&self, object_kind: &str) -> Result<Vec<TemplatedPolicy>, Exit> {
+        policies(&self.templated_policy, &self.templated_policy_file, &self.var, object_kind)
     }
 }
 
@@ -87,13 +87,13 @@ impl Templates {
 #[derive(clap::Args)]
 pub(super) struct TemplateChange {
     /// Name of a templated policy to add.
-    #[arg(long, add = Known::Templates.completer())]
+    #[arg(long, add = NameSource::Templates.completer())]
     append_templated_policy: String,
     /// File with templated policies to add, HCL or JSON.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     append_templated_policy_file: String,
     /// Name of a templated policy that replaces the old ones.
-    #[arg(long, add = Known::Templates.completer())]
+    #[arg(long, add = NameSource::Templates.completer())]
     replace_templated_policy: String,
     /// File with templated policies that replace the old ones.
     #[arg(long, value_hint = ValueHint::AnyPath)]
@@ -114,7 +114,7 @@ impl TemplateChange {
     ///
     /// # Errors
     /// Returns an error if append and replace flags are combined, or if [`policies`] fails.
-    pub fn read(&self, thing: &str) -> Result<ChangedTemplates, Exit> {
+    pub fn read(&self, object_kind: &str) -> Result<ChangedTemplates, Exit> {
         let appends = !(self.append_templated_policy.is_empty() && self.append_templated_policy_file.is_empty());
         let replace = !(self.replace_templated_policy.is_empty() && self.replace_templated_policy_file.is_empty());
         if appends && replace {
@@ -129,16 +129,16 @@ impl TemplateChange {
             true => (&self.replace_templated_policy, &self.replace_templated_policy_file),
             false => (&self.append_templated_policy, &self.append_templated_policy_file),
         };
-        Ok(ChangedTemplates { given: policies(name, file, &self.var, thing)?, replace })
+        Ok(ChangedTemplates { given: policies(name, file, &self.var, object_kind)?, replace })
     }
 }
 
 impl ChangedTemplates {
     /// Appends to or replaces the existing templated policies.
-    pub fn apply(self, known: &mut Vec<TemplatedPolicy>) {
+    pub fn apply(self, existing: &mut Vec<TemplatedPolicy>) {
         if self.replace {
-            known.clear();
+            existing.clear();
         }
-        known.extend(self.given);
+        existing.extend(self.given);
     }
 }

@@ -41,20 +41,20 @@ fn node(text: &str) -> Result<NodeIdentity, String> {
 }
 
 /// Adds service identities, replacing any existing identity for the same service.
-pub(super) fn add_services(known: &mut Vec<ServiceIdentity>, more: Vec<ServiceIdentity>) {
+pub(super) fn add_services(existing: &mut Vec<ServiceIdentity>, more: Vec<ServiceIdentity>) {
     for identity in more {
-        match known.iter_mut().find(|old| old.service_name == identity.service_name) {
+        match existing.iter_mut().find(|old| old.service_name == identity.service_name) {
             Some(old) => *old = identity,
-            None => known.push(identity),
+            None => existing.push(identity),
         }
     }
 }
 
 /// Adds node identities, skipping duplicates.
-pub(super) fn add_nodes(known: &mut Vec<NodeIdentity>, more: Vec<NodeIdentity>) {
+pub(super) fn add_nodes(existing: &mut Vec<NodeIdentity>, more: Vec<NodeIdentity>) {
     for identity in more {
-        if !known.contains(&identity) {
-            known.push(identity);
+        if !existing.contains(&identity) {
+            existing.push(identity);
         }
     }
 }

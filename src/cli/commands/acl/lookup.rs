@@ -5,7 +5,7 @@ use tribune_client::Client;
 use tribune_client::acl::{By, Link};
 
 /// Length of a full ID.
-const WHOLE: usize = 36;
+const UUID_LEN: usize = 36;
 
 /// Accessor of the anonymous token.
 const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
@@ -34,7 +34,7 @@ pub(super) fn token_id(cx: &Context, client: &Client, partial: &str) -> Result<S
     if partial == "anonymous" {
         return Ok(ANONYMOUS.to_owned());
     }
-    if partial.len() == WHOLE {
+    if partial.len() == UUID_LEN {
         return Ok(partial.to_owned());
     }
     let tokens = cx.block_on(client.acl_tokens()).map_err(|error| error.to_string())?;
@@ -50,7 +50,7 @@ pub(super) fn policy_id(cx: &Context, client: &Client, partial: &str) -> Result<
     if let Some((_, id)) = BUILTIN_POLICIES.iter().find(|(name, _)| *name == partial) {
         return Ok((*id).to_owned());
     }
-    if partial.len() == WHOLE {
+    if partial.len() == UUID_LEN {
         return Ok(partial.to_owned());
     }
     let policies = cx.block_on(client.acl_policies()).map_err(|error| error.to_string())?;
@@ -87,7 +87,7 @@ pub(super) fn policy_of(cx: &Context, client: &Client, id: &str, name: &str) -> 
 /// # Errors
 /// Fails in the same cases as [`token_id`].
 pub(super) fn role_id(cx: &Context, client: &Client, partial: &str) -> Result<String, String> {
-    if partial.len() == WHOLE {
+    if partial.len() == UUID_LEN {
         return Ok(partial.to_owned());
     }
     let roles = cx.block_on(client.acl_roles()).map_err(|error| error.to_string())?;
@@ -112,7 +112,7 @@ pub(super) fn role_by_name(cx: &Context, client: &Client, name: &str) -> Result<
 /// # Errors
 /// Fails in the same cases as [`token_id`].
 pub(super) fn rule_id(cx: &Context, client: &Client, partial: &str) -> Result<String, String> {
-    if partial.len() == WHOLE {
+    if partial.len() == UUID_LEN {
         return Ok(partial.to_owned());
     }
     let rules = cx.block_on(client.acl_binding_rules("")).map_err(|error| error.to_string())?;
@@ -129,14 +129,14 @@ fn links(
     client: &Client,
     names: &[String],
     ids: &[String],
-    thing: &str,
+    object_kind: &str,
     resolve: Resolve,
 ) -> Result<Vec<Link>, Exit> {
     let by_name = names.iter().map(|name| Ok(Link { id: String::new(), name: name.clone() }));
     let by_id = ids.iter().map(|id| {
-        let whole = resolve(cx, client, id)
-            .map_err(|error| Exit::error(format!("Error resolving {thing} ID {id}: {error}")))?;
-        Ok(Link { id: whole, name: String::new() })
+        let full_id = resolve(cx, client, id)
+            .map_err(|error| Exit::error(format!("Error resolving {object_kind} ID {id}: {error}")))?;
+        Ok(Link { id: full_id, name: String::new() })
     });
     by_name.chain(by_id).collect()
 }
@@ -158,11 +158,11 @@ pub(super) fn role_links(cx: &Context, client: &Client, names: &[String], ids: &
 }
 
 /// Adds links, skipping duplicates.
-pub(super) fn add_links(known: &mut Vec<Link>, more: Vec<Link>) {
+pub(super) fn add_links(existing: &mut Vec<Link>, more: Vec<Link>) {
     for link in more {
         let same = |old: &Link| if link.id.is_empty() { old.name == link.name } else { old.id == link.id };
-        if !known.iter().any(same) {
-            known.push(link);
+        if !existing.iter().any(same) {
+            existing.push(link);
         }
     }
 }
@@ -183,10 +183,10 @@ mod tests {
     }
 
     #[test]
-    fn links_that_are_there_are_not_added_again() {
+    fn add_links_skips_duplicates() {
         let link = |id: &str, name: &str| Link { id: id.into(), name: name.into() };
-        let mut known = vec![link("1", "a")];
-        add_links(&mut known, vec![link("", "a"), link("1", ""), link("", "b"), link("2", "")]);
-        assert_eq!(known, [link("1", "a"), link("", "b"), link("2", "")]);
+        let mut existing = vec![link("1", "a")];
+        add_links(&mut existing, vec![link("", "a"), link("1", ""), link("", "b"), link("2", "")]);
+        assert_eq!(existing, [link("1", "a"), link("", "b"), link("2", "")]);
     }
 }

@@ -1,6 +1,6 @@
 //! `acl set-agent-token`: sets one of the agent's own ACL tokens (`spec/cli.md` 9.8).
 
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{Api, Server};
 use crate::names::one_of;
 use crate::{Command, Context, Exit, Run, data};
@@ -55,7 +55,7 @@ const ALONE: [&str; 4] = ["default", "agent", "recovery", "replication"];
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let (kind, token) = arguments(self).map_err(|error| Exit::error(format!("Error! {error}")))?;
-        let client = connect_saying(cx, &self.api, "Error connecting to Consul Agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connecting to Consul Agent")?;
         let known = TYPES.iter().find(|(name, _)| *name == kind);
         let (_, names) = known.ok_or_else(|| Exit::error("Unknown token type"))?;
         cx.block_on(client.agent_set_token(names, &token))

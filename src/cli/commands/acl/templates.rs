@@ -14,11 +14,11 @@ pub(super) fn policies(
     name: &str,
     file: &str,
     variables: &[String],
-    thing: &str,
+    object_kind: &str,
 ) -> Result<Vec<TemplatedPolicy>, Exit> {
     if !name.is_empty() && !file.is_empty() {
         return Err(Exit::error(format!(
-            "Cannot combine the use of templated-policy flag with templated-policy-file. To create a {thing} with a \
+            "Cannot combine the use of templated-policy flag with templated-policy-file. To create a {object_kind} with a \
              single templated policy and simple use case, use -templated-policy. For multiple templated policies and \
              more complicated use cases, use -templated-policy-file"
         )));
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_holds_any_number_of_uses_in_hcl_or_json() {
+    fn file_holds_multiple_templated_policies_in_hcl_or_json() {
         let hcl = br#"TemplatedPolicy "builtin/service" { Name = "api" }
             TemplatedPolicy "builtin/service" { Name = "web" Datacenters = ["dc1"] }
             TemplatedPolicy "builtin/dns" {}"#;

@@ -1,7 +1,7 @@
 //! `catalog datacenters` (`spec/cli.md` 11).
 
 use crate::connect::connect;
-use crate::flags::{Api, Format, Server, no_words};
+use crate::flags::{Api, Format, Server, reject_args};
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Params;
 
@@ -19,7 +19,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
+        reject_args(&self.args)?;
         let client = connect(cx, &self.api)?;
         let names: Vec<String> =
             cx.block_on(client.get("/v1/catalog/datacenters", Params::new())).or_exit("Error listing datacenters")?;

@@ -1,8 +1,8 @@
 //! `catalog nodes` (`spec/cli.md` 11).
 
 use crate::connect::connect;
-use crate::flags::{Api, Format, Pair, Partition, Server, chosen, map, no_words, pair};
-use crate::names::Known;
+use crate::flags::{Api, Format, Pair, Partition, Server, map, non_empty, pair, reject_args};
+use crate::names::NameSource;
 use crate::output::{columns, pairs};
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run, data};
@@ -41,15 +41,15 @@ pub struct Flags {
     #[arg(long, value_name = "EXPRESSION")]
     filter: String,
     /// Sort by round-trip time from this node. Use _agent for the queried agent's node.
-    #[arg(long, value_parser = chosen, add = Known::Nodes.completer())]
+    #[arg(long, value_parser = non_empty, add = NameSource::Nodes.completer())]
     near: Option<String>,
     /// Metadata key=value that a node must have. May be repeated.
     #[arg(long, value_parser = pair, value_name = "key=value")]
     node_meta: Vec<Pair>,
     /// The ID or name of a service; only nodes that run it are listed.
-    #[arg(long, value_parser = chosen, value_name = "ID OR NAME", add = Known::Services.completer())]
+    #[arg(long, value_parser = non_empty, value_name = "ID OR NAME", add = NameSource::Services.completer())]
     service: Option<String>,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -75,7 +75,7 @@ struct Row {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
+        reject_args(&self.args)?;
         let client = connect(cx, &self.api)?;
         let filter = data::load(OsStr::new(self.filter.as_str())).or_exit("Could not process filter argument")?;
         let filter = String::from_utf8_lossy(&filter).into_owned();

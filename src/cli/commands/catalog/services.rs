@@ -1,8 +1,8 @@
 //! `catalog services` (`spec/cli.md` 11).
 
 use crate::connect::connect;
-use crate::flags::{Api, Format, Pair, chosen, map, no_words, pair};
-use crate::names::Known;
+use crate::flags::{Api, Format, Pair, map, non_empty, pair, reject_args};
+use crate::names::NameSource;
 use crate::output::wide_columns;
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -31,7 +31,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// The ID or name of a node; only its services are listed.
-    #[arg(long, value_parser = chosen, value_name = "ID OR NAME", add = Known::Nodes.completer())]
+    #[arg(long, value_parser = non_empty, value_name = "ID OR NAME", add = NameSource::Nodes.completer())]
     node: Option<String>,
     /// Metadata key=value that the node of a service must have. May be repeated.
     #[arg(long, value_parser = pair, value_name = "key=value")]
@@ -39,7 +39,7 @@ pub struct Flags {
     /// Print each service's tags.
     #[arg(long)]
     tags: bool,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -65,7 +65,7 @@ type Tags = BTreeMap<String, BTreeSet<String>>;
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
+        reject_args(&self.args)?;
         let client = connect(cx, &self.api)?;
         let params = map(&self.node_meta)
             .into_iter()

@@ -1,7 +1,7 @@
 //! `config delete` (`spec/cli.md` 12).
 
 use super::{from_file, kinds, name_or_only, path};
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::Api;
 use crate::names::one_of;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -52,7 +52,7 @@ impl Flags {
     fn entry(&self) -> Result<(String, String), Exit> {
         let name = name_or_only(&self.kind, &self.name);
         let [has_file, has_kind, has_name] = [&self.filename, &self.kind, name].map(|value| !value.is_empty());
-        let refusals = [
+        let conflicts = [
             (has_file && (has_kind || has_name), "filename can't be used with kind or name"),
             (!has_file && !has_kind && !has_name, "Must specify the -kind or -filename parameter"),
             (!has_file && !has_kind, "Must specify the -kind parameter"),
@@ -60,9 +60,9 @@ impl Flags {
             (self.cas && self.modify_index == 0, "Must specify a -modify-index greater than 0 with -cas"),
             (self.modify_index != 0 && !self.cas, "Cannot specify -modify-index without -cas"),
         ];
-        if let Some((_, refusal)) = refusals.iter().find(|(applies, _)| *applies) {
-            let next = if refusal.ends_with("the -kind parameter") { kinds(&self.kind) } else { String::new() };
-            return Err(Exit::error(format!("{refusal}{next}")));
+        if let Some((_, message)) = conflicts.iter().find(|(applies, _)| *applies) {
+            let next = if message.ends_with("the -kind parameter") { kinds(&self.kind) } else { String::new() };
+            return Err(Exit::error(format!("{message}{next}")));
         }
         if !has_file {
             return Ok((self.kind.clone(), name.to_owned()));
@@ -75,12 +75,13 @@ impl Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let (kind, name) = self.entry()?;
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let params = Params::new().with_if(self.cas, "cas", self.modify_index);
-        let answer = cx.block_on(client.send(Method::DELETE, path(&kind, &name), params, None));
-        let answer = answer.and_then(|answer| answer.success()).map_err(|error| format!("{error}{}", kinds(&kind)));
-        let answer = answer.or_exit(&format!("Error deleting config entry {kind}/{name}"))?;
-        if self.cas && !answer.body.trim_ascii().eq(b"true") {
+        let response = cx.block_on(client.send(Method::DELETE, path(&kind, &name), params, None));
+        let response =
+            response.and_then(|response| response.success()).map_err(|error| format!("{error}{}", kinds(&kind)));
+        let response = response.or_exit(&format!("Error deleting config entry {kind}/{name}"))?;
+        if self.cas && !response.body.trim_ascii().eq(b"true") {
             return Err(Exit::error(format!("Config entry not deleted: {kind}/{name}")));
         }
         cx.output(format!("Config entry deleted: {kind}/{name}"));

@@ -1,7 +1,7 @@
 //! `config list` (`spec/cli.md` 12).
 
 use super::{ENTRIES, kinds};
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::Api;
 use crate::names::one_of;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -38,7 +38,7 @@ impl Run for Flags {
         if self.kind.is_empty() {
             return Err(Exit::error(format!("Must specify the -kind parameter{}", kinds(""))));
         }
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let params = self.api.server.params().with_if(!self.filter.is_empty(), "filter", &self.filter);
         let found: Vec<Value> = cx
             .block_on(client.get(Path::from(ENTRIES).part(&self.kind), params))

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tribune_client::{Body, Client, Params, Path};
 use tribune_config::hcl;
 use tribune_mesh::entries::defaults::GLOBAL;
-use tribune_mesh::entries::whole::{EXPORTS, MESH};
+use tribune_mesh::entries::mesh_wide::{EXPORTS, MESH};
 use tribune_mesh::{ConfigEntry, Kind};
 
 /// API path of config entries.
@@ -78,7 +78,12 @@ fn from_file(argument: &str) -> Result<ConfigEntry, Exit> {
 ///
 /// # Errors
 /// Returns an error if the entry cannot be read.
-pub fn changed_entry(cx: &Context, client: &Client, kind: Kind, name: &str) -> Result<Option<ConfigEntry>, String> {
+pub fn read_entry_for_update(
+    cx: &Context,
+    client: &Client,
+    kind: Kind,
+    name: &str,
+) -> Result<Option<ConfigEntry>, String> {
     let found = match cx.block_on(client.get::<Value>(path(kind.name(), name), Params::new())) {
         Err(error) if error.status() == Some(404) => return Ok(None),
         found => found.map_err(|error| error.to_string())?,
@@ -95,8 +100,8 @@ pub fn changed_entry(cx: &Context, client: &Client, kind: Kind, name: &str) -> R
 /// Returns an error if the request fails.
 pub fn write_entry(cx: &Context, client: &Client, entry: &ConfigEntry) -> Result<bool, tribune_client::Error> {
     let params = Params::new().with("cas", entry.modify_index());
-    let answer = cx.block_on(client.put(ENTRIES, params, Some(Body::json(entry))))?;
-    Ok(answer.trim_ascii() == b"true")
+    let response = cx.block_on(client.put(ENTRIES, params, Some(Body::json(entry))))?;
+    Ok(response.trim_ascii() == b"true")
 }
 
 fn parse(text: &[u8]) -> Result<ConfigEntry, String> {
@@ -125,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_file_is_told() {
+    fn invalid_files_produce_descriptive_errors() {
         for (text, error) in [
             ("Name = \"web\"", "Payload does not contain a kind/Kind key at the top level"),
             ("Kind = \"nothing\"", "invalid config entry kind: nothing"),

@@ -1,7 +1,7 @@
 //! `config read` (`spec/cli.md` 12).
 
 use super::{kinds, name_or_only, path};
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::Api;
 use crate::names::one_of;
 use crate::output::json;
@@ -43,7 +43,7 @@ impl Run for Flags {
         if name.is_empty() {
             return Err(Exit::error("Must specify the -name parameter"));
         }
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let found: Value = cx
             .block_on(client.get(path(&self.kind, name), self.api.server.params()))
             .map_err(|error| format!("{error}{}", kinds(&self.kind)))
@@ -53,7 +53,7 @@ impl Run for Flags {
             Ok(mut entry) => {
                 let index = |name: &str| found[name].as_u64().unwrap_or_default();
                 entry.set_indexes(index("CreateIndex"), index("ModifyIndex"));
-                entry.unseal();
+                entry.clear_hash();
                 json(&entry, "    ")
             }
             Err(_) => json(&found, "    "),

@@ -1,7 +1,7 @@
 //! `config write` (`spec/cli.md` 12).
 
 use super::{ENTRIES, from_file};
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::Api;
 use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
@@ -34,24 +34,24 @@ pub struct Flags {
     #[arg(long)]
     modify_index: u64,
     #[arg(value_hint = ValueHint::AnyPath)]
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let [file] = self.words.as_slice() else {
+        let [file] = self.args.as_slice() else {
             let text = "Must provide exactly one positional argument to specify the config entry to write";
             return Err(Exit::error(text));
         };
         let entry = from_file(file)?;
         let name = format!("{}/{}", entry.kind().name(), entry.name());
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let params = Params::new().with_if(self.cas, "cas", self.modify_index);
-        let answer = cx.block_on(client.put(ENTRIES, params, Some(Body::json(&entry))));
-        let answer = answer.or_exit(&format!("Error writing config entry {name}"))?;
-        if !answer.trim_ascii().eq(b"true") {
+        let response = cx.block_on(client.put(ENTRIES, params, Some(Body::json(&entry))));
+        let response = response.or_exit(&format!("Error writing config entry {name}"))?;
+        if !response.trim_ascii().eq(b"true") {
             return Err(Exit::error(format!("Config entry not updated: {name}")));
         }
         cx.output(format!("Config entry written: {name}"));

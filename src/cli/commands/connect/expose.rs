@@ -1,10 +1,10 @@
 //! `connect expose` (`spec/cli.md` 13.4).
 
-use crate::commands::config::{changed_entry, write_entry};
-use crate::commands::intention::{EXACT, exactly};
+use crate::commands::config::{read_entry_for_update, write_entry};
+use crate::commands::intention::{EXACT, exact_params};
 use crate::connect::connect;
-use crate::flags::{Api, no_words};
-use crate::names::{Known, one_of};
+use crate::flags::{Api, reject_args};
+use crate::names::{NameSource, one_of};
 use crate::{Command, Context, Exit, Run};
 use tribune_client::{Body, Client};
 use tribune_mesh::Kind;
@@ -36,7 +36,7 @@ pub struct Flags {
     #[arg(long)]
     host: Vec<String>,
     /// Name of the ingress gateway.
-    #[arg(long, add = Known::Services.completer())]
+    #[arg(long, add = NameSource::Services.completer())]
     ingress_gateway: String,
     /// Port of the gateway.
     #[arg(long)]
@@ -45,9 +45,9 @@ pub struct Flags {
     #[arg(long, default_value = "tcp", add = one_of(&["grpc", "http", "http2", "tcp"]))]
     protocol: String,
     /// Name of the service to expose.
-    #[arg(long, add = Known::Services.completer())]
+    #[arg(long, add = NameSource::Services.completer())]
     service: String,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
@@ -86,7 +86,7 @@ impl Flags {
 
 /// Creates an allow intention unless one exists for the pair. Returns true if it was created.
 fn allow(cx: &Context, client: &Client, from: &str, to: &str) -> Result<bool, tribune_client::Error> {
-    match cx.block_on(client.get::<Intention>(EXACT, exactly(from, to))) {
+    match cx.block_on(client.get::<Intention>(EXACT, exact_params(from, to))) {
         Ok(_) => return Ok(false),
         Err(error) if error.status() == Some(404) => {}
         Err(error) => return Err(error),
@@ -98,12 +98,12 @@ fn allow(cx: &Context, client: &Client, from: &str, to: &str) -> Result<bool, tr
         action: "allow".into(),
         ..Intention::default()
     };
-    cx.block_on(client.put(EXACT, exactly(from, to), Some(Body::json(&intention)))).map(|_| true)
+    cx.block_on(client.put(EXACT, exact_params(from, to), Some(Body::json(&intention)))).map(|_| true)
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
+        reject_args(&self.args)?;
         for (is_missing, text) in [
             (self.service.is_empty(), "A service name must be given via the -service flag."),
             (
@@ -120,7 +120,7 @@ impl Run for Flags {
         let (service, gateway) =
             (plain_name(&self.service).map_err(invalid)?, plain_name(&self.ingress_gateway).map_err(invalid)?);
         let client = connect(cx, &self.api)?;
-        let stored = changed_entry(cx, &client, Kind::IngressGateway, gateway)
+        let stored = read_entry_for_update(cx, &client, Kind::IngressGateway, gateway)
             .map_err(|error| Exit::error(format!("Error fetching existing ingress gateway configuration: {error}")))?;
         let mut entry = stored.as_ref().and_then(IngressGateway::of).cloned().unwrap_or_default();
         gateway.clone_into(&mut entry.name);

@@ -16,16 +16,16 @@ const WEAK_TOKEN: &str = " that the token may see: it needs service:write for th
 /// Returns the IDs of the agent's matching services, and a hint if ACLs may have hidden some.
 async fn registered(
     client: &Client,
-    is_meant: impl Fn(&Value) -> bool,
+    is_match: impl Fn(&Value) -> bool,
 ) -> Result<(Vec<String>, &'static str), tribune_client::Error> {
-    let answer = client.send(Method::GET, "/v1/agent/services", Params::new(), None).await?.success()?;
-    let services: BTreeMap<String, Value> = answer.json()?;
-    let found = services.values().filter(|row| is_meant(row));
+    let response = client.send(Method::GET, "/v1/agent/services", Params::new(), None).await?.success()?;
+    let services: BTreeMap<String, Value> = response.json()?;
+    let found = services.values().filter(|row| is_match(row));
     let found: Vec<_> = found.filter_map(|row| row["ID"].as_str().map(str::to_owned)).collect();
     let hidden = match client.settings().token.is_empty() {
         _ if !found.is_empty() => "",
-        true if has_access_control(client).await => NO_TOKEN,
-        false if answer.headers.contains_key("x-consul-results-filtered-by-acls") => WEAK_TOKEN,
+        true if acls_enabled(client).await => NO_TOKEN,
+        false if response.headers.contains_key("x-consul-results-filtered-by-acls") => WEAK_TOKEN,
         _ => "",
     };
     Ok((found, hidden))
@@ -33,7 +33,7 @@ async fn registered(
 
 /// Returns whether ACLs are enabled. Agents report that ACLs are disabled even to anonymous
 /// callers.
-async fn has_access_control(client: &Client) -> bool {
+async fn acls_enabled(client: &Client) -> bool {
     let own = client.send(Method::GET, "/v1/acl/token/self", Params::new(), None).await;
     own.is_ok_and(|own| !String::from_utf8_lossy(&own.body).contains("ACL support disabled"))
 }

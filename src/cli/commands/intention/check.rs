@@ -1,9 +1,9 @@
 //! `intention check` (`spec/cli.md` 16).
 
-use super::{INTENTIONS, exactly, line};
-use crate::connect::connect_saying;
+use super::{INTENTIONS, exact_params, line};
+use crate::connect::connect_with_context;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::output::json;
 use crate::{Command, Context, Exit, Run};
 use serde_json::Value;
@@ -33,8 +33,8 @@ pub struct Flags {
     /// Also print the matching intention and why it takes precedence.
     #[arg(long)]
     explain: bool,
-    #[arg(add = Known::Services.completer())]
-    words: Vec<String>,
+    #[arg(add = NameSource::Services.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
@@ -46,15 +46,16 @@ fn failed(text: String) -> Exit {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let [source, destination] = self.words.as_slice() else {
+        let [source, destination] = self.args.as_slice() else {
             return Err(failed("Error: command requires exactly two arguments: src and dst".into()));
         };
-        let client = connect_saying(cx, &self.api, "Error connecting to Consul agent")
+        let client = connect_with_context(cx, &self.api, "Error connecting to Consul agent")
             .map_err(|exit| Exit { code: 2, ..exit })?;
-        let trouble = |error: tribune_client::Error| failed(format!("Error checking the connection: {error}"));
-        let params = exactly(source, destination).with("source-type", "consul");
-        let answer: Value = cx.block_on(client.get(Path::from(INTENTIONS).then("/check"), params)).map_err(trouble)?;
-        let allowed = answer["Allowed"] == true;
+        let check_failed = |error: tribune_client::Error| failed(format!("Error checking the connection: {error}"));
+        let params = exact_params(source, destination).with("source-type", "consul");
+        let response: Value =
+            cx.block_on(client.get(Path::from(INTENTIONS).then("/check"), params)).map_err(check_failed)?;
+        let allowed = response["Allowed"] == true;
         cx.output(if allowed { "Allowed" } else { "Denied" });
         if self.explain {
             let params = Params::new().with("by", "destination").with("name", destination);
@@ -69,7 +70,7 @@ impl Run for Flags {
                         "Cannot explain the result: the token may not read the intentions for {destination}."
                     ));
                 }
-                Err(error) => return Err(trouble(error)),
+                Err(error) => return Err(check_failed(error)),
             }
         }
         if allowed { Ok(()) } else { Err(Exit { code: 1, message: None, help: false }) }
@@ -110,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_intention_about_a_caller_is_named() {
+    fn explanation_names_the_first_matching_intention() {
         let intention = |source: &str, action: &str, precedence| Intention {
             source_name: source.into(),
             destination_name: "db".into(),
@@ -119,13 +120,17 @@ mod tests {
             ..Intention::default()
         };
         let all = [intention("web", "allow", 9), intention("*", "deny", 8)];
-        for (from, source, wanted) in [
+        for (from, source, expected) in [
             (0, "web", "The intention web => db (allow) applies (precedence 9).\nIt names both services, "),
-            (0, "api", "The intention * => db (deny) applies (precedence 8).\nIt matches all sources of this destination"),
+            (
+                0,
+                "api",
+                "The intention * => db (deny) applies (precedence 8).\nIt matches all sources of this destination",
+            ),
             (2, "api", "No intention matches these services: the default policy denies the connection.\n"),
         ] {
             let text = explain(all[from..].iter(), source, false);
-            assert!(text.starts_with(wanted), "{text}");
+            assert!(text.starts_with(expected), "{text}");
         }
     }
 }

@@ -1,9 +1,9 @@
 //! `intention create` (`spec/cli.md` 16).
 
-use super::{EXACT, INTENTIONS, exactly, exists, line, of_peer, with_id};
+use super::{EXACT, INTENTIONS, exact_params, exists, line, peer_hint, with_id};
 use crate::connect::connect;
 use crate::flags::{Api, Pair, map, pair};
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::{Body, Client, Method, Params, os_text};
 use tribune_mesh::entries::intentions::CONSUL;
@@ -46,8 +46,8 @@ pub struct Flags {
     /// Overwrite an existing intention with the same source and destination.
     #[arg(long)]
     replace: bool,
-    #[arg(add = Known::Services.completer())]
-    words: Vec<String>,
+    #[arg(add = NameSource::Services.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
@@ -55,14 +55,14 @@ pub struct Flags {
 impl Flags {
     fn intentions(&self) -> Result<Vec<Intention>, String> {
         if self.file {
-            return self.words.iter().map(|path| from_file(path)).collect();
+            return self.args.iter().map(|path| from_file(path)).collect();
         }
-        let [source, destination] = self.words.as_slice() else {
+        let [source, destination] = self.args.as_slice() else {
             return Err("Must specify two arguments: source and destination".into());
         };
         Ok(vec![Intention {
             source_name: plain_name(source)
-                .map_err(|why| format!("Invalid intention source: {why}{}", of_peer(source)))?
+                .map_err(|why| format!("Invalid intention source: {why}{}", peer_hint(source)))?
                 .to_owned(),
             destination_name: plain_name(destination)
                 .map_err(|why| format!("Invalid intention destination: {why}"))?
@@ -99,11 +99,15 @@ impl Run for Flags {
             }
             let shown = line(&intention);
             let body = Some(Body::json(&intention));
-            let answer = cx.block_on(client.send(Method::POST, INTENTIONS, Params::new(), body));
-            if let Err(error) = answer.and_then(|answer| answer.success()) {
-                let names = exactly(&intention.source_name, &intention.destination_name);
+            let response = cx.block_on(client.send(Method::POST, INTENTIONS, Params::new(), body));
+            if let Err(error) = response.and_then(|response| response.success()) {
+                let names = exact_params(&intention.source_name, &intention.destination_name);
                 let is_known = !self.replace && exists(cx, &client, names).unwrap_or(false);
-                let next = if is_known { "\nAn intention already exists for these services. Use -replace to overwrite it." } else { "" };
+                let next = if is_known {
+                    "\nAn intention already exists for these services. Use -replace to overwrite it."
+                } else {
+                    ""
+                };
                 return Err(Exit::error(format!("Error creating intention {shown:?}: {error}{next}")));
             }
             cx.output(format!("Created: {shown}"));
@@ -115,7 +119,7 @@ impl Run for Flags {
 /// Overwrites the intention with the same source and destination. Returns false if none exists.
 fn replace(cx: &Context, client: &Client, intention: &Intention) -> Result<bool, Exit> {
     let (source, destination) = (&intention.source_name, &intention.destination_name);
-    let names = || exactly(source, destination);
+    let names = || exact_params(source, destination);
     let between = format!("with source {source:?} and destination {destination:?}");
     let found = match cx.block_on(client.get::<Intention>(EXACT, names())) {
         Err(error) if error.status() == Some(404) => return Ok(false),

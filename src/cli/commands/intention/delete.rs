@@ -1,9 +1,9 @@
 //! `intention delete` (`spec/cli.md` 16).
 
-use super::{exactly, exists, meant, of_peer};
+use super::{exact_params, exists, locate, peer_hint};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Method;
 
@@ -22,8 +22,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    #[arg(add = Known::Services.completer())]
-    words: Vec<String>,
+    #[arg(add = NameSource::Services.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
@@ -31,18 +31,18 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let client = connect(cx, &self.api)?;
-        let (path, params) = meant(&self.words)?;
-        if let [source, destination] = self.words.as_slice()
-            && !exists(cx, &client, exactly(source, destination)).or_exit("Error deleting the intention")?
+        let (path, params) = locate(&self.args)?;
+        if let [source, destination] = self.args.as_slice()
+            && !exists(cx, &client, exact_params(source, destination)).or_exit("Error deleting the intention")?
         {
             // Deleting is idempotent, so cleanup scripts can run twice.
             cx.output(format!("There is no intention for exactly {source} and {destination}."));
             return Ok(());
         }
-        let answer = cx.block_on(client.send(Method::DELETE, path, params, None));
-        let answer = answer.and_then(|answer| answer.success());
-        answer
-            .map_err(|error| format!("{error}{}", of_peer(&self.words[0])))
+        let response = cx.block_on(client.send(Method::DELETE, path, params, None));
+        let response = response.and_then(|response| response.success());
+        response
+            .map_err(|error| format!("{error}{}", peer_hint(&self.args[0])))
             .or_exit("Error deleting the intention")?;
         cx.output("Intention deleted.");
         Ok(())

@@ -1,9 +1,9 @@
 //! `intention get` (`spec/cli.md` 16).
 
-use super::{meant, source};
+use super::{locate, source};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::output::{columns, json};
 use crate::row;
 use crate::{Command, Context, Exit, Run};
@@ -25,8 +25,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    #[arg(add = Known::Services.completer())]
-    words: Vec<String>,
+    #[arg(add = NameSource::Services.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
@@ -34,10 +34,10 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let client = connect(cx, &self.api)?;
-        let (path, params) = meant(&self.words)?;
+        let (path, params) = locate(&self.args)?;
         let params = params.with_if(self.api.server.stale, "stale", "");
         let found: Intention = cx.block_on(client.get(path, params)).map_err(|error| match error.status() {
-            Some(404) => Exit::error(format!("Intention not found with {}", self.what())),
+            Some(404) => Exit::error(format!("Intention not found with {}", self.describe())),
             _ => Exit::error(format!("Error reading the intention: {error}")),
         })?;
         cx.output(table(&found));
@@ -50,8 +50,8 @@ impl Run for Flags {
 
 impl Flags {
     /// Describes the requested intention for error messages.
-    fn what(&self) -> String {
-        match self.words.as_slice() {
+    fn describe(&self) -> String {
+        match self.args.as_slice() {
             [source, destination] => format!("source {source:?} and destination {destination:?}"),
             id => format!("ID {:?}", id.concat()),
         }

@@ -3,7 +3,7 @@
 use super::{INTENTIONS, line};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use std::collections::BTreeMap;
 use tribune_client::Path;
@@ -31,15 +31,15 @@ pub struct Flags {
     /// Match the service as the source.
     #[arg(long)]
     source: bool,
-    #[arg(add = Known::Services.completer())]
-    words: Vec<String>,
+    #[arg(add = NameSource::Services.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let [name] = self.words.as_slice() else {
+        let [name] = self.args.as_slice() else {
             return Err(Exit::error("Error: command requires exactly one argument: src or dst"));
         };
         if self.source && self.destination {

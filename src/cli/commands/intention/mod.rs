@@ -41,10 +41,10 @@ fn with_id(id: &str) -> Path {
 }
 
 /// Returns the path and query that select an intention by ID, or by source and destination.
-fn meant(words: &[String]) -> Result<(Path, Params), Exit> {
-    match words {
+fn locate(args: &[String]) -> Result<(Path, Params), Exit> {
+    match args {
         [id] => Ok((with_id(id), Params::new())),
-        [source, destination] => Ok((Path::from(EXACT), exactly(source, destination))),
+        [source, destination] => Ok((Path::from(EXACT), exact_params(source, destination))),
         _ => Err(Exit::error("command requires exactly 1 or 2 arguments")),
     }
 }
@@ -58,12 +58,12 @@ fn exists(cx: &Context, client: &Client, names: Params) -> Result<bool, Error> {
 }
 
 /// Returns the query parameters for an exact source and destination.
-pub fn exactly(source: &str, destination: &str) -> Params {
+pub fn exact_params(source: &str, destination: &str) -> Params {
     Params::new().with("source", source).with("destination", destination)
 }
 
 /// Returns a hint on how to change intentions whose source is in a peered cluster.
-fn of_peer(source: &str) -> &'static str {
+fn peer_hint(source: &str) -> &'static str {
     match source.starts_with("peer:") {
         true => {
             "\nFor sources in a peered cluster, use 'config write' on the destination's service-intentions entry: \

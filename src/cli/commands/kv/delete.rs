@@ -3,7 +3,7 @@
 use super::without_slash;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Params;
 
@@ -36,19 +36,19 @@ pub struct Flags {
     /// Delete all keys below the prefix.
     #[arg(long)]
     recurse: bool,
-    #[arg(num_args = 0..=1, add = Known::Keys.completer())]
-    words: Vec<String>,
+    #[arg(num_args = 0..=1, add = NameSource::Keys.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let key = without_slash(self.words.first().map_or("", String::as_str));
+        let key = without_slash(self.args.first().map_or("", String::as_str));
         let (cas, recurse, index) = (self.cas, self.recurse, self.modify_index);
-        let refusals = [
+        let conflicts = [
             (
-                recurse && self.words.iter().all(String::is_empty),
+                recurse && self.args.iter().all(String::is_empty),
                 "Error! The prefix is empty. Pass / to delete all keys.",
             ),
             (key.is_empty() && !recurse, "Error! Missing KEY argument"),
@@ -59,8 +59,8 @@ impl Run for Flags {
             (index != 0 && !cas, "Cannot specify -modify-index without -cas!"),
             (recurse && cas, "Cannot specify both -cas and -recurse!"),
         ];
-        if let Some((_, refusal)) = refusals.iter().find(|(applies, _)| *applies) {
-            return Err(Exit::error(*refusal));
+        if let Some((_, message)) = conflicts.iter().find(|(applies, _)| *applies) {
+            return Err(Exit::error(*message));
         }
         let client = connect(cx, &self.api)?;
         let delete = |params: Params| cx.block_on(client.kv_delete(key, params));
@@ -68,9 +68,9 @@ impl Run for Flags {
             delete(Params::new().with("recurse", "")).or_exit(&format!("Error! Did not delete prefix {key}"))?;
             cx.output(format!("Success! Deleted keys with prefix: {key}"));
         } else if cas {
-            let refused = format!("Error! Did not delete key {key}");
-            if !delete(Params::new().with("cas", index)).or_exit(&refused)? {
-                return Err(Exit::error(format!("{refused}: CAS failed")));
+            let context = format!("Error! Did not delete key {key}");
+            if !delete(Params::new().with("cas", index)).or_exit(&context)? {
+                return Err(Exit::error(format!("{context}: CAS failed")));
             }
             cx.output(format!("Success! Deleted key: {key}"));
         } else {

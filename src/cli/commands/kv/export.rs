@@ -3,7 +3,7 @@
 use super::without_slash;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::output::json;
 use crate::{Command, Context, Exit, OrExit, Run};
 use base64::Engine;
@@ -28,8 +28,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    #[arg(num_args = 0..=1, add = Known::Keys.completer())]
-    words: Vec<String>,
+    #[arg(num_args = 0..=1, add = NameSource::Keys.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
@@ -51,7 +51,7 @@ impl From<KvPair> for Entry {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let prefix = without_slash(self.words.first().map_or("", String::as_str));
+        let prefix = without_slash(self.args.first().map_or("", String::as_str));
         let client = connect(cx, &self.api)?;
         let pairs =
             cx.block_on(client.kv_list(prefix, self.api.server.params())).or_exit("Error querying Consul agent")?;

@@ -2,8 +2,8 @@
 
 use super::without_slash;
 use crate::connect::connect;
-use crate::flags::{Api, Format, chosen};
-use crate::names::Known;
+use crate::flags::{Api, Format, non_empty};
+use crate::names::NameSource;
 use crate::output::wide_columns;
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -45,7 +45,7 @@ pub struct Flags {
     base64: bool,
     /// With -keys, search at any depth for key names that contain these words, in any order and
     /// ignoring case. Returns at most 1000 keys.
-    #[arg(long, value_parser = chosen, value_name = "WORDS")]
+    #[arg(long, value_parser = non_empty, value_name = "WORDS")]
     contains: Option<String>,
     /// Print the key's metadata as well as its value.
     #[arg(long)]
@@ -59,8 +59,8 @@ pub struct Flags {
     /// With -keys, list keys only up to this separator.
     #[arg(long, value_name = "STRING", default_value = "/")]
     separator: String,
-    #[arg(num_args = 0..=1, add = Known::Keys.completer())]
-    words: Vec<String>,
+    #[arg(num_args = 0..=1, add = NameSource::Keys.completer())]
+    args: Vec<String>,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -69,7 +69,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let key = without_slash(self.words.first().map_or("", String::as_str));
+        let key = without_slash(self.args.first().map_or("", String::as_str));
         let (keys, recurse) = (self.keys, self.recurse);
         if key.is_empty() && !keys && !recurse {
             return Err(Exit::error("Error! Missing KEY argument"));
@@ -83,8 +83,8 @@ impl Run for Flags {
         if keys && !recurse {
             // A search returns full key names, not their common prefixes.
             let separator = if self.contains.is_some() { "" } else { &self.separator };
-            if let Some(words) = &self.contains {
-                params = params.with("contains", words);
+            if let Some(terms) = &self.contains {
+                params = params.with("contains", terms);
             }
             let found = cx.block_on(client.kv_keys(key, separator, params)).or_exit(query_error)?;
             if !self.format.json(cx, &found)? {

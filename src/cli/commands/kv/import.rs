@@ -4,7 +4,7 @@ use super::decode;
 use super::export::Entry;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run, data};
 use std::ffi::OsString;
 use tribune_client::Params;
@@ -27,19 +27,19 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Prefix to prepend to every imported key.
-    #[arg(long, add = Known::Keys.completer())]
+    #[arg(long, add = NameSource::Keys.completer())]
     prefix: String,
-    words: Vec<OsString>,
+    args: Vec<OsString>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if self.words.len() > 1 {
-            return Err(Exit::error(format!("Error! Too many arguments (expected 1, got {})", self.words.len())));
+        if self.args.len() > 1 {
+            return Err(Exit::error(format!("Error! Too many arguments (expected 1, got {})", self.args.len())));
         }
-        let argument = self.words.first().ok_or_else(|| Exit::error("Error! Missing DATA argument"))?;
+        let argument = self.args.first().ok_or_else(|| Exit::error("Error! Missing DATA argument"))?;
         if argument.is_empty() {
             return Err(Exit::error("Error! Empty DATA argument"));
         }
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_stays_what_it_is_below_a_prefix() {
+    fn prefixing_does_not_normalize_keys() {
         let cases = [
             ("", "a//b/", "a//b/"),
             ("p", "a", "p/a"),

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn broken_base64_keeps_what_was_whole() {
+    fn invalid_base64_returns_the_decoded_prefix() {
         let error = |offset| Some(format!("illegal base64 data at input byte {offset}"));
         assert_eq!(decode(b"aGVs\nbG8=\n"), (b"hello".to_vec(), None));
         assert_eq!(decode(b"aGVs!bG8="), (b"hel".to_vec(), error(4)));

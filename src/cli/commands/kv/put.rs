@@ -3,7 +3,7 @@
 use super::decode;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, Run, data};
 use std::ffi::OsString;
 use tribune_client::Params;
@@ -54,7 +54,7 @@ pub struct Flags {
     /// Session for -acquire and -release.
     #[arg(long)]
     session: String,
-    #[arg(add = Known::Keys.completer())]
+    #[arg(add = NameSource::Keys.completer())]
     key: Option<String>,
     data: Vec<OsString>,
     #[command(flatten)]
@@ -95,13 +95,15 @@ impl Run for Flags {
         let put = |params: Params| cx.block_on(client.kv_put(key, value, params));
         let failed = |error: &dyn std::fmt::Display| Exit::error(format!("Error! Failed writing data: {error}"));
         let done = if self.cas {
-            let refused =
+            let not_written =
                 |reason: &dyn std::fmt::Display| Exit::error(format!("Error! Did not write to {key}: {reason}"));
             match put(params.with("cas", index)) {
                 Ok(true) => "Success! Data written to",
-                Ok(false) if index == 0 => return Err(refused(&"CAS performed with index=0 and key already exists.")),
-                Ok(false) => return Err(refused(&"CAS failed")),
-                Err(error) => return Err(refused(&error)),
+                Ok(false) if index == 0 => {
+                    return Err(not_written(&"CAS performed with index=0 and key already exists."));
+                }
+                Ok(false) => return Err(not_written(&"CAS failed")),
+                Err(error) => return Err(not_written(&error)),
             }
         } else if acquire {
             match put(params.with("acquire", session)).map_err(|error| failed(&error))? {

@@ -1,8 +1,8 @@
 //! `peering establish` (`spec/cli.md` 22).
 
-use super::{PEERING, named};
-use crate::connect::connect_saying;
-use crate::flags::{Api, Pair, map, no_words, pair};
+use super::{PEERING, require_name};
+use crate::connect::connect_with_context;
+use crate::flags::{Api, Pair, map, pair, reject_args};
 use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::json;
 use tribune_client::{Body, Method, Params, Path};
@@ -31,27 +31,27 @@ pub struct Flags {
     /// Metadata of the peering, key=value. May be repeated.
     #[arg(long, value_parser = pair, value_name = "key=value")]
     meta: Vec<Pair>,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
-        named(&self.name)?;
+        reject_args(&self.args)?;
+        require_name(&self.name)?;
         if self.peering_token.is_empty() {
             return Err(Exit::error("Missing the required -peering-token flag"));
         }
-        let client = connect_saying(cx, &self.api, "Error connecting to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connecting to Consul agent")?;
         let mut body = json!({ "PeerName": self.name, "PeeringToken": self.peering_token });
         if !self.meta.is_empty() {
             body["Meta"] = json!(map(&self.meta));
         }
         let path = Path::from(PEERING).part("establish");
-        let answer = cx.block_on(client.send(Method::POST, path, Params::new(), Some(Body::json(&body))));
-        let answer = answer.and_then(|answer| answer.success());
-        answer.or_exit(&format!("Error establishing peering for {}", self.name))?;
+        let response = cx.block_on(client.send(Method::POST, path, Params::new(), Some(Body::json(&body))));
+        let response = response.and_then(|response| response.success());
+        response.or_exit(&format!("Error establishing peering for {}", self.name))?;
         cx.output(format!("Successfully established peering connection with {}", self.name));
         Ok(())
     }

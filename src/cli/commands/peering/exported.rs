@@ -1,9 +1,9 @@
 //! `peering exported-services` (`spec/cli.md` 22).
 
-use super::{Format, find, named, parsed};
-use crate::connect::connect_saying;
-use crate::flags::{Api, no_words};
-use crate::names::Known;
+use super::{Format, find, parsed, require_name};
+use crate::connect::connect_with_context;
+use crate::flags::{Api, reject_args};
+use crate::names::NameSource;
 use crate::output::json;
 use crate::{Command, Context, Exit, Run};
 
@@ -22,21 +22,21 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Name of the peer.
-    #[arg(long, add = Known::Peers.completer())]
+    #[arg(long, add = NameSource::Peers.completer())]
     name: String,
     #[command(flatten)]
     format: Format,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
-        named(&self.name)?;
+        reject_args(&self.args)?;
+        require_name(&self.name)?;
         let as_json = self.format.is_json()?;
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let found = parsed(&find(cx, &client, &self.name)?)?.stream_status.exported_services.unwrap_or_default();
         match as_json {
             true => cx.output(json(&found.iter().map(|id| serde_json::json!({ "ID": id })).collect::<Vec<_>>(), "")),

@@ -1,8 +1,8 @@
 //! `peering generate-token` (`spec/cli.md` 22).
 
-use super::{Format, PEERING, named};
-use crate::connect::connect_saying;
-use crate::flags::{Api, Pair, map, no_words, pair};
+use super::{Format, PEERING, require_name};
+use crate::connect::connect_with_context;
+use crate::flags::{Api, Pair, map, pair, reject_args};
 use crate::output::json;
 use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::{Value, json};
@@ -36,29 +36,29 @@ pub struct Flags {
     server_external_addresses: String,
     #[command(flatten)]
     format: Format,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
-        named(&self.name)?;
+        reject_args(&self.args)?;
+        require_name(&self.name)?;
         let as_json = self.format.is_json()?;
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let addresses = self.server_external_addresses.split(',').map(str::trim).filter(|address| !address.is_empty());
         let mut body = json!({ "PeerName": self.name, "ServerExternalAddresses": addresses.collect::<Vec<_>>() });
         if !self.meta.is_empty() {
             body["Meta"] = json!(map(&self.meta));
         }
-        let asked =
+        let request =
             client.send(Method::POST, Path::from(PEERING).part("token"), Params::new(), Some(Body::json(&body)));
-        let answer = cx.block_on(asked).and_then(|answer| answer.success()?.json::<Value>());
-        let answer = answer.or_exit(&format!("Error generating peering token for {}", self.name))?;
+        let response = cx.block_on(request).and_then(|response| response.success()?.json::<Value>());
+        let response = response.or_exit(&format!("Error generating peering token for {}", self.name))?;
         match as_json {
-            true => cx.output(json(&answer, "")),
-            false => cx.output(answer["PeeringToken"].as_str().unwrap_or_default()),
+            true => cx.output(json(&response, "")),
+            false => cx.output(response["PeeringToken"].as_str().unwrap_or_default()),
         }
         Ok(())
     }

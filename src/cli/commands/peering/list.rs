@@ -1,8 +1,8 @@
 //! `peering list` (`spec/cli.md` 22).
 
 use super::{Format, Peering};
-use crate::connect::connect_saying;
-use crate::flags::{Api, no_words};
+use crate::connect::connect_with_context;
+use crate::flags::{Api, reject_args};
 use crate::output::{columns, json, pairs};
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -24,16 +24,16 @@ pub static COMMAND: Command = Command::new::<Flags>(
 pub struct Flags {
     #[command(flatten)]
     format: Format,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
+        reject_args(&self.args)?;
         let as_json = self.format.is_json()?;
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let found =
             cx.block_on(client.get::<Value>("/v1/peerings", Params::new())).or_exit("Error listing peerings")?;
         if as_json {

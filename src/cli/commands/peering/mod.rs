@@ -93,7 +93,7 @@ struct StreamStatus {
     last_send: Option<String>,
 }
 
-fn named(name: &str) -> Result<(), Exit> {
+fn require_name(name: &str) -> Result<(), Exit> {
     if name.is_empty() { Err(Exit::error("Missing the required -name flag")) } else { Ok(()) }
 }
 

@@ -1,9 +1,9 @@
 //! `peering read` (`spec/cli.md` 22).
 
-use super::{Format, Peering, find, named, parsed};
-use crate::connect::connect_saying;
-use crate::flags::{Api, no_words};
-use crate::names::Known;
+use super::{Format, Peering, find, parsed, require_name};
+use crate::connect::connect_with_context;
+use crate::flags::{Api, reject_args};
+use crate::names::NameSource;
 use crate::output::{json, time};
 use crate::{Command, Context, Exit, Run};
 use std::fmt::Write;
@@ -23,21 +23,21 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Name of the peer.
-    #[arg(long, add = Known::Peers.completer())]
+    #[arg(long, add = NameSource::Peers.completer())]
     name: String,
     #[command(flatten)]
     format: Format,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
-        named(&self.name)?;
+        reject_args(&self.args)?;
+        require_name(&self.name)?;
         let as_json = self.format.is_json()?;
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let found = find(cx, &client, &self.name)?;
         cx.output(if as_json { json(&found, "") } else { pretty(&parsed(&found)?) });
         Ok(())
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peering_is_printed_as_by_the_reference() {
+    fn peering_is_printed_like_consul() {
         let peering = Peering {
             id: "3b001063".into(),
             name: "cluster-02".into(),

@@ -2,7 +2,7 @@
 
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
 use tribune_client::{Params, Path};
@@ -24,10 +24,10 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// ID of the service to remove.
-    #[arg(long, add = Known::ServiceIds.completer())]
+    #[arg(long, add = NameSource::ServiceIds.completer())]
     id: String,
     #[arg(value_hint = ValueHint::AnyPath)]
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
@@ -35,14 +35,14 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let id = self.id.as_str();
-        if self.words.is_empty() && id.is_empty() {
+        if self.args.is_empty() && id.is_empty() {
             return Err(Exit::error("Service deregistration requires at least one argument or -id."));
         }
-        if !self.words.is_empty() && !id.is_empty() {
+        if !self.args.is_empty() && !id.is_empty() {
             return Err(Exit::error("Service deregistration requires arguments or -id, not both."));
         }
         let targets: Vec<(String, String)> = if id.is_empty() {
-            let services = super::from_files(&self.words, "-id")?.into_iter().map(|definition| definition.service);
+            let services = super::from_files(&self.args, "-id")?.into_iter().map(|definition| definition.service);
             services.map(|s| if s.id.is_empty() { (s.service.clone(), s.service) } else { (s.id, s.service) }).collect()
         } else {
             vec![(id.to_string(), String::new())]

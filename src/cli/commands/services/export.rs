@@ -1,15 +1,15 @@
 //! `services export` (`spec/cli.md` 24).
 
-use crate::commands::config::{changed_entry, write_entry};
+use crate::commands::config::{read_entry_for_update, write_entry};
 use crate::commands::peering::is_missing;
-use crate::connect::connect_saying;
-use crate::flags::{Api, no_words};
-use crate::names::Known;
+use crate::connect::connect_with_context;
+use crate::flags::{Api, reject_args};
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, Run};
 use tribune_mesh::Kind;
 use tribune_mesh::entries::ExportedServices;
-use tribune_mesh::entries::whole::EXPORTS;
-use tribune_mesh::entries::whole::{Consumer, ExportedService};
+use tribune_mesh::entries::mesh_wide::EXPORTS;
+use tribune_mesh::entries::mesh_wide::{Consumer, ExportedService};
 use tribune_types::go_quote;
 
 /// The `services export` command.
@@ -28,7 +28,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Name of the service to export.
-    #[arg(long, add = Known::Services.completer())]
+    #[arg(long, add = NameSource::Services.completer())]
     name: String,
     /// Comma-separated names of the peers.
     #[arg(long, value_name = "PEER,...")]
@@ -36,7 +36,7 @@ pub struct Flags {
     /// Comma-separated admin partitions. Partitions exist only in Consul Enterprise.
     #[arg(long, value_name = "PARTITION,...")]
     consumer_partitions: String,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
@@ -65,7 +65,7 @@ impl Flags {
     }
 
     /// Describes the consumers, such as `to cluster peers "a,b" and to partitions "p"`.
-    fn whom(&self) -> String {
+    fn describe_consumers(&self) -> String {
         let parts = [("cluster peers", &self.consumer_peers), ("partitions", &self.consumer_partitions)];
         let parts = parts.into_iter().filter(|(_, names)| !names.is_empty());
         parts.map(|(what, names)| format!("to {what} {}", go_quote(names))).collect::<Vec<_>>().join(" and ")
@@ -74,23 +74,23 @@ impl Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
+        reject_args(&self.args)?;
         let consumers = self.consumers()?;
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
-        let mut entry = changed_entry(cx, &client, Kind::ExportedServices, EXPORTS)
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
+        let mut entry = read_entry_for_update(cx, &client, Kind::ExportedServices, EXPORTS)
             .map_err(|error| Exit::error(format!("Error reading config entry exported-services/{EXPORTS}: {error}")))?
             .as_ref()
             .and_then(ExportedServices::of)
             .cloned()
             .unwrap_or_else(|| ExportedServices { name: EXPORTS.into(), ..ExportedServices::default() });
-        let place = entry.services.iter().position(|service| service.name == self.name).unwrap_or_else(|| {
+        let position = entry.services.iter().position(|service| service.name == self.name).unwrap_or_else(|| {
             entry.services.push(ExportedService { name: self.name.clone(), ..ExportedService::default() });
             entry.services.len() - 1
         });
-        let known = &mut entry.services[place].consumers;
+        let existing = &mut entry.services[position].consumers;
         for consumer in consumers {
-            if !known.contains(&consumer) {
-                known.push(consumer);
+            if !existing.contains(&consumer) {
+                existing.push(consumer);
             }
         }
         match write_entry(cx, &client, &entry.into()) {
@@ -101,7 +101,11 @@ impl Run for Flags {
                 for peer in split(&self.consumer_peers).filter(|peer| is_missing(cx, &client, peer)) {
                     cx.error(format!("WARNING: there is no peering with the name {} yet", go_quote(peer)));
                 }
-                cx.output(format!("Successfully exported service {} {}", go_quote(&self.name), self.whom()));
+                cx.output(format!(
+                    "Successfully exported service {} {}",
+                    go_quote(&self.name),
+                    self.describe_consumers()
+                ));
                 Ok(())
             }
         }

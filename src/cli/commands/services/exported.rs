@@ -1,7 +1,7 @@
 //! `services exported-services` (`spec/cli.md` 24).
 
-use crate::connect::connect_saying;
-use crate::flags::{Api, no_words};
+use crate::connect::connect_with_context;
+use crate::flags::{Api, reject_args};
 use crate::names::one_of;
 use crate::output::{columns, json};
 use crate::row;
@@ -33,23 +33,23 @@ pub struct Flags {
     /// Output format: pretty or json.
     #[arg(long, default_value = "pretty", add = one_of(&["json", "pretty"]))]
     format: String,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
+        reject_args(&self.args)?;
         if !matches!(self.format.as_str(), "pretty" | "json") {
             return Err(Exit::error("Invalid format, valid formats are {pretty|json}"));
         }
-        let client = connect_saying(cx, &self.api, "Error connect to Consul agent")?;
+        let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let found = cx.block_on(client.get::<Vec<ResolvedExport>>("/v1/exported-services", self.api.server.params()));
         let mut found = found.or_exit("Error reading exported services")?;
         if !self.filter.is_empty() {
             let filter = Filter::<ResolvedExport>::parse(&self.filter);
-            filter.and_then(|filter| filter.keep(&mut found)).or_exit("Error while creating filter")?;
+            filter.and_then(|filter| filter.retain(&mut found)).or_exit("Error while creating filter")?;
         }
         if self.format == "json" {
             cx.output(json(&found, "    "));

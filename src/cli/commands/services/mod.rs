@@ -36,7 +36,9 @@ fn from_files(paths: &[String], flag: &str) -> Result<Vec<ServiceDefinition>, Ex
         let found = tribune_config::service_file(Path::new(path));
         services.extend(found.map_err(|error| match Path::new(path).exists() {
             true => Exit::error(format!("Error: {error}")),
-            false => Exit::error(format!("Error: {error}\nArguments must be files. To name a service directly, use {flag}={path}")),
+            false => Exit::error(format!(
+                "Error: {error}\nArguments must be files. To name a service directly, use {flag}={path}"
+            )),
         })?);
     }
     Ok(services)

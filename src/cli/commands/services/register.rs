@@ -2,7 +2,7 @@
 
 use crate::connect::connect;
 use crate::flags::{Api, Pair, map, pair};
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
 use serde_json::{Map, Value, json};
@@ -43,7 +43,7 @@ pub struct Flags {
     #[arg(long, value_parser = pair, value_name = "key=value")]
     meta: Vec<Pair>,
     /// Name of the service.
-    #[arg(long, add = Known::Services.completer())]
+    #[arg(long, add = NameSource::Services.completer())]
     name: String,
     /// Port of the service.
     #[arg(long)]
@@ -58,7 +58,7 @@ pub struct Flags {
     #[arg(long, value_parser = pair, value_name = "name=host:port")]
     tagged_address: Vec<Pair>,
     #[arg(value_hint = ValueHint::AnyPath)]
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api,
 }
@@ -66,13 +66,13 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let named = !self.name.is_empty();
-        if self.words.is_empty() && !named {
+        if self.args.is_empty() && !named {
             return Err(Exit::error("Service registration requires at least one argument or flags."));
         }
-        if !self.words.is_empty() && named {
+        if !self.args.is_empty() && named {
             return Err(Exit::error("Service registration requires arguments or -id, not both."));
         }
-        let services = if named { vec![from_flags(self)?] } else { super::from_files(&self.words, "-name")? };
+        let services = if named { vec![from_flags(self)?] } else { super::from_files(&self.args, "-name")? };
         let client = connect(cx, &self.api)?;
         for definition in services {
             let name = &definition.service.service;
@@ -201,7 +201,7 @@ mod tests {
     use tribune_types::CheckType;
 
     #[test]
-    fn the_request_holds_only_what_was_said() {
+    fn request_omits_unset_fields() {
         let service = NodeService { service: "redis01".into(), port: 6379, ..NodeService::default() };
         let check = CheckType { tcp: "127.0.0.1:1".into(), interval: GoDuration::secs(10), ..CheckType::default() };
         let definition = ServiceDefinition { service, checks: vec![check], ..ServiceDefinition::default() };
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_sidecar_is_one() {
+    fn empty_sidecar_service_is_preserved() {
         let mut service = NodeService { service: "web".into(), ..NodeService::default() };
         service.connect.sidecar_service = Some(Box::new(json!({ "Proxy": { "Upstreams": [] } })));
         let body = request(&ServiceDefinition { service, ..ServiceDefinition::default() });

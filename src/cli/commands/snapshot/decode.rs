@@ -29,12 +29,12 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     #[arg(num_args = 0..=1, value_hint = ValueHint::AnyPath)]
-    words: Vec<OsString>,
+    args: Vec<OsString>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let path = file_argument(&self.words)?;
+        let path = file_argument(&self.args)?;
         let failure = "Error extracting snapshot data";
         let mut state = State::open(BufReader::new(open(&path)?)).or_exit("Error reading snapshot")?;
         let meta = serde_json::to_value(state.meta()).expect("metadata is a plain struct");

@@ -1,7 +1,7 @@
 //! `snapshot inspect`: summarizes a snapshot's contents (`spec/cli.md` 25, `spec/snapshot.md` 6).
 
 use super::{file_argument, open};
-use crate::names::{Known, one_of};
+use crate::names::{NameSource, one_of};
 use crate::output::{json, wide_columns};
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -41,15 +41,15 @@ pub struct Flags {
     #[arg(long)]
     kvdetails: bool,
     /// Count only keys with this prefix; with -kvdetails.
-    #[arg(long, add = Known::Keys.completer())]
+    #[arg(long, add = NameSource::Keys.completer())]
     kvfilter: String,
     #[arg(num_args = 0..=1, value_hint = ValueHint::AnyPath)]
-    words: Vec<OsString>,
+    args: Vec<OsString>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let path = file_argument(&self.words)?;
+        let path = file_argument(&self.args)?;
         let depth = usize::try_from(self.kvdepth).unwrap_or(0);
         let options = self.kvdetails.then(|| KvOptions { depth, filter: self.kvfilter.clone() });
         let file = BufReader::new(open(&path)?);

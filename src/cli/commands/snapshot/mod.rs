@@ -31,8 +31,8 @@ pub static COMMAND: Command = Command::group(
 );
 
 /// Returns the FILE argument.
-fn file_argument(words: &[OsString]) -> Result<PathBuf, Exit> {
-    words.first().map(PathBuf::from).ok_or_else(|| Exit::error("Missing FILE argument"))
+fn file_argument(args: &[OsString]) -> Result<PathBuf, Exit> {
+    args.first().map(PathBuf::from).ok_or_else(|| Exit::error("Missing FILE argument"))
 }
 
 /// Opens an archive, `-` for the standard input.

@@ -24,14 +24,14 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     #[arg(num_args = 0..=1, value_hint = ValueHint::AnyPath)]
-    words: Vec<OsString>,
+    args: Vec<OsString>,
     #[command(flatten)]
     api: Api<Server, ()>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let path = file_argument(&self.words)?;
+        let path = file_argument(&self.args)?;
         let client = connect(cx, &self.api)?;
         let file = open(&path)?;
         let restored = cx.block_on(async { client.put("/v1/snapshot", Params::new(), Some(Body::file(file))).await });

@@ -1,8 +1,8 @@
 //! `snapshot save`: downloads a snapshot, verifies it and writes it atomically (`spec/cli.md` 25).
 
 use super::file_argument;
+use crate::atomic_file::AtomicFile;
 use crate::connect::connect;
-use crate::draft::Draft;
 use crate::flags::{Api, Server};
 use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
@@ -41,20 +41,20 @@ pub struct Flags {
     #[arg(long, value_name = "LIST")]
     append_filename: String,
     #[arg(num_args = 0..=1, value_hint = ValueHint::AnyPath)]
-    words: Vec<OsString>,
+    args: Vec<OsString>,
     #[command(flatten)]
     api: Api<Server, ()>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let file = file_argument(&self.words)?;
+        let file = file_argument(&self.args)?;
         let client = connect(cx, &self.api)?;
         let file = with_details(cx, &client, file, self.append_filename.as_str())?;
         let writing = |error: std::io::Error| {
             Exit::error(format!("Error writing snapshot file: open {}: {}", file.display(), os_text(&error)))
         };
-        let mut draft = Draft::new(&file, false).map_err(writing)?;
+        let mut draft = AtomicFile::new(&file, false).map_err(writing)?;
         let index = cx.block_on(async {
             tokio::select! {
                 index = fetch(&client, self.api.server.params(), &mut draft.file) => index,
@@ -62,13 +62,13 @@ impl Run for Flags {
             }
         })?;
         verify(&mut draft.file).or_exit("Error verifying snapshot file")?;
-        let told = format!("Saved and verified snapshot to index {index}");
+        let message = format!("Saved and verified snapshot to index {index}");
         let is_stream = draft.is_stream();
         draft.publish().map_err(writing)?;
         if is_stream {
-            cx.error(told)
+            cx.error(message)
         } else {
-            cx.output(told)
+            cx.output(message)
         }
         Ok(())
     }
@@ -102,10 +102,10 @@ fn verify(file: &mut File) -> Result<(), String> {
 
 /// Adds the leader's version and the datacenter to the file name, as selected by
 /// `-append-filename`.
-fn with_details(cx: &Context, client: &Client, file: PathBuf, wanted: &str) -> Result<PathBuf, Exit> {
-    let asks = |what: &str| wanted.split(',').any(|word| word.trim() == what);
+fn with_details(cx: &Context, client: &Client, file: PathBuf, details: &str) -> Result<PathBuf, Exit> {
+    let includes = |what: &str| details.split(',').any(|word| word.trim() == what);
     let mut suffix = String::new();
-    if asks("version") {
+    if includes("version") {
         let failure = "Error fetching version of Consul agent Leader";
         let health: Value = cx.block_on(client.get("/v1/operator/autopilot/health", Params::new())).or_exit(failure)?;
         let servers = health["Servers"].as_array().cloned().unwrap_or_default();
@@ -113,7 +113,7 @@ fn with_details(cx: &Context, client: &Client, file: PathBuf, wanted: &str) -> R
         let version = leader.and_then(|server| server["Version"].as_str());
         suffix.push_str(&format!("-{}", version.ok_or_else(|| Exit::error(format!("{failure}: no leader")))?));
     }
-    if asks("dc") {
+    if includes("dc") {
         let own: Value = cx
             .block_on(client.get("/v1/agent/self", Params::new()))
             .or_exit("Error fetching datacenter of Consul agent")?;

@@ -1,8 +1,8 @@
 //! `tls ca`: creates a certificate authority (`spec/acl-and-tls.md` 15.1).
 
-use super::{end, exists, save};
+use super::{exists, not_after, save};
 use crate::{Command, Context, Exit, Run};
-use tribune_tls::x509::{Key, Request, Usage, pem_text};
+use tribune_tls::x509::{Key, Request, Usage, encode_pem};
 
 /// The `tls ca` command group.
 pub static COMMAND: Command = Command::group(
@@ -83,7 +83,7 @@ impl Run for Flags {
             return Err(Exit::error("-days must be at least 1"));
         }
         let now = chrono::Utc::now().timestamp();
-        let mut request = Request::new(Usage::Authority(None), now, end(now, self.days)?);
+        let mut request = Request::new(Usage::Authority(None), now, not_after(now, self.days)?);
         request.organization = "Tribune".into();
         request.common_name = match self.common_name.as_str() {
             "" => format!("Consul Agent CA {}", decimal(&request.serial)),
@@ -98,7 +98,7 @@ impl Run for Flags {
         }
         let (key, key_pem) = Key::generate().map_err(Exit::error)?;
         let certificate = request.self_signed(&key).map_err(Exit::error)?;
-        save(cx, &cert_file, &pem_text("CERTIFICATE", &certificate), 0o644)?;
+        save(cx, &cert_file, &encode_pem("CERTIFICATE", &certificate), 0o644)?;
         save(cx, &key_file, &key_pem, 0o600)
     }
 }

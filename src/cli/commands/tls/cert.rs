@@ -1,12 +1,12 @@
 //! `tls cert`: certificates of agents and users (`spec/acl-and-tls.md` 15.2).
 
-use super::{end, exists, save};
+use super::{exists, not_after, save};
 use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
 use rustls::pki_types::pem::SectionKind;
 use std::net::IpAddr;
 use tribune_client::os_text;
-use tribune_tls::x509::{Issuer, Key, Request, Usage, pem_text};
+use tribune_tls::x509::{Issuer, Key, Request, Usage, encode_pem};
 use tribune_tls::{Certificate, pem, verify};
 
 /// Highest sequence number used in file names.
@@ -95,7 +95,7 @@ fn kind(flags: &Flags) -> Result<(&'static str, Usage), Exit> {
 }
 
 /// Sets the certificate's common name and SANs.
-fn name(request: &mut Request, flags: &Flags, kind: &str) -> Result<(), Exit> {
+fn set_names(request: &mut Request, flags: &Flags, kind: &str) -> Result<(), Exit> {
     let (dc, domain) = (flags.dc.as_str(), flags.domain.as_str());
     request.common_name = format!("{kind}.{dc}.{domain}");
     if kind != "cli" {
@@ -106,7 +106,8 @@ fn name(request: &mut Request, flags: &Flags, kind: &str) -> Result<(), Exit> {
     }
     request.dns.extend([request.common_name.clone(), "localhost".to_owned()]);
     for text in &flags.additional_ipaddress {
-        let ip = text.parse().map_err(|_| Exit::error(format!("-additional-ipaddress: {text:?} is not an IP address")))?;
+        let ip =
+            text.parse().map_err(|_| Exit::error(format!("-additional-ipaddress: {text:?} is not an IP address")))?;
         request.ips.push(ip);
     }
     if kind != "cli" {
@@ -143,20 +144,20 @@ impl Run for Flags {
                 return Err(Exit::error(format!("Please provide the {flag}")));
             }
         }
-        let (word, usage) = kind(self)?;
-        if !self.node.is_empty() && word != "server" {
+        let (cert_type, usage) = kind(self)?;
+        if !self.node.is_empty() && cert_type != "server" {
             return Err(Exit::error("-node requires -server"));
         }
         let (dc, domain) = (self.dc.as_str(), self.domain.as_str());
         let now = chrono::Utc::now().timestamp();
-        let mut request = Request::new(usage, now, end(now, self.days)?);
-        name(&mut request, self, word)?;
-        let (cert_file, key_file) = free_names(&format!("{dc}-{word}-{domain}"))?;
+        let mut request = Request::new(usage, now, not_after(now, self.days)?);
+        set_names(&mut request, self, cert_type)?;
+        let (cert_file, key_file) = free_names(&format!("{dc}-{cert_type}-{domain}"))?;
         let (ca_file, ca_key_file) =
             (self.ca.as_str().replace("#DOMAIN#", domain), self.key.as_str().replace("#DOMAIN#", domain));
         let ca = read(&ca_file).or_exit("Error reading CA")?;
         let ca_key = read(&ca_key_file).or_exit("Error reading CA key")?;
-        if word == "server" {
+        if cert_type == "server" {
             cx.output(WARNING);
         }
         cx.output(format!("==> Using {ca_file} and {ca_key_file}"));
@@ -165,9 +166,9 @@ impl Run for Flags {
         let (key, key_pem) = Key::generate().map_err(Exit::error)?;
         let certificate = issuer.issue(&request, key.public()).map_err(Exit::error)?;
         let roots = pem::store(std::slice::from_ref(&ca));
-        verify::serves_as(&Certificate::from(certificate.clone()), &roots, &request.common_name)
+        verify::verify_server_cert(&Certificate::from(certificate.clone()), &roots, &request.common_name)
             .map_err(Exit::error)?;
-        save(cx, &cert_file, &pem_text("CERTIFICATE", &certificate), 0o644)?;
+        save(cx, &cert_file, &encode_pem("CERTIFICATE", &certificate), 0o644)?;
         save(cx, &key_file, &key_pem, 0o600)
     }
 }

@@ -9,10 +9,10 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use tribune_client::os_text;
 
-const DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Maximum validity: 100 years.
-const DAYS_LIMIT: i64 = 36_525;
+const MAX_DAYS: i64 = 36_525;
 
 /// The `tls` command group.
 pub static COMMAND: Command = Command::group(
@@ -30,11 +30,11 @@ pub static COMMAND: Command = Command::group(
 );
 
 /// Returns the expiry time of a certificate that is valid for `days` from `from`.
-fn end(from: i64, days: i64) -> Result<i64, Exit> {
-    if days > DAYS_LIMIT {
-        return Err(Exit::error(format!("-days cannot be more than {DAYS_LIMIT}")));
+fn not_after(from: i64, days: i64) -> Result<i64, Exit> {
+    if days > MAX_DAYS {
+        return Err(Exit::error(format!("-days cannot be more than {MAX_DAYS}")));
     }
-    Ok(from + days * DAY)
+    Ok(from + days * SECONDS_PER_DAY)
 }
 
 /// Writes a new file and prints its name.

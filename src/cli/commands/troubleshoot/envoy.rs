@@ -22,7 +22,7 @@ pub struct Dump {
 }
 
 /// A transparent proxy upstream, matched by destination IP.
-pub struct ByAddress {
+pub struct TransparentUpstream {
     /// The destination IPs that match.
     pub addresses: Vec<String>,
     /// The clusters to which connections go.
@@ -35,12 +35,12 @@ impl Admin {
     /// # Errors
     /// Returns an error if the endpoint is unreachable or is not an Envoy admin API.
     pub async fn dump(&self) -> Result<Dump, String> {
-        let place = &self.envoy_admin_endpoint;
+        let endpoint = &self.envoy_admin_endpoint;
         let failed = |error: &dyn std::fmt::Display| {
             format!("Failed to resolve Envoy admin endpoint: {error}\nPlease make sure Envoy's Admin API is enabled.")
         };
         let settings =
-            Settings::for_address(place).map_err(|error| format!("Invalid Envoy Admin endpoint: {error}"))?;
+            Settings::for_address(endpoint).map_err(|error| format!("Invalid Envoy Admin endpoint: {error}"))?;
         let client = Client::new(settings).map_err(|error| failed(&error))?;
         let get = async |path: &'static str, list: &str| {
             // Fetching all stats is a large response, but the connection is local.
@@ -52,7 +52,7 @@ impl Admin {
             let mut found: Value = client.get(path, params).await.map_err(|error| failed(&error))?;
             match found[list].take() {
                 Value::Array(rows) => Ok(rows),
-                _ => Err(failed(&format!("{place} is not an Envoy admin API"))),
+                _ => Err(failed(&format!("{endpoint} is not an Envoy admin API"))),
             }
         };
         Ok(Dump {
@@ -111,19 +111,19 @@ impl Dump {
     }
 
     /// Returns the transparent proxy upstreams.
-    pub fn by_address(&self) -> Vec<ByAddress> {
+    pub fn by_address(&self) -> Vec<TransparentUpstream> {
         let outbound = self.listeners().filter(|listener| text(listener, "name").starts_with("outbound_listener"));
-        let chain = |chain: &Value| ByAddress {
+        let chain = |chain: &Value| TransparentUpstream {
             addresses: each(&chain["filter_chain_match"], "prefix_ranges")
                 .map(|range| text(range, "address_prefix").to_owned())
                 .collect(),
-            clusters: self.behind(chain),
+            clusters: self.chain_clusters(chain),
         };
         outbound.flat_map(|listener| each(listener, "filter_chains")).map(chain).collect()
     }
 
     /// Returns the clusters that a filter chain routes to, including through RDS.
-    fn behind(&self, part: &Value) -> Vec<String> {
+    fn chain_clusters(&self, part: &Value) -> Vec<String> {
         let mut found = Vec::new();
         named_clusters(part, &mut found);
         let names = each(part, "filters").map(|filter| text(&filter["typed_config"]["rds"], "route_config_name"));
@@ -142,7 +142,7 @@ impl Dump {
     /// Returns the clusters of an explicit upstream, or `None` if it has no listener.
     pub fn clusters_of(&self, upstream: &str) -> Option<Vec<String>> {
         let own = self.listeners().find(|listener| text(listener, "name").split(':').next() == Some(upstream))?;
-        Some(each(own, "filter_chains").flat_map(|chain| self.behind(chain)).collect())
+        Some(each(own, "filter_chains").flat_map(|chain| self.chain_clusters(chain)).collect())
     }
 
     /// Returns the clusters that connections to `address` are routed to.

@@ -19,7 +19,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 );
 
 /// Time limit for each connection attempt.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
@@ -30,7 +30,7 @@ pub struct Flags {
     /// Comma-separated ports to check.
     #[arg(long, default_value = "8600,8500,8501,8502,8503,8301,8302,8300")]
     ports: String,
-    words: Vec<String>,
+    args: Vec<String>,
 }
 
 /// Extracts the host from an address such as `CONSUL_HTTP_ADDR`, which may have a scheme and a
@@ -59,7 +59,7 @@ impl Run for Flags {
         let ports = ports.map_err(|port| Exit::error(format!("-ports: {port:?} is not a valid port")))?;
         cx.block_on(async {
             let tried = ports.into_iter().map(async |port| {
-                let is_open = matches!(timeout(PATIENCE, TcpStream::connect((host, port))).await, Ok(Ok(_)));
+                let is_open = matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await, Ok(Ok(_)));
                 (port, is_open)
             });
             let mut tried: FuturesUnordered<_> = tried.collect();
@@ -77,7 +77,7 @@ mod tests {
     use super::host;
 
     #[test]
-    fn the_host_is_found_in_what_the_variable_holds() {
+    fn host_is_extracted_from_http_addr() {
         for (text, found) in [
             ("localhost", "localhost"),
             ("127.0.0.1:8500", "127.0.0.1"),

@@ -1,7 +1,7 @@
 //! `troubleshoot proxy`: diagnoses the path from an Envoy to an upstream.
 
 use super::envoy::{Admin, Dump};
-use crate::output::harmless;
+use crate::output::strip_control_chars;
 use crate::{Command, Context, Exit, Run};
 use std::net::IpAddr;
 
@@ -29,14 +29,14 @@ pub struct Flags {
     /// IP address of a transparent proxy upstream.
     #[arg(long, env = "UPSTREAM_IP")]
     upstream_ip: Option<IpAddr>,
-    words: Vec<String>,
+    args: Vec<String>,
 }
 
 /// The result of one check: whether it passed, a description, and advice on failure.
 type Finding = (bool, String, &'static str);
 
 /// Runs all checks for an upstream. `clusters` is `None` if the upstream has no listener.
-fn look(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
+fn diagnose(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
     let good = |certificate: &serde_json::Value| {
         let chain = certificate["cert_chain"].as_array().into_iter().flatten();
         chain
@@ -44,7 +44,7 @@ fn look(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
             .all(|one| one["days_until_expiration"].as_str().and_then(|days| days.parse::<i64>().ok()) != Some(0))
     };
     let is_good = !dump.certificates.is_empty() && dump.certificates.iter().all(good);
-    let refused = dump.count("update_rejected");
+    let rejected = dump.count("update_rejected");
     let failed = dump.count("upstream_cx_connect_fail");
     let mut found = vec![
         (
@@ -53,8 +53,8 @@ fn look(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
             "Check the agent's log. Envoy gets a certificate only if its token has service:write on the service",
         ),
         (
-            refused == 0,
-            format!("Envoy has {refused} rejected configurations"),
+            rejected == 0,
+            format!("Envoy has {rejected} rejected configurations"),
             "Check the logs of Envoy and the agent for the reason",
         ),
         (
@@ -80,13 +80,13 @@ fn look(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
         ));
     }
     for cluster in clusters {
-        let (is_well, text) = match dump.instances(&cluster) {
+        let (is_ok, text) = match dump.instances(&cluster) {
             None => (false, format!("Cluster {cluster} was not found")),
             Some((all, healthy)) => {
                 (healthy > 0, format!("Cluster {cluster} has {healthy} healthy instances of {all}"))
             }
         };
-        found.push((is_well, text, "Check that the service is registered with a proxy and that its checks pass"));
+        found.push((is_ok, text, "Check that the service is registered with a proxy and that its checks pass"));
     }
     found
 }
@@ -105,17 +105,17 @@ impl Run for Flags {
             (None, Some(address)) => dump.clusters_at(address),
             (None, None) => None,
         };
-        let found = look(&dump, clusters);
+        let found = diagnose(&dump, clusters);
         cx.output("==> Validation");
-        for (is_well, text, advice) in &found {
-            let (sign, color) = if *is_well { ('✓', "32") } else { ('!', "31") };
-            let line = harmless(&format!(" {sign} {text}")).into_owned();
+        for (is_ok, text, advice) in &found {
+            let (sign, color) = if *is_ok { ('✓', "32") } else { ('!', "31") };
+            let line = strip_control_chars(&format!(" {sign} {text}")).into_owned();
             cx.content(if cx.colour { format!("\x1b[{color}m{line}\x1b[0m") } else { line });
-            if !is_well {
+            if !is_ok {
                 cx.output(format!("  -> {advice}"));
             }
         }
-        if found.iter().all(|(is_well, ..)| *is_well) {
+        if found.iter().all(|(is_ok, ..)| *is_ok) {
             cx.output(
                 "\nIf you are still experiencing issues, you can:\n  -> Check intentions to ensure the upstream allows traffic from this source\n  \
                  -> If using transparent proxy, ensure DNS resolution is to the same IP you have verified here",

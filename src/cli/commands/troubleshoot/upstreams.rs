@@ -20,7 +20,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 pub struct Flags {
     #[command(flatten)]
     admin: Admin,
-    words: Vec<String>,
+    args: Vec<String>,
 }
 
 impl Run for Flags {

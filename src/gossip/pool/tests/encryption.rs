@@ -14,21 +14,21 @@ fn with_key(byte: u8) -> impl Fn(PoolConfig) -> PoolConfig {
 }
 
 #[tokio::test]
-async fn a_wrong_key_gets_nowhere() {
+async fn join_with_wrong_key_fails() {
     let a = start(with_key(1)(config("a", "127.62.1.1"))).await;
-    for (name, byte, wanted) in [
+    for (name, byte, expected) in [
         ("wrong", Some(2), "No installed keys could decrypt the message"),
         ("plain", None, "Remote state is encrypted and encryption is not configured"),
     ] {
         let other = config(name, "127.62.1.2");
         let other = start(if let Some(byte) = byte { with_key(byte)(other) } else { other }).await;
         let error = join(&other, &a).await.unwrap_err();
-        assert!(error.contains(wanted), "{error}");
+        assert!(error.contains(expected), "{error}");
         assert_eq!((a.members().len(), other.members().len()), (1, 1));
         other.shutdown().await;
     }
     let bad = Pool::start(PoolConfig { keys: vec![vec![1; 15]], ..config("bad", "127.62.1.3") }).await;
-    assert_eq!(bad.err().unwrap().text, "key size must be 16, 24 or 32 bytes");
+    assert_eq!(bad.err().unwrap().message, "key size must be 16, 24 or 32 bytes");
     a.shutdown().await;
 }
 
@@ -39,26 +39,27 @@ async fn keys_are_rotated_across_the_pool_and_saved() {
     let [a, b, c] =
         cluster("127.62.2.1", |config| PoolConfig { keyring_file: file(&config.name), ..with_key(1)(config) }).await;
     assert!(a.encrypted() && a.stats()["encrypted"] == "true");
-    let worked = |reply: KeyReply| assert_eq!((reply.error, reply.num_responses, reply.num_nodes), (None, 3, 3));
+    let assert_success =
+        |reply: KeyReply| assert_eq!((reply.error, reply.num_responses, reply.num_nodes), (None, 3, 3));
     let count = |key: &[u8]| crate::keyring::encode_key(key);
 
-    worked(a.install_key(&key(2), 0).await);
+    assert_success(a.install_key(&key(2), 0).await);
     let listed = b.list_keys(0).await;
     assert_eq!(listed.keys, [(count(&key(1)), 3), (count(&key(2)), 3)].into());
     assert_eq!(listed.primary_keys, [(count(&key(1)), 3)].into());
-    worked(b.use_key(&key(2), 1).await);
-    worked(c.remove_key(&key(1), 0).await);
+    assert_success(b.use_key(&key(2), 1).await);
+    assert_success(c.remove_key(&key(1), 0).await);
     for (name, pool) in [("a", &a), ("b", &b), ("c", &c)] {
         assert_eq!(pool.keys(), [key(2)]);
         let path = file(name).unwrap();
         assert_eq!(Keyring::load(&path).unwrap().keys(), [key(2)]);
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     }
-    let refused = a.remove_key(&key(2), 0).await;
-    assert_eq!(refused.error.as_deref(), Some("3/3 nodes reported failure"));
-    assert_eq!(refused.messages["b"], "Removing the primary key is not allowed");
-    let refused = a.use_key(&key(9), 0).await;
-    assert_eq!((refused.num_errors, &*refused.messages["c"]), (3, "Requested key is not in the keyring"));
+    let rejected = a.remove_key(&key(2), 0).await;
+    assert_eq!(rejected.error.as_deref(), Some("3/3 nodes reported failure"));
+    assert_eq!(rejected.messages["b"], "Removing the primary key is not allowed");
+    let rejected = a.use_key(&key(9), 0).await;
+    assert_eq!((rejected.num_errors, &*rejected.messages["c"]), (3, "Requested key is not in the keyring"));
     // A new member needs the new key.
     let d = start(with_key(2)(config("d", "127.62.2.2"))).await;
     join(&d, &a).await.unwrap();

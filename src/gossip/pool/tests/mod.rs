@@ -1,8 +1,8 @@
 //! Tests that run real pools on loopback addresses.
 
-mod detours;
 mod encryption;
-mod lives;
+mod gateways;
+mod lifecycle;
 mod pools;
 mod restarts;
 mod snapshots;
@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 /// Timeout for every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns settings with short intervals for a pool on the given loopback address.
 fn config(name: &str, ip: &str) -> PoolConfig {
@@ -63,23 +63,23 @@ async fn cluster<const N: usize>(ip: &str, change: impl Fn(PoolConfig) -> PoolCo
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, settle).await.expect("join intents reach all members");
+    timeout(TEST_TIMEOUT, settle).await.expect("join intents reach all members");
     pools.try_into().unwrap_or_else(|_| unreachable!("N pools were started"))
 }
 
 async fn join(pool: &Pool, other: &Pool) -> Result<usize, String> {
-    pool.join(&[other.address().to_string()]).await.map_err(|error| error.text)
+    pool.join(&[other.address().to_string()]).await.map_err(|error| error.message)
 }
 
 /// Waits until the member list satisfies `condition`.
-async fn until(pool: &Pool, what: &str, wanted: impl Fn(&[Arc<Member>]) -> bool) {
+async fn until(pool: &Pool, what: &str, condition: impl Fn(&[Arc<Member>]) -> bool) {
     let mut changes = pool.changes();
     let wait = async {
-        while !wanted(&pool.members()) {
+        while !condition(&pool.members()) {
             changes.changed().await.unwrap();
         }
     };
-    let done = timeout(PATIENCE, wait).await;
+    let done = timeout(TEST_TIMEOUT, wait).await;
     assert!(done.is_ok(), "{}: {what} did not happen: {:?}", pool.local().name, statuses(pool));
 }
 
@@ -101,7 +101,7 @@ async fn event<T>(events: &mut mpsc::Receiver<Event>, take: impl Fn(Event) -> Op
             }
         }
     };
-    timeout(PATIENCE, next).await.expect("the event did not come")
+    timeout(TEST_TIMEOUT, next).await.expect("the event did not come")
 }
 
 async fn shutdown(pools: &[Pool]) {

@@ -30,7 +30,7 @@ async fn pools_that_join_know_each_other() {
 }
 
 #[tokio::test]
-async fn new_tags_are_told_to_all() {
+async fn tag_updates_reach_all_members() {
     let [a, b] = cluster("127.60.2.1", |config| PoolConfig { tags: tags("old"), ..config }).await;
     let mut events = a.subscribe();
     b.set_tags(tags("new")).await.unwrap();
@@ -41,12 +41,12 @@ async fn new_tags_are_told_to_all() {
     assert_eq!(updated.await[0].tag("role"), "new");
     assert_eq!(b.local().tag("role"), "new");
     let long = b.set_tags(tags(&"x".repeat(600))).await.unwrap_err();
-    assert_eq!(long.text, "Encoded length of tags exceeds limit of 512 bytes");
+    assert_eq!(long.message, "Encoded length of tags exceeds limit of 512 bytes");
     shutdown(&[a, b]).await;
 }
 
 #[tokio::test]
-async fn user_events_reach_everybody_in_order_of_their_clock() {
+async fn user_events_reach_all_members() {
     let [a, b, c] = cluster("127.60.3.1", |config| config).await;
     let mut listeners = [a.subscribe(), b.subscribe(), c.subscribe()];
     a.user_event("deploy", Bytes::from_static(b"v1"), false).await.unwrap();
@@ -65,18 +65,18 @@ async fn user_events_reach_everybody_in_order_of_their_clock() {
         assert_eq!(seen["restart"], (Bytes::new(), true));
     }
     let long = a.user_event("deploy", vec![0; 600].into(), false).await.unwrap_err();
-    assert_eq!(long.text, "user event exceeds configured limit of 512 bytes before encoding");
+    assert_eq!(long.message, "user event exceeds configured limit of 512 bytes before encoding");
     shutdown(&[a, b, c]).await;
 }
 
 /// Responds to every query with the pool's node name.
-fn answer_all(pool: &Pool) {
+fn respond_to_all(pool: &Pool) {
     let (mut events, name) = (pool.subscribe(), pool.local().name.clone());
     tokio::spawn(async move {
         while let Some(event) = events.recv().await {
             if let Event::Query(query) = event {
                 query.respond(name.clone()).unwrap();
-                assert_eq!(query.respond("again").unwrap_err().text, "response already sent");
+                assert_eq!(query.respond("again").unwrap_err().message, "response already sent");
             }
         }
     });
@@ -95,50 +95,51 @@ async fn replies(pool: &Pool, request: QueryRequest, count: usize) -> BTreeSet<S
 }
 
 #[tokio::test]
-async fn queries_are_answered_by_those_who_are_asked() {
+async fn only_members_matching_filters_respond_to_queries() {
     let [a, b, c] = cluster("127.60.4.1", |config| config).await;
-    [&a, &b, &c].into_iter().for_each(answer_all);
-    let request = QueryRequest { name: "who".into(), request_ack: true, timeout: PATIENCE, ..QueryRequest::default() };
+    [&a, &b, &c].into_iter().for_each(respond_to_all);
+    let request =
+        QueryRequest { name: "who".into(), request_ack: true, timeout: TEST_TIMEOUT, ..QueryRequest::default() };
     let all = ["a: a", "ack a", "ack b", "ack c", "b: b", "c: c"];
     assert_eq!(replies(&a, request.clone(), 6).await, all.map(str::to_owned).into());
     let only = QueryRequest { filter_nodes: vec!["b".into()], relay_factor: 1, ..request.clone() };
     assert_eq!(replies(&c, only, 2).await, ["ack b", "b: b"].map(str::to_owned).into());
-    let nobody = QueryRequest {
+    let unmatched = QueryRequest {
         filter_tags: BTreeMap::from([("role".to_owned(), "x".to_owned())]),
         timeout: Duration::from_millis(200),
         ..request
     };
-    let mut none = a.query(nobody).await.unwrap();
+    let mut none = a.query(unmatched).await.unwrap();
     assert_eq!((none.next().await, none.members()), (None, 3));
     shutdown(&[a, b, c]).await;
 }
 
 #[tokio::test]
-async fn a_listener_that_sleeps_loses_events_but_holds_up_nobody() {
+async fn slow_subscriber_loses_events_without_blocking_pool() {
     let [a, b] = cluster("127.60.5.1", |config| PoolConfig { event_channel_size: 4, ..config }).await;
     let mut sleeping = a.subscribe();
     for number in 0..50 {
         b.user_event(&format!("event-{number}"), Bytes::new(), false).await.unwrap();
     }
-    let all_told = async {
+    let all_delivered = async {
         while a.stats()["event_time"] != "51" {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, all_told).await.expect("the events arrive");
-    let mut kept = 0;
+    timeout(TEST_TIMEOUT, all_delivered).await.expect("the events arrive");
+    let mut received = 0;
     while sleeping.try_recv().is_ok() {
-        kept += 1;
+        received += 1;
     }
-    assert_eq!(kept, 4);
+    assert_eq!(received, 4);
     shutdown(&[a, b]).await;
 }
 
 #[tokio::test]
-async fn the_figures_are_those_of_info() {
+async fn stats_match_consul_info() {
     let [a, b] = cluster("127.60.6.1", |config| config).await;
     let names: Vec<String> = a.stats().into_keys().collect();
-    let wanted = [
+    let expected = [
         "coordinate_resets",
         "encrypted",
         "event_queue",
@@ -152,7 +153,7 @@ async fn the_figures_are_those_of_info() {
         "query_queue",
         "query_time",
     ];
-    assert_eq!(names, wanted);
+    assert_eq!(names, expected);
     let stats = a.stats();
     assert_eq!((&*stats["members"], &*stats["failed"], &*stats["encrypted"]), ("2", "0", "false"));
     let measured = async {
@@ -160,7 +161,7 @@ async fn the_figures_are_those_of_info() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, measured).await.expect("probes bring coordinates");
+    timeout(TEST_TIMEOUT, measured).await.expect("probes bring coordinates");
     assert!(a.coordinate().is_valid());
     assert_eq!(a.coordinate_of("unknown"), None);
     shutdown(&[a, b]).await;

@@ -9,7 +9,7 @@ fn recorded(name: &str, bind: SocketAddr, path: PathBuf, rejoin_after_leave: boo
 }
 
 #[tokio::test]
-async fn a_pool_finds_back_to_the_members_of_its_last_life() {
+async fn restarted_pool_rejoins_members_from_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("serf/local.snapshot");
     let a = start(config("a", "127.63.1.1")).await;
@@ -42,7 +42,7 @@ async fn a_pool_finds_back_to_the_members_of_its_last_life() {
 }
 
 #[tokio::test]
-async fn a_pool_that_comes_back_first_finds_the_others_later() {
+async fn rejoin_is_retried_until_a_member_is_back() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("local.snapshot");
     let a = start(config("a", "127.63.5.1")).await;
@@ -58,7 +58,7 @@ async fn a_pool_that_comes_back_first_finds_the_others_later() {
 }
 
 #[tokio::test]
-async fn after_a_leave_a_pool_stays_alone_unless_told_otherwise() {
+async fn rejoin_after_leave_happens_only_if_configured() {
     for (octet, rejoin) in [(1, false), (2, true)] {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("local.snapshot");
@@ -83,11 +83,11 @@ async fn after_a_leave_a_pool_stays_alone_unless_told_otherwise() {
 }
 
 #[tokio::test]
-async fn a_record_that_cannot_be_opened_stops_the_start() {
+async fn unopenable_snapshot_fails_startup() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("file");
     std::fs::write(&path, "").unwrap();
     let below = PoolConfig { snapshot_path: Some(path.join("local.snapshot")), ..config("a", "127.63.4.1") };
-    let error = Pool::start(below).await.err().unwrap().text;
+    let error = Pool::start(below).await.err().unwrap().message;
     assert!(error.starts_with("Failed to setup snapshot: failed to open snapshot:"), "{error}");
 }

@@ -23,25 +23,25 @@ const RECORDED: &str = "alive: cli1 127.0.0.1:25401\nalive: srv1 127.0.0.1:25301
 
 #[test]
 fn a_recorded_file_is_replayed() {
-    let (state, strange) = State::replay(RECORDED, true);
+    let (state, unrecognized) = State::replay(RECORDED, true);
     assert_eq!(names(&state), ["cli1", "srv1"]);
     assert_eq!(state.clocks, Clocks { member: 24, event: 5, query: 4 });
-    assert!(strange.is_empty());
+    assert!(unrecognized.is_empty());
     let (state, _) = State::replay(RECORDED, false);
     assert_eq!((names(&state), state.clocks), (vec![], Clocks { member: 24, event: 0, query: 0 }));
 }
 
 #[test]
-fn strange_lines_are_told_and_half_lines_ignored() {
+fn unrecognized_lines_are_reported_and_partial_lines_ignored() {
     let text = "# comment\ncoordinate: {}\nalive: a b 10.0.0.1:8301\nalive: x\nclock: many\nwhat\nalive: c 10.0.0.2:83";
-    let (state, strange) = State::replay(text, false);
+    let (state, unrecognized) = State::replay(text, false);
     assert_eq!(state.alive.get("a b").map(String::as_str), Some("10.0.0.1:8301"));
     assert_eq!(names(&state), ["a b"]);
-    assert_eq!(strange, ["alive: x", "clock: many", "what"]);
+    assert_eq!(unrecognized, ["alive: x", "clock: many", "what"]);
 }
 
 #[test]
-fn the_file_grows_by_what_is_new() {
+fn only_new_information_is_appended() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("serf/local.snapshot");
     let mut snapshot = open(&path, false);
@@ -55,7 +55,7 @@ fn the_file_grows_by_what_is_new() {
 }
 
 #[test]
-fn a_line_that_was_cut_short_does_not_swallow_the_next() {
+fn truncated_line_does_not_corrupt_next_record() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("local.snapshot");
     std::fs::write(&path, "alive: a 127.0.0.1:1\nalive: b 127.0").unwrap();
@@ -64,7 +64,7 @@ fn a_line_that_was_cut_short_does_not_swallow_the_next() {
 }
 
 #[test]
-fn a_file_that_has_grown_is_rewritten() {
+fn large_file_is_compacted() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("local.snapshot");
     let mut snapshot = open(&path, false);
@@ -78,7 +78,7 @@ fn a_file_that_has_grown_is_rewritten() {
 }
 
 #[test]
-fn a_disk_that_comes_back_gets_the_whole_record() {
+fn snapshot_is_rewritten_after_disk_error() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("serf").join("local.snapshot");
     let mut snapshot = open(&path, false);

@@ -5,16 +5,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 #[tokio::test]
-async fn a_join_tells_what_went_wrong_with_each_address() {
+async fn join_reports_an_error_per_address() {
     let [a, b] = cluster("127.64.1.1", |config| config).await;
     // Find a port that nothing listens on.
     let closed = TcpListener::bind("127.64.1.9:0").await.unwrap().local_addr().unwrap();
-    let error = a.join(&[closed.to_string(), "missing.invalid".into()]).await.unwrap_err().text;
-    let wanted = format!(
+    let error = a.join(&[closed.to_string(), "missing.invalid".into()]).await.unwrap_err().message;
+    let expected = format!(
         "2 errors occurred:\n\t* Failed to join {closed}: dial tcp {closed}: connect: connection refused\n\
          \t* Failed to resolve missing.invalid: lookup missing.invalid: no such host\n\n"
     );
-    assert_eq!(error, wanted);
+    assert_eq!(error, expected);
     let some = a.join(&[closed.to_string(), b.address().to_string(), format!("b/{}", b.address())]).await;
     assert_eq!(some, Ok(2), "successes are counted and failures ignored");
     assert_eq!(a.join(&[]).await, Ok(0));
@@ -22,21 +22,21 @@ async fn a_join_tells_what_went_wrong_with_each_address() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_taken_is_told_as_the_reference_does() {
+async fn port_in_use_error_matches_consul() {
     let a = start(config("a", "127.64.2.1")).await;
     let bind = a.address();
-    let error = Pool::start(PoolConfig { bind, ..config("b", "127.64.2.1") }).await.err().unwrap().text;
-    let wanted = format!(
+    let error = Pool::start(PoolConfig { bind, ..config("b", "127.64.2.1") }).await.err().unwrap().message;
+    let expected = format!(
         "Failed to create memberlist: Could not set up network transport: failed to obtain an address: Failed to start TCP \
          listener on \"127.64.2.1\" port {}: listen tcp {bind}: bind: address already in use",
         bind.port()
     );
-    assert_eq!(error, wanted);
+    assert_eq!(error, expected);
     a.shutdown().await;
 }
 
 #[tokio::test]
-async fn pools_meet_over_ipv6_too() {
+async fn pools_join_over_ipv6() {
     if UdpSocket::bind("[::1]:0").await.is_err() {
         eprintln!("skipped: there is no ::1 here");
         return;
@@ -48,7 +48,7 @@ async fn pools_meet_over_ipv6_too() {
 }
 
 #[tokio::test]
-async fn strangers_cannot_disturb_a_pool() {
+async fn malformed_traffic_does_not_disrupt_pool() {
     let a = start(config("a", "127.64.3.1")).await;
     let packets = UdpSocket::bind("127.64.3.9:0").await.unwrap();
     for packet in [
@@ -74,7 +74,7 @@ async fn strangers_cannot_disturb_a_pool() {
         // The pool may close before it has read everything.
         let _ = stream.write_all(bytes).await;
         let _ = stream.shutdown().await;
-        let _ = timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await.expect("the pool closes the stream");
+        let _ = timeout(TEST_TIMEOUT, stream.read_to_end(&mut Vec::new())).await.expect("the pool closes the stream");
     }
     let b = start(config("b", "127.64.3.2")).await;
     assert_eq!(join(&b, &a).await, Ok(1));
@@ -84,7 +84,7 @@ async fn strangers_cannot_disturb_a_pool() {
 }
 
 #[tokio::test]
-async fn silent_streams_leave_room_for_a_join() {
+async fn idle_streams_do_not_block_joins() {
     let a = start(config("a", "127.64.4.1")).await;
     let mut silent = Vec::new();
     for _ in 0..200 {
@@ -96,12 +96,12 @@ async fn silent_streams_leave_room_for_a_join() {
 }
 
 #[tokio::test]
-async fn a_peer_that_never_answers_costs_a_join_its_deadline() {
+async fn join_to_unresponsive_peer_times_out() {
     let a = start(config("a", "127.64.5.1")).await;
     let mute = TcpListener::bind("127.64.5.9:0").await.unwrap();
     let address = mute.local_addr().unwrap();
     // The local timing profile has a one-second stream timeout.
-    let error = timeout(PATIENCE, a.join(&[address.to_string()])).await.expect("a deadline").unwrap_err().text;
+    let error = timeout(TEST_TIMEOUT, a.join(&[address.to_string()])).await.expect("a deadline").unwrap_err().message;
     assert_eq!(error, format!("1 error occurred:\n\t* Failed to join {address}: read tcp {address}: i/o timeout\n\n"));
     a.shutdown().await;
 }

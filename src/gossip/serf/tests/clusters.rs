@@ -78,7 +78,7 @@ fn rebuilt_server_is_suspected_on_a_rumor_and_evicted_on_its_ack() {
         let mut server = agent("consul");
         server.set_cluster_id(id);
         serf.ping_done(SECOND, &before, Duration::from_millis(1), &server.ack_payload());
-        let outputs = told(&mut serf);
+        let outputs = drain_outputs(&mut serf);
         assert!(outputs.contains(&"position s1".to_owned()), "the coordinate is still read: {outputs:?}");
         assert_eq!(outputs.contains(&"evict s1".to_owned()), evicted);
     }
@@ -91,5 +91,5 @@ fn server_evicts_foreign_servers_when_it_learns_its_id() {
     serf.joined(Duration::ZERO, &member("consul", "s1", 1, OLD));
     assert_eq!(announced(&serf, "cluster_id"), None, "only Raft gives a server its ID");
     serf.set_cluster_id(NEW);
-    assert!(told(&mut serf).contains(&"evict s1".to_owned()));
+    assert!(drain_outputs(&mut serf).contains(&"evict s1".to_owned()));
 }

@@ -9,8 +9,8 @@ fn key(byte: u8) -> Bytes {
     Bytes::from(vec![byte; 16])
 }
 
-fn asked() -> Answering {
-    Answering {
+fn received_query() -> ReceivedQuery {
+    ReceivedQuery {
         key: (1, 2),
         name: "_serf_list-keys".into(),
         payload: Bytes::new(),
@@ -23,7 +23,7 @@ fn asked() -> Answering {
 }
 
 #[test]
-fn an_operation_travels_as_a_query() {
+fn operations_round_trip_through_queries() {
     for operation in
         [KeyOperation::Install(key(1)), KeyOperation::Use(key(2)), KeyOperation::Remove(key(3)), KeyOperation::List]
     {
@@ -36,7 +36,7 @@ fn an_operation_travels_as_a_query() {
 }
 
 #[test]
-fn a_node_changes_its_ring_and_its_file() {
+fn operations_update_keyring_and_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("local.keyring");
     let ring = Keyring::new(&[key(1).to_vec()]).unwrap();
@@ -60,7 +60,7 @@ fn a_node_changes_its_ring_and_its_file() {
 }
 
 #[test]
-fn without_encryption_there_is_nothing_to_change() {
+fn operations_fail_without_encryption() {
     for (operation, text) in [
         (KeyOperation::Install(key(1)), "No keyring to modify (encryption not enabled)"),
         (KeyOperation::List, "Keyring is empty (encryption not enabled)"),
@@ -71,12 +71,12 @@ fn without_encryption_there_is_nothing_to_change() {
 }
 
 #[test]
-fn a_list_that_is_too_long_loses_its_end() {
+fn oversized_key_list_is_truncated() {
     let keys: Vec<String> = (0..60).map(|number| format!("{number:044}")).collect();
     let response = KeyResponse { result: true, keys: Some(keys.clone()), ..KeyResponse::default() };
-    let encoded = encode_response(&asked(), response).unwrap();
-    let answer: QueryResponse = message::decode(&encoded[1..]).unwrap();
-    let shown: KeyResponse = message::decode(&answer.payload[1..]).unwrap();
+    let encoded = encode_response(&received_query(), response).unwrap();
+    let query_response: QueryResponse = message::decode(&encoded[1..]).unwrap();
+    let shown: KeyResponse = message::decode(&query_response.payload[1..]).unwrap();
     let count = shown.keys.as_ref().unwrap().len();
     assert!((15..60).contains(&count));
     assert_eq!(shown.keys.unwrap(), keys[..count]);

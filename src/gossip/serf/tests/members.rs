@@ -4,16 +4,16 @@ use super::super::message::{JoinIntent, LeaveIntent};
 use super::*;
 
 fn leave(serf: &mut Serf, ltime: u64, name: &str) {
-    tell(serf, SECOND, MessageKind::Leave, &LeaveIntent { ltime, node: name.into(), prune: false });
+    deliver(serf, SECOND, MessageKind::Leave, &LeaveIntent { ltime, node: name.into(), prune: false });
 }
 
 fn join(serf: &mut Serf, ltime: u64, name: &str) {
-    tell(serf, SECOND, MessageKind::Join, &JoinIntent { ltime, node: name.into() });
+    deliver(serf, SECOND, MessageKind::Join, &JoinIntent { ltime, node: name.into() });
 }
 
 #[test]
-fn a_member_that_says_goodbye_left_and_one_that_does_not_failed() {
-    let mut serf = with(&["a", "b", "c"]);
+fn member_with_leave_intent_is_left_and_otherwise_failed() {
+    let mut serf = with_members(&["a", "b", "c"]);
     leave(&mut serf, 5, "a");
     assert_eq!(status(&serf, "a"), MemberStatus::Leaving);
     serf.left(SECOND, &node("a", 8000, &[]));
@@ -23,26 +23,26 @@ fn a_member_that_says_goodbye_left_and_one_that_does_not_failed() {
     serf.left(SECOND, &Node { state: State::Left, ..node("c", 8002, &[]) });
     let statuses = ["a", "b", "c"].map(|name| status(&serf, name));
     assert_eq!(statuses, [MemberStatus::Left, MemberStatus::Failed, MemberStatus::Left]);
-    assert_eq!(told(&mut serf), ["leave a", "failed b", "leave c"]);
+    assert_eq!(drain_outputs(&mut serf), ["leave a", "failed b", "leave c"]);
     assert_eq!(broadcast_kinds(&mut serf), [MessageKind::Leave as u8]);
     assert_eq!(serf.clocks().member, 6);
 }
 
 #[test]
 fn a_member_that_comes_back_is_alive_with_its_new_tags() {
-    let mut serf = with(&["a"]);
+    let mut serf = with_members(&["a"]);
     serf.left(SECOND, &node("a", 8000, &[]));
     serf.joined(2 * SECOND, &node("a", 9000, &[("role", "db")]));
     serf.updated(3 * SECOND, &node("a", 9000, &[("role", "web")]));
     let member = serf.member("a").unwrap();
     assert_eq!((member.status, member.port, member.tag("role")), (MemberStatus::Alive, 9000, "web"));
-    assert_eq!(told(&mut serf), ["failed a", "join a", "update a"]);
+    assert_eq!(drain_outputs(&mut serf), ["failed a", "join a", "update a"]);
 }
 
 #[test]
 fn intents_older_than_the_known_status_are_ignored() {
-    let mut serf = with(&["a"]);
-    for (ltime, stay, wanted, again) in [
+    let mut serf = with_members(&["a"]);
+    for (ltime, stay, expected, again) in [
         (5, false, MemberStatus::Leaving, 1),
         (5, true, MemberStatus::Leaving, 0),
         (6, true, MemberStatus::Alive, 1),
@@ -55,13 +55,13 @@ fn intents_older_than_the_known_status_are_ignored() {
         } else {
             leave(&mut serf, ltime, "a")
         }
-        assert_eq!((status(&serf, "a"), serf.queue_lengths()[0] - queued), (wanted, again), "{ltime}");
+        assert_eq!((status(&serf, "a"), serf.queue_lengths()[0] - queued), (expected, again), "{ltime}");
     }
 }
 
 #[test]
-fn the_newest_intent_of_an_unknown_node_waits_for_it_five_minutes() {
-    let mut serf = with(&[]);
+fn latest_intent_of_unknown_node_is_buffered_for_five_minutes() {
+    let mut serf = with_members(&[]);
     join(&mut serf, 3, "a");
     leave(&mut serf, 7, "a");
     join(&mut serf, 5, "a");
@@ -79,8 +79,8 @@ fn the_newest_intent_of_an_unknown_node_waits_for_it_five_minutes() {
 }
 
 #[test]
-fn strangers_cannot_fill_the_memory_with_intents() {
-    let mut serf = with(&[]);
+fn buffered_intents_are_bounded() {
+    let mut serf = with_members(&[]);
     for number in 0..40_000 {
         leave(&mut serf, 3, &format!("unknown-{number}"));
     }
@@ -88,8 +88,8 @@ fn strangers_cannot_fill_the_memory_with_intents() {
 }
 
 #[test]
-fn a_leave_in_our_name_is_refuted_unless_we_leave() {
-    let mut serf = with(&["a"]);
+fn leave_intent_for_local_node_is_refuted_unless_leaving() {
+    let mut serf = with_members(&["a"]);
     leave(&mut serf, 5, "own");
     assert_eq!(status(&serf, "own"), MemberStatus::Alive);
     assert_eq!(broadcast_kinds(&mut serf), [MessageKind::Join as u8]);
@@ -100,43 +100,43 @@ fn a_leave_in_our_name_is_refuted_unless_we_leave() {
     assert!(ticket.is_some());
     assert_eq!(status(&serf, "own"), MemberStatus::Leaving);
     serf.left(SECOND, &node("own", 7946, &[]));
-    assert_eq!(told(&mut serf), ["leave own"]);
+    assert_eq!(drain_outputs(&mut serf), ["leave own"]);
 }
 
 #[test]
 fn leaving_alone_needs_no_broadcast() {
-    let mut serf = with(&[]);
+    let mut serf = with_members(&[]);
     assert_eq!(serf.begin_leave(SECOND), None);
     assert_eq!(status(&serf, "own"), MemberStatus::Leaving);
 }
 
 #[test]
 fn a_ticket_is_done_when_the_intent_was_sent_often_enough() {
-    let mut serf = with(&["a"]);
+    let mut serf = with_members(&["a"]);
     serf.begin_leave(SECOND).unwrap();
     // Three nodes at most: 4 * ceil(log10(3)) = 4 times.
     for round in 0..4 {
-        assert_eq!(told(&mut serf), Vec::<String>::new(), "round {round}");
+        assert_eq!(drain_outputs(&mut serf), Vec::<String>::new(), "round {round}");
         assert_eq!(broadcast_kinds(&mut serf), [MessageKind::Leave as u8]);
     }
-    assert_eq!(told(&mut serf), ["sent"]);
+    assert_eq!(drain_outputs(&mut serf), ["sent"]);
     assert!(broadcast_kinds(&mut serf).is_empty());
 }
 
 #[test]
-fn a_failed_member_can_be_made_to_have_left() {
-    let mut serf = with(&["a", "b"]);
+fn force_leave_marks_failed_member_left() {
+    let mut serf = with_members(&["a", "b"]);
     serf.left(SECOND, &node("a", 8000, &[]));
     assert!(serf.force_leave(SECOND, "a".into(), false).is_some());
     assert_eq!(status(&serf, "a"), MemberStatus::Left);
     serf.force_leave(SECOND, "a".into(), true);
     assert_eq!(status(&serf, "a"), MemberStatus::None);
-    assert_eq!(told(&mut serf), ["failed a", "leave a", "reap a"]);
+    assert_eq!(drain_outputs(&mut serf), ["failed a", "leave a", "reap a"]);
 }
 
 #[test]
 fn pruning_a_live_member_waits_for_its_leave() {
-    let mut serf = with(&["a", "b"]);
+    let mut serf = with_members(&["a", "b"]);
     serf.force_leave(SECOND, "a".into(), true);
     serf.force_leave(SECOND, "b".into(), true);
     assert_eq!(status(&serf, "a"), MemberStatus::Leaving);
@@ -146,71 +146,71 @@ fn pruning_a_live_member_waits_for_its_leave() {
     join(&mut serf, 50, "b");
     serf.tick(9 * SECOND);
     assert_eq!((status(&serf, "a"), status(&serf, "b")), (MemberStatus::None, MemberStatus::Alive));
-    assert_eq!(told(&mut serf), ["leave a", "reap a"]);
+    assert_eq!(drain_outputs(&mut serf), ["leave a", "reap a"]);
 }
 
 #[test]
-fn the_gone_are_forgotten_after_their_time_or_the_one_they_ask_for() {
-    let mut serf = with(&["failed", "left"]);
+fn members_are_reaped_after_default_or_advertised_timeout() {
+    let mut serf = with_members(&["failed", "left"]);
     serf.joined(SECOND, &node("hasty", 8100, &[("rc_tm", "90s")]));
     leave(&mut serf, 5, "left");
     for name in ["failed", "left"] {
         serf.left(SECOND, &node(name, 8000, &[]));
     }
     serf.left(SECOND, &node("hasty", 8100, &[]));
-    told(&mut serf);
-    for (seconds, wanted) in [
+    drain_outputs(&mut serf);
+    for (seconds, expected) in [
         (91, vec![]),
         (92, vec!["reap hasty"]),
         (24 * 3600 + 2, vec!["reap left"]),
         (72 * 3600 + 2, vec!["reap failed"]),
     ] {
         serf.reap(Duration::from_secs(seconds));
-        assert_eq!(told(&mut serf), wanted, "after {seconds} s");
+        assert_eq!(drain_outputs(&mut serf), expected, "after {seconds} s");
     }
     serf.reap(Duration::from_secs(1_000_000));
     assert_eq!(status(&serf, "own"), MemberStatus::Alive);
 }
 
 #[test]
-fn failed_members_are_tried_again_more_often_the_more_have_failed() {
-    let mut serf = with(&["a", "b", "c", "d"]);
+fn reconnect_rate_grows_with_share_of_failed_members() {
+    let mut serf = with_members(&["a", "b", "c", "d"]);
     serf.left(SECOND, &node("a", 8000, &[]));
-    told(&mut serf);
+    drain_outputs(&mut serf);
     let mut tries = 0;
     for round in 1..=100 {
         serf.tick(round * 30 * SECOND);
-        let words = told(&mut serf);
-        assert!(words.iter().all(|word| word == "reconnect a/127.0.0.1:8000"), "{words:?}");
-        tries += words.len();
+        let outputs = drain_outputs(&mut serf);
+        assert!(outputs.iter().all(|output| output == "reconnect a/127.0.0.1:8000"), "{outputs:?}");
+        tries += outputs.len();
     }
     // With one failed and four alive, each round has a 25% chance.
     assert!((10..=45).contains(&tries), "{tries} tries");
     for name in ["b", "c", "d"] {
         serf.left(SECOND, &node(name, 8001, &[]));
     }
-    told(&mut serf);
+    drain_outputs(&mut serf);
     serf.tick(101 * 30 * SECOND);
-    assert_eq!(told(&mut serf).len(), 1, "more failed than alive: every round");
+    assert_eq!(drain_outputs(&mut serf).len(), 1, "more failed than alive: every round");
 }
 
 #[test]
-fn members_that_the_check_refuses_are_refused() {
+fn merge_check_rejects_members() {
     let check: MergeCheck = Arc::new(|members| {
         let wrong = members.iter().find(|member| member.tag("dc") == "dc2" && member.status != MemberStatus::Left);
         wrong.map_or(Ok(()), |member| Err(format!("Member '{}' part of wrong datacenter 'dc2'", member.name)))
     });
     let serf = alone(Settings { merge_check: Some(check), ..settings("own") });
     let (ours, theirs) = (node("a", 1, &[("dc", "dc1")]), node("b", 2, &[("dc", "dc2")]));
-    let refused = Err("Member 'b' part of wrong datacenter 'dc2'".to_owned());
-    assert_eq!((serf.admit(&ours), serf.admit(&theirs)), (Ok(()), refused.clone()));
-    assert_eq!(serf.admit_merge(&[ours.clone(), theirs.clone()]), refused);
+    let rejected = Err("Member 'b' part of wrong datacenter 'dc2'".to_owned());
+    assert_eq!((serf.admit(&ours), serf.admit(&theirs)), (Ok(()), rejected.clone()));
+    assert_eq!(serf.admit_merge(&[ours.clone(), theirs.clone()]), rejected);
     let gone = Node { state: State::Left, ..theirs };
     assert_eq!(serf.admit_merge(&[ours, gone]), Ok(()));
 }
 
 #[test]
-fn long_queues_are_cut() {
+fn long_queues_are_pruned() {
     let mut serf = alone(Settings { min_queue_depth: 10, ..settings("own") });
     for number in 0..50 {
         leave(&mut serf, 3, &format!("unknown-{number}"));
@@ -220,8 +220,8 @@ fn long_queues_are_cut() {
 }
 
 #[test]
-fn a_node_is_itself_wherever_it_is() {
-    let serf = with(&[]);
+fn node_identity_is_independent_of_address() {
+    let serf = with_members(&[]);
     for (known, claimed, same) in [
         (&[("id", "1")][..], &[("id", "1"), ("role", "db")][..], true),
         (&[("id", "1")], &[("id", "2")], false),
@@ -258,12 +258,12 @@ fn an_id_belongs_to_one_living_member() {
         ("an id of another datacenter", vec![node("b", 3, &[("id", "1"), ("dc", "dc2")])], None),
         ("no ids", vec![node("b", 3, &[("id", "")]), node("c", 4, &[])], None),
     ] {
-        let refused = serf.admit_merge(&nodes).err();
+        let rejected = serf.admit_merge(&nodes).err();
         match conflict {
             Some(conflict) => {
-                assert!(refused.as_ref().is_some_and(|text| text.contains(conflict)), "{case}: {refused:?}")
+                assert!(rejected.as_ref().is_some_and(|text| text.contains(conflict)), "{case}: {rejected:?}")
             }
-            None => assert_eq!(refused, None, "{case}"),
+            None => assert_eq!(rejected, None, "{case}"),
         }
     }
 }

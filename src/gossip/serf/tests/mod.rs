@@ -50,16 +50,16 @@ pub(super) fn alone(settings: Settings) -> Serf {
 }
 
 /// Returns a pool with the local node `own` and other alive members.
-pub(super) fn with(others: &[&str]) -> Serf {
+pub(super) fn with_members(others: &[&str]) -> Serf {
     let mut serf = alone(settings("own"));
-    for (place, name) in others.iter().enumerate() {
-        serf.joined(Duration::ZERO, &node(name, 8000 + place as u16, &[]));
+    for (index, name) in others.iter().enumerate() {
+        serf.joined(Duration::ZERO, &node(name, 8000 + index as u16, &[]));
     }
     serf.outputs().for_each(drop);
     serf
 }
 
-pub(super) fn tell<T: Serialize>(serf: &mut Serf, now: Duration, kind: MessageKind, body: &T) {
+pub(super) fn deliver<T: Serialize>(serf: &mut Serf, now: Duration, kind: MessageKind, body: &T) {
     serf.user_message(now, &message::encode(kind, body));
 }
 
@@ -73,7 +73,7 @@ pub(super) fn broadcast_kinds(serf: &mut Serf) -> Vec<u8> {
 }
 
 /// Drains the outputs and describes each as a string.
-pub(super) fn told(serf: &mut Serf) -> Vec<String> {
+pub(super) fn drain_outputs(serf: &mut Serf) -> Vec<String> {
     let names =
         |members: &[Arc<Member>]| members.iter().map(|member| member.name.clone()).collect::<Vec<_>>().join(",");
     serf.outputs()

@@ -12,8 +12,8 @@ const LATENCY: Duration = Duration::from_millis(2);
 struct Peer {
     swim: Swim,
     serf: Serf,
-    told: Vec<String>,
-    answers: BTreeSet<String>,
+    events: Vec<String>,
+    responders: BTreeSet<String>,
 }
 
 /// A packet in flight, ordered by arrival time.
@@ -42,7 +42,7 @@ impl Pool {
             pool.exchange(number, 0).unwrap();
             let now = pool.now;
             pool.peers[number].serf.announce_join(now);
-            pool.carry_out(number);
+            pool.process_outputs(number);
         }
         pool.until("all know all", 60, |pool| {
             pool.peers.iter().all(|peer| peer.statuses() == vec![MemberStatus::Alive; size])
@@ -56,7 +56,7 @@ impl Pool {
         let mut serf = Serf::new(Settings::new(&name, at), Clocks::default(), SECOND, seed + number as u64).unwrap();
         let config = swim::Config::new(name, at, swim::Timing::lan());
         let swim = Swim::new(config, SECOND, seed * 1000 + number as u64, &mut serf);
-        Peer { swim, serf, told: Vec::new(), answers: BTreeSet::new() }
+        Peer { swim, serf, events: Vec::new(), responders: BTreeSet::new() }
     }
 
     fn connected(&self, from: usize, to: usize) -> bool {
@@ -80,57 +80,57 @@ impl Pool {
             let peer = &mut self.peers[to];
             let message =
                 peer.swim.layers().stream_reader(false).read(&sealed).map(|message| message.expect("complete"));
-            let answer = peer.swim.accept_stream(now, address(from as u16 + 1), message, &mut peer.serf);
-            if let Some(bytes) = answer.reply {
+            let outcome = peer.swim.accept_stream(now, address(from as u16 + 1), message, &mut peer.serf);
+            if let Some(bytes) = outcome.reply {
                 let sealed = peer.swim.layers().seal_stream(&bytes, false);
                 let mut reader = self.peers[from].swim.layers().stream_reader(true);
                 reply =
                     reader.read(&sealed).map(|message| message.expect("complete")).map_err(|error| error.to_string());
             }
-            if let Some(state) = answer.merge {
+            if let Some(state) = outcome.merge {
                 let peer = &mut self.peers[to];
                 peer.swim.merge(now, address(from as u16 + 1), *state, &mut peer.serf)?;
             }
-            self.carry_out(to);
+            self.process_outputs(to);
         }
         let dialer = &mut self.peers[from];
         let outcome = dialer.swim.stream_reply(now, address(to as u16 + 1), exchange, reply, &mut dialer.serf);
-        self.carry_out(from);
+        self.process_outputs(from);
         outcome
     }
 
     /// Executes a node's pending outputs.
-    fn carry_out(&mut self, number: usize) {
+    fn process_outputs(&mut self, number: usize) {
         loop {
             let peer = &mut self.peers[number];
-            let wanted: Vec<Output> = peer.serf.outputs().collect();
-            for output in &wanted {
+            let serf_outputs: Vec<Output> = peer.serf.outputs().collect();
+            for output in &serf_outputs {
                 match output {
                     Output::Send { to, message } => peer.swim.send_user(to, message),
                     Output::Query(query) => {
                         let encoded = query.encode(Bytes::from_static(b"here")).unwrap();
-                        peer.serf.send_answer(query, encoded);
+                        peer.serf.send_response(query, encoded);
                     }
-                    Output::Reply(_, QueryReply::Response { from, .. }) => drop(peer.answers.insert(from.clone())),
-                    Output::Event(Event::User(event)) => peer.told.push(event.name.clone()),
+                    Output::Reply(_, QueryReply::Response { from, .. }) => drop(peer.responders.insert(from.clone())),
+                    Output::Event(Event::User(event)) => peer.events.push(event.name.clone()),
                     _ => {}
                 }
             }
-            let wired: Vec<swim::Output> = peer.swim.outputs().collect();
-            if wanted.is_empty() && wired.is_empty() {
+            let swim_outputs: Vec<swim::Output> = peer.swim.outputs().collect();
+            if serf_outputs.is_empty() && swim_outputs.is_empty() {
                 return;
             }
-            for output in wired {
+            for output in swim_outputs {
                 match output {
                     swim::Output::Packet { to, bytes } => self.send(number, to.address, bytes.to_vec()),
                     swim::Output::Dial(Dial { to, exchange, .. }) => {
                         // The SWIM layer retries after a failure.
                         let _ = self.stream(number, usize::from(to.port()) - 1, &exchange);
                     }
-                    swim::Output::Log { .. } | swim::Output::LookUp { .. } => {}
+                    swim::Output::Log { .. } | swim::Output::CheckAddress { .. } => {}
                 }
             }
-            for output in wanted {
+            for output in serf_outputs {
                 if let Output::Reconnect(address) = output {
                     let port: usize = address.rsplit(':').next().unwrap().parse().unwrap();
                     // The next round tries again.
@@ -160,7 +160,7 @@ impl Pool {
                 if self.connected(from, to) {
                     let (now, peer) = (self.now, &mut self.peers[to]);
                     peer.swim.packet(now, address(from as u16 + 1), &bytes, &mut peer.serf);
-                    self.carry_out(to);
+                    self.process_outputs(to);
                 }
             }
             flight => {
@@ -173,7 +173,7 @@ impl Pool {
                 if peer.serf.next_tick() <= now {
                     peer.serf.tick(now);
                 }
-                self.carry_out(number);
+                self.process_outputs(number);
             }
         }
     }
@@ -197,7 +197,7 @@ impl Pool {
 
     fn user_event(&mut self, number: usize, name: &str) {
         self.peers[number].serf.user_event(name, Bytes::new(), false).unwrap();
-        self.carry_out(number);
+        self.process_outputs(number);
     }
 
     fn all_see(&self, seen: usize, status: MemberStatus) -> bool {
@@ -218,23 +218,23 @@ fn name(number: usize) -> String {
 }
 
 #[test]
-fn an_event_reaches_everybody_once_although_a_fifth_of_the_packets_is_lost() {
+fn event_reaches_all_members_once_despite_20_percent_loss() {
     let mut pool = Pool::start(30, 0.2, 11);
     pool.user_event(3, "deploy");
     pool.user_event(4, "restart");
-    pool.until("all received the events", 15, |pool| pool.peers.iter().all(|peer| peer.told.len() == 2));
+    pool.until("all received the events", 15, |pool| pool.peers.iter().all(|peer| peer.events.len() == 2));
     pool.run(30);
-    assert!(pool.peers.iter().all(|peer| peer.told.len() == 2), "delivered once");
+    assert!(pool.peers.iter().all(|peer| peer.events.len() == 2), "delivered once");
 }
 
 #[test]
-fn a_query_is_answered_by_everybody_when_answers_take_several_ways() {
+fn relayed_responses_arrive_from_all_members_despite_loss() {
     let mut pool = Pool::start(20, 0.1, 12);
     let now = pool.now;
     let request = QueryRequest { name: "who".into(), relay_factor: 3, timeout: 20 * SECOND, ..QueryRequest::default() };
     pool.peers[7].serf.query(now, request).unwrap();
-    pool.carry_out(7);
-    pool.until("all responded", 15, |pool| pool.peers[7].answers.len() == 20);
+    pool.process_outputs(7);
+    pool.until("all responded", 15, |pool| pool.peers[7].responders.len() == 20);
 }
 
 #[test]
@@ -243,11 +243,11 @@ fn a_leave_is_no_failure_even_when_packets_are_lost() {
     let now = pool.now;
     let peer = &mut pool.peers[5];
     peer.serf.begin_leave(now).unwrap();
-    pool.carry_out(5);
+    pool.process_outputs(5);
     pool.run(3);
     let (now, peer) = (pool.now, &mut pool.peers[5]);
     peer.swim.leave(now, &mut peer.serf);
-    pool.carry_out(5);
+    pool.process_outputs(5);
     pool.until("the leave is done", 10, |pool| pool.peers[5].swim.is_leave_done());
     pool.until("all know that it left", 15, |pool| pool.all_see(5, MemberStatus::Left));
     pool.silent.insert(5);
@@ -262,22 +262,22 @@ fn a_member_that_dies_has_failed_and_can_be_pruned() {
     pool.until("all know that it failed", 60, |pool| pool.all_see(5, MemberStatus::Failed));
     let now = pool.now;
     pool.peers[2].serf.force_leave(now, name(5), true);
-    pool.carry_out(2);
+    pool.process_outputs(2);
     pool.until("all reaped it", 15, |pool| pool.all_see(5, MemberStatus::None));
 }
 
 #[test]
-fn who_is_alive_stays_so_whatever_others_say() {
+fn live_member_refutes_force_leave() {
     let mut pool = Pool::start(12, 0.05, 15);
     let now = pool.now;
     pool.peers[2].serf.force_leave(now, name(5), false);
-    pool.carry_out(2);
+    pool.process_outputs(2);
     pool.run(1);
     pool.until("the refutation is accepted", 30, |pool| pool.all_see(5, MemberStatus::Alive));
 }
 
 #[test]
-fn two_halves_find_together_again_and_tell_each_other_what_happened() {
+fn healed_partition_reconnects_and_exchanges_events() {
     let mut pool = Pool::start(10, 0.0, 16);
     pool.groups[..5].fill(1);
     pool.run(60);
@@ -292,5 +292,5 @@ fn two_halves_find_together_again_and_tell_each_other_what_happened() {
     pool.until("all are alive again", 600, |pool| {
         pool.peers.iter().all(|peer| peer.statuses() == [MemberStatus::Alive; 10])
     });
-    pool.until("all know both events", 120, |pool| pool.peers.iter().all(|peer| peer.told.len() == 2));
+    pool.until("all know both events", 120, |pool| pool.peers.iter().all(|peer| peer.events.len() == 2));
 }

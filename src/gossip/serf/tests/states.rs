@@ -10,19 +10,19 @@ fn pull(from: &mut Serf, to: &mut Serf) {
 }
 
 #[test]
-fn clocks_statuses_and_events_cross_over() {
-    let mut one = with(&["a", "b"]);
-    tell(&mut one, SECOND, MessageKind::Leave, &LeaveIntent { ltime: 40, node: "a".into(), prune: false });
+fn clocks_statuses_and_events_are_merged() {
+    let mut one = with_members(&["a", "b"]);
+    deliver(&mut one, SECOND, MessageKind::Leave, &LeaveIntent { ltime: 40, node: "a".into(), prune: false });
     one.left(SECOND, &node("a", 8000, &[]));
     for name in ["deploy", "restart"] {
         one.user_event(name, Bytes::new(), false).unwrap();
     }
     one.query(SECOND, QueryRequest { name: "load".into(), ..QueryRequest::default() }).unwrap();
 
-    let mut two = with(&["a", "b"]);
+    let mut two = with_members(&["a", "b"]);
     pull(&mut one, &mut two);
     pull(&mut one, &mut two);
-    assert_eq!(told(&mut two), ["event deploy at 1", "event restart at 2"]);
+    assert_eq!(drain_outputs(&mut two), ["event deploy at 1", "event restart at 2"]);
     assert_eq!((status(&two, "a"), status(&two, "b")), (MemberStatus::Leaving, MemberStatus::Alive));
     // The leave is applied at its status time plus one, because that time may belong to the
     // preceding join.
@@ -31,25 +31,25 @@ fn clocks_statuses_and_events_cross_over() {
 }
 
 #[test]
-fn who_joins_can_leave_the_past_behind() {
-    let mut one = with(&["a"]);
+fn joining_node_can_ignore_old_events() {
+    let mut one = with_members(&["a"]);
     one.user_event("deploy", Bytes::new(), false).unwrap();
-    let mut two = with(&["a"]);
+    let mut two = with_members(&["a"]);
     two.ignore_old_events(true);
     two.ignore_old_events(true);
     two.ignore_old_events(false);
     pull(&mut one, &mut two);
-    assert_eq!(told(&mut two), Vec::<String>::new());
+    assert_eq!(drain_outputs(&mut two), Vec::<String>::new());
     one.user_event("restart", Bytes::new(), false).unwrap();
     two.ignore_old_events(false);
     pull(&mut one, &mut two);
-    assert_eq!(told(&mut two), ["event restart at 2"]);
+    assert_eq!(drain_outputs(&mut two), ["event restart at 2"]);
 }
 
 #[test]
-fn a_state_without_places_or_with_more_of_them_is_read() {
+fn state_with_any_event_buffer_size_is_merged() {
     for len in [0, 1, 512, 2048] {
-        let mut serf = with(&["a"]);
+        let mut serf = with_members(&["a"]);
         let state = PushPull { ltime: 9, events: message::EventRing { len, slots: Vec::new() }, ..PushPull::default() };
         serf.merge_state(SECOND, &message::encode(MessageKind::PushPull, &state), false);
         assert_eq!(serf.clocks().member, 9, "{len} slots");
@@ -57,23 +57,23 @@ fn a_state_without_places_or_with_more_of_them_is_read() {
 }
 
 #[test]
-fn a_node_that_was_believed_gone_refutes_it_when_it_learns_so() {
-    let mut one = with(&["a"]);
-    tell(&mut one, SECOND, MessageKind::Leave, &LeaveIntent { ltime: 12, node: "a".into(), prune: false });
+fn node_listed_as_left_refutes_after_push_pull() {
+    let mut one = with_members(&["a"]);
+    deliver(&mut one, SECOND, MessageKind::Leave, &LeaveIntent { ltime: 12, node: "a".into(), prune: false });
     one.left(SECOND, &node("a", 8000, &[]));
     let mut a = alone(settings("a"));
     pull(&mut one, &mut a);
     assert_eq!(status(&a, "a"), MemberStatus::Alive);
     assert_eq!(broadcast_kinds(&mut a), [MessageKind::Join as u8]);
-    let refutation = a.own_state();
+    let refutation = a.encode_state();
     one.joined(2 * SECOND, &node("a", 8000, &[]));
     one.merge_state(2 * SECOND, &refutation, false);
     assert_eq!(status(&one, "a"), MemberStatus::Alive);
 }
 
 #[test]
-fn round_trips_of_probes_move_this_node() {
-    let (mut one, mut two) = (with(&["two"]), with(&["one"]));
+fn probe_rtts_update_coordinates() {
+    let (mut one, mut two) = (with_members(&["two"]), with_members(&["one"]));
     for round in 1..=20 {
         let payload = two.ack_payload();
         one.ping_done(round * SECOND, &node("two", 8000, &[]), Duration::from_millis(20), &payload);
@@ -85,7 +85,7 @@ fn round_trips_of_probes_move_this_node() {
     one.outputs().for_each(drop);
     one.ping_done(SECOND, &node("two", 8000, &[]), SECOND, b"");
     one.ping_done(SECOND, &node("two", 8000, &[]), SECOND, b"\x02\x80");
-    assert_eq!(told(&mut one), Vec::<String>::new());
+    assert_eq!(drain_outputs(&mut one), Vec::<String>::new());
     let silent = alone(Settings { disable_coordinates: true, ..settings("own") });
     assert!(silent.ack_payload().is_empty());
 }

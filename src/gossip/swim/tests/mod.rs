@@ -34,8 +34,8 @@ pub(super) fn at(number: u8) -> SocketAddr {
 
 /// A delegate that records its notifications.
 #[derive(Default)]
-pub(super) struct Notes {
-    pub told: Vec<String>,
+pub(super) struct RecordingDelegate {
+    pub events: Vec<String>,
     pub meta: &'static [u8],
     pub payload: &'static [u8],
     pub state: &'static [u8],
@@ -44,9 +44,9 @@ pub(super) struct Notes {
     pub waiting: Vec<Bytes>,
 }
 
-impl Notes {
+impl RecordingDelegate {
     pub fn take(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.told)
+        std::mem::take(&mut self.events)
     }
 
     fn admission(&self, node: &Node) -> Result<(), String> {
@@ -54,12 +54,12 @@ impl Notes {
     }
 }
 
-impl Delegate for Notes {
+impl Delegate for RecordingDelegate {
     fn meta(&self) -> Bytes {
         Bytes::from_static(self.meta)
     }
     fn user_message(&mut self, _: Time, message: &[u8]) {
-        self.told.push(format!("user {}", hex(message)));
+        self.events.push(format!("user {}", hex(message)));
     }
     fn broadcasts(&mut self, _: Time, overhead: usize, limit: usize) -> Vec<Bytes> {
         let mut used = 0;
@@ -77,19 +77,19 @@ impl Delegate for Notes {
         Bytes::from_static(self.state)
     }
     fn merge_state(&mut self, _: Time, state: &[u8], join: bool) {
-        self.told.push(format!("state {} join={join}", hex(state)));
+        self.events.push(format!("state {} join={join}", hex(state)));
     }
     fn joined(&mut self, _: Time, node: &Node) {
-        self.told.push(format!("joined {}", node.name));
+        self.events.push(format!("joined {}", node.name));
     }
     fn left(&mut self, _: Time, node: &Node) {
-        self.told.push(format!("{} {}", if node.state == State::Left { "left" } else { "dead" }, node.name));
+        self.events.push(format!("{} {}", if node.state == State::Left { "left" } else { "dead" }, node.name));
     }
     fn updated(&mut self, _: Time, node: &Node) {
-        self.told.push(format!("updated {}", node.name));
+        self.events.push(format!("updated {}", node.name));
     }
     fn conflict(&mut self, _: Time, existing: &Node, other: &Node) {
-        self.told.push(format!("conflict {} {} {}", existing.name, existing.address, other.address));
+        self.events.push(format!("conflict {} {} {}", existing.name, existing.address, other.address));
     }
     fn same_identity(&self, existing: &Node, other: &Node) -> bool {
         !existing.meta.is_empty() && existing.meta == other.meta
@@ -104,59 +104,59 @@ impl Delegate for Notes {
         Bytes::from_static(self.payload)
     }
     fn ping_done(&mut self, _: Time, node: &Node, rtt: Duration, payload: &[u8]) {
-        self.told.push(format!("ping {} {rtt:?} {}", node.name, hex(payload)));
+        self.events.push(format!("ping {} {rtt:?} {}", node.name, hex(payload)));
     }
 }
 
 /// A single node that tests drive by hand.
-pub(super) struct One {
+pub(super) struct TestNode {
     pub swim: Swim,
-    pub notes: Notes,
+    pub delegate: RecordingDelegate,
     pub now: Time,
 }
 
-impl One {
+impl TestNode {
     /// Creates member `srv1` at 127.0.0.1, without compression so that tests can inspect its
     /// packets.
     pub fn new(change: impl FnOnce(&mut Config)) -> Self {
         let mut config = Config::new("srv1", at(1), Timing::lan());
         config.compression = false;
         change(&mut config);
-        let mut notes = Notes::default();
-        let swim = Swim::new(config, Duration::ZERO, 7, &mut notes);
-        let mut one = One { swim, notes, now: Duration::ZERO };
-        assert_eq!(one.notes.take(), [format!("joined {}", one.swim.name)]);
-        one.quiet();
+        let mut delegate = RecordingDelegate::default();
+        let swim = Swim::new(config, Duration::ZERO, 7, &mut delegate);
+        let mut one = TestNode { swim, delegate, now: Duration::ZERO };
+        assert_eq!(one.delegate.take(), [format!("joined {}", one.swim.name)]);
+        one.clear_pending();
         one
     }
 
     /// Clears pending broadcasts and outputs, so that replies have no piggybacked gossip.
-    pub fn quiet(&mut self) {
+    pub fn clear_pending(&mut self) {
         self.swim.broadcasts.prune(0, 0);
         self.swim.outputs.clear();
     }
 
-    pub fn hears(&mut self, from: SocketAddr, message: &Message) {
-        self.gets(from, &message.encode());
+    pub fn receive(&mut self, from: SocketAddr, message: &Message) {
+        self.receive_bytes(from, &message.encode());
     }
 
-    pub fn gets(&mut self, from: SocketAddr, bytes: &[u8]) {
-        self.swim.packet(self.now, from, bytes, &mut self.notes);
+    pub fn receive_bytes(&mut self, from: SocketAddr, bytes: &[u8]) {
+        self.swim.packet(self.now, from, bytes, &mut self.delegate);
     }
 
     /// Advances the clock, running timers as they become due.
-    pub fn passes(&mut self, time: Duration) {
+    pub fn advance(&mut self, time: Duration) {
         let end = self.now + time;
-        while self.swim.next_tick(&self.notes) <= end {
-            self.now = self.swim.next_tick(&self.notes).max(self.now);
-            self.swim.tick(self.now, &mut self.notes);
+        while self.swim.next_tick(&self.delegate) <= end {
+            self.now = self.swim.next_tick(&self.delegate).max(self.now);
+            self.swim.tick(self.now, &mut self.delegate);
         }
         self.now = end;
     }
 
     /// Delivers an alive message for a member.
-    pub fn meets(&mut self, name: &str, number: u8, incarnation: u32) {
-        self.hears(at(number), &alive(name, number, incarnation));
+    pub fn receive_alive(&mut self, name: &str, number: u8, incarnation: u32) {
+        self.receive(at(number), &alive(name, number, incarnation));
     }
 
     pub fn state(&self, name: &str) -> Option<State> {
@@ -175,7 +175,7 @@ impl One {
 
     /// Log lines since the last call.
     pub fn logs(&mut self) -> Vec<String> {
-        let text = |output| if let Output::Log { text, .. } = output { Some(text) } else { None };
+        let text = |output| if let Output::Log { line: text, .. } = output { Some(text) } else { None };
         self.swim.outputs().filter_map(text).collect()
     }
 
@@ -187,7 +187,7 @@ impl One {
 
     /// Returns the pending broadcasts, formatted by [`describe`].
     pub fn waiting(&mut self) -> Vec<String> {
-        self.swim.broadcasts.pull(2, 1 << 20, u32::MAX).iter().map(|message| say(message)).collect()
+        self.swim.broadcasts.pull(2, 1 << 20, u32::MAX).iter().map(|message| describe(message)).collect()
     }
 }
 
@@ -206,9 +206,9 @@ pub(super) fn alive(name: &str, number: u8, incarnation: u32) -> Message<'_> {
 }
 
 /// Returns a short description of a message.
-pub(super) fn say(message: &[u8]) -> String {
+pub(super) fn describe(message: &[u8]) -> String {
     if message.first() == Some(&kind::COMPOUND) {
-        let parts: Vec<_> = wire::compound_parts(&message[1..]).expect("a compound").map(say).collect();
+        let parts: Vec<_> = wire::compound_parts(&message[1..]).expect("a compound").map(describe).collect();
         return parts.join(" + ");
     }
     match Message::decode(message).expect("a message") {

@@ -78,14 +78,14 @@ pub struct Member {
 
 /// A failure detection event parsed from a member's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum LogEvent {
     /// A probe failed.
     Suspects,
     /// A suspicion timed out and the member was declared dead.
-    Buries,
+    DeclaresDead,
 }
 
-enum What {
+enum EventKind {
     Tick(u32),
     Packet { to: u32, from: SocketAddr, bytes: Bytes },
     Request { to: u32, by: u32, exchange: Exchange, bytes: Vec<u8> },
@@ -95,7 +95,7 @@ enum What {
 struct Event {
     at: Time,
     order: u64,
-    what: What,
+    what: EventKind,
 }
 
 impl PartialEq for Event {
@@ -123,7 +123,7 @@ pub struct Pool {
     /// Minimum and maximum one-way packet delay.
     pub delay: (Duration, Duration),
     /// Logged failure events: time, reporting member, kind and target.
-    pub said: Vec<(Time, u32, Said, String)>,
+    pub log_events: Vec<(Time, u32, LogEvent, String)>,
     events: BinaryHeap<Reverse<Event>>,
     order: u64,
     rng: StdRng,
@@ -147,13 +147,13 @@ pub fn name_of(index: u32) -> String {
 
 impl Pool {
     /// A pool of `n` members that do not know each other yet.
-    pub fn strangers(n: usize, seed: u64, config: fn(String, SocketAddr) -> Config) -> Self {
+    pub fn unjoined(n: usize, seed: u64, config: fn(String, SocketAddr) -> Config) -> Self {
         let mut pool = Pool {
             members: Vec::with_capacity(n),
             now: Duration::ZERO,
             loss: 0.0,
             delay: (Duration::from_micros(200), Duration::from_millis(2)),
-            said: Vec::new(),
+            log_events: Vec::new(),
             events: BinaryHeap::new(),
             order: 0,
             rng: StdRng::seed_from_u64(seed),
@@ -166,8 +166,8 @@ impl Pool {
     }
 
     /// A pool of `n` members who all know each other.
-    pub fn acquainted(n: usize, seed: u64, config: fn(String, SocketAddr) -> Config) -> Self {
-        let mut pool = Pool::strangers(n, seed, config);
+    pub fn converged(n: usize, seed: u64, config: fn(String, SocketAddr) -> Config) -> Self {
+        let mut pool = Pool::unjoined(n, seed, config);
         let nodes: Vec<Node> = pool.members.iter().map(|member| member.swim.local().clone()).collect();
         for member in &mut pool.members {
             for node in &nodes {
@@ -197,11 +197,11 @@ impl Pool {
     }
 
     /// Starts a join of `who` through `whom`.
-    pub fn join(&mut self, who: u32, whom: u32) {
+    pub fn join(&mut self, joiner: u32, seed_member: u32) {
         let deadline = self.now + Duration::from_secs(10);
         self.dial(
-            who,
-            Dial { to: address_of(whom), name: None, exchange: Exchange::PushPull { join: true }, deadline },
+            joiner,
+            Dial { to: address_of(seed_member), name: None, exchange: Exchange::PushPull { join: true }, deadline },
         );
     }
 
@@ -247,24 +247,24 @@ impl Pool {
     fn handle(&mut self, event: Event) {
         let now = self.now;
         match event.what {
-            What::Tick(index) => {
+            EventKind::Tick(index) => {
                 let member = self.get_mut(index);
                 if member.scheduled != event.at || !member.up {
                     return;
                 }
                 member.scheduled = Time::MAX;
                 member.swim.tick(now, &mut member.witness);
-                self.after(index);
+                self.process_outputs(index);
             }
-            What::Packet { to, from, bytes } => {
+            EventKind::Packet { to, from, bytes } => {
                 let member = self.get_mut(to);
                 if member.up {
                     member.swim.packet(now, from, &bytes, &mut member.witness);
-                    self.after(to);
+                    self.process_outputs(to);
                 }
             }
-            What::Request { to, by, exchange, bytes } => self.request(to, by, exchange, &bytes),
-            What::Reply { by, from, exchange, bytes } => self.reply(by, from, &exchange, bytes),
+            EventKind::Request { to, by, exchange, bytes } => self.request(to, by, exchange, &bytes),
+            EventKind::Reply { by, from, exchange, bytes } => self.reply(by, from, &exchange, bytes),
         }
     }
 
@@ -275,16 +275,16 @@ impl Pool {
         if member.up {
             let read = member.swim.layers().stream_reader(false).read(bytes);
             let message = read.map(|message| message.expect("requests arrive whole"));
-            let answer = member.swim.accept_stream(now, address_of(by), message, &mut member.witness);
-            reply = answer.reply.map(|reply| member.swim.layers().seal_stream(&reply, false));
+            let outcome = member.swim.accept_stream(now, address_of(by), message, &mut member.witness);
+            reply = outcome.reply.map(|reply| member.swim.layers().seal_stream(&reply, false));
             member.streams += reply.as_ref().map_or(0, |reply| reply.len() as u64);
-            if let Some(state) = answer.merge {
+            if let Some(state) = outcome.merge {
                 let _ = member.swim.merge(now, address_of(by), *state, &mut member.witness);
             }
-            self.after(to);
+            self.process_outputs(to);
         }
-        let at = now + self.stream_way(DATA_RETRY);
-        self.push(at, What::Reply { by, from: address_of(to), exchange, bytes: reply });
+        let at = now + self.stream_delay(DATA_RETRY);
+        self.push(at, EventKind::Reply { by, from: address_of(to), exchange, bytes: reply });
     }
 
     fn reply(&mut self, by: u32, from: SocketAddr, exchange: &Exchange, bytes: Option<Vec<u8>>) {
@@ -298,29 +298,31 @@ impl Pool {
             message.map(|message| message.expect("replies arrive whole"))
         });
         let _ = member.swim.stream_reply(now, from, exchange, reply, &mut member.witness);
-        self.after(by);
+        self.process_outputs(by);
     }
 
     /// Executes a member's pending outputs.
-    fn after(&mut self, index: u32) {
+    fn process_outputs(&mut self, index: u32) {
         let outputs: Vec<Output> = self.get_mut(index).swim.outputs().collect();
         for output in outputs {
             match output {
                 Output::Packet { to, bytes } => self.send(index, to.address, bytes),
                 Output::Dial(dial) => self.dial(index, dial),
                 // There are no name conflicts in this simulation.
-                Output::LookUp { .. } => {}
-                Output::Log { text, .. } => self.listen(index, &text),
+                Output::CheckAddress { .. } => {}
+                Output::Log { line: text, .. } => self.record_log_line(index, &text),
             }
         }
         self.schedule(index);
     }
 
-    fn listen(&mut self, index: u32, text: &str) {
-        for (begin, said) in [("memberlist: Suspect ", Said::Suspects), ("memberlist: Marking ", Said::Buries)] {
+    fn record_log_line(&mut self, index: u32, text: &str) {
+        for (begin, log_event) in
+            [("memberlist: Suspect ", LogEvent::Suspects), ("memberlist: Marking ", LogEvent::DeclaresDead)]
+        {
             if let Some(rest) = text.strip_prefix(begin) {
                 let name = rest.split(' ').next().unwrap_or_default().to_owned();
-                self.said.push((self.now, index, said, name));
+                self.log_events.push((self.now, index, log_event, name));
             }
         }
     }
@@ -330,7 +332,7 @@ impl Pool {
         let at = member.swim.next_tick(&member.witness);
         if at < member.scheduled {
             member.scheduled = at;
-            self.push(at, What::Tick(index));
+            self.push(at, EventKind::Tick(index));
         }
     }
 
@@ -339,8 +341,8 @@ impl Pool {
         member.packets += bytes.len() as u64;
         let to = index_of(to);
         if self.reaches(index, to) && !self.is_lost() {
-            let at = self.now + self.way();
-            self.push(at, What::Packet { to, from: address_of(index), bytes });
+            let at = self.now + self.one_way_delay();
+            self.push(at, EventKind::Packet { to, from: address_of(index), bytes });
         }
     }
 
@@ -350,8 +352,8 @@ impl Pool {
         if !self.reaches(by, to) {
             return;
         }
-        let connected = self.now + self.stream_way(SYN_RETRY) + self.way();
-        let at = connected + self.stream_way(DATA_RETRY);
+        let connected = self.now + self.stream_delay(SYN_RETRY) + self.one_way_delay();
+        let at = connected + self.stream_delay(DATA_RETRY);
         if at > dial.deadline {
             return;
         }
@@ -359,7 +361,7 @@ impl Pool {
         let request = member.swim.stream_request(&dial.exchange, &mut member.witness);
         let bytes = member.swim.layers().seal_stream(&request, true);
         member.streams += bytes.len() as u64;
-        self.push(at, What::Request { to, by, exchange: dial.exchange, bytes });
+        self.push(at, EventKind::Request { to, by, exchange: dial.exchange, bytes });
     }
 
     fn reaches(&self, from: u32, to: u32) -> bool {
@@ -370,15 +372,15 @@ impl Pool {
         self.loss > 0.0 && self.rng.random_bool(self.loss)
     }
 
-    fn way(&mut self) -> Duration {
+    fn one_way_delay(&mut self) -> Duration {
         let (short, long) = self.delay;
         self.rng.random_range(short..=long)
     }
 
     /// Returns the one-way delay of acknowledged stream data, retransmitting if the data or its ack
     /// is lost.
-    fn stream_way(&mut self, retry: Duration) -> Duration {
-        let (mut time, mut wait) = (self.way(), retry);
+    fn stream_delay(&mut self, retry: Duration) -> Duration {
+        let (mut time, mut wait) = (self.one_way_delay(), retry);
         while self.is_lost() || self.is_lost() {
             time += wait;
             wait *= 2;
@@ -386,7 +388,7 @@ impl Pool {
         time
     }
 
-    fn push(&mut self, at: Time, what: What) {
+    fn push(&mut self, at: Time, what: EventKind) {
         self.order += 1;
         self.events.push(Reverse(Event { at, order: self.order, what }));
     }

@@ -52,7 +52,7 @@ fn suspicion_times_follow_the_recorded_table() {
 }
 
 #[test]
-fn a_broadcast_tells_when_it_is_done() {
+fn broadcast_completion_replacement_and_pruning() {
     let mut queue = Broadcasts::new();
     let first = queue.queue(Some("n"), Bytes::from_static(b"first"));
     let second = queue.queue(Some("n"), Bytes::from_static(b"second"));

@@ -4,19 +4,19 @@ use super::*;
 use State::{Alive, Dead, Left, Suspect};
 
 /// Returns a node that knows member `m` at 127.0.0.2 in `state` with incarnation 5.
-fn knows(state: State, change: impl FnOnce(&mut Config)) -> One {
-    let mut one = One::new(change);
-    one.meets("m", 2, 5);
-    one.meets("n", 3, 1);
+fn with_member_in(state: State, change: impl FnOnce(&mut Config)) -> TestNode {
+    let mut one = TestNode::new(change);
+    one.receive_alive("m", 2, 5);
+    one.receive_alive("n", 3, 1);
     match state {
         Alive => {}
-        Suspect => one.hears(at(3), &suspect("m", 5, "n")),
-        Dead => one.hears(at(3), &dead("m", 5, "n")),
-        Left => one.hears(at(3), &dead("m", 5, "m")),
+        Suspect => one.receive(at(3), &suspect("m", 5, "n")),
+        Dead => one.receive(at(3), &dead("m", 5, "n")),
+        Left => one.receive(at(3), &dead("m", 5, "m")),
     }
     assert_eq!(one.state("m"), Some(state));
-    one.notes.take();
-    one.quiet();
+    one.delegate.take();
+    one.clear_pending();
     one
 }
 
@@ -29,7 +29,7 @@ fn dead<'a>(node: &'a str, incarnation: u32, from: &'a str) -> Message<'a> {
 }
 
 #[test]
-fn what_is_said_of_others_changes_what_we_believe() {
+fn messages_about_other_members_change_their_state() {
     let alive = |incarnation| alive("m", 2, incarnation);
     // Initial state, message, resulting state, delegate notifications, rebroadcasts.
     type Case<'a> = (State, Message<'a>, State, &'a [&'a str], &'a [&'a str]);
@@ -57,18 +57,18 @@ fn what_is_said_of_others_changes_what_we_believe() {
         (Alive, suspect("unknown", 1, "n"), Alive, &[], &[]),
         (Alive, dead("unknown", 1, "n"), Alive, &[], &[]),
     ];
-    for (known, said, believed, told, passed) in cases {
-        let mut one = knows(*known, |_| {});
-        one.hears(at(3), said);
-        let case = format!("{known:?}, {said:?}");
-        assert_eq!(one.state("m"), Some(*believed), "{case}");
-        assert_eq!(one.notes.take(), *told, "{case}");
+    for (known, message, resulting, expected, passed) in cases {
+        let mut one = with_member_in(*known, |_| {});
+        one.receive(at(3), message);
+        let case = format!("{known:?}, {message:?}");
+        assert_eq!(one.state("m"), Some(*resulting), "{case}");
+        assert_eq!(one.delegate.take(), *expected, "{case}");
         assert_eq!(one.waiting(), *passed, "{case}");
     }
 }
 
 #[test]
-fn what_is_said_of_ourselves_is_refuted() {
+fn messages_about_local_node_are_refuted() {
     let cases: &[(Message, &[&str], u32)] = &[
         (suspect("srv1", 1, "n"), &["alive srv1 2"], 1),
         (suspect("srv1", 7, "n"), &["alive srv1 8"], 1),
@@ -79,26 +79,26 @@ fn what_is_said_of_ourselves_is_refuted() {
         (alive("srv1", 1, 4), &["alive srv1 5"], 1),
         (alive("srv1", 1, 0), &[], 0),
     ];
-    for (said, passed, health) in cases {
-        let mut one = knows(Alive, |_| {});
-        one.hears(at(3), said);
-        assert_eq!(one.state("srv1"), Some(Alive), "{said:?}");
-        assert_eq!(one.waiting(), *passed, "{said:?}");
-        assert_eq!(one.swim.health_score(), *health, "{said:?}");
+    for (message, passed, health) in cases {
+        let mut one = with_member_in(Alive, |_| {});
+        one.receive(at(3), message);
+        assert_eq!(one.state("srv1"), Some(Alive), "{message:?}");
+        assert_eq!(one.waiting(), *passed, "{message:?}");
+        assert_eq!(one.swim.health_score(), *health, "{message:?}");
     }
     // The same incarnation with different metadata is also refuted, because it indicates a
     // duplicate node.
-    let mut one = knows(Alive, |_| {});
+    let mut one = with_member_in(Alive, |_| {});
     let Message::Alive(mut other) = alive("srv1", 1, 1) else { unreachable!() };
     other.meta = b"other";
-    one.hears(at(3), &Message::Alive(other));
+    one.receive(at(3), &Message::Alive(other));
     assert_eq!(one.waiting(), ["alive srv1 2"]);
 }
 
 /// A node does not refute messages about an older incarnation, so the sender must be corrected
 /// directly.
 #[test]
-fn who_takes_the_living_for_dead_is_set_right() {
+fn stale_dead_message_is_corrected() {
     let cases: &[(State, Message, &[&str])] = &[
         (Alive, dead("m", 4, "n"), &["alive m 5"]),
         (Alive, dead("srv1", 0, "n"), &["alive srv1 1"]),
@@ -110,46 +110,46 @@ fn who_takes_the_living_for_dead_is_set_right() {
         (Alive, dead("m", 4, "srv1"), &[]),
         (Alive, dead("m", 4, "unknown"), &[]),
     ];
-    for (known, said, told) in cases {
-        let mut one = knows(*known, |_| {});
+    for (known, received, expected) in cases {
+        let mut one = with_member_in(*known, |_| {});
         one.now += one.swim.config().timing.gossip_interval;
-        one.hears(at(3), said);
-        one.hears(at(3), said);
-        let answers: Vec<_> = one.packets().iter().map(|(to, message)| (*to, say(message))).collect();
-        let to = if *said == dead("m", 4, "m") { at(2) } else { at(3) };
-        let told: Vec<_> = told.iter().map(|text| (to, (*text).to_owned())).collect();
-        assert_eq!(answers, told, "{known:?}, {said:?}");
+        one.receive(at(3), received);
+        one.receive(at(3), received);
+        let replies: Vec<_> = one.packets().iter().map(|(to, message)| (*to, describe(message))).collect();
+        let to = if *received == dead("m", 4, "m") { at(2) } else { at(3) };
+        let expected: Vec<_> = expected.iter().map(|text| (to, (*text).to_owned())).collect();
+        assert_eq!(replies, expected, "{known:?}, {received:?}");
     }
     // No correction is needed while an alive broadcast is queued.
-    let mut one = knows(Alive, |_| {});
+    let mut one = with_member_in(Alive, |_| {});
     one.now += one.swim.config().timing.gossip_interval;
-    one.meets("m", 2, 6);
-    one.hears(at(3), &dead("m", 5, "n"));
+    one.receive_alive("m", 2, 6);
+    one.receive(at(3), &dead("m", 5, "n"));
     assert_eq!(one.packets(), []);
 }
 
 /// Dead members are not probed, so one that comes back must be notified that it has to refute.
 #[test]
-fn the_dead_who_ask_are_told_what_they_are() {
-    for (state, told) in
+fn dead_member_is_notified_so_it_can_refute() {
+    for (state, expected) in
         [(Alive, "ack #7 "), (Suspect, "ack #7 "), (Left, "ack #7 "), (Dead, "ack #7  + dead m 5 from srv1")]
     {
-        let mut one = knows(state, |_| {});
+        let mut one = with_member_in(state, |_| {});
         let ping =
             wire::Ping { seq: 7, node: "srv1", source_address: &[127, 0, 0, 2], source_port: 8301, source_node: "m" };
-        one.hears(at(9), &Message::Ping(ping));
-        let answers: Vec<_> = one.packets().iter().map(|(to, message)| (*to, say(message))).collect();
-        assert_eq!(answers, [(at(2), told.to_owned())], "{state:?}");
+        one.receive(at(9), &Message::Ping(ping));
+        let replies: Vec<_> = one.packets().iter().map(|(to, message)| (*to, describe(message))).collect();
+        assert_eq!(replies, [(at(2), expected.to_owned())], "{state:?}");
     }
 }
 
 #[test]
 fn our_incarnation_only_grows() {
-    let mut one = knows(Alive, |_| {});
+    let mut one = with_member_in(Alive, |_| {});
     let mut last = 1;
     for accused in [3, 1, 0, 40, 39, 41, u32::MAX - 1, 5] {
-        one.hears(at(3), &suspect("srv1", accused, "n"));
-        one.swim.update_meta(one.now, &mut one.notes);
+        one.receive(at(3), &suspect("srv1", accused, "n"));
+        one.swim.update_meta(one.now, &mut one.delegate);
         let now = one.swim.local().incarnation;
         assert!(now >= last, "{now} after {last}");
         last = now;
@@ -161,74 +161,74 @@ fn our_incarnation_only_grows() {
 fn a_name_with_another_address_is_a_conflict_until_it_may_be_taken() {
     let cases = [(Alive, 0, false), (Suspect, 0, false), (Left, 0, true), (Dead, 29, false), (Dead, 31, true)];
     for (known, seconds, taken) in cases {
-        let mut one = knows(known, |_| {});
+        let mut one = with_member_in(known, |_| {});
         one.swim.timers = Timers::default();
-        one.passes(Duration::from_secs(seconds));
-        one.quiet();
-        one.meets("m", 4, 1);
+        one.advance(Duration::from_secs(seconds));
+        one.clear_pending();
+        one.receive_alive("m", 4, 1);
         let case = format!("{known:?} for {seconds} s");
-        let told = if taken { "joined m" } else { "conflict m 127.0.0.2:8301 127.0.0.4:8301" };
-        assert_eq!(one.notes.take(), [told], "{case}");
+        let expected = if taken { "joined m" } else { "conflict m 127.0.0.2:8301 127.0.0.4:8301" };
+        assert_eq!(one.delegate.take(), [expected], "{case}");
         assert_eq!(one.swim.node("m").expect("known").address, at(if taken { 4 } else { 2 }), "{case}");
     }
     // Never, when the time is zero.
-    let mut one = knows(Dead, |config| config.timing.dead_node_reclaim = Duration::ZERO);
+    let mut one = with_member_in(Dead, |config| config.timing.dead_node_reclaim = Duration::ZERO);
     one.swim.timers = Timers::default();
-    one.passes(Duration::from_secs(3600));
-    one.meets("m", 4, 9);
-    assert_eq!(one.notes.take(), ["conflict m 127.0.0.2:8301 127.0.0.4:8301"]);
+    one.advance(Duration::from_secs(3600));
+    one.receive_alive("m", 4, 9);
+    assert_eq!(one.delegate.take(), ["conflict m 127.0.0.2:8301 127.0.0.4:8301"]);
 }
 
 #[test]
 fn a_member_known_by_its_identity_comes_back_at_another_address() {
-    let said = |number: u8, incarnation, meta| {
-        let Message::Alive(said) = alive("k", number, incarnation) else { unreachable!() };
-        Message::Alive(wire::Alive { meta, ..said })
+    let alive_from = |number: u8, incarnation, meta| {
+        let Message::Alive(base) = alive("k", number, incarnation) else { unreachable!() };
+        Message::Alive(wire::Alive { meta, ..base })
     };
     for (dead_first, meta, address) in [(true, &b"id"[..], 5), (true, b"other", 4), (false, b"id", 4)] {
-        let mut one = knows(Alive, |_| {});
+        let mut one = with_member_in(Alive, |_| {});
         one.swim.timers = Timers::default();
-        one.hears(at(4), &said(4, 7, b"id"));
+        one.receive(at(4), &alive_from(4, 7, b"id"));
         if dead_first {
-            one.hears(at(3), &dead("k", 7, "n"));
+            one.receive(at(3), &dead("k", 7, "n"));
         }
-        one.hears(at(5), &said(5, 1, meta));
+        one.receive(at(5), &alive_from(5, 1, meta));
         assert_eq!(one.swim.node("k").expect("known").address, at(address), "dead: {dead_first}, {meta:?}");
     }
 }
 
 #[test]
-fn a_member_that_moved_takes_its_name_when_its_old_address_is_given_up() {
-    let said = |number: u8, incarnation, meta| {
-        let Message::Alive(said) = alive("k", number, incarnation) else { unreachable!() };
-        Message::Alive(wire::Alive { meta, ..said })
+fn moved_member_takes_over_once_old_address_is_dead() {
+    let alive_from = |number: u8, incarnation, meta| {
+        let Message::Alive(base) = alive("k", number, incarnation) else { unreachable!() };
+        Message::Alive(wire::Alive { meta, ..base })
     };
     let begin = || {
-        let mut one = knows(Alive, |_| {});
+        let mut one = with_member_in(Alive, |_| {});
         one.swim.timers = Timers::default();
-        one.hears(at(4), &said(4, 7, b"id"));
-        one.hears(at(5), &said(5, 1, b"id"));
-        one.notes.take();
+        one.receive(at(4), &alive_from(4, 7, b"id"));
+        one.receive(at(5), &alive_from(5, 1, b"id"));
+        one.delegate.take();
         one
     };
-    for (from, word) in [("n", "dead k"), ("k", "left k")] {
+    for (from, event) in [("n", "dead k"), ("k", "left k")] {
         let mut one = begin();
-        one.hears(at(3), &suspect("k", 7, "n"));
+        one.receive(at(3), &suspect("k", 7, "n"));
         assert_eq!(one.swim.node("k").expect("known").address, at(4), "the old address may still respond");
-        one.hears(at(3), &dead("k", 7, from));
-        assert_eq!(one.notes.take(), [word, "joined k"]);
+        one.receive(at(3), &dead("k", 7, from));
+        assert_eq!(one.delegate.take(), [event, "joined k"]);
         assert_eq!((one.swim.node("k").expect("known").address, one.state("k")), (at(5), Some(Alive)));
     }
     // The old address refutes after all.
     let mut one = begin();
-    one.hears(at(3), &suspect("k", 7, "n"));
-    one.hears(at(4), &said(4, 8, b"id"));
-    one.hears(at(3), &dead("k", 8, "n"));
+    one.receive(at(3), &suspect("k", 7, "n"));
+    one.receive(at(4), &alive_from(4, 8, b"id"));
+    one.receive(at(3), &dead("k", 8, "n"));
     assert_eq!((one.swim.node("k").expect("known").address, one.state("k")), (at(4), Some(Dead)));
 }
 
 #[test]
-fn members_that_cannot_be_are_ignored() {
+fn invalid_alive_messages_are_ignored() {
     let valid =
         wire::Alive { incarnation: 1, node: "x", address: &[127, 0, 0, 5], port: 1, meta: &[], versions: &VERSIONS };
     let cases = [
@@ -244,147 +244,150 @@ fn members_that_cannot_be_are_ignored() {
         wire::Alive { node: "unwanted", ..valid.clone() },
         wire::Alive { address: &[10, 0, 0, 1], ..valid.clone() },
     ];
-    let mut one = One::new(|config| {
+    let mut one = TestNode::new(|config| {
         config.allowed = vec![tribune_types::Cidr { address: [127, 0, 0, 0].into(), bits: 8 }];
     });
-    one.notes.unwanted = vec!["unwanted"];
+    one.delegate.unwanted = vec!["unwanted"];
     for case in cases {
-        one.hears(at(3), &Message::Alive(case.clone()));
+        one.receive(at(3), &Message::Alive(case.clone()));
         assert_eq!(one.swim.member_count(), 1, "{case:?}");
     }
-    one.hears(SocketAddr::from(([10, 0, 0, 1], 8301)), &Message::Alive(valid.clone()));
+    one.receive(SocketAddr::from(([10, 0, 0, 1], 8301)), &Message::Alive(valid.clone()));
     assert_eq!(one.swim.member_count(), 1, "from outside of the allowed networks");
-    one.hears(at(3), &Message::Alive(wire::Alive { port: 0, ..valid }));
+    one.receive(at(3), &Message::Alive(wire::Alive { port: 0, ..valid }));
     assert_eq!(one.swim.node("x").expect("welcome").address.port(), 8301, "the usual port");
 }
 
 #[test]
-fn a_suspicion_ripens_sooner_when_others_share_it() {
+fn confirmations_shorten_suspicion_timeout() {
     // With ten members the timeout is 4 s to 24 s, and two confirmations are expected
     // (`suspicion_remaining`).
     let cases: &[(&[&str], u64)] =
         &[(&[], 24_000), (&["p2"], 11_381), (&["p2", "p3"], 4_000), (&["p2", "p2", "n"], 11_381)];
     for (accusers, time) in cases {
-        let mut one = One::new(|config| {
+        let mut one = TestNode::new(|config| {
             config.timing.probe_interval = Duration::from_secs(1);
             config.timing.indirect_checks = 0;
             config.stream_pings = false;
         });
         // Disable probing.
         one.swim.timers = Timers::default();
-        one.meets("m", 2, 5);
+        one.receive_alive("m", 2, 5);
         for number in 3..11 {
-            one.meets(["n", "p2", "p3", "p4", "p5", "p6", "p7", "p8"][usize::from(number) - 3], number, 1);
+            one.receive_alive(["n", "p2", "p3", "p4", "p5", "p6", "p7", "p8"][usize::from(number) - 3], number, 1);
         }
-        one.hears(at(3), &suspect("m", 5, "n"));
-        one.quiet();
-        one.notes.take();
+        one.receive(at(3), &suspect("m", 5, "n"));
+        one.clear_pending();
+        one.delegate.take();
         for accuser in *accusers {
-            one.hears(at(4), &suspect("m", 5, accuser));
+            one.receive(at(4), &suspect("m", 5, accuser));
         }
-        one.passes(ms(time - 1));
-        assert_eq!((one.state("m"), one.notes.take()), (Some(Suspect), vec![]), "{accusers:?}");
-        one.passes(ms(1));
-        assert_eq!((one.state("m"), one.notes.take()), (Some(Dead), vec!["dead m".into()]), "{accusers:?}");
+        one.advance(ms(time - 1));
+        assert_eq!((one.state("m"), one.delegate.take()), (Some(Suspect), vec![]), "{accusers:?}");
+        one.advance(ms(1));
+        assert_eq!((one.state("m"), one.delegate.take()), (Some(Dead), vec!["dead m".into()]), "{accusers:?}");
         assert_eq!(one.waiting()[0], "dead m 5 from srv1");
     }
 }
 
 #[test]
-fn news_of_a_suspicion_are_passed_on_once_per_accuser() {
-    let mut one = knows(Suspect, |_| {});
+fn suspicion_is_rebroadcast_once_per_confirming_member() {
+    let mut one = with_member_in(Suspect, |_| {});
     for number in 4..9 {
-        one.meets(["p4", "p5", "p6", "p7", "p8"][usize::from(number) - 4], number, 1);
+        one.receive_alive(["p4", "p5", "p6", "p7", "p8"][usize::from(number) - 4], number, 1);
     }
     // Start a new suspicion now that the pool is larger.
-    one.meets("m", 2, 6);
-    one.hears(at(3), &suspect("m", 6, "n"));
-    one.quiet();
+    one.receive_alive("m", 2, 6);
+    one.receive(at(3), &suspect("m", 6, "n"));
+    one.clear_pending();
     for (accuser, passed) in [("n", 0), ("p4", 1), ("p4", 0), ("p5", 1), ("p6", 0)] {
-        one.hears(at(4), &suspect("m", 6, accuser));
+        one.receive(at(4), &suspect("m", 6, accuser));
         assert_eq!(one.waiting().len(), passed, "{accuser}");
-        one.quiet();
+        one.clear_pending();
     }
 }
 
 #[test]
-fn meta_data_travel_with_the_next_incarnation() {
-    let mut one = knows(Alive, |_| {});
-    one.notes.meta = b"new";
-    let broadcast = one.swim.update_meta(one.now, &mut one.notes);
+fn metadata_update_uses_next_incarnation() {
+    let mut one = with_member_in(Alive, |_| {});
+    one.delegate.meta = b"new";
+    let broadcast = one.swim.update_meta(one.now, &mut one.delegate);
     assert!(one.swim.is_queued(broadcast));
-    assert_eq!((one.waiting(), one.notes.take()), (vec!["alive srv1 2".to_owned()], vec!["updated srv1".to_owned()]));
-    let Message::Alive(mut news) = alive("m", 2, 6) else { unreachable!() };
-    news.meta = b"theirs";
-    one.hears(at(2), &Message::Alive(news));
-    assert_eq!(one.notes.take(), ["updated m"]);
+    assert_eq!(
+        (one.waiting(), one.delegate.take()),
+        (vec!["alive srv1 2".to_owned()], vec!["updated srv1".to_owned()])
+    );
+    let Message::Alive(mut update) = alive("m", 2, 6) else { unreachable!() };
+    update.meta = b"theirs";
+    one.receive(at(2), &Message::Alive(update));
+    assert_eq!(one.delegate.take(), ["updated m"]);
 }
 
 #[test]
-fn a_leave_is_done_when_it_was_told_often_enough() {
-    let mut one = knows(Alive, |_| {});
-    one.swim.leave(one.now, &mut one.notes);
-    assert_eq!((one.state("srv1"), one.notes.take()), (Some(Left), vec!["left srv1".into()]));
+fn leave_completes_after_enough_retransmissions() {
+    let mut one = with_member_in(Alive, |_| {});
+    one.swim.leave(one.now, &mut one.delegate);
+    assert_eq!((one.state("srv1"), one.delegate.take()), (Some(Left), vec!["left srv1".into()]));
     assert!(!one.swim.is_leave_done());
-    one.hears(at(3), &alive("srv1", 1, 9));
-    one.hears(at(3), &suspect("srv1", 9, "n"));
+    one.receive(at(3), &alive("srv1", 1, 9));
+    one.receive(at(3), &suspect("srv1", 9, "n"));
     assert_eq!(one.state("srv1"), Some(Left), "nothing is refuted any more");
-    one.passes(ms(2000));
+    one.advance(ms(2000));
     assert!(one.swim.is_leave_done());
-    assert!(one.packets().iter().any(|(_, message)| say(message).contains("dead srv1 1 from srv1")));
+    assert!(one.packets().iter().any(|(_, message)| describe(message).contains("dead srv1 1 from srv1")));
 
-    let mut alone = One::new(|_| {});
-    alone.swim.leave(alone.now, &mut alone.notes);
+    let mut alone = TestNode::new(|_| {});
+    alone.swim.leave(alone.now, &mut alone.delegate);
     assert!(alone.swim.is_leave_done(), "no peers to notify");
 }
 
 #[test]
 fn a_problem_is_logged_once_per_source() {
-    let mut one = One::new(|config| {
+    let mut one = TestNode::new(|config| {
         config.keyring = Some(Arc::new(crate::keyring::Keyring::new(&[[1; 16]]).expect("a key")));
     });
     let plain = Message::User(b"hello").encode();
     for _ in 0..1000 {
         for number in [2, 3] {
-            one.gets(at(number), &plain);
+            one.receive_bytes(at(number), &plain);
         }
     }
     let logs = one.logs();
     assert_eq!(logs.len(), 2, "{logs:?}");
     assert!(logs[0].contains("127.0.0.2:8301") && logs[0].contains("not encrypted"), "{logs:?}");
-    one.passes(Duration::from_secs(3601));
+    one.advance(Duration::from_secs(3601));
     one.logs();
-    one.gets(at(2), &plain);
+    one.receive_bytes(at(2), &plain);
     assert!(one.logs()[0].ends_with("(999 more like this)"));
-    assert_eq!(one.notes.take(), Vec::<String>::new());
+    assert_eq!(one.delegate.take(), Vec::<String>::new());
 }
 
 #[test]
-fn a_pool_does_not_grow_without_end() {
-    let mut one = One::new(|_| {});
+fn member_count_is_bounded() {
+    let mut one = TestNode::new(|_| {});
     for number in 0..66_000 {
-        one.meets(&format!("made-up-{number}"), 2, 1);
+        one.receive_alive(&format!("made-up-{number}"), 2, 1);
         one.swim.outputs.clear();
     }
     assert_eq!(one.swim.members.len(), 65_536);
-    one.meets("made-up-1", 3, 2);
-    one.quiet();
-    one.meets("made-up-2", 2, 2);
+    one.receive_alive("made-up-1", 3, 2);
+    one.clear_pending();
+    one.receive_alive("made-up-2", 2, 2);
     assert_eq!(one.waiting(), ["alive made-up-2 2"], "existing members can still be updated");
 }
 
 #[test]
-fn nobody_wakes_up_for_gossip_while_there_is_nothing_to_tell_or_nobody_to_hear_it() {
-    let mut one = One::new(|config| {
+fn gossip_timer_is_idle_without_broadcasts_or_peers() {
+    let mut one = TestNode::new(|config| {
         (config.timing.probe_interval, config.timing.push_pull_interval) = (Duration::ZERO, Duration::ZERO);
     });
-    let gossips = |one: &One| one.swim.next_tick(&one.notes) < Time::MAX;
-    one.notes.waiting.push(Bytes::from_static(b"alone"));
+    let gossips = |one: &TestNode| one.swim.next_tick(&one.delegate) < Time::MAX;
+    one.delegate.waiting.push(Bytes::from_static(b"alone"));
     assert!(!gossips(&one));
-    one.meets("srv2", 2, 1);
+    one.receive_alive("srv2", 2, 1);
     assert!(gossips(&one), "a new member and a message from the delegate");
-    one.quiet();
+    one.clear_pending();
     assert!(gossips(&one), "the message from the delegate");
-    one.passes(Duration::from_secs(1));
+    one.advance(Duration::from_secs(1));
     assert!(!gossips(&one), "all broadcasts are sent");
 }

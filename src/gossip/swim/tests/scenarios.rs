@@ -1,6 +1,6 @@
 //! Simulated pools: properties that must hold under loss, delay, partitions and crashes.
 
-use super::pool::{Pool, Said, index_of, lan, name_of};
+use super::pool::{LogEvent, Pool, index_of, lan, name_of};
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -16,24 +16,24 @@ fn deaths(pool: &Pool) -> usize {
 }
 
 #[test]
-fn nobody_dies_without_loss() {
+fn no_false_failures_without_loss() {
     for (n, seed) in [(2, 1), (3, 2), (10, 3), (60, 4)] {
-        let mut pool = Pool::acquainted(n, seed, lan);
+        let mut pool = Pool::converged(n, seed, lan);
         pool.run(120 * SECOND);
         assert_eq!(deaths(&pool), 0, "{n} members");
-        assert_eq!(pool.said, [], "{n} members");
+        assert_eq!(pool.log_events, [], "{n} members");
         assert!(pool.is_converged());
         assert!(pool.members.iter().all(|member| member.swim.health_score() == 0));
     }
 }
 
 #[test]
-fn strangers_become_a_pool_through_one_of_them() {
+fn nodes_converge_after_joining_one_seed() {
     for (n, loss) in [(5, 0.0), (50, 0.0), (50, 0.05), (30, 0.20)] {
-        let mut pool = Pool::strangers(n, 5, lan);
+        let mut pool = Pool::unjoined(n, 5, lan);
         pool.loss = loss;
-        for who in 1..n as u32 {
-            pool.join(who, 0);
+        for source in 1..n as u32 {
+            pool.join(source, 0);
         }
         let limit = if loss > 0.1 { 120 } else { 30 };
         let done = pool
@@ -43,10 +43,10 @@ fn strangers_become_a_pool_through_one_of_them() {
 }
 
 #[test]
-fn a_killed_member_is_dead_for_everybody_in_time() {
+fn crashed_member_is_declared_dead_everywhere_in_time() {
     // Allow for a probe round, the maximum suspicion timeout and dissemination.
     for (n, loss, seed) in [(3, 0.0, 1), (10, 0.0, 2), (10, 0.05, 3), (100, 0.0, 4), (100, 0.05, 5)] {
-        let mut pool = Pool::acquainted(n, seed, lan);
+        let mut pool = Pool::converged(n, seed, lan);
         pool.loss = loss;
         pool.run(10 * SECOND);
         pool.members[1].up = false;
@@ -62,20 +62,22 @@ fn a_killed_member_is_dead_for_everybody_in_time() {
             .members
             .iter()
             .flat_map(|member| &member.witness.gone)
-            .filter(|(_, whom)| *whom == 1)
+            .filter(|(_, target)| *target == 1)
             .map(|(time, _)| *time)
             .min();
         assert!(first.expect("a member detected it") - start >= min, "{n} members: not before the shortest suspicion");
-        assert!(pool.said.iter().any(|(_, _, said, whom)| *said == Said::Suspects && *whom == name_of(1)));
+        assert!(
+            pool.log_events.iter().any(|(_, _, event, target)| *event == LogEvent::Suspects && *target == name_of(1))
+        );
     }
 }
 
 #[test]
-fn the_living_refute_what_loss_makes_of_them() {
-    let mut pool = Pool::acquainted(40, 6, packets_only);
+fn live_members_refute_suspicions_caused_by_loss() {
+    let mut pool = Pool::converged(40, 6, packets_only);
     pool.loss = 0.2;
     pool.run(120 * SECOND);
-    let suspicions = pool.said.iter().filter(|(_, _, said, _)| *said == Said::Suspects).count();
+    let suspicions = pool.log_events.iter().filter(|(_, _, event, _)| *event == LogEvent::Suspects).count();
     assert!(suspicions > 20, "a fifth of the packets lost must be felt: {suspicions}");
     let refuted = pool.members.iter().filter(|member| member.swim.local().incarnation > 1).count();
     assert!(refuted > 5, "{refuted} members refuted");
@@ -84,9 +86,9 @@ fn the_living_refute_what_loss_makes_of_them() {
 }
 
 #[test]
-fn sides_that_were_parted_find_together_again() {
+fn partitioned_pool_converges_after_rejoin() {
     for (n, seed) in [(8, 7), (30, 8)] {
-        let mut pool = Pool::acquainted(n, seed, packets_only);
+        let mut pool = Pool::converged(n, seed, packets_only);
         pool.run(5 * SECOND);
         for member in pool.members.iter_mut().take(n / 3) {
             member.side = 1;
@@ -112,7 +114,7 @@ fn sides_that_were_parted_find_together_again() {
 
 #[test]
 fn a_short_partition_heals_by_itself() {
-    let mut pool = Pool::acquainted(20, 9, lan);
+    let mut pool = Pool::converged(20, 9, lan);
     pool.run(5 * SECOND);
     for member in pool.members.iter_mut().take(5) {
         member.side = 1;
@@ -125,15 +127,15 @@ fn a_short_partition_heals_by_itself() {
 }
 
 #[test]
-fn one_who_takes_the_living_for_dead_does_not_stay_alone_with_it() {
+fn false_dead_state_on_one_member_is_corrected() {
     fn without_full_exchanges(name: String, address: SocketAddr) -> Config {
         let mut config = packets_only(name, address);
         config.timing.push_pull_interval = Duration::ZERO;
         config
     }
     // The other members may know a newer incarnation of the accused than the accuser does.
-    for (told, newest) in [(true, 9), (false, 1), (false, 9)] {
-        let mut pool = Pool::acquainted(6, 12, without_full_exchanges);
+    for (broadcast, newest) in [(true, 9), (false, 1), (false, 9)] {
+        let mut pool = Pool::converged(6, 12, without_full_exchanges);
         pool.run(5 * SECOND);
         let accused = pool.members[5].swim.local().name.clone();
         for member in &mut pool.members[1..] {
@@ -142,18 +144,22 @@ fn one_who_takes_the_living_for_dead_does_not_stay_alone_with_it() {
         pool.members[5].swim.incarnation = newest;
         let (now, accuser) = (pool.now, &mut pool.members[0].swim);
         let from = accuser.name.clone();
-        accuser.dead(now, &wire::Dead { incarnation: 1, node: &accused, from: &from }, &mut Notes::default());
-        if !told {
+        accuser.dead(
+            now,
+            &wire::Dead { incarnation: 1, node: &accused, from: &from },
+            &mut RecordingDelegate::default(),
+        );
+        if !broadcast {
             accuser.broadcasts.prune(0, 0);
         }
         assert!(!pool.is_converged());
-        assert!(pool.until(pool.now + 20 * SECOND, SECOND / 10, Pool::is_converged), "{told} {newest}");
+        assert!(pool.until(pool.now + 20 * SECOND, SECOND / 10, Pool::is_converged), "{broadcast} {newest}");
     }
 }
 
 #[test]
-fn incarnations_of_a_member_never_fall_anywhere() {
-    let mut pool = Pool::acquainted(15, 10, packets_only);
+fn incarnations_never_decrease() {
+    let mut pool = Pool::converged(15, 10, packets_only);
     pool.loss = 0.3;
     let mut seen = vec![vec![0; 15]; 15];
     for _ in 0..120 {
@@ -169,21 +175,22 @@ fn incarnations_of_a_member_never_fall_anywhere() {
 }
 
 #[test]
-fn a_slow_member_doubts_itself_and_not_the_others() {
-    let mut pool = Pool::acquainted(20, 11, packets_only);
+fn isolated_member_raises_only_its_own_health_score() {
+    let mut pool = Pool::converged(20, 11, packets_only);
     pool.run(5 * SECOND);
     // Isolate member 0. The other members must not suspect each other.
     pool.members[0].side = 1;
     pool.run(pool.now + 20 * SECOND);
     assert!(pool.members[0].swim.health_score() > 3, "score {}", pool.members[0].swim.health_score());
     assert!(pool.members[1..].iter().all(|member| member.swim.health_score() <= 2));
-    let accused: Vec<_> = pool.said.iter().filter(|(_, who, _, whom)| *who != 0 && *whom != name_of(0)).collect();
+    let accused: Vec<_> =
+        pool.log_events.iter().filter(|(_, source, _, target)| *source != 0 && *target != name_of(0)).collect();
     assert!(accused.is_empty(), "{accused:?}");
 }
 
 #[test]
-fn a_member_that_leaves_is_left_for_everybody_and_forgotten_later() {
-    let mut pool = Pool::acquainted(20, 12, lan);
+fn leaving_member_is_marked_left_everywhere_then_removed() {
+    let mut pool = Pool::converged(20, 12, lan);
     pool.run(2 * SECOND);
     let now = pool.now;
     let member = &mut pool.members[3];
@@ -199,17 +206,17 @@ fn a_member_that_leaves_is_left_for_everybody_and_forgotten_later() {
     assert!(pool.until(now + 120 * SECOND, SECOND, |pool| {
         pool.members.iter().enumerate().all(|(index, member)| index == 3 || member.swim.member_count() == 19)
     }));
-    assert_eq!(pool.said, [], "a member that left is not suspected");
+    assert_eq!(pool.log_events, [], "a member that left is not suspected");
 }
 
 #[test]
 fn the_same_seed_gives_the_same_history() {
     let history = |seed| {
-        let mut pool = Pool::acquainted(12, seed, packets_only);
+        let mut pool = Pool::converged(12, seed, packets_only);
         pool.loss = 0.2;
         pool.run(60 * SECOND);
         let sent: Vec<_> = pool.members.iter().map(|member| (member.packets, member.streams)).collect();
-        (pool.said, sent)
+        (pool.log_events, sent)
     };
     assert_eq!(history(1), history(1));
     assert_ne!(history(1), history(2));

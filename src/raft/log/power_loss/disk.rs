@@ -181,9 +181,9 @@ impl Disk {
     fn unrecorded() -> Disk {
         // Durability is modelled, so a tmpfs saves the time of sled's own syncs. Containers often have a tiny one.
         let shm = Path::new("/dev/shm");
-        let roomy = crate::log::disk::free_space(shm).is_some_and(|free| free > 1 << 30);
+        let has_space = crate::log::disk::free_space(shm).is_some_and(|free| free > 1 << 30);
         let dir =
-            roomy.then(|| tempfile::tempdir_in(shm).ok()).flatten().unwrap_or_else(|| tempfile::tempdir().unwrap());
+            has_space.then(|| tempfile::tempdir_in(shm).ok()).flatten().unwrap_or_else(|| tempfile::tempdir().unwrap());
         let root = dir.path().canonicalize().unwrap();
         let recorder = Recorder { root: root.clone(), nodes: Vec::new(), inodes: BTreeMap::new(), images: None };
         let recorder = Arc::new(Mutex::new(recorder));

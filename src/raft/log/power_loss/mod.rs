@@ -240,7 +240,7 @@ impl Workload {
         let vote = self.next_vote();
         let steps = self.state.steps(&[Change::Vote(vote)]);
         self.state.vote = Some(vote);
-        assert!(self.log().keep_vote(&vote).unwrap());
+        assert!(self.log().save_vote_in_place(&vote).unwrap());
         self.check("vote in mark", &steps);
     }
 
@@ -257,7 +257,7 @@ impl Workload {
     fn purge(&mut self, remaining: usize) {
         let (upto, _) = self.state.entries[self.state.entries.len() - remaining - 1];
         self.commit("purge", &[Change::Purge(upto)], remaining);
-        while self.log().tidy().unwrap() {}
+        while self.log().purge_step().unwrap() {}
         self.check_unchanged("tidy");
     }
 
@@ -270,7 +270,7 @@ impl Workload {
     }
 
     fn rebuild(&mut self) {
-        self.log().settle().unwrap();
+        self.log().checkpoint().unwrap();
         self.log().rewrite().unwrap();
         self.check_unchanged("rebuild");
     }
@@ -404,12 +404,12 @@ fn checkpoints_and_journal_wraparound_survive() {
         workload.vote();
         for _ in 0..2 {
             workload.effort = Effort::NONE;
-            while !workload.log().journal.as_ref().unwrap().runs_short() {
+            while !workload.log().journal.as_ref().unwrap().is_nearly_full() {
                 workload.append(10, 8000..12_000, 5);
             }
             workload.effort = Effort { share: 1.0, reorders: 2, second_crash: 0.0 };
             // The first append starts the checkpoint. The last one overwrites the beginning of the journal.
-            while workload.log().journal.as_ref().unwrap().runs_short() {
+            while workload.log().journal.as_ref().unwrap().is_nearly_full() {
                 workload.append(10, 8000..12_000, 5);
             }
             workload.purge(10);

@@ -3,7 +3,7 @@
 
 use super::disk::{Crash, Disk};
 use super::{Report, seeds};
-use crate::{Peer, Raft, RaftConfig, SnapshotRules, duties};
+use crate::{Peer, Raft, RaftConfig, SnapshotRules, background};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use std::sync::Arc;
@@ -102,14 +102,14 @@ async fn snapshots_restores_and_peers_json_survive() {
 
         server.write().await;
         let first = server.raft.first_log_index();
-        assert!(duties::snapshot_and_purge(&server.raft.0).await);
+        assert!(background::snapshot_and_purge(&server.raft.0).await);
         server.purged_beyond(first).await;
         server.check("snapshot and purge", 2).await;
 
         // On a full disk the new snapshot is the only copy.
         server.write().await;
         let first = server.raft.first_log_index();
-        assert!(duties::make_room(&server.raft.0).await);
+        assert!(background::reclaim_disk_space(&server.raft.0).await);
         server.purged_beyond(first).await;
         server.check("snapshot on a full disk", 3).await;
 

@@ -33,8 +33,8 @@ impl Endpoint for AclLogin {
             let state = server.store().snapshot();
             let method = state.acl_auth_method(&mut WatchSet::none(), &auth.auth_method).1;
             let unknown = || {
-                let text = format!("ACL not found: auth method {} not found", go_quote(&auth.auth_method));
-                Error::of(ErrorKind::AclNotFound, text)
+                let message = format!("ACL not found: auth method {} not found", go_quote(&auth.auth_method));
+                Error::of(ErrorKind::AclNotFound, message)
             };
             let method = method.ok_or_else(unknown)?;
             let known = |name: &str| state.acl_auth_method(&mut WatchSet::none(), name).1.is_some();
@@ -59,11 +59,11 @@ impl Endpoint for AclLogin {
 
 /// Returns `token created via login`, followed by the login metadata as JSON.
 fn description(meta: &StringMap) -> String {
-    const WORDS: &str = "token created via login";
-    let Some(meta) = meta.as_ref().filter(|meta| !meta.is_empty()) else { return WORDS.to_owned() };
+    const PREFIX: &str = "token created via login";
+    let Some(meta) = meta.as_ref().filter(|meta| !meta.is_empty()) else { return PREFIX.to_owned() };
     let json = serde_json::to_string(meta).expect("strings always serialize");
     let json = json.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026");
-    format!("{WORDS}: {json}")
+    format!("{PREFIX}: {json}")
 }
 
 /// Builds the token for a login, without its description. Skips roles and policies that do not
@@ -102,7 +102,7 @@ impl Endpoint for AclLogout {
             let token = own_token(server, &server.store().snapshot(), &args.token)?;
             // Global tokens belong to the primary datacenter.
             if !token.local && !server.config().acl.is_primary() {
-                return server.ask_primary::<AclLogout>(args).await;
+                return server.call_primary::<AclLogout>(args).await;
             }
             if token.auth_method.is_empty() {
                 return Err(Error::denied("token wasn't created via login"));
@@ -123,7 +123,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn the_description_tells_what_the_caller_says_of_itself() {
+    fn description_includes_login_metadata() {
         assert_eq!(description(&None), "token created via login");
         assert_eq!(description(&Some(BTreeMap::new())), "token created via login");
         let meta = BTreeMap::from([("pod".to_owned(), "a/b".to_owned()), ("a".to_owned(), "<&>".to_owned())]);

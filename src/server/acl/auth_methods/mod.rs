@@ -22,12 +22,12 @@ impl Validators {
     /// # Errors
     /// Returns an error if the method's configuration is invalid.
     fn of(&self, method: &AuthMethod) -> Result<Arc<Validator>> {
-        let mut kept = self.0.lock();
-        match kept.get(&method.name) {
+        let mut cache = self.0.lock();
+        match cache.get(&method.name) {
             Some((index, validator)) if *index == method.modify_index => Ok(Arc::clone(validator)),
             _ => {
                 let validator = Arc::new(Validator::new(method)?);
-                kept.insert(method.name.clone(), (method.modify_index, Arc::clone(&validator)));
+                cache.insert(method.name.clone(), (method.modify_index, Arc::clone(&validator)));
                 Ok(validator)
             }
         }
@@ -53,14 +53,14 @@ pub(super) async fn check_config(method: &AuthMethod) -> Result<()> {
 /// # Errors
 /// Returns an error if the selector, bind type or bind name is invalid.
 pub(super) fn check_content(server: &Server, method: &AuthMethod, rule: &BindingRule) -> Result<()> {
-    let blank = server.inner.validators.of(method)?.blank();
+    let blank = server.inner.validators.of(method)?.empty_identity();
     binding::check(rule, &blank, check_template).map_err(Error::new)
 }
 
 /// Validates a templated policy's name and variable.
 fn check_template(name: &str, variable: Option<&str>) -> Result<(), String> {
     let template = Template::named(name).ok_or_else(|| format!("templated policy not found: {name:?}"))?;
-    template.check(variable).map_err(|error| error.text)
+    template.check(variable).map_err(|error| error.message)
 }
 
 #[cfg(test)]
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_validator_is_kept_until_its_method_changes() {
+    fn validator_is_cached_until_its_method_changes() {
         let config = serde_json::json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::1:role/r"]});
         let config = serde_json::from_value(config).expect("an object");
         let mut method =
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_of_binding_rules_must_exist_and_fit() {
+    fn binding_rule_templates_are_validated() {
         assert_eq!(check_template("builtin/service", Some("web")), Ok(()));
         assert_eq!(check_template("builtin/dns", None), Ok(()));
         assert!(check_template("builtin/service", None).is_err());

@@ -3,7 +3,7 @@
 
 use crate::endpoints::health::may_see_instance;
 use crate::endpoints::near::sort_nodes;
-use crate::peering::abroad;
+use crate::peering::peer_authorizer;
 use crate::{Endpoint, Server};
 use futures::future::BoxFuture;
 use rand::seq::SliceRandom;
@@ -20,7 +20,7 @@ static EXECUTE: Sample = Sample::new("prepared-query.execute");
 static EXECUTE_REMOTE: Sample = Sample::new("prepared-query.execute_remote");
 
 /// The source node is moved to the front only if it is among this many nearest instances.
-const FRONT: usize = 10;
+const SOURCE_SEARCH_DEPTH: usize = 10;
 
 impl Endpoint for PreparedQueryExecute {
     fn serve(
@@ -32,7 +32,7 @@ impl Endpoint for PreparedQueryExecute {
             let state = server.store().snapshot();
             let query = state.resolve_query(&args.query_id_or_name, &args.agent.segment)?;
             let query = query.ok_or_else(Error::query_not_found)?;
-            let mut reply = look(server, &state, &query, args.connect, &args.query.token).await?;
+            let mut reply = execute_local(server, &state, &query, args.connect, &args.query.token).await?;
             let source = source(&state, &query, &args);
             sort_nodes(server, &state, &source, &mut reply.nodes, |row| &row.node.node);
             if source.datacenter == reply.datacenter {
@@ -56,7 +56,7 @@ impl Endpoint for PreparedQueryExecuteRemote {
         Box::pin(async move {
             let start = Instant::now();
             let state = server.store().snapshot();
-            let mut reply = look(server, &state, &args.definition, args.connect, &args.query.token).await?;
+            let mut reply = execute_local(server, &state, &args.definition, args.connect, &args.query.token).await?;
             limit(&mut reply.nodes, args.limit);
             EXECUTE_REMOTE.since(start);
             Ok(reply)
@@ -66,7 +66,7 @@ impl Endpoint for PreparedQueryExecuteRemote {
 
 /// Runs the query locally and returns the instances in random order. The query's token overrides
 /// the caller's.
-async fn look(
+async fn execute_local(
     server: &Server,
     state: &Snapshot,
     query: &PreparedQuery,
@@ -75,8 +75,8 @@ async fn look(
 ) -> Result<PreparedQueryExecuteResponse> {
     let authorizer = server.resolve(if query.token.is_empty() { token } else { &query.token }).await?;
     super::check_lists(&query.service)?;
-    let authorizer = if query.service.peer.is_empty() { authorizer } else { abroad(&authorizer) };
-    let mut nodes = found_here(state, &authorizer, &query.service, connect);
+    let authorizer = if query.service.peer.is_empty() { authorizer } else { peer_authorizer(&authorizer) };
+    let mut nodes = local_instances(state, &authorizer, &query.service, connect);
     let all = |resource| authorizer.allows_all(resource, Access::Read);
     let service = authorizer.allows(Resource::Service, Access::Read, &query.service.service);
     let filtered = !(all(Resource::Node) && if connect { all(Resource::Service) } else { service });
@@ -96,7 +96,12 @@ async fn look(
     })
 }
 
-fn found_here(state: &Snapshot, who: &Authorizer, service: &ServiceQuery, connect: bool) -> Vec<CheckServiceNode> {
+fn local_instances(
+    state: &Snapshot,
+    authorizer: &Authorizer,
+    service: &ServiceQuery,
+    connect: bool,
+) -> Vec<CheckServiceNode> {
     if service.failover.skip_local_datacenter {
         return Vec::new();
     }
@@ -110,12 +115,12 @@ fn found_here(state: &Snapshot, who: &Authorizer, service: &ServiceQuery, connec
         state.check_service_nodes(&mut watch, &service.service, &[], &meta)
     };
     let none = BTreeMap::new();
-    let wanted_meta = service.service_meta.as_ref().unwrap_or(&none);
+    let required_meta = service.service_meta.as_ref().unwrap_or(&none);
     nodes.retain(|row| {
         let own = row.service.meta.as_ref().unwrap_or(&none);
-        may_see_instance(who, row)
+        may_see_instance(authorizer, row)
             && (service.include_all || is_healthy(&row.checks, service))
-            && wanted_meta.iter().all(|(key, value)| own.get(key) == Some(value))
+            && required_meta.iter().all(|(key, value)| own.get(key) == Some(value))
             && has_tags(row.service.tags.as_deref().unwrap_or_default(), service.tags.as_deref().unwrap_or_default())
     });
     nodes
@@ -131,13 +136,13 @@ fn is_healthy(checks: &[impl AsRef<HealthCheck>], service: &ServiceQuery) -> boo
 }
 
 /// Returns true if the instance has every required tag and none that is negated with `!`.
-fn has_tags(own: &[String], wanted: &[String]) -> bool {
-    if wanted.is_empty() {
+fn has_tags(own: &[String], required: &[String]) -> bool {
+    if required.is_empty() {
         return true;
     }
     let own: HashSet<String> = own.iter().map(|tag| tag.to_lowercase()).collect();
     let has = |tag: &str| own.contains(&tag.to_lowercase());
-    wanted.iter().filter(|tag| !tag.is_empty()).all(|tag| match tag.strip_prefix('!') {
+    required.iter().filter(|tag| !tag.is_empty()).all(|tag| match tag.strip_prefix('!') {
         Some(unwanted) => !has(unwanted),
         None => has(tag),
     })
@@ -177,7 +182,7 @@ fn node_at(state: &Snapshot, address: &str) -> Option<String> {
 /// Moves the source node to the front if it is among the nearest.
 fn put_first(nodes: &mut [CheckServiceNode], node: &str) {
     let own = |row: &CheckServiceNode| !node.is_empty() && row.node.node.eq_ignore_ascii_case(node);
-    if let Some(at) = nodes.iter().take(FRONT).position(own) {
+    if let Some(at) = nodes.iter().take(SOURCE_SEARCH_DEPTH).position(own) {
         nodes.swap(0, at);
     }
 }
@@ -196,10 +201,10 @@ async fn fail_over(
     reply: &mut PreparedQueryExecuteResponse,
 ) {
     let failover = &query.service.failover;
-    let wanted = failover.nearest_n > 0
+    let has_failover = failover.nearest_n > 0
         || failover.datacenters.as_ref().is_some_and(|list| !list.is_empty())
         || failover.targets.as_ref().is_some_and(|list| !list.is_empty());
-    if !wanted {
+    if !has_failover {
         return;
     }
     let own = &server.config().datacenter;
@@ -273,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_that_count_decide_about_an_instance() {
+    fn health_depends_on_checks_that_are_not_ignored() {
         let check = |id: &str, status: &str| {
             Arc::new(HealthCheck { check_id: id.into(), status: status.into(), ..HealthCheck::default() })
         };
@@ -295,9 +300,9 @@ mod tests {
     }
 
     #[test]
-    fn tags_are_compared_without_case_and_may_be_unwanted() {
+    fn tags_are_case_insensitive_and_can_be_negated() {
         let own = names(&["Primary", "v1"]);
-        for (wanted, expected) in [
+        for (required, expected) in [
             (&[][..], true),
             (&["primary"], true),
             (&["PRIMARY", "v1"], true),
@@ -306,12 +311,12 @@ mod tests {
             (&["!v2", "v1"], true),
             (&[""], true),
         ] {
-            assert_eq!(has_tags(&own, &names(wanted)), expected, "{wanted:?}");
+            assert_eq!(has_tags(&own, &names(required)), expected, "{required:?}");
         }
     }
 
     #[test]
-    fn the_nearest_come_first_and_nobody_is_asked_twice() {
+    fn failover_targets_are_nearest_first_and_unique() {
         let others = names(&["dc3", "dc2", "dc4"]);
         let list = |nearest_n, datacenters: &[&str]| -> Vec<String> {
             let failover =
@@ -327,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn the_asking_node_is_put_first_when_it_is_near() {
+    fn source_node_moves_to_the_front_if_near() {
         let row = |number: usize| CheckServiceNode {
             node: Arc::new(tribune_types::Node { node: format!("n{number}"), ..Default::default() }),
             ..CheckServiceNode::default()

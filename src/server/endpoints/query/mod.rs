@@ -2,7 +2,7 @@
 
 mod execute;
 
-use crate::endpoints::catalog::at;
+use crate::endpoints::catalog::meta_at;
 use crate::endpoints::kvs::RAFT_APPLY;
 use crate::{Endpoint, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
@@ -147,7 +147,7 @@ fn check_ttl(ttl: &str) -> Result<()> {
     if ttl.is_empty() {
         return Ok(());
     }
-    let parsed: GoDuration = ttl.parse().map_err(|why| Error::new(format!("Bad DNS TTL '{ttl}': {why}")))?;
+    let parsed: GoDuration = ttl.parse().map_err(|reason| Error::new(format!("Bad DNS TTL '{ttl}': {reason}")))?;
     if parsed.0 < 0 {
         return Err(Error::new(format!("DNS TTL '{}', must be >=0", parsed.0)));
     }
@@ -159,7 +159,7 @@ impl ReadEndpoint for PreparedQueryGet {
         let (index, query) = cx.state.prepared_query(cx.watch, &args.query_id)?;
         let query = query.ok_or_else(Error::query_not_found)?;
         permit_read(cx.authorizer, &query)?;
-        Ok(IndexedPreparedQueries { queries: vec![redacted(cx.authorizer, query)], meta: at(index) })
+        Ok(IndexedPreparedQueries { queries: vec![redacted(cx.authorizer, query)], meta: meta_at(index) })
     }
 }
 
@@ -167,12 +167,12 @@ impl ReadEndpoint for PreparedQueryList {
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<IndexedPreparedQueries> {
         let (index, mut queries) = cx.state.prepared_queries(cx.watch);
         let all = cx.reads_all(Resource::Query) && manages(cx.authorizer);
-        cx.permit(&mut queries, all, |who, query| match query.acl_name() {
-            Some(name) => who.allows(Resource::Query, Access::Read, name),
-            None => manages(who),
+        cx.filter_by_acl(&mut queries, all, |authorizer, query| match query.acl_name() {
+            Some(name) => authorizer.allows(Resource::Query, Access::Read, name),
+            None => manages(authorizer),
         });
         let queries = queries.into_iter().map(|query| redacted(cx.authorizer, query)).collect();
-        Ok(IndexedPreparedQueries { queries, meta: at(index) })
+        Ok(IndexedPreparedQueries { queries, meta: meta_at(index) })
     }
 }
 
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn definitions_are_refused_in_the_words_of_the_reference() {
+    fn invalid_queries_fail_with_consul_error_messages() {
         let named = PreparedQuery {
             name: "q".into(),
             service: ServiceQuery { service: "web".into(), ..Default::default() },
@@ -231,10 +231,10 @@ mod tests {
             ),
             (|query| query.dns.ttl = "3".into(), "Bad DNS TTL '3': time: missing unit in duration \"3\""),
         ];
-        for (change, text) in cases {
+        for (change, message) in cases {
             let mut query = named.clone();
             change(&mut query);
-            assert_eq!(validate_query(&query).expect_err(text).text, text);
+            assert_eq!(validate_query(&query).expect_err(message).message, message);
         }
     }
 }

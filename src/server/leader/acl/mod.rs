@@ -1,15 +1,15 @@
 //! ACL leader tasks: initialization, reaping of expired tokens, and replication from the primary
 //! datacenter (`spec/acl-and-tls.md` 2.1, 5.5, 11).
 
-mod copy;
 mod reap;
+mod replication;
 
 pub(super) use reap::reap;
 
 use super::rollback::Replicated;
 use crate::Server;
 use crate::acl::management_token;
-use copy::ReplicatedKind;
+use replication::ReplicatedKind;
 use tribune_state::{Command, WatchSet};
 use tribune_types::acl::*;
 use tribune_types::validate::check_uuid;
@@ -39,9 +39,9 @@ pub(super) async fn initialize(server: &Server) -> Result<()> {
 pub(super) async fn primary_index(server: &Server, kind: Replicated, query: QueryOptions) -> Result<Index> {
     Ok(match kind {
         _ if !server.acl().enabled => 0,
-        Replicated::Policies => copy::Policies::theirs(server, query).await?.0,
-        Replicated::Roles => copy::Roles::theirs(server, query).await?.0,
-        Replicated::Tokens => copy::Tokens::theirs(server, query).await?.0,
+        Replicated::Policies => replication::Policies::list_remote(server, query).await?.0,
+        Replicated::Roles => replication::Roles::list_remote(server, query).await?.0,
+        Replicated::Tokens => replication::Tokens::list_remote(server, query).await?.0,
         Replicated::ConfigEntries | Replicated::FederationStates | Replicated::CaRoots => 0,
     })
 }
@@ -56,12 +56,16 @@ pub(super) async fn replicate(server: Server) {
         warn_without_token(&server);
     }
     let _running = Running::start(&server);
-    tokio::join!(copy::run::<copy::Policies>(&server), copy::run::<copy::Roles>(&server), async {
-        match acl.token_replication {
-            true => copy::run::<copy::Tokens>(&server).await,
-            false => std::future::pending().await,
+    tokio::join!(
+        replication::run::<replication::Policies>(&server),
+        replication::run::<replication::Roles>(&server),
+        async {
+            match acl.token_replication {
+                true => replication::run::<replication::Tokens>(&server).await,
+                false => std::future::pending().await,
+            }
         }
-    });
+    );
 }
 
 /// Logs that the replication token is missing, and the consequences.

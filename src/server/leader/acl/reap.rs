@@ -10,7 +10,7 @@ use tribune_types::{Result, Timestamp};
 /// Maximum number of tokens deleted in one Raft entry.
 const BATCH: usize = 4096;
 /// Minimum time between passes.
-const PAUSE: Duration = Duration::from_secs(1);
+const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Leader task: deletes expired local tokens and, in the primary datacenter, expired global tokens.
 pub(in crate::leader) async fn reap(server: Server) {
@@ -22,7 +22,7 @@ pub(in crate::leader) async fn reap(server: Server) {
     loop {
         let (next, watch) = server
             .store()
-            .read(|state, watch| localities.iter().filter_map(|local| state.acl_next_end(watch, *local)).min());
+            .read(|state, watch| localities.iter().filter_map(|local| state.acl_next_expiration(watch, *local)).min());
         match next {
             None => watch.changed().await,
             Some(next) => {
@@ -35,10 +35,10 @@ pub(in crate::leader) async fn reap(server: Server) {
         }
         for local in localities {
             if let Err(error) = reap_some(&server, *local).await {
-                tracing::error!(target: "agent.server", local, error = %error.text, "error reaping expired tokens");
+                tracing::error!(target: "agent.server", local, error = %error.message, "error reaping expired tokens");
             }
         }
-        sleep(PAUSE).await;
+        sleep(REAP_INTERVAL).await;
     }
 }
 

@@ -59,7 +59,7 @@ impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let kind = required(&self.kind, "type")?;
         let name = required(&self.name, "name")?;
-        if self.config.is_double() {
+        if self.config.has_conflict() {
             return Err(missing("Cannot use command line arguments with '-config' flags"));
         }
         let client = connect(cx, &self.api)?;

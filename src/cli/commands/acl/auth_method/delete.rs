@@ -2,7 +2,7 @@
 
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl auth-method delete` command.
@@ -20,7 +20,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Name of the auth method. This flag is required.
-    #[arg(long, add = Known::AuthMethods.completer())]
+    #[arg(long, add = NameSource::AuthMethods.completer())]
     name: String,
     #[command(flatten)]
     api: Api,

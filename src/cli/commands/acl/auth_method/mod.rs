@@ -57,7 +57,7 @@ impl Config {
     }
 
     /// Returns whether `-config` is combined with a Kubernetes flag.
-    fn is_double(&self) -> bool {
+    fn has_conflict(&self) -> bool {
         !self.config.is_empty() && self.kubernetes().iter().any(|(_, value, _)| !value.is_empty())
     }
 

@@ -86,7 +86,7 @@ Config:
     }
 
     #[test]
-    fn a_list_is_short() {
+    fn list_shows_summary_fields() {
         let entry: AuthMethodEntry = serde_json::from_str(r#"{"Name":"j","Type":"jwt"}"#).expect("a method");
         assert_eq!(methods(&[entry], false), "j:\n   Type:         jwt\n   Description:  \n");
     }

@@ -4,7 +4,7 @@ use super::super::{Output, show};
 use super::pretty;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl auth-method read` command.
@@ -24,7 +24,7 @@ pub struct Flags {
     #[command(flatten)]
     output: Output,
     /// Name of the auth method. This flag is required.
-    #[arg(long, add = Known::AuthMethods.completer())]
+    #[arg(long, add = NameSource::AuthMethods.completer())]
     name: String,
     #[command(flatten)]
     api: Api,

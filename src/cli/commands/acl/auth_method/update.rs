@@ -4,7 +4,7 @@ use super::super::{Output, missing, show};
 use super::{Config, pretty};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use std::collections::BTreeMap;
 use tribune_client::acl::AuthMethod;
@@ -41,7 +41,7 @@ pub struct Flags {
     #[arg(long)]
     max_token_ttl: GoDuration,
     /// Name of the auth method. This flag is required.
-    #[arg(long, add = Known::AuthMethods.completer())]
+    #[arg(long, add = NameSource::AuthMethods.completer())]
     name: String,
     /// Replace all fields instead of merging; omitted fields are cleared.
     #[arg(long)]
@@ -62,7 +62,7 @@ impl Run for Flags {
         let client = connect(cx, &self.api)?;
         let found = cx.block_on(client.acl_auth_method(name)).or_exit("Error when retrieving current auth method")?;
         let old = found.ok_or_else(|| Exit::error(format!("Auth method not found with name {name:?}")))?;
-        if self.config.is_double() {
+        if self.config.has_conflict() {
             return Err(missing("Cannot use command line arguments with '-config' flag"));
         }
         let method = if self.no_merge { replaced(self, old)? } else { merged(self, old)? };

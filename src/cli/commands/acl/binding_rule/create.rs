@@ -4,7 +4,7 @@ use super::super::{Output, missing, required, show};
 use super::{pretty, variables};
 use crate::connect::connect;
 use crate::flags::{Api, Pair, pair};
-use crate::names::{Known, one_of};
+use crate::names::{NameSource, one_of};
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::BindingRule;
 
@@ -39,7 +39,7 @@ pub struct Flags {
     #[arg(long)]
     description: String,
     /// Auth method that the rule applies to. This flag is required.
-    #[arg(long, add = Known::AuthMethods.completer())]
+    #[arg(long, add = NameSource::AuthMethods.completer())]
     method: String,
     /// Filter expression matched against the verified identity attributes.
     #[arg(long)]

@@ -3,7 +3,7 @@
 use super::super::lookup::rule_id;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl binding-rule delete` command.
@@ -21,7 +21,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// ID of the binding rule. A unique prefix is sufficient.
-    #[arg(long, add = Known::BindingRules.completer())]
+    #[arg(long, add = NameSource::BindingRules.completer())]
     id: String,
     #[command(flatten)]
     api: Api,

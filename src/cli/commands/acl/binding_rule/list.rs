@@ -3,8 +3,8 @@
 use super::super::{Output, show};
 use super::pretty;
 use crate::connect::connect;
-use crate::flags::{Api, chosen};
-use crate::names::Known;
+use crate::flags::{Api, non_empty};
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl binding-rule list` command.
@@ -25,7 +25,7 @@ pub struct Flags {
     #[command(flatten)]
     output: Output,
     /// List only the rules of this auth method.
-    #[arg(long, value_parser = chosen, add = Known::AuthMethods.completer())]
+    #[arg(long, value_parser = non_empty, add = NameSource::AuthMethods.completer())]
     method: Option<String>,
     #[command(flatten)]
     api: Api,

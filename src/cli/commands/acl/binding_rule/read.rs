@@ -5,7 +5,7 @@ use super::super::{Output, show};
 use super::pretty;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl binding-rule read` command.
@@ -25,7 +25,7 @@ pub struct Flags {
     #[command(flatten)]
     output: Output,
     /// ID of the binding rule. A unique prefix is sufficient.
-    #[arg(long, add = Known::BindingRules.completer())]
+    #[arg(long, add = NameSource::BindingRules.completer())]
     id: String,
     #[command(flatten)]
     api: Api,

@@ -5,7 +5,7 @@ use super::super::{Output, missing, required, show};
 use super::{pretty, variables};
 use crate::connect::connect;
 use crate::flags::{Api, Pair, pair};
-use crate::names::{Known, one_of};
+use crate::names::{NameSource, one_of};
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::BindingRule;
 
@@ -43,7 +43,7 @@ pub struct Flags {
     #[arg(long)]
     description: String,
     /// ID of the binding rule. A unique prefix is sufficient.
-    #[arg(long, add = Known::BindingRules.completer())]
+    #[arg(long, add = NameSource::BindingRules.completer())]
     id: String,
     /// Replace all fields instead of merging; omitted fields are cleared.
     #[arg(long)]

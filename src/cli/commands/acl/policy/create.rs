@@ -4,7 +4,7 @@ use super::super::{Output, required, show};
 use super::pretty;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run, data};
 use std::ffi::OsStr;
 use tribune_client::acl::Policy;
@@ -38,7 +38,7 @@ pub struct Flags {
     #[arg(long)]
     rules: String,
     /// Datacenter in which the policy is valid. Defaults to all. May be repeated.
-    #[arg(long, add = Known::Datacenters.completer())]
+    #[arg(long, add = NameSource::Datacenters.completer())]
     valid_datacenter: Vec<String>,
     #[command(flatten)]
     api: Api,

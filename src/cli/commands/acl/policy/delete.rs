@@ -3,7 +3,7 @@
 use super::super::lookup::policy_of;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl policy delete` command.
@@ -22,10 +22,10 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// ID of the policy. A unique prefix is sufficient.
-    #[arg(long, add = Known::PolicyIds.completer())]
+    #[arg(long, add = NameSource::PolicyIds.completer())]
     id: String,
     /// Name of the policy.
-    #[arg(long, add = Known::PolicyNames.completer())]
+    #[arg(long, add = NameSource::PolicyNames.completer())]
     name: String,
     #[command(flatten)]
     api: Api,

@@ -5,7 +5,7 @@ use super::super::{Output, show};
 use super::pretty;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::By;
 
@@ -27,10 +27,10 @@ pub struct Flags {
     #[command(flatten)]
     output: Output,
     /// ID of the policy. A unique prefix is sufficient.
-    #[arg(long, add = Known::PolicyIds.completer())]
+    #[arg(long, add = NameSource::PolicyIds.completer())]
     id: String,
     /// Name of the policy.
-    #[arg(long, add = Known::PolicyNames.completer())]
+    #[arg(long, add = NameSource::PolicyNames.completer())]
     name: String,
     #[command(flatten)]
     api: Api,
@@ -43,13 +43,13 @@ impl Run for Flags {
             return Err(Exit::error("Must specify either the -id or -name parameters"));
         }
         let client = connect(cx, &self.api)?;
-        let whole = match id {
+        let full_id = match id {
             "" => String::new(),
             id => policy_id(cx, &client, id).or_exit("Error determining policy ID")?,
         };
         let (by, shown) = match id {
             "" => (By::Name(name), format!("name:{name}")),
-            _ => (By::Id(&whole), format!("id:{whole}")),
+            _ => (By::Id(&full_id), format!("id:{full_id}")),
         };
         let found = cx.block_on(client.acl_policy(by)).or_exit(&format!("Error reading policy {shown:?}"))?;
         let policy = found.ok_or_else(|| Exit::error(format!("Error policy not found: {name}")))?;

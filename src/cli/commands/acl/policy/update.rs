@@ -5,7 +5,7 @@ use super::super::{Output, show};
 use super::pretty;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run, data};
 use std::ffi::OsStr;
 use tribune_client::acl::{By, Policy};
@@ -32,7 +32,7 @@ pub struct Flags {
     #[arg(long)]
     description: Option<String>,
     /// ID of the policy. A unique prefix is sufficient.
-    #[arg(long, add = Known::PolicyIds.completer())]
+    #[arg(long, add = NameSource::PolicyIds.completer())]
     id: String,
     /// Name of the policy.
     #[arg(long)]
@@ -44,7 +44,7 @@ pub struct Flags {
     #[arg(long)]
     rules: Option<String>,
     /// Datacenter in which the policy is valid. Defaults to all. May be repeated.
-    #[arg(long, add = Known::Datacenters.completer())]
+    #[arg(long, add = NameSource::Datacenters.completer())]
     valid_datacenter: Vec<String>,
     #[command(flatten)]
     api: Api,

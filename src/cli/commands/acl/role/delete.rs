@@ -3,7 +3,7 @@
 use super::super::lookup::{role_by_name, role_id};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl role delete` command.
@@ -22,10 +22,10 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// ID of the role. A unique prefix is sufficient.
-    #[arg(long, add = Known::RoleIds.completer())]
+    #[arg(long, add = NameSource::RoleIds.completer())]
     id: String,
     /// Name of the role.
-    #[arg(long, add = Known::RoleNames.completer())]
+    #[arg(long, add = NameSource::RoleNames.completer())]
     name: String,
     #[command(flatten)]
     api: Api,

@@ -43,7 +43,7 @@ mod tests {
         "ServiceIdentities":[{"ServiceName":"db"}],"Hash":"MJd1","CreateIndex":15,"ModifyIndex":16}"#;
 
     #[test]
-    fn a_role_stands_alone_or_below_its_name() {
+    fn role_is_formatted_alone_and_in_a_list() {
         let one: Role = serde_json::from_str(ROLE).expect("a role");
         let expected = "ID:           i\nName:         r1\nDescription:  d\nPolicies:\n   p - pol\n\
                         Service Identities:\n   db (Datacenters: all)\n";

@@ -5,7 +5,7 @@ use super::super::{Output, show};
 use super::pretty;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::By;
 
@@ -27,10 +27,10 @@ pub struct Flags {
     #[command(flatten)]
     output: Output,
     /// ID of the role. A unique prefix is sufficient.
-    #[arg(long, add = Known::RoleIds.completer())]
+    #[arg(long, add = NameSource::RoleIds.completer())]
     id: String,
     /// Name of the role.
-    #[arg(long, add = Known::RoleNames.completer())]
+    #[arg(long, add = NameSource::RoleNames.completer())]
     name: String,
     #[command(flatten)]
     api: Api,
@@ -43,13 +43,13 @@ impl Run for Flags {
             return Err(Exit::error("Must specify either the -id or -name parameters"));
         }
         let client = connect(cx, &self.api)?;
-        let whole = match id {
+        let full_id = match id {
             "" => String::new(),
             id => role_id(cx, &client, id).or_exit("Error determining role ID")?,
         };
         let (by, shown, absent) = match id {
             "" => (By::Name(name), name, format!("Role not found with name {name:?}")),
-            _ => (By::Id(&whole), whole.as_str(), format!("Role not found with ID {whole:?}")),
+            _ => (By::Id(&full_id), full_id.as_str(), format!("Role not found with ID {full_id:?}")),
         };
         let found = cx.block_on(client.acl_role(by)).or_exit(&format!("Error reading role {shown:?}"))?;
         show(cx, &self.output, &found.ok_or_else(|| Exit::error(absent))?, pretty::role)

@@ -7,7 +7,7 @@ use super::super::{Output, show};
 use super::pretty;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::{By, Role};
 
@@ -33,7 +33,7 @@ pub struct Flags {
     #[arg(long)]
     description: String,
     /// ID of the role. A unique prefix is sufficient.
-    #[arg(long, add = Known::RoleIds.completer())]
+    #[arg(long, add = NameSource::RoleIds.completer())]
     id: String,
     /// Name of the role.
     #[arg(long)]

@@ -5,7 +5,7 @@ use super::super::templates::{from_file, single};
 use super::super::{Output, show};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
 
@@ -30,7 +30,7 @@ pub struct Flags {
     #[arg(long, value_hint = ValueHint::AnyPath)]
     file: String,
     /// Name of the templated policy.
-    #[arg(long, add = Known::Templates.completer())]
+    #[arg(long, add = NameSource::Templates.completer())]
     name: String,
     /// Variable of the templated policy, as VariableName:Value. May be repeated. Used with -templated-policy.
     #[arg(long)]

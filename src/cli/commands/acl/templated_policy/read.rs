@@ -4,7 +4,7 @@ use super::super::{Output, show};
 use super::check_format;
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use std::fmt::Write;
 use tribune_client::acl::Template;
@@ -26,7 +26,7 @@ pub struct Flags {
     #[command(flatten)]
     output: Output,
     /// Name of the templated policy.
-    #[arg(long, add = Known::Templates.completer())]
+    #[arg(long, add = NameSource::Templates.completer())]
     name: String,
     #[command(flatten)]
     api: Api,

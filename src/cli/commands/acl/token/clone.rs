@@ -2,10 +2,10 @@
 
 use super::super::lookup::token_id;
 use super::super::{Output, show};
-use super::{pretty, typed};
+use super::{accessor_flag, pretty};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl token clone` command.
@@ -25,7 +25,7 @@ pub struct Flags {
     #[command(flatten)]
     output: Output,
     /// Accessor ID of the token. A unique prefix is sufficient.
-    #[arg(long, add = Known::Tokens.completer())]
+    #[arg(long, add = NameSource::Tokens.completer())]
     accessor_id: String,
     /// Description of the new token. Defaults to that of the original.
     #[arg(long)]
@@ -39,7 +39,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let typed = typed(
+        let typed = accessor_flag(
             cx,
             &self.accessor_id,
             &self.id,

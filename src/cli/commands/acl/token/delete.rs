@@ -1,9 +1,9 @@
 //! `acl token delete`.
 
-use super::{typed, whole};
+use super::{accessor_flag, resolve_accessor};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl token delete` command.
@@ -21,7 +21,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Accessor ID of the token. A unique prefix is sufficient.
-    #[arg(long, add = Known::Tokens.completer())]
+    #[arg(long, add = NameSource::Tokens.completer())]
     accessor_id: String,
     /// Accessor ID of the token.
     #[arg(long, hide = true)]
@@ -32,13 +32,17 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let typed =
-            typed(cx, &self.accessor_id, &self.id, "Use the -accessor-id parameter to specify token by Accessor ID.");
+        let typed = accessor_flag(
+            cx,
+            &self.accessor_id,
+            &self.id,
+            "Use the -accessor-id parameter to specify token by Accessor ID.",
+        );
         if typed.is_empty() {
             return Err(Exit::error("Must specify the -accessor-id parameter"));
         }
         let client = connect(cx, &self.api)?;
-        let id = whole(cx, &client, typed)?;
+        let id = resolve_accessor(cx, &client, typed)?;
         cx.block_on(client.acl_token_delete(&id)).or_exit(&format!("Error deleting token {id:?}"))?;
         cx.output(format!("Token {id:?} deleted successfully"));
         Ok(())

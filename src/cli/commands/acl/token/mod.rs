@@ -31,7 +31,7 @@ pub static COMMAND: Command = Command::group(
 const USE_ACCESSOR_ID: &str = "Use the -accessor-id parameter to specify token by Accessor ID";
 
 /// Returns `-accessor-id`, falling back to the deprecated `-id` with a notice on stderr.
-fn typed<'a>(cx: &Context, accessor: &'a str, id: &'a str, advice: &str) -> &'a str {
+fn accessor_flag<'a>(cx: &Context, accessor: &'a str, id: &'a str, advice: &str) -> &'a str {
     if accessor.is_empty() && !id.is_empty() {
         cx.error(advice);
         return id;
@@ -40,6 +40,6 @@ fn typed<'a>(cx: &Context, accessor: &'a str, id: &'a str, advice: &str) -> &'a 
 }
 
 /// Resolves a prefix to a full accessor ID.
-fn whole(cx: &Context, client: &Client, typed: &str) -> Result<String, Exit> {
+fn resolve_accessor(cx: &Context, client: &Client, typed: &str) -> Result<String, Exit> {
     token_id(cx, client, typed).or_exit("Error determining token ID")
 }

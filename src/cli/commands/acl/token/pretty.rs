@@ -52,7 +52,7 @@ mod tests {
         "Local":true,"AuthMethod":"minikube","ExpirationTime":"2026-11-20T23:30:15.5Z","CreateTime":"2026-11-20T22:30:15Z","Hash":"s2g="}"#;
 
     #[test]
-    fn a_token_shows_what_it_has_and_nothing_else() {
+    fn empty_token_sections_are_omitted() {
         let one: Token = serde_json::from_str(TOKEN).expect("a token");
         let expected = "\
 AccessorID:       a

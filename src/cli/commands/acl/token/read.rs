@@ -1,10 +1,10 @@
 //! `acl token read`.
 
 use super::super::{Output, show};
-use super::{USE_ACCESSOR_ID, expanded, pretty, typed, whole};
+use super::{USE_ACCESSOR_ID, accessor_flag, expanded, pretty, resolve_accessor};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 
 /// The `acl token read` command.
@@ -32,7 +32,7 @@ pub struct Flags {
     #[command(flatten)]
     output: Output,
     /// Accessor ID of the token. A unique prefix is sufficient.
-    #[arg(long, add = Known::Tokens.completer())]
+    #[arg(long, add = NameSource::Tokens.completer())]
     accessor_id: String,
     /// Show the rules of all policies, roles and identities.
     #[arg(long)]
@@ -59,11 +59,11 @@ impl Run for Flags {
             let token = cx.block_on(client.acl_token_self()).or_exit("Error reading token")?;
             return show(cx, &self.output, &token, pretty::token);
         }
-        let typed = typed(cx, &self.accessor_id, &self.id, USE_ACCESSOR_ID);
+        let typed = accessor_flag(cx, &self.accessor_id, &self.id, USE_ACCESSOR_ID);
         if typed.is_empty() {
             return Err(Exit::error("Must specify the -accessor-id parameter"));
         }
-        let id = whole(cx, &client, typed)?;
+        let id = resolve_accessor(cx, &client, typed)?;
         let failure = format!("Error reading token {id:?}");
         if self.expanded {
             let token = cx.block_on(client.acl_token_expanded(&id)).or_exit(&failure)?;

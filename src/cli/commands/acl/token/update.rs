@@ -4,10 +4,10 @@ use super::super::grants::{Grants, TemplateChange};
 use super::super::identities::{add_nodes, add_services, nodes, services};
 use super::super::lookup::{add_links, policy_links, role_links};
 use super::super::{Output, show};
-use super::{USE_ACCESSOR_ID, pretty, typed, whole};
+use super::{USE_ACCESSOR_ID, accessor_flag, pretty, resolve_accessor};
 use crate::connect::connect;
 use crate::flags::Api;
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Client;
 use tribune_client::acl::{Link, Token};
@@ -32,25 +32,25 @@ pub struct Flags {
     #[command(flatten)]
     output: Output,
     /// Accessor ID of the token. A unique prefix is sufficient.
-    #[arg(long, add = Known::Tokens.completer())]
+    #[arg(long, add = NameSource::Tokens.completer())]
     accessor_id: String,
     /// A node identity, as NODE:DATACENTER. May be repeated.
     #[arg(long)]
     append_node_identity: Vec<String>,
     /// ID or unique ID prefix of a policy to add. May be repeated.
-    #[arg(long, add = Known::PolicyIds.completer())]
+    #[arg(long, add = NameSource::PolicyIds.completer())]
     append_policy_id: Vec<String>,
     /// Policy to add, by name. May be repeated.
-    #[arg(long, add = Known::PolicyNames.completer())]
+    #[arg(long, add = NameSource::PolicyNames.completer())]
     append_policy_name: Vec<String>,
     /// ID or unique ID prefix of a role to add. May be repeated.
-    #[arg(long, add = Known::RoleIds.completer())]
+    #[arg(long, add = NameSource::RoleIds.completer())]
     append_role_id: Vec<String>,
     /// Role to add, by name. May be repeated.
-    #[arg(long, add = Known::RoleNames.completer())]
+    #[arg(long, add = NameSource::RoleNames.completer())]
     append_role_name: Vec<String>,
     /// A service identity, as NAME or NAME:DATACENTER1,DATACENTER2. May be repeated.
-    #[arg(long, add = Known::Services.completer())]
+    #[arg(long, add = NameSource::Services.completer())]
     append_service_identity: Vec<String>,
     /// Description of the token.
     #[arg(long)]
@@ -71,10 +71,10 @@ pub struct Flags {
     #[arg(long, hide = true)]
     merge_service_identities: bool,
     /// ID or unique ID prefix of a role. May be repeated.
-    #[arg(long, add = Known::RoleIds.completer())]
+    #[arg(long, add = NameSource::RoleIds.completer())]
     role_id: Vec<String>,
     /// Name of a role. May be repeated.
-    #[arg(long, add = Known::RoleNames.completer())]
+    #[arg(long, add = NameSource::RoleNames.completer())]
     role_name: Vec<String>,
     #[command(flatten)]
     grants: Grants,
@@ -86,12 +86,12 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let typed = typed(cx, &self.accessor_id, &self.id, USE_ACCESSOR_ID);
+        let typed = accessor_flag(cx, &self.accessor_id, &self.id, USE_ACCESSOR_ID);
         if typed.is_empty() {
             return Err(Exit::error("Cannot update a token without specifying the -accessor-id parameter"));
         }
         let client = connect(cx, &self.api)?;
-        let id = whole(cx, &client, typed)?;
+        let id = resolve_accessor(cx, &client, typed)?;
         let mut token = cx.block_on(client.acl_token(&id)).or_exit("Error when retrieving current token")?;
         if !self.description.is_empty() {
             token.description = self.description.clone();
@@ -105,7 +105,13 @@ impl Run for Flags {
 }
 
 /// Replaces or appends links. Doing both is an error; doing neither leaves them unchanged.
-fn combine(known: &mut Vec<Link>, given: Vec<Link>, appended: Vec<Link>, merge: bool, what: &str) -> Result<(), Exit> {
+fn combine(
+    existing: &mut Vec<Link>,
+    given: Vec<Link>,
+    appended: Vec<Link>,
+    merge: bool,
+    what: &str,
+) -> Result<(), Exit> {
     if !given.is_empty() && !appended.is_empty() {
         let plural = if what == "policy" { "policies" } else { "roles" };
         return Err(Exit::error(format!(
@@ -114,11 +120,11 @@ fn combine(known: &mut Vec<Link>, given: Vec<Link>, appended: Vec<Link>, merge: 
              -append-{what}-name."
         )));
     }
-    add_links(known, appended);
+    add_links(existing, appended);
     if merge {
-        add_links(known, given);
+        add_links(existing, given);
     } else if !given.is_empty() {
-        *known = given;
+        *existing = given;
     }
     Ok(())
 }
@@ -147,7 +153,7 @@ fn set_links(cx: &Context, client: &Client, flags: &Flags, token: &mut Token) ->
 }
 
 /// Rejects combining the replace and append flags of one identity kind.
-fn refuse_both(given: &[String], appended: &[String], what: &str) -> Result<(), Exit> {
+fn reject_both(given: &[String], appended: &[String], what: &str) -> Result<(), Exit> {
     if given.is_empty() || appended.is_empty() {
         return Ok(());
     }
@@ -159,8 +165,8 @@ fn refuse_both(given: &[String], appended: &[String], what: &str) -> Result<(), 
 }
 
 fn set_identities(flags: &Flags, token: &mut Token) -> Result<(), Exit> {
-    refuse_both(&flags.grants.service_identity, &flags.append_service_identity, "service")?;
-    refuse_both(&flags.grants.node_identity, &flags.append_node_identity, "node")?;
+    reject_both(&flags.grants.service_identity, &flags.append_service_identity, "service")?;
+    reject_both(&flags.grants.node_identity, &flags.append_node_identity, "node")?;
     let (given, appended) = (services(&flags.grants.service_identity)?, services(&flags.append_service_identity)?);
     if flags.merge_service_identities || !appended.is_empty() {
         add_services(&mut token.service_identities, given);
@@ -198,9 +204,9 @@ mod tests {
         ];
         let links = |names: &[&str]| names.iter().map(|name| link(name)).collect::<Vec<_>>();
         for (given, appended, merge, expected) in cases {
-            let mut known = links(&["a"]);
-            combine(&mut known, links(given), links(appended), merge, "policy").expect("combines");
-            assert_eq!(known, links(expected));
+            let mut existing = links(&["a"]);
+            combine(&mut existing, links(given), links(appended), merge, "policy").expect("combines");
+            assert_eq!(existing, links(expected));
         }
         let error = combine(&mut Vec::new(), links(&["a"]), links(&["b"]), false, "role").expect_err("both");
         assert_eq!(

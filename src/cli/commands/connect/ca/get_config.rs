@@ -1,7 +1,7 @@
 //! `connect ca get-config` (`spec/cli.md` 13.1).
 
 use super::CONFIGURATION;
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{Api, Server};
 use crate::output::json;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -25,7 +25,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let config: Value = cx
             .block_on(client.get(CONFIGURATION, self.api.server.params()))
             .or_exit("Error querying CA configuration")?;

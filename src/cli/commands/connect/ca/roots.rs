@@ -1,12 +1,12 @@
 //! `connect ca roots`: lists the CA certificates and their expiry.
 
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{Api, Format, Server};
 use crate::output::columns;
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_tls::pem;
-use tribune_tls::x509::Parsed;
+use tribune_tls::x509::ParsedCert;
 use tribune_types::Timestamp;
 use tribune_types::ca::{CaRoot, IndexedCaRoots};
 
@@ -31,7 +31,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let found: serde_json::Value = cx
             .block_on(client.get("/v1/connect/ca/roots", self.api.server.params()))
             .or_exit("Error querying CA roots")?;
@@ -52,11 +52,13 @@ fn table(roots: &[&CaRoot], now: Timestamp) -> Vec<Vec<String>> {
         rows.push(row!["root", root.active, root.not_after, days(root.not_after), root.id]);
         let below = root.intermediate_certs.iter().flatten();
         for der in below.flat_map(|text| pem::certificates(text.as_bytes()).unwrap_or_default()) {
-            let Ok(parsed) = Parsed::of(&der) else { continue };
+            let Ok(parsed) = ParsedCert::from_der(&der) else { continue };
             let end = Timestamp::from_unix(parsed.not_after);
             let own = pem::certificates(root.root_cert.as_bytes()).unwrap_or_default();
-            let crossed =
-                own.first().and_then(|own| Parsed::of(own).ok()).is_some_and(|own| own.public == parsed.public);
+            let crossed = own
+                .first()
+                .and_then(|own| ParsedCert::from_der(own).ok())
+                .is_some_and(|own| own.public == parsed.public);
             let what = if crossed { "cross-signed root" } else { "intermediate" };
             rows.push(row![what, root.active, end, days(end), tribune_tls::x509::sha1_id(&der)]);
         }
@@ -67,15 +69,15 @@ fn table(roots: &[&CaRoot], now: Timestamp) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tribune_tls::x509::{Key, Request, Usage, pem_text};
+    use tribune_tls::x509::{Key, Request, Usage, encode_pem};
 
     #[test]
-    fn each_certificate_shows_how_long_it_is_good() {
+    fn each_certificate_shows_its_expiry() {
         let (key, _) = Key::generate().expect("a key");
         let (other, _) = Key::generate().expect("a key");
         let made = |key: &Key, end| {
             let request = Request::new(Usage::Authority(None), 0, end);
-            pem_text("CERTIFICATE", &request.self_signed(key).expect("a certificate"))
+            encode_pem("CERTIFICATE", &request.self_signed(key).expect("a certificate"))
         };
         let root = CaRoot {
             id: "aa:bb".into(),
@@ -87,10 +89,7 @@ mod tests {
         };
         let rows = table(&[&root], Timestamp::from_unix(86_400));
         let shown: Vec<[&str; 3]> = rows.iter().skip(1).map(|row| [&*row[0], &*row[1], &*row[3]]).collect();
-        assert_eq!(
-            shown,
-            [["root", "true", "9"], ["cross-signed root", "true", "6"], ["intermediate", "true", "2"]]
-        );
+        assert_eq!(shown, [["root", "true", "9"], ["cross-signed root", "true", "6"], ["intermediate", "true", "2"]]);
         assert_eq!(rows[1][2], "1970-01-11T00:00:00Z");
     }
 }

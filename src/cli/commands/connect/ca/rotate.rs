@@ -1,7 +1,7 @@
 //! `connect ca rotate`: rotates the root with a newly generated key.
 
 use super::CONFIGURATION;
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{Api, Server};
 use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::{Map, Value};
@@ -29,7 +29,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let mut config: Map<String, Value> = cx
             .block_on(client.get(CONFIGURATION, self.api.server.params()))
             .or_exit("Error querying CA configuration")?;

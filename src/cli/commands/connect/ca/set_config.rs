@@ -1,7 +1,7 @@
 //! `connect ca set-config` (`spec/cli.md` 13.1).
 
 use super::CONFIGURATION;
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{Api, Server};
 use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::{Map, Value};
@@ -34,7 +34,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let path = self.config_file.as_str();
         if path.is_empty() {
             return Err(Exit::error("The -config-file flag is required"));

@@ -62,13 +62,13 @@ impl Proxy {
 }
 
 /// The agent's xDS settings. All fields are empty if the token cannot read the agent.
-pub struct Port {
+pub struct XdsInfo {
     /// The preferred address, as `[https://]:port`.
-    pub place: Option<String>,
+    pub address: Option<String>,
     /// The TLS port, as `:port`.
     pub tls: Option<String>,
     /// Whether the TLS port requires a client certificate (mTLS).
-    pub wants_certificate: bool,
+    pub requires_client_cert: bool,
     /// Supported Envoy versions.
     pub versions: Vec<String>,
     /// Whether ACLs are enabled.
@@ -76,18 +76,18 @@ pub struct Port {
 }
 
 /// Reads the xDS settings from `/v1/agent/self`.
-pub async fn port(client: &Client) -> Port {
+pub async fn xds_info(client: &Client) -> XdsInfo {
     let own: Value = client.get("/v1/agent/self", Params::new()).await.unwrap_or_default();
     let port = |name: &str| own["xDS"]["Ports"][name].as_i64().filter(|port| *port > 0);
     let tls = port("TLS").map(|port| format!(":{port}"));
     let versions = own["xDS"]["SupportedProxies"]["envoy"].as_array().into_iter().flatten();
-    Port {
-        place: tls
+    XdsInfo {
+        address: tls
             .as_ref()
             .map(|tls| format!("https://{tls}"))
             .or_else(|| port("Plaintext").map(|port| format!(":{port}"))),
         tls,
-        wants_certificate: own["DebugConfig"]["TLS"]["GRPC"]["VerifyIncoming"] == true,
+        requires_client_cert: own["DebugConfig"]["TLS"]["GRPC"]["VerifyIncoming"] == true,
         versions: versions.filter_map(|version| version.as_str().map(str::to_owned)).collect(),
         needs_token: own["DebugConfig"]["ACLsEnabled"] == true,
     }

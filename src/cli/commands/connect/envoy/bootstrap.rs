@@ -7,7 +7,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::Path;
 
 /// Escape-hatch proxy config keys that hold raw JSON, and their paths in the bootstrap.
-const PIECES: [(&str, &[&str]); 5] = [
+const JSON_OVERRIDES: [(&str, &[&str]); 5] = [
     ("envoy_extra_static_clusters_json", &["static_resources", "clusters"]),
     ("envoy_extra_static_listeners_json", &["static_resources", "listeners"]),
     ("envoy_extra_stats_sinks_json", &["stats_sinks"]),
@@ -29,13 +29,13 @@ pub struct Bootstrap<'a> {
     /// Host of the agent, used if the gRPC address has none.
     pub host: String,
     /// The agent's gRPC address.
-    pub place: &'a str,
+    pub grpc_addr: &'a str,
     /// CA file and CA directory for the gRPC port.
-    pub authorities: (&'a str, &'a str),
+    pub ca_paths: (&'a str, &'a str),
     /// Paths of Envoy's client certificate and key.
     pub certificate: [&'a str; 2],
     /// Whether the agent requires a client certificate.
-    pub wants_certificate: bool,
+    pub requires_client_cert: bool,
 }
 
 fn socket(address: SocketAddr) -> Value {
@@ -55,12 +55,12 @@ fn address(text: &str, what: &str) -> Result<Value, String> {
 }
 
 /// Reads the CA certificates from a file, or from all files in a directory.
-fn authorities((file, folder): (&str, &str)) -> Result<String, String> {
+fn read_ca_certs((file, dir): (&str, &str)) -> Result<String, String> {
     let read = |path: &Path| std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()));
-    match (file, folder) {
+    match (file, dir) {
         ("", "") => Ok(String::new()),
-        ("", folder) => {
-            let entries = std::fs::read_dir(folder).map_err(|error| format!("{folder}: {error}"))?;
+        ("", dir) => {
+            let entries = std::fs::read_dir(dir).map_err(|error| format!("{dir}: {error}"))?;
             let mut paths: Vec<_> =
                 entries.filter_map(|entry| Some(entry.ok()?.path())).filter(|path| path.is_file()).collect();
             paths.sort();
@@ -77,7 +77,7 @@ impl Bootstrap<'_> {
 
     /// Builds the cluster for the agent's xDS server.
     fn agent(&self) -> Result<Value, String> {
-        let grpc_addr = self.place;
+        let grpc_addr = self.grpc_addr;
         let (is_tls, rest) = match grpc_addr.split_once("://") {
             Some(("unix", path)) => (false, format!("unix:{path}")),
             Some(("https", rest)) => (true, rest.to_owned()),
@@ -90,7 +90,7 @@ impl Bootstrap<'_> {
             None if rest.starts_with(':') => address(&format!("{}{rest}", self.host), "xDS address")?,
             None => address(&rest, "xDS address")?,
         };
-        let trusted = authorities(self.authorities)?;
+        let trusted = read_ca_certs(self.ca_paths)?;
         let options = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
         let mut cluster = json!({
             "name": AGENT,
@@ -108,17 +108,14 @@ impl Bootstrap<'_> {
         });
         if is_tls {
             if trusted.is_empty() {
-                return Err(
-                    "the agent's gRPC port uses TLS: set -grpc-ca-file or -grpc-ca-path"
-                        .into(),
-                );
+                return Err("the agent's gRPC port uses TLS: set -grpc-ca-file or -grpc-ca-path".into());
             }
             let mut common = json!({ "validation_context": { "trusted_ca": { "inline_string": trusted } } });
             if self.certificate.iter().all(|path| !path.is_empty()) {
                 let file = |path: &str| std::path::absolute(path).map(|path| json!({ "filename": path }));
                 let [chain, key] = self.certificate.map(|path| file(path).map_err(|error| format!("{path}: {error}")));
                 common["tls_certificates"] = json!([{ "certificate_chain": chain?, "private_key": key? }]);
-            } else if self.wants_certificate {
+            } else if self.requires_client_cert {
                 return Err("the agent requires a client certificate: set -client-cert and -client-key, or configure the agent \
                             with tls { grpc { verify_incoming = false } }"
                     .into());
@@ -150,7 +147,7 @@ impl Bootstrap<'_> {
     }
 
     /// Builds a static listener that forwards one path to a cluster, rewriting the path.
-    fn page(name: &str, at: &str, path: (&str, &str), cluster: &str) -> Result<Value, String> {
+    fn path_listener(name: &str, at: &str, path: (&str, &str), cluster: &str) -> Result<Value, String> {
         let typed = |name: &str, mut value: Value| {
             value["@type"] = format!("type.googleapis.com/envoy.extensions.filters.{name}").into();
             value
@@ -171,7 +168,7 @@ impl Bootstrap<'_> {
     }
 
     /// Builds the clusters and listeners for the Prometheus, stats and readiness endpoints.
-    fn pages(&self, admin: SocketAddr) -> Result<(Vec<Value>, Vec<Value>), String> {
+    fn static_endpoints(&self, admin: SocketAddr) -> Result<(Vec<Value>, Vec<Value>), String> {
         let cluster = |name: &str, at: SocketAddr| {
             json!({ "name": name, "connect_timeout": "5s", "type": "STATIC", "load_assignment": {
                 "cluster_name": name,
@@ -185,7 +182,7 @@ impl Bootstrap<'_> {
             .filter(|_| self.flags.envoy_ready_bind_port > 0)
             .map(|address| format!("{address}:{}", self.flags.envoy_ready_bind_port));
         let scraped = self.flags.prometheus_scrape_path.as_str();
-        let wanted = [
+        let endpoints = [
             (
                 "envoy_prometheus_metrics_listener",
                 self.setting("envoy_prometheus_bind_addr"),
@@ -195,9 +192,9 @@ impl Bootstrap<'_> {
             ("envoy_metrics_listener", self.setting("envoy_stats_bind_addr"), ("/stats", "/stats"), "self_admin"),
             ("envoy_ready_listener", ready.as_deref(), ("/ready", "/ready"), "self_admin"),
         ];
-        for (name, at, path, cluster) in wanted {
+        for (name, at, path, cluster) in endpoints {
             if let Some(at) = at {
-                listeners.push(Self::page(name, at, path, cluster)?);
+                listeners.push(Self::path_listener(name, at, path, cluster)?);
             }
         }
         if !listeners.is_empty() {
@@ -229,8 +226,8 @@ impl Bootstrap<'_> {
     }
 
     /// Merges the escape-hatch JSON from the proxy config into the bootstrap.
-    fn add_pieces(&self, document: &mut Value) -> Result<(), String> {
-        for (key, path) in PIECES {
+    fn apply_json_overrides(&self, document: &mut Value) -> Result<(), String> {
+        for (key, path) in JSON_OVERRIDES {
             let Some(text) = self.setting(key) else { continue };
             let failed = |error: serde_json::Error| format!("{key} is not valid JSON: {error}");
             let slot = path.iter().fold(&mut *document, |slot, name| &mut slot[*name]);
@@ -261,9 +258,9 @@ impl Bootstrap<'_> {
         if let Some(node) = &proxy.node {
             metadata["node_name"] = node.clone().into();
         }
-        let (mut clusters, listeners) = self.pages(admin)?;
+        let (mut clusters, listeners) = self.static_endpoints(admin)?;
         clusters.insert(0, self.agent()?);
-        let asked = json!({ "ads": {}, "initial_fetch_timeout": "0s", "resource_api_version": "V3" });
+        let ads_source = json!({ "ads": {}, "initial_fetch_timeout": "0s", "resource_api_version": "V3" });
         let mut document = json!({
             "admin": {
                 "access_log": [{ "name": "envoy.access_loggers.file", "typed_config": {
@@ -280,8 +277,8 @@ impl Bootstrap<'_> {
             "stats_config": self.stats(),
             "stats_sinks": self.sinks()?,
             "dynamic_resources": {
-                "lds_config": asked,
-                "cds_config": asked,
+                "lds_config": ads_source,
+                "cds_config": ads_source,
                 "ads_config": {
                     "api_type": "DELTA_GRPC",
                     "transport_api_version": "V3",
@@ -297,13 +294,13 @@ impl Bootstrap<'_> {
         if let Some(interval) = self.setting("envoy_stats_flush_interval") {
             document["stats_flush_interval"] = interval.into();
         }
-        self.add_pieces(&mut document)?;
-        Ok(without_nothing(document))
+        self.apply_json_overrides(&mut document)?;
+        Ok(without_empty_fields(document))
     }
 }
 
 /// Removes top-level fields that are null or empty lists.
-fn without_nothing(document: Value) -> Value {
+fn without_empty_fields(document: Value) -> Value {
     let Value::Object(fields) = document else { return document };
     let is_empty = |value: &Value| value.is_null() || value.as_array().is_some_and(Vec::is_empty);
     Value::Object(fields.into_iter().filter(|(_, value)| !is_empty(value)).collect::<Map<_, _>>())

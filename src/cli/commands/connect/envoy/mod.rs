@@ -11,7 +11,7 @@ use super::registered::{gateway_of, sidecar_of};
 use super::set;
 use crate::connect::connect;
 use crate::flags::{Api, Tenancy};
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use agent::Proxy;
 use bootstrap::Bootstrap;
@@ -87,7 +87,7 @@ pub struct Flags {
     #[arg(long)]
     no_central_config: bool,
     /// Node on which the proxy of -proxy-id is registered; the local agent's by default.
-    #[arg(long, add = Known::Nodes.completer())]
+    #[arg(long, add = NameSource::Nodes.completer())]
     node_name: Option<String>,
     /// Omit deprecated tag names from metrics.
     #[arg(long)]
@@ -99,18 +99,18 @@ pub struct Flags {
     #[arg(long, default_value = "/metrics")]
     prometheus_scrape_path: String,
     /// ID of the proxy's registration.
-    #[arg(long, env = "CONNECT_PROXY_ID", add = Known::ServiceIds.completer())]
+    #[arg(long, env = "CONNECT_PROXY_ID", add = NameSource::ServiceIds.completer())]
     proxy_id: Option<String>,
     /// Register the gateway with the local agent first; with -gateway.
     #[arg(long)]
     register: bool,
     /// Service name of the gateway. Defaults to its kind.
-    #[arg(long, add = Known::Services.completer())]
+    #[arg(long, add = NameSource::Services.completer())]
     service: Option<String>,
     /// ID of the local service whose sidecar proxy to run.
-    #[arg(long, env = "CONNECT_SIDECAR_FOR", add = Known::ServiceIds.completer())]
+    #[arg(long, env = "CONNECT_SIDECAR_FOR", add = NameSource::ServiceIds.completer())]
     sidecar_for: Option<String>,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<(), Tenancy>,
 }
@@ -133,7 +133,7 @@ impl Flags {
         let name = set(&self.service).unwrap_or(kind);
         let id = set(&self.proxy_id).unwrap_or(name);
         let gateway = self.gateway.registration(kind, id, name)?;
-        let registration = Registration::of_other_program(&gateway, self.gateway.deregister_after_critical);
+        let registration = Registration::external_gateway(&gateway, self.gateway.deregister_after_critical);
         registration.register(client).await.map_err(|error| format!("Error registering service {name:?}: {error}"))?;
         if !self.bootstrap {
             cx.output(format!("Registered service: {name}"));
@@ -144,7 +144,7 @@ impl Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if let [word, pipe] = self.words.as_slice()
+        if let [word, pipe] = self.args.as_slice()
             && word == start::WRITER
         {
             return start::write(pipe.as_ref()).map_err(|_| Exit::code(99));
@@ -158,24 +158,24 @@ impl Run for Flags {
             .block_on(async {
                 let id = self.id(cx, &client).await?;
                 let proxy = Proxy::find(&client, &id, set(&self.node_name), !self.no_central_config).await?;
-                Ok::<_, String>((proxy, agent::port(&client).await))
+                Ok::<_, String>((proxy, agent::xds_info(&client).await))
             })
             .map_err(Exit::error)?;
         if settings.token.is_empty() && port.needs_token {
             cx.error("No ACL token was provided to Envoy. Because the ACL system is enabled, pass a suitable ACL token for this service to Envoy to avoid potential communication failure.");
         }
-        let place = match set(&self.grpc_addr) {
+        let grpc_addr = match set(&self.grpc_addr) {
             // Otherwise Envoy would retry plaintext against the TLS port forever.
-            Some(place) if port.tls.as_ref().is_some_and(|tls| !place.contains("://") && place.ends_with(tls)) => {
-                format!("https://{place}")
+            Some(grpc_addr) if port.tls.as_ref().is_some_and(|tls| !grpc_addr.contains("://") && grpc_addr.ends_with(tls)) => {
+                format!("https://{grpc_addr}")
             }
-            Some(place) => place.to_owned(),
-            None => port.place.unwrap_or_else(|| {
+            Some(grpc_addr) => grpc_addr.to_owned(),
+            None => port.address.unwrap_or_else(|| {
                 cx.error("-grpc-addr not provided and unable to discover a gRPC address for xDS. Defaulting to localhost:8502");
                 "localhost:8502".to_owned()
             }),
         };
-        let authorities = (
+        let ca_paths = (
             set(&self.grpc_ca_file).unwrap_or(&settings.ca_file),
             set(&self.grpc_ca_path).unwrap_or(&settings.ca_path),
         );
@@ -184,10 +184,10 @@ impl Run for Flags {
             proxy: &proxy,
             token: &settings.token,
             host: settings.endpoint.host(),
-            place: &place,
-            authorities,
+            grpc_addr: &grpc_addr,
+            ca_paths,
             certificate: [&settings.client_cert, &settings.client_key],
-            wants_certificate: port.wants_certificate,
+            requires_client_cert: port.requires_client_cert,
         };
         let bootstrap = made.document().map_err(Exit::error)?;
         if self.bootstrap {
@@ -195,7 +195,7 @@ impl Run for Flags {
             cx.output(text);
             return Ok(());
         }
-        if let Some(taken) = start::taken(&bootstrap) {
+        if let Some(taken) = start::admin_addr_in_use(&bootstrap) {
             return Err(Exit::error(format!(
                 "{taken} is in use, perhaps by another Envoy: choose another address with -admin-bind"
             )));
@@ -204,6 +204,6 @@ impl Run for Flags {
         if !self.ignore_envoy_compatibility {
             start::check(&program, &port.versions).map_err(Exit::error)?;
         }
-        Err(Exit::error(start::replace(&program, &bootstrap, &self.words)))
+        Err(Exit::error(start::replace(&program, &bootstrap, &self.args)))
     }
 }

@@ -32,19 +32,19 @@ pub fn find(named: Option<&str>) -> Result<PathBuf, String> {
         return if path.is_file() { Ok(path) } else { Err(failed(&format!("{named} is not a file"))) };
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut places = std::env::split_paths(&path).map(|folder| folder.join("envoy"));
-    places.find(|path| path.is_file()).ok_or_else(|| {
+    let mut candidates = std::env::split_paths(&path).map(|dir| dir.join("envoy"));
+    candidates.find(|path| path.is_file()).ok_or_else(|| {
         failed("envoy is not in PATH. Install it, set -envoy-binary, or use the built-in proxy: connect proxy")
     })
 }
 
 /// Returns the admin address if it is already in use. Envoy would exit with the cause buried in a
 /// long log.
-pub fn taken(bootstrap: &Value) -> Option<SocketAddr> {
+pub fn admin_addr_in_use(bootstrap: &Value) -> Option<SocketAddr> {
     let socket = &bootstrap["admin"]["address"]["socket_address"];
     let port = u16::try_from(socket["port_value"].as_u64()?).ok().filter(|port| *port > 0)?;
-    let place = SocketAddr::new(socket["address"].as_str()?.parse().ok()?, port);
-    TcpListener::bind(place).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse).then_some(place)
+    let addr = SocketAddr::new(socket["address"].as_str()?.parse().ok()?, port);
+    TcpListener::bind(addr).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse).then_some(addr)
 }
 
 fn minor(version: &str) -> Option<(u32, u32)> {
@@ -78,13 +78,13 @@ pub fn check(program: &Path, supported: &[String]) -> Result<(), String> {
 /// disk: a child process passes it through a named pipe, the only kind of pipe that Envoy reads.
 ///
 /// Returns only on failure, with the error message.
-pub fn replace(program: &Path, bootstrap: &Value, words: &[String]) -> String {
+pub fn replace(program: &Path, bootstrap: &Value, args: &[String]) -> String {
     let pipe = std::env::temp_dir().join(format!("envoy-{:016x}-bootstrap.json", rand::random::<u64>()));
-    let mut child = match hand_over(&pipe, bootstrap) {
+    let mut child = match spawn_pipe_writer(&pipe, bootstrap) {
         Ok(child) => child,
         Err(error) => return format!("Failed to write the configuration of envoy: {}: {error}", pipe.display()),
     };
-    let has = |option: &str| words.iter().any(|word| word == option || word.starts_with(&format!("{option}=")));
+    let has = |option: &str| args.iter().any(|word| word == option || word.starts_with(&format!("{option}=")));
     let mut command = Command::new(program);
     command.arg("--config-path").arg(&pipe);
     if !HOT_RESTART.iter().any(|option| has(option)) {
@@ -93,12 +93,12 @@ pub fn replace(program: &Path, bootstrap: &Value, words: &[String]) -> String {
     if !has(DRAIN.0) {
         command.args([DRAIN.0, DRAIN.1]);
     }
-    let error = command.args(words).exec();
+    let error = command.args(args).exec();
     let _ = (child.kill(), child.wait(), std::fs::remove_file(&pipe));
     format!("Failed to run {}: {error}", program.display())
 }
 
-fn hand_over(pipe: &Path, bootstrap: &Value) -> io::Result<Child> {
+fn spawn_pipe_writer(pipe: &Path, bootstrap: &Value) -> io::Result<Child> {
     mkfifo(pipe, Mode::S_IRUSR | Mode::S_IWUSR)?;
     let own = std::env::current_exe()?;
     let mut child = Command::new(own).args(["connect", "envoy", WRITER]).arg(pipe).stdin(Stdio::piped()).spawn()?;
@@ -112,7 +112,7 @@ fn hand_over(pipe: &Path, bootstrap: &Value) -> io::Result<Child> {
 pub const WRITER: &str = "pipe-bootstrap";
 
 /// How long to wait for Envoy to open the pipe.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PIPE_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Writes standard input into a named pipe and removes the pipe.
 ///
@@ -125,8 +125,8 @@ pub fn write(pipe: &Path) -> io::Result<()> {
     let written = loop {
         // A non-blocking open fails with ENXIO until the pipe has a reader.
         match OpenOptions::new().write(true).custom_flags(nix::libc::O_NONBLOCK).open(pipe) {
-            Ok(file) => break wait_from_now_on(&file).and_then(|()| (&file).write_all(&text)),
-            Err(error) if error.raw_os_error() != Some(nix::libc::ENXIO) || begun.elapsed() > PATIENCE => {
+            Ok(file) => break set_blocking(&file).and_then(|()| (&file).write_all(&text)),
+            Err(error) if error.raw_os_error() != Some(nix::libc::ENXIO) || begun.elapsed() > PIPE_OPEN_TIMEOUT => {
                 break Err(error);
             }
             Err(_) => std::thread::sleep(Duration::from_millis(10)),
@@ -137,7 +137,7 @@ pub fn write(pipe: &Path) -> io::Result<()> {
 }
 
 /// Switches the file to blocking mode.
-fn wait_from_now_on(file: &File) -> io::Result<()> {
+fn set_blocking(file: &File) -> io::Result<()> {
     fcntl(file, FcntlArg::F_SETFL(OFlag::empty()))?;
     Ok(())
 }

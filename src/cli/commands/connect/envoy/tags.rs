@@ -53,7 +53,7 @@ const TAGS: [(&str, &str); 16] = [
 ];
 
 /// Deprecated tag names.
-const OLDER: [(&str, &str); 9] = [
+const DEPRECATED_TAGS: [(&str, &str); 9] = [
     (
         "consul.custom_hash",
         r"^cluster\.((?:([^.]+)~)?(?:[^.]+\.)?[^.]+\.[^.]+\.(?:[^.]+\.)?[^.]+\.[^.]+\.[^.]+\.consul\.)",
@@ -88,5 +88,5 @@ const OLDER: [(&str, &str); 9] = [
 
 /// Returns the tags, optionally including the deprecated ones.
 pub fn tags(with_older: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
-    TAGS.into_iter().chain(OLDER.into_iter().filter(move |_| with_older))
+    TAGS.into_iter().chain(DEPRECATED_TAGS.into_iter().filter(move |_| with_older))
 }

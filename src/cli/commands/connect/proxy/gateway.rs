@@ -1,6 +1,6 @@
 //! `-gateway`: builds a gateway's service registration from flags (`spec/mesh.md` 12).
 
-use super::given::split;
+use super::from_flags::split;
 use super::set;
 use crate::names::one_of;
 use serde_json::{Value, json};
@@ -46,9 +46,9 @@ pub struct Gateway {
 
 /// Parses `name=host:port`.
 fn bound(text: &str) -> Result<(String, ServiceAddress), String> {
-    let (name, place) =
+    let (name, addr) =
         text.split_once('=').ok_or_else(|| format!("should be name=address:port in {}", go_quote(text)))?;
-    Ok((name.to_owned(), address(place)?))
+    Ok((name.to_owned(), address(addr)?))
 }
 
 /// Parses `host:port`, `host` or `:port`, expanding address templates.
@@ -64,8 +64,8 @@ fn address(text: &str) -> Result<ServiceAddress, String> {
 }
 
 /// Returns whether this machine can bind the address.
-fn is_own(place: &ServiceAddress) -> bool {
-    place.address.parse::<IpAddr>().is_ok_and(|ip| TcpListener::bind((ip, 0)).is_ok())
+fn is_bindable(addr: &ServiceAddress) -> bool {
+    addr.address.parse::<IpAddr>().is_ok_and(|ip| TcpListener::bind((ip, 0)).is_ok())
 }
 
 impl Gateway {
@@ -76,8 +76,8 @@ impl Gateway {
     pub fn kind(&self, register: bool) -> Result<Option<&'static str>, String> {
         let found = match set(&self.gateway) {
             None => None,
-            Some(wanted) => {
-                let found = KINDS.iter().find(|(name, _)| *name == wanted);
+            Some(requested) => {
+                let found = KINDS.iter().find(|(name, _)| *name == requested);
                 Some(found.ok_or("Gateway must be one of: api, terminating, mesh, or ingress")?.1)
             }
         };
@@ -95,29 +95,29 @@ impl Gateway {
     /// # Errors
     /// Returns an error if an address is invalid or cannot be bound.
     pub fn registration(&self, kind: &str, id: &str, name: &str) -> Result<NodeService, String> {
-        let place = |flag: &Option<String>| set(flag).map(address).transpose();
-        let (lan, wan) = (place(&self.address)?, place(&self.wan_address)?);
-        let has_host = |place: &&ServiceAddress| !place.address.is_empty();
+        let addr = |flag: &Option<String>| set(flag).map(address).transpose();
+        let (lan, wan) = (addr(&self.address)?, addr(&self.wan_address)?);
+        let has_host = |addr: &&ServiceAddress| !addr.address.is_empty();
         let (own_lan, own_wan) = (lan.as_ref().filter(has_host), wan.as_ref().filter(has_host));
         let mut settings = BTreeMap::new();
         if !self.bind_address.is_empty() {
-            let shown = |place: &ServiceAddress| json!({ "address": place.address, "port": place.port });
-            let all: BTreeMap<_, _> = self.bind_address.iter().map(|(name, place)| (name, shown(place))).collect();
+            let shown = |addr: &ServiceAddress| json!({ "address": addr.address, "port": addr.port });
+            let all: BTreeMap<_, _> = self.bind_address.iter().map(|(name, addr)| (name, shown(addr))).collect();
             settings.insert("envoy_gateway_no_default_bind".to_owned(), Value::Bool(true));
             settings.insert("envoy_gateway_bind_addresses".to_owned(), json!(all));
-        } else if let Some(strange) = own_lan.filter(|place| !is_own(place)) {
+        } else if let Some(unbindable) = own_lan.filter(|addr| !is_bindable(addr)) {
             return Err(format!(
                 "The LAN address {} will not be bindable. Either set a bindable address or override the bind addresses with \
                  -bind-address",
-                go_quote(&strange.address)
+                go_quote(&unbindable.address)
             ));
-        } else if own_lan.is_some() && own_wan.is_some_and(is_own) {
+        } else if own_lan.is_some() && own_wan.is_some_and(is_bindable) {
             settings.insert("envoy_gateway_no_default_bind".to_owned(), Value::Bool(true));
             settings.insert("envoy_gateway_bind_tagged_addresses".to_owned(), Value::Bool(true));
         }
         let tagged = [("lan", own_lan), ("wan", own_wan)];
         let tagged: BTreeMap<String, ServiceAddress> =
-            tagged.into_iter().filter_map(|(tag, place)| Some((tag.to_owned(), place?.clone()))).collect();
+            tagged.into_iter().filter_map(|(tag, addr)| Some((tag.to_owned(), addr?.clone()))).collect();
         let mut meta = BTreeMap::from([(tribune_sidecar::OWN_PROCESS.to_owned(), "true".to_owned())]);
         if self.expose_servers {
             meta.insert(WAN_FEDERATION.to_owned(), "1".to_owned());
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_listens_where_it_can() {
+    fn gateway_binds_only_bindable_addresses() {
         let settings = |flags: Gateway| {
             let made = flags.registration(MESH_GATEWAY, "id", "gate")?;
             let settings = made.proxy.config.as_ref().expect("settings");
@@ -183,8 +183,8 @@ mod tests {
         assert_eq!(settings(flags("127.0.0.1:1", "192.0.2.1:2", &[])), expected("127.0.0.1", 1, ""));
         assert_eq!(settings(flags("192.0.2.1:1", "", &["a=127.0.0.1:3"])), expected("192.0.2.1", 1, given));
         assert_eq!(settings(flags("", "", &[])), expected("", PORT, ""));
-        let refused = settings(flags("192.0.2.1:1", "", &[])).expect_err("it is not here");
-        assert!(refused.starts_with("The LAN address \"192.0.2.1\" will not be bindable."), "{refused}");
+        let error = settings(flags("192.0.2.1:1", "", &[])).expect_err("it is not here");
+        assert!(error.starts_with("The LAN address \"192.0.2.1\" will not be bindable."), "{error}");
         assert!(bound("127.0.0.1:3").is_err());
     }
 }

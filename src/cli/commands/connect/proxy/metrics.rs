@@ -14,13 +14,13 @@ use tokio::time::{sleep, timeout};
 use tribune_telemetry::metrics;
 
 /// Maximum number of concurrent scrapes.
-const ASKERS: usize = 16;
+const MAX_CONNECTIONS: usize = 16;
 
 /// Time limit for one scrape.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum size of a request head.
-const HEAD: usize = 8 << 10;
+const MAX_HEAD_BYTES: usize = 8 << 10;
 
 /// Starts metrics collection and binds the listener.
 ///
@@ -33,13 +33,13 @@ pub async fn open(address: &str) -> io::Result<TcpListener> {
 
 /// Serves the metrics on every path, without authentication.
 pub async fn serve(listener: TcpListener) {
-    let places = Arc::new(Semaphore::new(ASKERS));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, _)) => drop(tokio::spawn(async move {
-                let _ = timeout(PATIENCE, answer(stream)).await;
-                drop(place);
+                let _ = timeout(REQUEST_TIMEOUT, serve_scrape(stream)).await;
+                drop(permit);
             })),
             // out of file descriptors, most likely
             Err(_) => sleep(Duration::from_millis(100)).await,
@@ -47,11 +47,11 @@ pub async fn serve(listener: TcpListener) {
     }
 }
 
-async fn answer(stream: TcpStream) -> hyper::Result<()> {
+async fn serve_scrape(stream: TcpStream) -> hyper::Result<()> {
     let metrics = service_fn(async |_| {
         let text = metrics::prometheus_text().unwrap_or_default();
         Response::builder().header(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8").body(text)
     });
     let mut server = http1::Builder::new();
-    server.max_buf_size(HEAD).keep_alive(false).serve_connection(TokioIo::new(stream), metrics).await
+    server.max_buf_size(MAX_HEAD_BYTES).keep_alive(false).serve_connection(TokioIo::new(stream), metrics).await
 }

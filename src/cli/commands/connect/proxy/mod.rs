@@ -1,8 +1,8 @@
 //! `connect proxy`: runs the built-in proxy as a standalone process (`spec/cli.md` 13.3,
 //! `spec/mesh.md` 11.1).
 
+mod from_flags;
 pub mod gateway;
-mod given;
 mod metrics;
 pub mod registration;
 
@@ -10,16 +10,16 @@ use super::registered::{gateway_of, sidecar_of};
 use super::set;
 use crate::connect::settings;
 use crate::flags::{Api, Server};
-use crate::names::{Known, one_of};
+use crate::names::{NameSource, one_of};
 use crate::{Command, Context, Exit, OrExit, Run};
-use given::Upstream;
+use from_flags::Upstream;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tribune_agent::daemon::{self, memory};
 use tribune_client::{Client, Settings};
-use tribune_config::{LogLevel, NO_LOG_LEVEL};
-use tribune_sidecar::{Answer, Question, Sidecar};
+use tribune_config::{INVALID_LOG_LEVEL_MESSAGE, LogLevel};
+use tribune_sidecar::{DataQuery, DataResult, Sidecar};
 use tribune_telemetry::logging;
 
 /// The `connect proxy` command.
@@ -73,7 +73,7 @@ pub struct Flags {
     #[arg(long)]
     pprof_addr: Option<String>,
     /// ID of the proxy's registration on the local agent.
-    #[arg(long, env = "CONNECT_PROXY_ID", add = Known::ServiceIds.completer())]
+    #[arg(long, env = "CONNECT_PROXY_ID", add = NameSource::ServiceIds.completer())]
     proxy_id: Option<String>,
     /// Register the proxy with the local agent for as long as it runs; with -service and -listen.
     #[arg(long)]
@@ -82,19 +82,19 @@ pub struct Flags {
     #[arg(long)]
     register_id: Option<String>,
     /// Name of the service that the proxy represents.
-    #[arg(long, add = Known::Services.completer())]
+    #[arg(long, add = NameSource::Services.completer())]
     service: Option<String>,
     /// Address of the local service, as host:port. Used with -listen.
     #[arg(long)]
     service_addr: Option<String>,
     /// ID of the local service whose sidecar proxy to run.
-    #[arg(long, env = "CONNECT_SIDECAR_FOR", add = Known::ServiceIds.completer())]
+    #[arg(long, env = "CONNECT_SIDECAR_FOR", add = NameSource::ServiceIds.completer())]
     sidecar_for: Option<String>,
     /// Upstream, as name:port or name:address:port. Use name.query for a prepared query. May be
     /// repeated.
     #[arg(long, value_parser = Upstream::parse)]
     upstream: Vec<Upstream>,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     gateway: gateway::Gateway,
     #[command(flatten)]
@@ -102,22 +102,22 @@ pub struct Flags {
 }
 
 /// How long connections may drain at shutdown.
-const GRACE: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The proxy's ID and the query results that the flags already determine.
 struct Plan {
     id: String,
-    known: Vec<(Question, Answer)>,
+    known: Vec<(DataQuery, DataResult)>,
     registration: Option<registration::Registration>,
 }
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if !self.words.is_empty() {
+        if !self.args.is_empty() {
             return Err(Exit::error("Should have no non-flag arguments."));
         }
         let level = LogLevel::parse(&self.log_level);
-        let level = level.ok_or_else(|| Exit::error(NO_LOG_LEVEL.replace("{}", &self.log_level)))?;
+        let level = level.ok_or_else(|| Exit::error(INVALID_LOG_LEVEL_MESSAGE.replace("{}", &self.log_level)))?;
         memory::refuse_huge_pages();
         cx.output("Consul Connect proxy starting...");
         let client = self.client(cx)?;
@@ -141,7 +141,7 @@ impl Run for Flags {
                 tokio::spawn(metrics::serve(listener));
             }
             tokio::spawn(memory::keep_small());
-            live(cx, client, plan).await;
+            run_until_signal(cx, client, plan).await;
         });
         // The drain timeout has passed; drop the remaining connections.
         runtime.shutdown_background();
@@ -150,17 +150,17 @@ impl Run for Flags {
 }
 
 /// Runs the proxy until it receives a signal.
-async fn live(cx: &Context, client: Client, plan: Plan) {
+async fn run_until_signal(cx: &Context, client: Client, plan: Plan) {
     let source = Arc::new(tribune_sidecar::Api::new(client.clone()));
     let sidecar = Sidecar::start(source, &plan.id, plan.known);
-    let registered = plan.registration.map(|registration| registration.keep(client, sidecar.listens()));
+    let registered = plan.registration.map(|registration| registration.maintain(client, sidecar.listens()));
     crate::interrupted().await;
     cx.output("Consul Connect proxy shutdown");
     let ending = async {
         if let Some(registered) = registered {
             registered.end().await;
         }
-        sidecar.stop(GRACE).await;
+        sidecar.stop(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
         () = ending => {}
@@ -178,12 +178,12 @@ impl Flags {
 
     /// Determines which gateway to run and prints it to stdout.
     fn gateway_plan(&self, cx: &Context, client: &Client, kind: &str) -> Result<Plan, Exit> {
-        let wrong = "Error preparing configuration";
+        let context = "Error preparing configuration";
         let name = set(&self.service).unwrap_or(kind);
         let id = match set(&self.proxy_id) {
             Some(id) => id.to_owned(),
             None if self.register => name.to_owned(),
-            None => cx.block_on(gateway_of(client, kind, set(&self.service))).or_exit(wrong)?,
+            None => cx.block_on(gateway_of(client, kind, set(&self.service))).or_exit(context)?,
         };
         cx.output(format!("Configuration mode: {}", if self.register { "Flags" } else { "Agent API" }));
         cx.output(format!("           Gateway: {kind}"));
@@ -191,21 +191,21 @@ impl Flags {
         if !self.register {
             return Ok(Plan { id, known: Vec::new(), registration: None });
         }
-        let gateway = self.gateway.registration(kind, &id, name).or_exit(wrong)?;
+        let gateway = self.gateway.registration(kind, &id, name).or_exit(context)?;
         let registration = Some(registration::Registration::gateway(&gateway, self.gateway.deregister_after_critical));
-        let known = vec![(Question::Registration(id.clone()), Answer::Registration(Arc::new(gateway)))];
+        let known = vec![(DataQuery::Registration(id.clone()), DataResult::Registration(Arc::new(gateway)))];
         Ok(Plan { id, known, registration })
     }
 
     /// Determines which proxy to run and prints it to stdout.
     fn plan(&self, cx: &Context, runtime: &Runtime, client: &Client) -> Result<Plan, Exit> {
-        let wrong = "Error preparing configuration";
-        if let Some(kind) = self.gateway.kind(self.register).or_exit(wrong)? {
+        let context = "Error preparing configuration";
+        if let Some(kind) = self.gateway.kind(self.register).or_exit(context)? {
             return self.gateway_plan(cx, client, kind);
         }
         let mut id = set(&self.proxy_id).map(str::to_owned);
         if let Some(service) = set(&self.sidecar_for) {
-            id = Some(runtime.block_on(sidecar_of(client, service)).or_exit(wrong)?);
+            id = Some(runtime.block_on(sidecar_of(client, service)).or_exit(context)?);
         }
         if let Some(id) = id {
             cx.output("Configuration mode: Agent API");
@@ -214,38 +214,38 @@ impl Flags {
             }
             cx.output(format!("          Proxy ID: {id}"));
             if self.register {
-                return Err(Exit::error(registration::REFUSED));
+                return Err(Exit::error(registration::NOTHING_TO_REGISTER));
             }
             return Ok(Plan { id, known: Vec::new(), registration: None });
         }
         let Some(service) = set(&self.service) else {
             let text = "-service or -proxy-id must be specified so that proxy can configure itself.";
-            return Err(Exit::error(format!("{wrong}: {text}")));
+            return Err(Exit::error(format!("{context}: {text}")));
         };
         cx.output("Configuration mode: Flags");
         cx.output(format!("           Service: {service}"));
         let (listen, application) = (set(&self.listen), set(&self.service_addr));
         let datacenter = set(&self.api.server.datacenter).unwrap_or_default();
         let upstreams = self.upstream.iter().map(|upstream| upstream.registered(datacenter)).collect();
-        let proxy = given::proxy(service, listen.zip(application), upstreams).or_exit(wrong)?;
+        let proxy = from_flags::proxy(service, listen.zip(application), upstreams).or_exit(context)?;
         self.upstream.iter().for_each(|upstream| cx.output(format!("          Upstream: {upstream}")));
         let public = match (listen, application) {
             (Some(listen), Some(application)) => format!("{listen} => {application}"),
             (Some(_), None) => {
                 let text =
                     "-service-addr must be specified with -listen so the proxy knows the backend service address.";
-                return Err(Exit::error(format!("{wrong}: {text}")));
+                return Err(Exit::error(format!("{context}: {text}")));
             }
             (None, _) => "Disabled".to_owned(),
         };
         cx.output(format!("   Public listener: {public}"));
         let registration = match (self.register, listen) {
             (false, _) => None,
-            (true, None) => return Err(Exit::error(registration::REFUSED)),
+            (true, None) => return Err(Exit::error(registration::NOTHING_TO_REGISTER)),
             (true, Some(_)) => Some(registration::Registration::new(&proxy, set(&self.register_id))),
         };
         let id = proxy.id.clone();
-        let known = vec![(Question::Registration(id.clone()), Answer::Registration(Arc::new(proxy)))];
+        let known = vec![(DataQuery::Registration(id.clone()), DataResult::Registration(Arc::new(proxy)))];
         Ok(Plan { id, known, registration })
     }
 }

@@ -9,13 +9,14 @@ use tribune_client::{Body, Client, Error, Params, Path};
 use tribune_types::{GoDuration, NodeService};
 
 /// Error for `-register` when there is nothing to register.
-pub const REFUSED: &str = "Failed initializing registration: -register may only be specified with -service and -listen";
+pub const NOTHING_TO_REGISTER: &str =
+    "Failed initializing registration: -register may only be specified with -service and -listen";
 
 /// Interval between heartbeats. The check's TTL is three times as long.
-const BEAT: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Time limit for deregistering at shutdown.
-const PATIENCE: Duration = Duration::from_secs(2);
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A service registration to send to the agent.
 pub struct Registration {
@@ -47,25 +48,25 @@ impl Registration {
 
     /// Builds a gateway's registration, which the agent removes after its check has been critical
     /// for `deregister_after`.
-    pub fn gateway(gateway: &NodeService, forgotten_after: GoDuration) -> Registration {
+    pub fn gateway(gateway: &NodeService, deregister_after: GoDuration) -> Registration {
         let mut registration = Registration::new(gateway, None);
         let body = &mut registration.body;
         body["TaggedAddresses"] = json!(gateway.tagged_addresses);
         body["Meta"] = json!(gateway.meta);
         body["Proxy"] = json!({ "Config": gateway.proxy.config });
-        body["Check"]["DeregisterCriticalServiceAfter"] = json!(forgotten_after.to_string());
+        body["Check"]["DeregisterCriticalServiceAfter"] = json!(deregister_after.to_string());
         registration
     }
 
     /// Builds the registration of an external gateway (Envoy). It sends no heartbeats, so it gets a
     /// TCP check.
-    pub fn of_other_program(gateway: &NodeService, forgotten_after: GoDuration) -> Registration {
-        let mut registration = Registration::gateway(gateway, forgotten_after);
+    pub fn external_gateway(gateway: &NodeService, deregister_after: GoDuration) -> Registration {
+        let mut registration = Registration::gateway(gateway, deregister_after);
         let host = if gateway.address.is_empty() { "127.0.0.1" } else { &gateway.address };
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         registration.body["Check"] = json!({
             "Name": format!("{} listening", gateway.kind), "TCP": format!("{host}:{}", gateway.port), "Interval": "10s",
-            "DeregisterCriticalServiceAfter": forgotten_after.to_string(),
+            "DeregisterCriticalServiceAfter": deregister_after.to_string(),
         });
         registration
     }
@@ -80,16 +81,16 @@ impl Registration {
 
     /// Registers the service once it is listening, and again whenever the agent loses the
     /// registration.
-    pub fn keep(self, client: Client, listens: impl Future<Output = bool> + Send + 'static) -> Registered {
+    pub fn maintain(self, client: Client, listens: impl Future<Output = bool> + Send + 'static) -> Registered {
         let (id, own) = (self.id.clone(), client.clone());
         let task = tokio::spawn(async move {
             if !listens.await {
                 return;
             }
-            let (mut beats, mut is_known) = (interval(BEAT), false);
+            let (mut beats, mut is_known) = (interval(HEARTBEAT_INTERVAL), false);
             loop {
                 beats.tick().await;
-                if let Err(error) = self.beat(&own, &mut is_known).await {
+                if let Err(error) = self.heartbeat(&own, &mut is_known).await {
                     is_known = false;
                     tracing::warn!(target: "proxy", service = self.id, %error, "Failed to register Consul service");
                 }
@@ -98,7 +99,7 @@ impl Registration {
         Registered { id, client, task }
     }
 
-    async fn beat(&self, client: &Client, is_known: &mut bool) -> Result<(), Error> {
+    async fn heartbeat(&self, client: &Client, is_known: &mut bool) -> Result<(), Error> {
         let path = || Path::from("/v1/agent/check/pass").part(&check(&self.id));
         // A restarted agent may have lost the registration.
         if *is_known && client.put(path(), Params::new(), None).await.is_ok() {
@@ -120,7 +121,7 @@ impl Registered {
     pub async fn end(self) {
         self.task.abort();
         let path = Path::from("/v1/agent/service/deregister").part(&self.id);
-        let ended = timeout(PATIENCE, self.client.put(path, Params::new(), None)).await;
+        let ended = timeout(DEREGISTER_TIMEOUT, self.client.put(path, Params::new(), None)).await;
         let error = match ended {
             Ok(Ok(_)) => return,
             Ok(Err(error)) => error.to_string(),

@@ -5,7 +5,7 @@ mod rules;
 
 use crate::connect::connect;
 use crate::flags::{Api, Tenancy};
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use rules::Rules;
 use serde_json::Value;
@@ -55,10 +55,10 @@ pub struct Flags {
     #[arg(long, value_hint = clap::ValueHint::AnyPath)]
     netns: Option<String>,
     /// Node on which the proxy of -proxy-id is registered. Defaults to the local agent's.
-    #[arg(long, add = Known::Nodes.completer())]
+    #[arg(long, add = NameSource::Nodes.completer())]
     node_name: Option<String>,
     /// Service ID of the proxy. Its registration determines the ports and exclusions.
-    #[arg(long, add = Known::ServiceIds.completer())]
+    #[arg(long, add = NameSource::ServiceIds.completer())]
     proxy_id: Option<String>,
     /// The proxy's inbound port.
     #[arg(long)]
@@ -84,10 +84,10 @@ impl Run for Flags {
             inbound,
             outbound,
             dns: (set(&self.consul_dns_ip), self.consul_dns_port.filter(|port| *port > 0)),
-            without_inbound_ports: self.exclude_inbound_port.clone(),
-            without_outbound_ports: self.exclude_outbound_port.clone(),
-            without_outbound_cidrs: self.exclude_outbound_cidr.clone(),
-            without_uids: self.exclude_uid.clone(),
+            excluded_inbound_ports: self.exclude_inbound_port.clone(),
+            excluded_outbound_ports: self.exclude_outbound_port.clone(),
+            excluded_outbound_cidrs: self.exclude_outbound_cidr.clone(),
+            excluded_uids: self.exclude_uid.clone(),
         };
         match set(&self.proxy_id) {
             None if inbound == 0 => return Err(Exit::error("either -proxy-id or -proxy-inbound-port are required")),
@@ -103,7 +103,7 @@ impl Run for Flags {
                 let registered = cx.block_on(registered(&client, &id, set(&self.node_name)));
                 let (proxy, exposed) =
                     registered.or_exit("Failed to create configuration to apply traffic redirection rules")?;
-                follow(&mut rules, &proxy, exposed);
+                apply_registration(&mut rules, &proxy, exposed);
             }
         }
         rules.apply(set(&self.netns).as_deref()).or_exit("Error setting up traffic redirection rules")?;
@@ -119,7 +119,7 @@ fn port(value: &Value) -> Option<u16> {
 }
 
 /// Copies the ports and exclusions from a proxy's registration into `rules`.
-fn follow(rules: &mut Rules, proxy: &Value, exposed: Vec<u16>) {
+fn apply_registration(rules: &mut Rules, proxy: &Value, exposed: Vec<u16>) {
     let settings = &proxy["Proxy"];
     rules.inbound = port(&settings["Config"]["bind_port"]).or_else(|| port(&proxy["Port"])).unwrap_or(0);
     rules.outbound = port(&settings["TransparentProxy"]["OutboundListenerPort"]).unwrap_or(OUTBOUND_PORT);
@@ -128,24 +128,24 @@ fn follow(rules: &mut Rules, proxy: &Value, exposed: Vec<u16>) {
         listeners.into_iter().filter_map(|address| Some(address.as_str()?.parse::<SocketAddr>().ok()?.port()));
     let paths = settings["Expose"]["Paths"].as_array().into_iter().flatten();
     let paths = paths.filter_map(|path| port(&path["ListenerPort"]));
-    rules.without_inbound_ports.extend(listeners.chain(paths).chain(exposed).map(|port| port.to_string()));
+    rules.excluded_inbound_ports.extend(listeners.chain(paths).chain(exposed).map(|port| port.to_string()));
 }
 
 /// Fetches a proxy's registration and the ports on which it exposes checks.
 async fn registered(client: &Client, id: &str, node: Option<String>) -> Result<(Value, Vec<u16>), String> {
-    let said = |error: Error| error.to_string();
+    let to_message = |error: Error| error.to_string();
     let missing = || format!("proxy service with ID {id:?} not found");
     let Some(node) = node else {
         let found = client.get::<Value>(Path::from("/v1/agent/service").part(id), Params::new()).await;
-        let proxy = found.map_err(|error| if error.status() == Some(404) { missing() } else { said(error) })?;
-        let checks: Value = client.get("/v1/agent/checks", Params::new()).await.map_err(said)?;
+        let proxy = found.map_err(|error| if error.status() == Some(404) { missing() } else { to_message(error) })?;
+        let checks: Value = client.get("/v1/agent/checks", Params::new()).await.map_err(to_message)?;
         let service = &proxy["Proxy"]["DestinationServiceID"];
         let of_service = checks.as_object().into_iter().flatten().filter(|(_, check)| check["ServiceID"] == *service);
         let exposed = of_service.filter_map(|(_, check)| port(&check["ExposedPort"])).collect();
         return Ok((proxy, exposed));
     };
     let path = Path::from("/v1/catalog/node-services").part(&node);
-    let found: Value = client.get(path, Params::new()).await.map_err(said)?;
+    let found: Value = client.get(path, Params::new()).await.map_err(to_message)?;
     let services = found["Services"].as_array().into_iter().flatten();
     let proxy = services.into_iter().find(|service| service["ID"] == id).cloned();
     Ok((proxy.ok_or_else(missing)?, Vec::new()))

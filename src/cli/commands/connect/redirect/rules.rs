@@ -15,13 +15,13 @@ pub struct Rules {
     /// IP address and port that DNS queries are redirected to.
     pub dns: (Option<String>, Option<u16>),
     /// Inbound ports excluded from redirection.
-    pub without_inbound_ports: Vec<String>,
+    pub excluded_inbound_ports: Vec<String>,
     /// Outbound ports excluded from redirection.
-    pub without_outbound_ports: Vec<String>,
+    pub excluded_outbound_ports: Vec<String>,
     /// Outbound CIDRs excluded from redirection.
-    pub without_outbound_cidrs: Vec<String>,
+    pub excluded_outbound_cidrs: Vec<String>,
     /// User IDs excluded from redirection.
-    pub without_uids: Vec<String>,
+    pub excluded_uids: Vec<String>,
 }
 
 /// Chain names, the same as Consul's.
@@ -35,27 +35,27 @@ const CHAINS: [&str; 5] = [
 
 impl Rules {
     /// Returns the rules of our chains, in order.
-    fn own(&self) -> Vec<String> {
+    fn chain_rules(&self) -> Vec<String> {
         let mut rules = vec![format!("CONSUL_PROXY_REDIRECT -p tcp -j REDIRECT --to-port {}", self.outbound)];
         if let Some(server) = self.dns_server() {
-            let ask =
+            let dnat =
                 |protocol| format!("CONSUL_DNS_REDIRECT -p {protocol} --dport 53 -j DNAT --to-destination {server}");
-            rules.extend(["udp", "tcp"].map(ask));
+            rules.extend(["udp", "tcp"].map(dnat));
         }
         let output = |what: String| format!("CONSUL_PROXY_OUTPUT {what}");
-        let stays = |flag: &'static str, all: &[String]| -> Vec<String> {
+        let exclude = |flag: &'static str, all: &[String]| -> Vec<String> {
             all.iter().map(|one| output(format!("{flag} {one} -j RETURN"))).collect()
         };
-        rules.extend(stays("-p tcp --dport", &self.without_outbound_ports));
-        rules.extend(stays("-d", &self.without_outbound_cidrs));
-        rules.extend(stays("-m owner --uid-owner", &self.without_uids));
-        rules.extend(stays("-m owner --uid-owner", std::slice::from_ref(&self.proxy_uid)));
+        rules.extend(exclude("-p tcp --dport", &self.excluded_outbound_ports));
+        rules.extend(exclude("-d", &self.excluded_outbound_cidrs));
+        rules.extend(exclude("-m owner --uid-owner", &self.excluded_uids));
+        rules.extend(exclude("-m owner --uid-owner", std::slice::from_ref(&self.proxy_uid)));
         rules.push(output("-d 127.0.0.1/32 -j RETURN".to_owned()));
         rules.push(output("-j CONSUL_PROXY_REDIRECT".to_owned()));
         if self.inbound > 0 {
             let port = self.inbound;
             rules.push(format!("CONSUL_PROXY_IN_REDIRECT -p tcp -j REDIRECT --to-port {port}"));
-            let ports = self.without_inbound_ports.iter();
+            let ports = self.excluded_inbound_ports.iter();
             rules.extend(ports.map(|port| format!("CONSUL_PROXY_INBOUND -p tcp --dport {port} -j RETURN")));
             rules.push("CONSUL_PROXY_INBOUND -p tcp -j CONSUL_PROXY_IN_REDIRECT".to_owned());
         }
@@ -80,16 +80,16 @@ impl Rules {
 
     /// Returns the input for `iptables-restore`, given the `existing` rules. Declaring our chains
     /// flushes them, and the jumps into them are recreated.
-    fn text(&self, there: &str) -> String {
+    fn restore_input(&self, existing: &str) -> String {
         let leads_to_us = |rule: &&str| {
             let (from, to) = (rule.split(' ').nth(1), rule.rsplit(' ').next());
             rule.starts_with("-A ")
                 && to.is_some_and(|to| CHAINS.contains(&to))
                 && !from.is_some_and(|from| CHAINS.contains(&from))
         };
-        let old = there.lines().filter(leads_to_us).map(|rule| rule.replacen("-A", "-D", 1));
+        let old = existing.lines().filter(leads_to_us).map(|rule| rule.replacen("-A", "-D", 1));
         let chains = CHAINS.iter().map(|chain| format!(":{chain} - [0:0]"));
-        let own = self.own().into_iter().map(|rule| format!("-A {rule}"));
+        let own = self.chain_rules().into_iter().map(|rule| format!("-A {rule}"));
         let entries = self.entries().into_iter().map(|(from, protocol, to)| format!("-A {from} -p {protocol} -j {to}"));
         let lines: Vec<String> =
             ["*nat".to_owned()].into_iter().chain(chains).chain(old).chain(own).chain(entries).collect();
@@ -101,8 +101,8 @@ impl Rules {
     /// # Errors
     /// Returns the error from iptables. No rules are changed in that case.
     pub fn apply(&self, namespace: Option<&str>) -> Result<(), String> {
-        let there = run(namespace, &["iptables", "-w", "-t", "nat", "-S"], "")?;
-        run(namespace, &["iptables-restore", "-w", "--noflush"], &self.text(&there)).map(drop)
+        let existing = run(namespace, &["iptables", "-w", "-t", "nat", "-S"], "")?;
+        run(namespace, &["iptables-restore", "-w", "--noflush"], &self.restore_input(&existing)).map(drop)
     }
 }
 
@@ -110,17 +110,17 @@ impl Rules {
 fn run(namespace: Option<&str>, program: &[&str], input: &str) -> Result<String, String> {
     let enter = namespace.map(|path| format!("--net={path}"));
     let before = enter.iter().flat_map(|flag| ["nsenter", flag.as_str()]);
-    let words: Vec<&str> = before.chain(program.iter().copied()).collect();
-    let mut command = Command::new(words[0]);
-    command.args(&words[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let failed = |error: std::io::Error| format!("{}: {}", words[0], tribune_client::os_text(&error));
+    let args: Vec<&str> = before.chain(program.iter().copied()).collect();
+    let mut command = Command::new(args[0]);
+    command.args(&args[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let failed = |error: std::io::Error| format!("{}: {}", args[0], tribune_client::os_text(&error));
     let mut child = command.spawn().map_err(failed)?;
     if let Some(mut stdin) = child.stdin.take() {
         stdin.write_all(input.as_bytes()).map_err(failed)?;
     }
     let output = child.wait_with_output().map_err(failed)?;
-    let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    if output.status.success() { Ok(said(&output.stdout)) } else { Err(said(&output.stderr)) }
+    let decode = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    if output.status.success() { Ok(decode(&output.stdout)) } else { Err(decode(&output.stderr)) }
 }
 
 #[cfg(test)]
@@ -132,8 +132,8 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_out_is_redirected_but_for_the_proxy_itself() {
-        let text = rules().text("-P PREROUTING ACCEPT\n-A OUTPUT -j DOCKER");
+    fn outbound_traffic_is_redirected_except_the_proxys_own() {
+        let text = rules().restore_input("-P PREROUTING ACCEPT\n-A OUTPUT -j DOCKER");
         let expected = [
             "*nat",
             ":CONSUL_PROXY_INBOUND - [0:0]",
@@ -155,27 +155,30 @@ mod tests {
     }
 
     #[test]
-    fn exceptions_stand_before_the_rule_and_old_ways_in_are_replaced() {
+    fn exclusions_come_first_and_old_jumps_are_replaced() {
         let rules = Rules {
             dns: (None, Some(8600)),
-            without_inbound_ports: vec!["21500".into()],
-            without_outbound_ports: vec!["22".into()],
-            without_outbound_cidrs: vec!["10.0.0.0/8".into()],
-            without_uids: vec!["7".into()],
+            excluded_inbound_ports: vec!["21500".into()],
+            excluded_outbound_ports: vec!["22".into()],
+            excluded_outbound_cidrs: vec!["10.0.0.0/8".into()],
+            excluded_uids: vec!["7".into()],
             ..rules()
         };
-        let text =
-            rules.text("-A OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT\n-A CONSUL_PROXY_OUTPUT -j CONSUL_PROXY_REDIRECT");
-        let place =
+        let text = rules
+            .restore_input("-A OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT\n-A CONSUL_PROXY_OUTPUT -j CONSUL_PROXY_REDIRECT");
+        let line_index =
             |line: &str| text.lines().position(|found| found == line).unwrap_or_else(|| panic!("{line}: {text}"));
-        let all = place("-A CONSUL_PROXY_OUTPUT -j CONSUL_PROXY_REDIRECT");
+        let all = line_index("-A CONSUL_PROXY_OUTPUT -j CONSUL_PROXY_REDIRECT");
         for exception in ["-p tcp --dport 22", "-d 10.0.0.0/8", "-m owner --uid-owner 7"] {
-            assert!(place(&format!("-A CONSUL_PROXY_OUTPUT {exception} -j RETURN")) < all);
+            assert!(line_index(&format!("-A CONSUL_PROXY_OUTPUT {exception} -j RETURN")) < all);
         }
-        let inbound = place("-A CONSUL_PROXY_INBOUND -p tcp -j CONSUL_PROXY_IN_REDIRECT");
-        assert!(place("-A CONSUL_PROXY_INBOUND -p tcp --dport 21500 -j RETURN") < inbound);
-        assert!(place("-D OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT") < place("-A OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT"));
+        let inbound = line_index("-A CONSUL_PROXY_INBOUND -p tcp -j CONSUL_PROXY_IN_REDIRECT");
+        assert!(line_index("-A CONSUL_PROXY_INBOUND -p tcp --dport 21500 -j RETURN") < inbound);
+        assert!(
+            line_index("-D OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT")
+                < line_index("-A OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT")
+        );
         assert!(!text.contains("-D CONSUL_PROXY_OUTPUT"));
-        place("-A CONSUL_DNS_REDIRECT -p udp --dport 53 -j DNAT --to-destination 127.0.0.1:8600");
+        line_index("-A CONSUL_DNS_REDIRECT -p udp --dport 53 -j DNAT --to-destination 127.0.0.1:8600");
     }
 }

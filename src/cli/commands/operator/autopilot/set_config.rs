@@ -1,7 +1,7 @@
 //! `operator autopilot set-config` (`spec/cli.md` 21.1).
 
 use super::CONFIGURATION;
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{Api, Server};
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::{Body, Params};
@@ -50,7 +50,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let mut config: AutopilotConfig =
             cx.block_on(client.get(CONFIGURATION, Params::new())).or_exit("Error querying Autopilot configuration")?;
         set(&mut config.cleanup_dead_servers, &self.cleanup_dead_servers);
@@ -62,10 +62,10 @@ impl Run for Flags {
         set(&mut config.server_stabilization_time, &self.server_stabilization_time);
         set(&mut config.upgrade_version_tag, &self.upgrade_version_tag);
         let params = Params::new().with("cas", config.modify_index);
-        let answer = cx
+        let response = cx
             .block_on(client.put(CONFIGURATION, params, Some(Body::json(&config))))
             .or_exit("Error setting Autopilot configuration")?;
-        if !String::from_utf8_lossy(&answer).contains("true") {
+        if !String::from_utf8_lossy(&response).contains("true") {
             cx.output("Configuration could not be atomically updated, please try again");
             return Err(Exit::code(1));
         }

@@ -1,6 +1,6 @@
 //! `operator autopilot state` (`spec/cli.md` 21.1).
 
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{self, Api};
 use crate::names::one_of;
 use crate::output::json;
@@ -66,7 +66,7 @@ struct Server {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let found: Value = cx
             .block_on(client.get("/v1/operator/autopilot/state", self.api.server.params()))
             .or_exit("Error querying Autopilot state")?;

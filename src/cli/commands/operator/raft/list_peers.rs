@@ -1,6 +1,6 @@
 //! `operator raft list-peers` (`spec/cli.md` 21.2).
 
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{Api, Format, Server};
 use crate::output::columns;
 use crate::row;
@@ -28,7 +28,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let found: RaftConfiguration = cx
             .block_on(client.get("/v1/operator/raft/configuration", self.api.server.params()))
             .or_exit("Error getting peers: Failed to retrieve raft configuration")?;

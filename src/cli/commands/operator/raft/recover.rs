@@ -1,7 +1,7 @@
 //! `operator raft recover`: shows and writes `raft/peers.json` after the loss of a quorum.
 
-use crate::connect::connect_saying;
-use crate::flags::{Api, chosen};
+use crate::connect::connect_with_context;
+use crate::flags::{Api, non_empty};
 use crate::output::columns;
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -38,7 +38,7 @@ in a survivor's log become committed. The lost servers must never start again wi
 #[derive(clap::Args)]
 pub struct Flags {
     /// Comma-separated node names or IDs of the servers that survive. The default is all reachable servers.
-    #[arg(long, value_name = "names", value_parser = chosen)]
+    #[arg(long, value_name = "names", value_parser = non_empty)]
     servers: Option<String>,
     /// Write the file instead of only showing it. Requires -servers.
     #[arg(long)]
@@ -75,7 +75,7 @@ impl Run for Flags {
         if self.yes && self.servers.is_none() {
             return Err(Exit::error("-yes requires -servers, so that every survivor gets the same list"));
         }
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let names = self.servers.iter().flat_map(|names| names.split(','));
         let params = names.fold(Params::new(), |params, name| params.with("server", name.trim()));
         let method = if self.yes { Method::PUT } else { Method::GET };

@@ -1,8 +1,8 @@
 //! `operator raft remove-peer` (`spec/cli.md` 21.2).
 
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{Api, Server};
-use crate::names::Known;
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::{Method, Params};
 
@@ -20,10 +20,10 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Address of the server, ip:port.
-    #[arg(long, value_name = "ip:port", add = Known::PeerAddresses.completer())]
+    #[arg(long, value_name = "ip:port", add = NameSource::PeerAddresses.completer())]
     address: String,
     /// Node ID of the server.
-    #[arg(long, add = Known::PeerIds.completer())]
+    #[arg(long, add = NameSource::PeerIds.completer())]
     id: String,
     #[command(flatten)]
     api: Api<Server, ()>,
@@ -31,20 +31,20 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
-        let refused = "Error removing peer";
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
+        let context = "Error removing peer";
         let (name, value) = match (self.address.as_str(), self.id.as_str()) {
             ("", "") => {
-                return Err(Exit::error(format!("{refused}: an address or id is required for the peer to remove")));
+                return Err(Exit::error(format!("{context}: an address or id is required for the peer to remove")));
             }
             (address, "") => ("address", address),
             ("", id) => ("id", id),
-            _ => return Err(Exit::error(format!("{refused}: cannot give both an address and id"))),
+            _ => return Err(Exit::error(format!("{context}: cannot give both an address and id"))),
         };
         let params = Params::new().with(name, value);
         cx.block_on(client.send(Method::DELETE, "/v1/operator/raft/peer", params, None))
-            .and_then(|answer| answer.success())
-            .or_exit(refused)?;
+            .and_then(|response| response.success())
+            .or_exit(context)?;
         cx.output(format!("Removed peer with {name} {value:?}"));
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! `operator raft transfer-leader` (`spec/cli.md` 21.2).
 
-use crate::connect::connect_saying;
-use crate::flags::{Api, Server, chosen};
-use crate::names::Known;
+use crate::connect::connect_with_context;
+use crate::flags::{Api, Server, non_empty};
+use crate::names::NameSource;
 use crate::{Command, Context, Exit, Run};
 use serde_json::Value;
 use tribune_client::{Error, Method};
@@ -21,7 +21,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// Node ID of the new leader.
-    #[arg(long, value_parser = chosen, add = Known::PeerIds.completer())]
+    #[arg(long, value_parser = non_empty, add = NameSource::PeerIds.completer())]
     id: Option<String>,
     #[command(flatten)]
     api: Api<Server, ()>,
@@ -29,18 +29,18 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let id = self.id.as_deref().unwrap_or_default();
         let params = self.api.server.params().with_if(!id.is_empty(), "id", id);
-        let answer = cx
+        let response = cx
             .block_on(client.send(Method::POST, "/v1/operator/raft/transfer-leader", params, None))
-            .and_then(|answer| answer.success()?.json::<Value>());
+            .and_then(|response| response.success()?.json::<Value>());
         let failed = |error: &dyn std::fmt::Display| {
             // Matches Consul's message, including the misspelling.
             Exit::error(format!("Error transfering leadership: Failed to transfer leadership {error}"))
         };
-        let answer = answer.map_err(|error: Error| failed(&error))?;
-        if answer["Success"].as_bool() != Some(true) {
+        let response = response.map_err(|error: Error| failed(&error))?;
+        if response["Success"].as_bool() != Some(true) {
             return Err(failed(&"the server did not confirm it"));
         }
         cx.output("Success");

@@ -1,6 +1,6 @@
 //! `operator raft verify`: runs a replica check. Consul has no such command.
 
-use crate::connect::connect_saying;
+use crate::connect::connect_with_context;
 use crate::flags::{Api, Format, Server};
 use crate::output::columns;
 use crate::row;
@@ -35,7 +35,7 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let client = connect_saying(cx, &self.api, "Error initializing client")?;
+        let client = connect_with_context(cx, &self.api, "Error initializing client")?;
         let report: ReplicaReport = cx
             .block_on(client.send(Method::POST, "/v1/operator/raft/verify", self.api.server.params(), None))
             .and_then(|response| response.success()?.json())

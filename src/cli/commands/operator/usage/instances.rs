@@ -1,7 +1,7 @@
 //! `operator usage instances` (`spec/cli.md` 21.3).
 
 use crate::connect::connect;
-use crate::flags::{Api, Server, no_words};
+use crate::flags::{Api, Server, reject_args};
 use crate::output::wide_columns;
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
@@ -32,7 +32,7 @@ pub struct Flags {
     /// Print only mesh instances.
     #[arg(long)]
     connect: bool,
-    words: Vec<String>,
+    args: Vec<String>,
     #[command(flatten)]
     api: Api<Server, ()>,
 }
@@ -47,7 +47,7 @@ struct Report {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        no_words(&self.words)?;
+        reject_args(&self.args)?;
         let (billable, connected, everywhere) = (self.billable, self.connect, self.all_datacenters);
         if billable && connected {
             return Err(Exit::error("Cannot specify both -billable and -connect flags"));

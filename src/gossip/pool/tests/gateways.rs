@@ -1,0 +1,76 @@
+//! Tests for members that are only reachable through a gateway transport.
+
+use super::*;
+use crate::{AnyStream, GatewayTransport, QueryReply, QueryRequest, TrafficKind};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use tokio::io::AsyncWriteExt;
+
+/// Connects members by name, ignoring their advertised addresses.
+#[derive(Default)]
+struct Tunnels(Mutex<HashMap<String, Pool>>);
+
+impl GatewayTransport for Tunnels {
+    fn leads_to(&self, _member: &str) -> bool {
+        true
+    }
+
+    fn connect<'a>(&'a self, member: &'a str, traffic: TrafficKind) -> BoxFuture<'a, Result<AnyStream, String>> {
+        Box::pin(async move {
+            let pool = self.0.lock().get(member).cloned().ok_or("unknown member")?;
+            let (near, far) = tokio::io::duplex(1 << 16);
+            tokio::spawn(async move { pool.serve(Box::new(far), pool.address(), traffic).await });
+            Ok(Box::new(near) as AnyStream)
+        })
+    }
+}
+
+#[tokio::test]
+async fn members_behind_gateways_join_respond_and_fail() {
+    let tunnels = Arc::new(Tunnels::default());
+    // Both advertise the same address, where nothing listens.
+    let nowhere = "127.60.90.9:9";
+    let hidden = |name: &str, ip: &str| PoolConfig {
+        advertise: nowhere.parse().unwrap(),
+        gateway_transport: Some(tunnels.clone()),
+        ..config(name, ip)
+    };
+    let (a, b) = (start(hidden("a", "127.60.90.1")).await, start(hidden("b", "127.60.90.2")).await);
+    tunnels.0.lock().extend([("a".to_owned(), a.clone()), ("b".to_owned(), b.clone())]);
+    let lost = b.join(&[format!("c/{nowhere}")]).await.unwrap_err();
+    assert!(lost.message.contains("unknown member"), "{}", lost.message);
+    assert_eq!(b.join(&[format!("a/{nowhere}")]).await, Ok(1));
+    for (pool, other) in [(&a, "b"), (&b, "a")] {
+        until_status(pool, other, MemberStatus::Alive).await;
+    }
+    // Acks and failure detection both depend on packets.
+    let name = "_serf_ping".to_owned();
+    let request = QueryRequest { name, request_ack: true, timeout: TEST_TIMEOUT, ..QueryRequest::default() };
+    let mut responses = a.query(request).await.unwrap();
+    let mut confirmed = HashSet::new();
+    while confirmed.len() < 2 {
+        match responses.next().await {
+            Some(QueryReply::Ack { from }) => confirmed.insert(from),
+            other => panic!("{other:?} from the pool, after {confirmed:?}"),
+        };
+    }
+    tunnels.0.lock().remove("b");
+    shutdown(&[b]).await;
+    until_status(&a, "b", MemberStatus::Failed).await;
+    shutdown(&[a]).await;
+}
+
+#[tokio::test]
+async fn gateway_packet_size_is_limited() {
+    let pool = start(config("a", "127.60.91.1")).await;
+    let (mut near, far) = tokio::io::duplex(1 << 10);
+    let serving = tokio::spawn({
+        let pool = pool.clone();
+        async move { pool.serve(Box::new(far), pool.address(), TrafficKind::Packets).await }
+    });
+    near.write_all(&[0, 0, 0, 1, 0xff]).await.unwrap();
+    near.write_u32(u32::MAX).await.unwrap();
+    timeout(TEST_TIMEOUT, serving).await.expect("the connection ends").unwrap();
+    shutdown(&[pool]).await;
+}

@@ -1,0 +1,226 @@
+//! The `mesh` and `exported-services` config entries: mesh-wide settings, and services exported to
+//! cluster peers (`spec/mesh.md` 2.9, 2.10).
+
+use super::parts::*;
+use super::{Validate, entries};
+use crate::shape::records;
+use tribune_types::Index;
+
+/// The fixed name of the `mesh` entry. It never appears in a request or response body.
+pub const MESH: &str = "mesh";
+
+/// The only valid name for an `exported-services` entry.
+pub const EXPORTS: &str = "default";
+
+records! {
+    /// Mesh-wide settings.
+    MeshDefaults {
+        /// Transparent proxy settings.
+        "TransparentProxy" => transparent_proxy: MeshTransparentProxy;
+        /// Allows services to enable permissive mTLS.
+        "AllowEnablingPermissiveMutualTLS" => allow_enabling_permissive_mutual_tls: bool;
+        /// Makes proxies reject routes to unknown clusters.
+        "ValidateClusters" => validate_clusters: bool;
+        /// TLS versions and cipher suites.
+        "TLS" => tls: Option<MeshTls>;
+        /// HTTP settings.
+        "HTTP" => http: Option<MeshHttp>;
+        /// Cluster peering settings.
+        "Peering" => peering: Option<MeshPeering>;
+        /// Metadata.
+        "Meta" => meta: Meta;
+        /// Content hash, used to compare entries.
+        "Hash" => hash: u64;
+        /// Raft index of the insert.
+        "CreateIndex" => create_index: Index, always;
+        /// Raft index of the last change.
+        "ModifyIndex" => modify_index: Index, always;
+    }
+
+    /// Mesh-wide transparent proxy settings.
+    MeshTransparentProxy {
+        /// Blocks traffic to destinations outside the mesh.
+        "MeshDestinationsOnly" => mesh_destinations_only: bool, always;
+    }
+
+    /// TLS versions and cipher suites between proxies.
+    MeshTls {
+        /// Settings for inbound connections.
+        "Incoming" => incoming: Option<TlsBounds>;
+        /// Settings for outbound connections.
+        "Outgoing" => outgoing: Option<TlsBounds>;
+    }
+
+    /// Mesh-wide HTTP settings.
+    MeshHttp {
+        /// Removes the `x-forwarded-client-cert` header from requests to services.
+        "SanitizeXForwardedClientCert" => sanitize_x_forwarded_client_cert: bool, always;
+        /// Settings for inbound requests.
+        "Incoming" => incoming: Option<MeshIncoming>;
+    }
+
+    /// Settings for inbound HTTP requests.
+    MeshIncoming {
+        /// Normalization of paths and headers.
+        "RequestNormalization" => request_normalization: Option<Normalization>;
+    }
+
+    /// Normalization applied to paths and headers before L7 intentions are evaluated.
+    Normalization {
+        /// Disables path normalization, which lets clients bypass path-based intentions.
+        "InsecureDisablePathNormalization" => insecure_disable_path_normalization: bool, always;
+        /// Merges consecutive slashes.
+        "MergeSlashes" => merge_slashes: bool, always;
+        /// Action for paths with escaped slashes.
+        "PathWithEscapedSlashesAction" => path_with_escaped_slashes_action: String, always;
+        /// Action for headers whose names contain underscores.
+        "HeadersWithUnderscoresAction" => headers_with_underscores_action: String, always;
+    }
+
+    /// Mesh-wide cluster peering settings.
+    MeshPeering {
+        /// Sends control plane traffic between peers through mesh gateways.
+        "PeerThroughMeshGateways" => peer_through_mesh_gateways: bool, always;
+    }
+
+    /// A service exported to other clusters.
+    ExportedService {
+        /// Name of the service, or `*` for all.
+        "Name" => name: String, always;
+        /// Consul Enterprise only.
+        "Namespace" => namespace: String;
+        /// Consumers that may use the service.
+        "Consumers" => consumers: Vec<Consumer>;
+    }
+
+    /// A consumer of an exported service.
+    Consumer {
+        /// Consul Enterprise only.
+        "Partition" => partition: String;
+        /// Name of a cluster peer.
+        "Peer" => peer_name: String;
+        /// Consul Enterprise only.
+        "SamenessGroup" => sameness_group: String;
+    }
+}
+
+entries! {
+    /// The services exported to cluster peers.
+    ExportedServices {
+        /// Exported services.
+        "Services" => services: Vec<ExportedService>;
+    }
+
+    /// A sameness group (Consul Enterprise only). It can be parsed, but validation always rejects
+    /// it.
+    SamenessGroup {
+        /// Uses the members as default failover targets.
+        "DefaultForFailover" => default_for_failover: bool;
+        /// Includes the local cluster in the group.
+        "IncludeLocal" => include_local: bool;
+        /// Members of the group.
+        "Members" => members: Vec<Consumer>, always;
+    }
+}
+
+impl Validate for SamenessGroup {
+    fn check(&self) -> Result<(), String> {
+        reject("sameness-groups are an enterprise-only feature")
+    }
+}
+
+/// Valid actions for paths with escaped slashes.
+const ESCAPED_SLASH_ACTIONS: [&str; 5] = [
+    "IMPLEMENTATION_SPECIFIC_DEFAULT",
+    "KEEP_UNCHANGED",
+    "REJECT_REQUEST",
+    "UNESCAPE_AND_REDIRECT",
+    "UNESCAPE_AND_FORWARD",
+];
+
+/// Valid actions for headers with underscores.
+const UNDERSCORE_ACTIONS: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
+
+impl Normalization {
+    fn check(&self) -> Result<(), String> {
+        let actions = [
+            ("PathWithEscapedSlashesAction", &self.path_with_escaped_slashes_action, &ESCAPED_SLASH_ACTIONS[..]),
+            ("HeadersWithUnderscoresAction", &self.headers_with_underscores_action, &UNDERSCORE_ACTIONS[..]),
+        ];
+        for (name, action, known) in actions {
+            if !action.is_empty() && !known.contains(&action.as_str()) {
+                let known = known.join(", ");
+                return reject(format!("no matching {name} value found for {action}, please specify one of [{known}]"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl MeshDefaults {
+    /// Returns whether the `x-forwarded-client-cert` header is removed from requests to services.
+    pub fn sanitizes_client_cert(&self) -> bool {
+        self.http.as_ref().is_some_and(|http| http.sanitize_x_forwarded_client_cert)
+    }
+
+    /// Returns the normalization settings for inbound requests, if any.
+    pub fn normalization(&self) -> Option<&Normalization> {
+        self.http.as_ref()?.incoming.as_ref()?.request_normalization.as_ref()
+    }
+}
+
+impl Validate for MeshDefaults {
+    fn check(&self) -> Result<(), String> {
+        check_meta(&self.meta)?;
+        let directions = self.tls.as_ref().map_or([None, None], |tls| [tls.incoming.as_ref(), tls.outgoing.as_ref()]);
+        for (name, bounds) in ["incoming", "outgoing"].into_iter().zip(directions) {
+            let Some(TlsBounds { tls_min_version, tls_max_version, cipher_suites }) = bounds else { continue };
+            let checked = check_tls(tls_min_version, tls_max_version, cipher_suites);
+            checked.map_err(|reason| format!("error in {name} TLS configuration: {reason}"))?;
+        }
+        let checked = self.normalization().map_or(Ok(()), Normalization::check);
+        checked.map_err(|reason| format!("error in HTTP incoming request normalization configuration: {reason}"))
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let warning = "AllowEnablingPermissiveMutualTLS=true: anyone who can write a service's defaults can open it to callers \
+                    without certificates. Set it to false again when all services are in the mesh.";
+        if self.allow_enabling_permissive_mutual_tls { vec![warning.to_owned()] } else { Vec::new() }
+    }
+}
+
+impl ExportedService {
+    fn check(&self) -> Result<(), String> {
+        if self.name.is_empty() {
+            return reject(": service name cannot be empty");
+        }
+        if self.consumers.is_empty() {
+            return reject(": must have at least one consumer");
+        }
+        for (at, Consumer { partition, peer_name, sameness_group }) in self.consumers.iter().enumerate() {
+            let named = [partition, peer_name, sameness_group].iter().filter(|name| !name.is_empty()).count();
+            let reason = match (partition.as_str(), peer_name.as_str()) {
+                (partition, _) if !matches!(partition, "" | EXPORTS) => "partitions are an enterprise-only feature",
+                _ if !sameness_group.is_empty() => "sameness-groups are an enterprise-only feature",
+                _ if named > 1 => "must define at most one of Peer, Partition, or SamenessGroup",
+                (_, WILDCARD) => "exporting to all peers (wildcard) is not supported",
+                _ => continue,
+            };
+            return reject(format!(".Consumers[{at}]: {reason}"));
+        }
+        Ok(())
+    }
+}
+
+impl Validate for ExportedServices {
+    fn check(&self) -> Result<(), String> {
+        if self.name != EXPORTS {
+            return reject("exported-services Name must be \"default\"");
+        }
+        check_meta(&self.meta)?;
+        for (at, service) in self.services.iter().enumerate() {
+            service.check().map_err(|reason| format!("Services[{at}]{reason}"))?;
+        }
+        Ok(())
+    }
+}

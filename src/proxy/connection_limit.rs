@@ -1,0 +1,149 @@
+//! Limits on concurrent connections per listener and per client address, and on pending TLS
+//! handshakes.
+
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{SystemTime, UNIX_EPOCH};
+use tokio::sync::oneshot;
+use tribune_telemetry::limits;
+
+/// Maximum number of pending handshakes. Legitimate ones take milliseconds, so the oldest of this
+/// many is stalled.
+const MAX_HANDSHAKES: usize = 1024;
+
+/// Tracks the connections and handshakes of a listener.
+#[derive(Debug, Default)]
+pub struct ConnectionLimiter {
+    taken: Mutex<Taken>,
+    handshakes: Mutex<BTreeMap<u64, oneshot::Sender<()>>>,
+    next: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Taken {
+    all: usize,
+    by_address: HashMap<IpAddr, usize>,
+}
+
+/// A permit for one connection. Dropping it releases the slot.
+#[derive(Debug)]
+pub struct ConnectionPermit {
+    limiter: Arc<ConnectionLimiter>,
+    address: Option<IpAddr>,
+}
+
+impl ConnectionLimiter {
+    /// Acquires one of `limit` permits. A non-loopback address may hold at most half of them.
+    pub fn take(self: &Arc<ConnectionLimiter>, address: Option<IpAddr>, limit: usize) -> Option<ConnectionPermit> {
+        let mut taken = self.taken.lock();
+        let own = address.map_or(0, |address| taken.by_address.get(&address).copied().unwrap_or(0));
+        if taken.all >= limit || own >= limit.div_ceil(2) && address.is_some_and(|address| !address.is_loopback()) {
+            return None;
+        }
+        taken.all += 1;
+        address.into_iter().for_each(|address| *taken.by_address.entry(address).or_default() += 1);
+        Some(ConnectionPermit { limiter: self.clone(), address })
+    }
+
+    /// Registers a handshake. If too many are pending, the oldest is evicted.
+    pub fn begin_handshake(&self) -> HandshakeSlot<'_> {
+        let (sender, ended) = oneshot::channel();
+        let id = self.next.fetch_add(1, Relaxed);
+        let mut all = self.handshakes.lock();
+        if all.len() >= MAX_HANDSHAKES {
+            limits::PROXY_HANDSHAKES.exceeded();
+            all.pop_first();
+        }
+        all.insert(id, sender);
+        HandshakeSlot { limiter: self, id, ended }
+    }
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        let mut taken = self.limiter.taken.lock();
+        taken.all -= 1;
+        let Some(address) = self.address else { return };
+        if let Some(count) = taken.by_address.get_mut(&address) {
+            *count -= 1;
+            if *count == 0 {
+                taken.by_address.remove(&address);
+            }
+        }
+    }
+}
+
+/// A pending handshake.
+pub struct HandshakeSlot<'a> {
+    limiter: &'a ConnectionLimiter,
+    id: u64,
+    ended: oneshot::Receiver<()>,
+}
+
+impl HandshakeSlot<'_> {
+    /// Completes when the handshake is evicted.
+    pub async fn evicted(&mut self) {
+        let _ = (&mut self.ended).await;
+    }
+}
+
+impl Drop for HandshakeSlot<'_> {
+    fn drop(&mut self) {
+        self.limiter.handshakes.lock().remove(&self.id);
+    }
+}
+
+/// Rate-limits a log message, so that a client cannot flood the log.
+#[derive(Debug, Default)]
+pub struct Throttle(AtomicU64);
+
+impl Throttle {
+    /// Returns whether another line may be logged. The state has the current second in its upper
+    /// bits and the count in its lower 8.
+    pub fn allow(&self) -> bool {
+        let second = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let next = |state: u64| {
+            if state >> 8 == second {
+                (state & 0xff < MAX_LINES_PER_SECOND).then_some(state + 1)
+            } else {
+                Some(second << 8 | 1)
+            }
+        };
+        self.0.fetch_update(Relaxed, Relaxed, next).is_ok()
+    }
+}
+
+/// Maximum number of lines per second.
+const MAX_LINES_PER_SECOND: u64 = 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_address_gets_half_of_the_permits() {
+        let limiter = Arc::new(ConnectionLimiter::default());
+        let take = |address: &str| limiter.take(address.parse().ok(), 4);
+        let one = [take("10.0.0.1"), take("10.0.0.1"), take("10.0.0.1")];
+        assert_eq!(one.iter().flatten().count(), 2);
+        let other = [take("10.0.0.2"), take("10.0.0.3"), take("10.0.0.4")];
+        assert_eq!(other.iter().flatten().count(), 2);
+        drop((one, other));
+        assert!(take("10.0.0.1").is_some() && limiter.taken.lock().by_address.is_empty());
+    }
+
+    #[tokio::test]
+    async fn oldest_handshake_is_evicted() {
+        let limiter = ConnectionLimiter::default();
+        let mut first = limiter.begin_handshake();
+        let rest: Vec<_> = (1..MAX_HANDSHAKES).map(|_| limiter.begin_handshake()).collect();
+        assert!(first.ended.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Empty));
+        let _one_more = limiter.begin_handshake();
+        first.evicted().await;
+        drop(rest);
+        assert_eq!(limiter.handshakes.lock().len(), 1);
+    }
+}

@@ -1,0 +1,105 @@
+//! Limits CSR signing by rate or by concurrency (`spec/mesh.md` 4.1).
+
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tribune_rpc::Bucket;
+
+/// How long a request may wait for a permit.
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Interval between attempts to get a permit.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A token bucket for the signing rate, and a count of the requests in flight.
+#[derive(Default)]
+pub struct SigningLimiter {
+    bucket: Mutex<Option<Bucket>>,
+    busy: AtomicUsize,
+}
+
+/// Permission to sign one request. Dropping it releases the concurrency slot.
+pub struct Permit<'a>(Option<&'a AtomicUsize>);
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        if let Some(busy) = self.0 {
+            busy.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+impl SigningLimiter {
+    /// Waits for a permit. `per_second` sets both the rate and the burst. If it is 0, `concurrent`
+    /// limits concurrency instead, and if both are 0 there is no limit. Returns `None` on timeout.
+    pub async fn acquire(&self, per_second: f64, concurrent: usize) -> Option<Permit<'_>> {
+        let end = Instant::now() + PERMIT_TIMEOUT;
+        loop {
+            let now = Instant::now();
+            let delay = match self.try_acquire(per_second, concurrent, now) {
+                Ok(turn) => return Some(turn),
+                Err(delay) => delay,
+            };
+            if now + delay > end {
+                return None;
+            }
+            sleep(delay).await;
+        }
+    }
+
+    /// Returns a permit, or the delay before the next attempt.
+    fn try_acquire(&self, per_second: f64, concurrent: usize, now: Instant) -> Result<Permit<'_>, Duration> {
+        if per_second > 0.0 {
+            let burst = per_second.max(1.0);
+            let mut bucket = self.bucket.lock();
+            let bucket = bucket.get_or_insert_with(|| Bucket::full(burst, now));
+            return match bucket.try_acquire(per_second, burst, now) {
+                true => Ok(Permit(None)),
+                false => Err(bucket.next(per_second, PERMIT_TIMEOUT * 2).max(POLL_INTERVAL)),
+            };
+        }
+        if concurrent == 0 {
+            return Ok(Permit(None));
+        }
+        let more = |busy| (busy < concurrent).then_some(busy + 1);
+        match self.busy.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more) {
+            Ok(_) => Ok(Permit(Some(&self.busy))),
+            Err(_) => Err(POLL_INTERVAL),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signing_rate_is_limited() {
+        let (limiter, now) = (SigningLimiter::default(), Instant::now());
+        let passed = |per_second, now| (0..5).filter(|_| limiter.try_acquire(per_second, 0, now).is_ok()).count();
+        assert_eq!(passed(2.0, now), 2);
+        assert!(
+            limiter.try_acquire(2.0, 0, now).is_err_and(|delay| delay == PERMIT_TIMEOUT),
+            "half a second to the next"
+        );
+        assert_eq!(passed(2.0, now + Duration::from_secs(1)), 2);
+        assert_eq!(passed(0.0, now), 5);
+    }
+
+    #[test]
+    fn signing_concurrency_is_limited() {
+        let (limiter, now) = (SigningLimiter::default(), Instant::now());
+        let turns: Vec<_> = (0..5).filter_map(|_| limiter.try_acquire(0.0, 2, now).ok()).collect();
+        assert_eq!(turns.len(), 2);
+        drop(turns);
+        assert!(limiter.try_acquire(0.0, 2, now).is_ok());
+    }
+
+    #[tokio::test]
+    async fn acquire_fails_if_the_wait_is_too_long() {
+        let limiter = SigningLimiter::default();
+        let first = limiter.acquire(0.5, 0).await;
+        assert!(first.is_some() && limiter.acquire(0.5, 0).await.is_none());
+    }
+}

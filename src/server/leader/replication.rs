@@ -1,0 +1,83 @@
+//! The replication loop of secondary datacenters (`spec/semantics.md` 23.4). Each round runs a
+//! blocking query against the primary and applies the differences.
+
+use super::rate_limit::{Backoff, RateLimiter, TOKEN_POLL_INTERVAL};
+use super::rollback::{self, Replicated};
+use crate::Server;
+use futures::future::BoxFuture;
+use std::time::Duration;
+use tokio::time::sleep;
+use tribune_acl::Base;
+use tribune_telemetry::metrics::Gauge;
+use tribune_types::{Index, Result};
+
+/// Rate limit for replication rounds: interval and burst.
+const ROUND_RATE: (Duration, u32) = (Duration::from_secs(1), 5);
+/// Rate limit for Raft applies: interval and burst.
+const APPLY_RATE: (Duration, u32) = (Duration::from_millis(10), 100);
+
+/// Runs one round, blocking until the primary passes the given index. Returns the replicated index.
+type Round = for<'a> fn(&'a Server, Index, &'a mut RateLimiter) -> BoxFuture<'a, Result<Index>>;
+
+/// Replicates one kind of data from the primary datacenter.
+pub(super) struct Replicator {
+    /// The kind of data.
+    pub kind: Replicated,
+    /// Gauge that is 1 if the last round succeeded, and 0 otherwise.
+    pub status: &'static Gauge,
+    /// Gauge for the replicated index.
+    pub index: &'static Gauge,
+    /// The function that runs one round.
+    pub round: Round,
+    /// Returns whether the data is in use. If not, failures are logged at debug level.
+    pub is_used: fn(&Server) -> bool,
+}
+
+impl Replicator {
+    /// Leader task in secondary datacenters: runs replication rounds, with backoff after failures.
+    pub(super) async fn run(self, server: Server) {
+        if server.acl().is_primary() {
+            return std::future::pending().await;
+        }
+        let (mut rounds, mut apply) =
+            (RateLimiter::new(ROUND_RATE.0, ROUND_RATE.1), RateLimiter::new(APPLY_RATE.0, APPLY_RATE.1));
+        let (mut last, mut failures) = (0, Backoff::default());
+        loop {
+            if lacks_replication_token(&server) {
+                last = 0;
+                sleep(TOKEN_POLL_INTERVAL).await;
+                continue;
+            }
+            rounds.wait(1).await;
+            match (self.round)(&server, last, &mut apply).await {
+                Ok(index) => {
+                    (last, failures) = (index, Backoff::default());
+                    self.status.set(1.0);
+                    self.index.set(index as f64);
+                }
+                Err(error) => {
+                    last = 0;
+                    self.status.set(0.0);
+                    if rollback::wait_if_paused(&server, self.kind).await {
+                        continue;
+                    }
+                    let (what, error) = (self.kind.name(), &error.message);
+                    let message = "replication error (will retry if still leader)";
+                    match (self.is_used)(&server) {
+                        true => tracing::warn!(target: "agent.server.replication", what, error, "{message}"),
+                        false => tracing::debug!(target: "agent.server.replication", what, error, "{message}"),
+                    }
+                    failures.wait().await;
+                }
+            }
+        }
+    }
+}
+
+/// Returns true if there is no replication token and the default policy is deny. The primary would
+/// then return empty lists without marking them as filtered, and replication would delete
+/// everything.
+pub(super) fn lacks_replication_token(server: &Server) -> bool {
+    let acl = server.acl();
+    acl.enabled && acl.default_policy == Base::Deny && acl.tokens.replication().is_empty()
+}

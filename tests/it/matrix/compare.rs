@@ -1,0 +1,127 @@
+//! Runs the permission matrix against Consul and Tribune and compares the responses. Requires
+//! `CONSUL_BIN`.
+
+use super::fixtures::Fixtures;
+use super::table::{Enforcement, GET_A_KEY, GROUPS, Row, SEARCH_KEYS, TAKES_A_CHECK};
+use super::{Column, columns, send};
+use crate::compare::shape;
+use crate::support::*;
+
+/// Route prefixes that Consul 1.8 lacks or authorizes differently (`spec/acl-and-tls.md` 22).
+const NEWER: &[&str] = &[
+    "/v1/agent/version",
+    "/v1/agent/force-leave/",
+    "/v1/agent/metrics",
+    "/v1/agent/monitor",
+    "/v1/agent/self",
+    "/v1/agent/host",
+    "/v1/agent/leave",
+    "/v1/agent/reload",
+    "/v1/catalog/node/",
+    "/v1/internal/ui/node/",
+    "/v1/operator/keyring",
+    "/v1/operator/raft/recovery",
+    "/v1/operator/raft/transfer-leader",
+    "/v1/operator/autopilot/state",
+    "/v1/operator/replication/resume",
+    "/v1/operator/usage",
+    "/v1/acl/",
+    "/v1/snapshot",
+    // Connect is not enabled by default in Consul 1.8.
+    "/v1/connect/",
+    "/v1/agent/connect/",
+    "/v1/discovery-chain/",
+    "/v1/internal/service-virtual-ip",
+    "/v1/internal/ui/gateway-intentions/",
+    "/v1/internal/ui/service-topology/",
+    "/v1/exported-services",
+    "/v1/internal/ui/metrics-proxy/",
+    // In Consul, only this endpoint's denials carry an index.
+    "/v1/internal/ui/gateway-services-nodes/",
+    // Tribune-only endpoints.
+    "/v1/operator/raft/verify",
+    "/v1/internal/ui/keys/",
+    "/v1/internal/ui/exported-services",
+    "/v1/internal/ui/overview",
+    "/v1/internal/peers",
+    "/v1/internal/ui/since",
+    "/v1/peering",
+];
+
+/// Route prefixes whose successful responses contain versions, times, newer fields or unordered
+/// lists.
+const DIFFERENT: &[&str] = &[
+    "/v1/agent/members",
+    "/v1/agent/join/",
+    "/v1/agent/health/service/",
+    "/v1/coordinate/datacenters",
+    "/v1/session/list",
+    "/v1/session/node/",
+    "/v1/operator/raft/",
+    "/v1/operator/autopilot/health",
+    "/v1/internal/ui/services",
+    "/v1/internal/federation-state",
+    // Consul 1.8 returns an empty list if ACLs hide all linked services, and null only without
+    // ACLs.
+    "/v1/catalog/gateway-services/",
+    "/v1/config/",
+];
+
+fn is_one_of(row: &Row, beginnings: &[&str]) -> bool {
+    beginnings.iter().any(|beginning| row.route.starts_with(beginning))
+}
+
+/// Strips the details from denials, because Consul 1.8 gives almost none.
+fn without_reasons(text: &str) -> String {
+    let reason = regex::Regex::new(
+        r#"Permission denied: Missing [a-z]+:[a-z]+ on [a-z0-9-]+|Permission denied: [^\\"]*lacks permission '[a-z:]+'( on \\?"[^"\\]*\\?")?(\. The anonymous token is used implicitly when a request does not specify a token\.)?"#,
+    )
+    .expect("a pattern");
+    reason.replace_all(text, "Permission denied").into_owned()
+}
+
+#[test]
+fn permission_matrix_matches_consul() {
+    let Some(binary) = consul_binary() else {
+        println!("skipped: CONSUL_BIN names no Consul");
+        return;
+    };
+    let mut implementations = [Fixtures::of(&binary, ""), Fixtures::of(BINARY, "")];
+    let mut differences = Vec::new();
+    let mut compared = 0;
+    let rows = GROUPS.iter().flat_map(|group| group.rows).filter(|row| !is_one_of(row, NEWER));
+    for row in rows {
+        for column in columns(row.grants).chain([Column::Exact]) {
+            let sees = column == Column::Exact || matches!(row.kind, Enforcement::Open);
+            // In Consul, firing an event with an unknown token is an internal error.
+            let odd = column == Column::Unknown && row.route == "/v1/event/fire/";
+            let reveals_key = !sees && row.note == GET_A_KEY;
+            // In Consul, any caller can take over a check by its ID.
+            let takes = row.note == TAKES_A_CHECK;
+            // Consul has no key search.
+            let searches = row.note == SEARCH_KEYS;
+            // Consul 1.8 has no `mesh` permission and requires `operator` instead.
+            let mesh = column == Column::Exact && row.grants.iter().any(|grant| grant.resource == "mesh");
+            if mesh
+                || column == Column::Foreign
+                || odd
+                || reveals_key
+                || takes
+                || searches
+                || sees && is_one_of(row, DIFFERENT)
+            {
+                continue;
+            }
+            let [expected, got] = implementations.each_mut().map(|fixtures| {
+                let (_, secret) = fixtures.token(row.grants, column);
+                without_reasons(&shape(&fixtures.server, &send(fixtures, row, secret.as_deref())))
+            });
+            compared += 1;
+            if expected != got {
+                let line = format!("{} {}{} ({}) {column:?}", row.method, row.route, row.rest, row.note);
+                differences.push(format!("{line}\n  consul:  {expected}\n  tribune: {got}"));
+            }
+        }
+    }
+    assert!(differences.is_empty(), "{} of {compared} differ:\n{}", differences.len(), differences.join("\n"));
+}
