@@ -37,7 +37,6 @@ mod config_entries;
 mod connect_ca;
 mod connect_leaf;
 mod connect_proxy;
-mod costs;
 mod datacenters;
 mod dataplane;
 mod debug;
