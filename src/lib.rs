@@ -10,7 +10,7 @@
 //! | [`http`], [`dns`], [`grpc`], [`ui`] | The agent's HTTP API, DNS and gRPC listeners, and web UI |
 //! | [`agent`] | The daemon, local services and anti-entropy |
 //! | [`checks`] | Health checks |
-//! | [`sidecar`], [`proxy`], [`xds`] | Mesh proxy configuration, built-in data plane, and Envoy xDS |
+//! | [`proxycfg`], [`proxy`], [`xds`] | Mesh proxy configuration, built-in data plane, and Envoy xDS |
 //! | [`client`] | The HTTP API client used by the CLI |
 //! | [`server`] | RPC endpoints, blocking queries and leader tasks |
 //! | [`rpc`] | The RPC port: method table, multiplexing and connection pool |
@@ -44,10 +44,10 @@ pub use tribune_mesh as mesh;
 pub use tribune_peering as peering;
 pub use tribune_process as process;
 pub use tribune_proxy as proxy;
+pub use tribune_proxycfg as proxycfg;
 pub use tribune_raft as raft;
 pub use tribune_rpc as rpc;
 pub use tribune_server as server;
-pub use tribune_sidecar as sidecar;
 pub use tribune_state as state;
 pub use tribune_telemetry as telemetry;
 pub use tribune_tls as tls;

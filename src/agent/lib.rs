@@ -6,60 +6,28 @@
 //! them to the catalog. [`cache`] serves reads locally, and [`daemon`] handles startup, signals and
 //! shutdown.
 
-mod access;
-mod anti_entropy;
 mod auto;
-mod auto_reload;
-mod banner;
 pub mod cache;
-mod catalog;
-mod client;
-mod connections;
-mod corrupt_checks;
+pub mod cluster;
 pub mod daemon;
-mod data_dir;
-mod debug_config;
-mod delegate;
-pub mod events;
-mod exposed;
-mod gossip;
-mod host;
-mod info;
-mod join;
-mod leaf_certs;
-pub mod listener;
-mod loading;
+mod introspection;
 pub mod local;
-pub mod maintenance;
-pub mod members;
-mod membership;
-mod notify;
-mod persist;
-pub mod preflight;
-mod proxies;
-mod proxy_cache;
-mod reaper;
-mod registration;
-mod registration_limits;
-mod reload;
-mod remote_exec;
-mod results;
-mod sidecar;
-pub mod sockets;
+mod mesh;
+pub mod net;
+mod security;
+pub mod services;
 #[cfg(test)]
 mod tests;
-mod tls;
-mod tokens;
 mod watches;
 
-pub use client::Client;
-pub use delegate::Delegate;
-pub use events::{Event, Events};
-pub use info::ENVOY_MINORS;
+pub use cluster::client::Client;
+pub use cluster::delegate::Delegate;
+pub use cluster::events::{Event, Events};
+pub use cluster::members::Member;
+pub use introspection::info::ENVOY_MINORS;
 pub use local::LocalState;
-pub use members::Member;
-pub use proxies::ExternalProxy;
-pub use tokens::PersistedTokens;
+pub use mesh::proxies::ExternalProxy;
+pub use security::tokens::PersistedTokens;
 pub use tribune_gossip::MemberStatus;
 
 use futures::future::BoxFuture;
@@ -152,21 +120,21 @@ struct Inner {
     server_up: watch::Sender<u64>,
     local: Arc<LocalState>,
     running: Mutex<HashMap<String, RunningCheck>>,
-    results: Mutex<results::Results>,
+    results: Mutex<services::results::Results>,
     /// Staggers the first runs of checks.
     starts: Arc<StartScheduler>,
     /// Blocking queries on other nodes, shared by alias checks.
     node_watches: Arc<NodeWatches>,
     sink: Arc<dyn CheckSink>,
     check_tls: Arc<CheckTls>,
-    persistence: persist::Persistence,
+    persistence: services::persist::Persistence,
     catalog: OnceLock<Arc<dyn Catalog>>,
     /// Serializes registrations, so that a service and its checks change together.
     registration: tokio::sync::Mutex<()>,
     leaving: watch::Sender<Leaving>,
     watches: Mutex<watches::Watches>,
-    proxies: Mutex<proxies::Proxies>,
-    exposed: exposed::Exposed,
+    proxies: Mutex<mesh::proxies::Proxies>,
+    exposed: services::exposed::Exposed,
 }
 
 /// A running check.
@@ -233,13 +201,13 @@ impl Agent {
                 results: Mutex::default(),
                 starts: Arc::default(),
                 node_watches: Arc::default(),
-                persistence: persist::Persistence::new(data_dir),
+                persistence: services::persist::Persistence::new(data_dir),
                 catalog: OnceLock::new(),
                 registration: tokio::sync::Mutex::new(()),
                 leaving: watch::Sender::new(Leaving::No),
                 watches: Mutex::default(),
                 proxies: Mutex::default(),
-                exposed: exposed::Exposed::default(),
+                exposed: services::exposed::Exposed::default(),
             }),
         }
     }
@@ -288,7 +256,8 @@ impl Agent {
     /// Returns the settings and shared resources for running checks.
     fn check_env(&self) -> CheckEnv {
         let config = self.config();
-        let alias = catalog::LocalAlias { agent: Arc::downgrade(&self.inner), local: self.inner.local.clone() };
+        let alias =
+            services::catalog::LocalAlias { agent: Arc::downgrade(&self.inner), local: self.inner.local.clone() };
         CheckEnv {
             enable_script_checks: config.enable_script_checks,
             enable_local_script_checks: config.enable_local_script_checks,
@@ -308,12 +277,12 @@ impl Agent {
     /// Returns an error if a definition in the configuration cannot be registered.
     pub fn start_background_tasks(&self) -> Result<()> {
         let config = self.config();
-        let catalog: Arc<dyn Catalog> = Arc::new(catalog::ServerCatalog { agent: self.clone() });
+        let catalog: Arc<dyn Catalog> = Arc::new(services::catalog::ServerCatalog { agent: self.clone() });
         self.load_definitions(&config)?;
         self.follow_leadership();
         self.follow_lan();
         let _ = self.inner.catalog.set(catalog.clone());
-        let sync = anti_entropy::AntiEntropy {
+        let sync = services::anti_entropy::AntiEntropy {
             local: self.inner.local.clone(),
             catalog,
             server_up: self.inner.server_up.subscribe(),
@@ -321,7 +290,10 @@ impl Agent {
                 let agent = self.clone();
                 Box::new(move || agent.lan().members().len())
             },
-            timings: anti_entropy::Timings { full: config.ae_interval.to_std(), ..anti_entropy::Timings::default() },
+            timings: services::anti_entropy::Timings {
+                full: config.ae_interval.to_std(),
+                ..services::anti_entropy::Timings::default()
+            },
         };
         spawn(sync.run());
         tracing::info!(target: "agent", "started state syncer");
@@ -333,8 +305,8 @@ impl Agent {
             spawn(self.clone().reload_on_change());
         }
         spawn(cache::sweep(Arc::downgrade(&self.inner)));
-        spawn(tls::report_expiry(Arc::downgrade(&self.inner)));
-        spawn(exposed::watch_config_entries(Arc::downgrade(&self.inner), self.local().subscribe()));
+        spawn(security::tls::report_expiry(Arc::downgrade(&self.inner)));
+        spawn(services::exposed::watch_config_entries(Arc::downgrade(&self.inner), self.local().subscribe()));
         self.run_proxies(config.run_sidecars);
         if !config.disable_coordinates {
             spawn(self.clone().send_coordinates());

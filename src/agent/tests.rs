@@ -1,6 +1,6 @@
 //! Registration tests on an agent without servers: defaults, rollback and persistence.
 
-use super::*;
+use crate::*;
 use std::path::Path;
 use std::time::Duration;
 use tribune_config::{CheckDefinitionFile, ServiceDefinition};

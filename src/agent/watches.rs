@@ -1,7 +1,7 @@
 //! Watches defined in the configuration (`spec/semantics.md` 21.3). They query this agent's own
 //! HTTP listener with the CLI's watch plans and handlers, so both produce the same data.
 
-use super::Agent;
+use crate::Agent;
 use serde_json::Value;
 use std::collections::HashSet;
 use std::convert::Infallible;

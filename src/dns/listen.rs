@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tribune_agent::daemon::FrontendStartup;
-use tribune_agent::{Agent, sockets};
+use tribune_agent::{Agent, net::sockets};
 use tribune_telemetry::limits;
 use tribune_types::address_slots::AddressSlots;
 use tribune_types::error::os_message;

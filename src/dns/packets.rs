@@ -173,7 +173,7 @@ fn send(socket: RawFd, bytes: &[u8], from: IpAddr, to: SocketAddr) -> io::Result
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tribune_agent::sockets;
+    use tribune_agent::net::sockets;
 
     #[tokio::test]
     async fn response_is_sent_from_queried_address() {

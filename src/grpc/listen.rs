@@ -13,7 +13,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 use tribune_agent::Agent;
-use tribune_agent::listener::{Socket, Stream};
+use tribune_agent::net::listener::{Socket, Stream};
 use tribune_dns::AgentSource;
 use tribune_rpc::grpc_limits::await_preface;
 use tribune_telemetry::limits;

@@ -2,11 +2,13 @@
 //!
 //! Layers are listed outermost first: requests pass down the list and responses back up.
 
-use super::clients::Origin;
-use super::layers::{self, Counted, InfallibleService};
-use super::repeats::{self, Repeats};
-use super::timeouts::RequestTracker;
-use super::{Settings, audit, csrf, dispatch, pages, routes, upload};
+use crate::endpoints::pages;
+use crate::middleware::layers::{self, Counted, InfallibleService};
+use crate::middleware::{audit, csrf, upload};
+use crate::repeats::{self, Repeats};
+use crate::transport::clients::Origin;
+use crate::transport::timeouts::RequestTracker;
+use crate::{Settings, dispatch, routes};
 use axum::{Extension, Router};
 use hyper::body::Incoming;
 use hyper::header::ACCESS_CONTROL_ALLOW_ORIGIN;

@@ -1,18 +1,18 @@
 //! The per-request context of a handler: parameters, path argument, token, body and response
 //! headers.
 
-use super::Settings;
-use super::clients::Origin;
-use super::decode::{self, shape::FieldType};
-use super::encodings::Encodings;
-use super::json::Style;
-use super::layers::accepts_gzip;
-use super::params::{self, Params, unescape};
-use super::repeats::{self, Grounds};
-use super::response::ApiResponse;
-use super::routes::{self, Route};
-use super::translate::translate;
-use super::upload::{BODY_LIMIT, SMALL, Upload};
+use crate::Settings;
+use crate::decode::{self, shape::FieldType};
+use crate::encodings::Encodings;
+use crate::endpoints::translate::translate;
+use crate::json::Style;
+use crate::middleware::layers::accepts_gzip;
+use crate::middleware::upload::{BODY_LIMIT, SMALL, Upload};
+use crate::params::{self, Params, unescape};
+use crate::repeats::{self, Grounds};
+use crate::response::ApiResponse;
+use crate::routes::{self, Route};
+use crate::transport::clients::Origin;
 use bytes::{Bytes, BytesMut};
 use futures::TryFutureExt;
 use futures::future::{BoxFuture, MapOk};
@@ -404,7 +404,7 @@ impl<'a> Call<'a> {
     /// Responds with `value` as JSON in the requested layout.
     ///
     /// # Errors
-    /// Returns the same errors as [`super::json::to_bytes`].
+    /// Returns the same errors as [`crate::json::to_bytes`].
     pub fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<ApiResponse> {
         ApiResponse::json(value, self.style)
     }

@@ -1,16 +1,16 @@
 //! Dispatches a request to its handler: common checks, the handler call, and conversion of the
 //! result to a response (`spec/http-api.md` 1.2 to 1.5).
 
-use super::Settings;
-use super::call::{Call, redact, without_secrets};
-use super::clients::Origin;
-use super::errors;
-use super::layers::{Request, Response};
-use super::pages;
-use super::params::unescape;
-use super::response::{self, ApiResponse, Payload};
-use super::routes::{self, Route};
-use super::upload::Upload;
+use crate::Settings;
+use crate::call::{Call, redact, without_secrets};
+use crate::endpoints::pages;
+use crate::errors;
+use crate::middleware::layers::{Request, Response};
+use crate::middleware::upload::Upload;
+use crate::params::unescape;
+use crate::response::{self, ApiResponse, Payload};
+use crate::routes::{self, Route};
+use crate::transport::clients::Origin;
 use futures::future::BoxFuture;
 use hyper::StatusCode;
 use hyper::header::{self, HeaderMap, HeaderValue};

@@ -1,7 +1,7 @@
 //! The encodings of a read result: compact, indented and pretty JSON, each plain or gzipped.
 //! Identical reads with the same encoding share one body, so it is compressed only once.
 
-use super::json::Style;
+use crate::json::Style;
 use tribune_server::Encoding;
 
 /// The encodings of one view of a reply, by [`Style`] and compression.
@@ -64,8 +64,8 @@ pub(super) use encodings;
 /// Encodes a view. Small bodies are never compressed.
 ///
 /// # Errors
-/// Returns the same errors as [`super::json::to_bytes`].
+/// Returns the same errors as [`crate::json::to_bytes`].
 pub fn encode<T: serde::Serialize>(view: T, style: Style, gzip: bool) -> tribune_types::Result<bytes::Bytes> {
-    let body = super::json::to_bytes(&view, style)?;
-    Ok(if gzip && body.len() >= super::response::MIN_GZIP_BYTES { super::response::gzip(&body) } else { body })
+    let body = crate::json::to_bytes(&view, style)?;
+    Ok(if gzip && body.len() >= crate::response::MIN_GZIP_BYTES { crate::response::gzip(&body) } else { body })
 }

@@ -1,13 +1,13 @@
 //! Fuzz entry points for request targets and write bodies, used by `tribune_fuzzing`.
 
-use super::decode::bodies::*;
-use super::decode::decode;
-use super::decode::shape::FieldType;
-use super::layers::{Request, Response};
-use super::params::{self, Params, unescape};
-use super::response::Payload;
-use super::routes::{self, Route};
-use super::{acl, agent_checks, agent_services, keyring, session, txn};
+use crate::decode::bodies::*;
+use crate::decode::decode;
+use crate::decode::shape::FieldType;
+use crate::endpoints::{acl, agent_checks, agent_services, keyring, session, txn};
+use crate::middleware::layers::{Request, Response};
+use crate::params::{self, Params, unescape};
+use crate::response::Payload;
+use crate::routes::{self, Route};
 use axum::Router;
 use axum::body::Body as Empty;
 use bytes::Bytes;
@@ -69,7 +69,7 @@ const BODIES: &[Body] = &[
     }),
 ];
 
-fn object<T: DeserializeOwned + Default>(body: &[u8], shape: &'static super::decode::shape::Shape) -> Option<T> {
+fn object<T: DeserializeOwned + Default>(body: &[u8], shape: &'static crate::decode::shape::Shape) -> Option<T> {
     decode(body, &FieldType::Object(shape)).ok()
 }
 

@@ -13,50 +13,15 @@ pub mod errors;
 pub mod fuzzing;
 pub mod json;
 pub mod params;
-mod peering;
 pub mod response;
 pub mod routes;
 
-mod acl;
-mod agent;
-mod agent_checks;
-mod agent_connect;
-mod agent_services;
 mod api;
-mod audit;
-mod catalog;
-mod clients;
-mod config_entries;
-mod connect;
-mod connection;
-mod coordinate;
-mod csrf;
-mod discovery_chain;
 mod dispatch;
-mod event;
-mod federation;
-mod health;
-mod intentions;
-mod keyring;
-mod kv;
-mod layers;
-mod listen;
-mod metrics_proxy;
-mod operator;
-mod pages;
-mod query;
+mod endpoints;
+mod middleware;
 mod repeats;
-mod response_budget;
-mod session;
-mod snapshot;
-mod status;
-mod summaries;
-mod timeouts;
-mod translate;
-mod txn;
-mod ui;
-mod upload;
-mod virtual_ip;
+mod transport;
 
 use futures::future::BoxFuture;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
@@ -76,7 +41,7 @@ pub const FRONTEND: Frontend = Frontend { name: "HTTP", open: serve };
 /// # Errors
 /// Returns an error such as `listen tcp 127.0.0.1:8500: bind: address already in use`.
 pub fn serve(agent: Agent, stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<JoinHandle<()>>> {
-    Box::pin(listen::serve(agent, stop))
+    Box::pin(transport::listen::serve(agent, stop))
 }
 
 /// The configuration that request handling needs, preprocessed at startup.
@@ -102,7 +67,7 @@ pub struct Settings {
     /// Whether to reject paths with unprintable characters.
     pub reject_unprintable: bool,
     /// The web UI; none when it is off.
-    pub(crate) ui: Option<pages::Ui>,
+    pub(crate) ui: Option<endpoints::pages::Ui>,
     /// `?cached` is honoured.
     pub use_cache: bool,
     /// Stale bound of discovery reads.
@@ -128,7 +93,7 @@ impl Settings {
             allow_write_http_from: config.http_config.allow_write_http_from.clone(),
             translate_wan_addrs: config.translate_wan_addrs,
             reject_unprintable: !config.disable_http_unprintable_char_filter,
-            ui: pages::Ui::new(config),
+            ui: endpoints::pages::Ui::new(config),
             use_cache: config.http_config.use_cache,
             discovery_max_stale: config.discovery_max_stale,
         }

@@ -167,7 +167,7 @@ pub fn cache_control(header: &str) -> Result<(GoDuration, bool, GoDuration)> {
 const QUERY_ESCAPES: &percent_encoding::AsciiSet =
     &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-use super::decode::shape::go_quote;
+use crate::decode::shape::go_quote;
 
 /// Parses a boolean like Go's `strconv.ParseBool`.
 pub fn parse_bool(text: &str) -> Option<bool> {

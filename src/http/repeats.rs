@@ -3,12 +3,12 @@
 //! Most of what a server is asked it has been asked a moment ago. Whether an answer stands is not decided here: the server looks at lease,
 //! permissions and rows for every request ([`Agent::repeat`](tribune_agent::Agent::repeat)).
 
-use super::call::{Call, contact_headers};
-use super::clients::Origin;
-use super::layers::{InfallibleService, Inner, Request, Response, Timing};
-use super::response::Payload;
-use super::response_budget;
-use super::routes::{self, Route};
+use crate::call::{Call, contact_headers};
+use crate::middleware::layers::{InfallibleService, Inner, Request, Response, Timing};
+use crate::middleware::response_budget;
+use crate::response::Payload;
+use crate::routes::{self, Route};
+use crate::transport::clients::Origin;
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use foldhash::HashMap;

@@ -1,6 +1,6 @@
 //! The response type of handlers, response bodies, and gzip compression.
 
-use super::json::{self, Style};
+use crate::json::{self, Style};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;

@@ -1,15 +1,15 @@
 //! The route table, route flags and path normalization (`spec/http-api.md` 0, 1.1).
 
-use super::call::Call;
-use super::dispatch::redirect;
-use super::layers::{Inner, Request, Response};
-use super::params::unescape;
-use super::response::ApiResponse;
-use super::{
+use crate::call::Call;
+use crate::dispatch::redirect;
+use crate::endpoints::{
     acl, agent, agent_checks, agent_connect, agent_services, catalog, config_entries, connect, coordinate,
     discovery_chain, event, federation, health, intentions, keyring, kv, metrics_proxy, operator, peering, query,
     session, snapshot, status, txn, ui, virtual_ip,
 };
+use crate::middleware::layers::{Inner, Request, Response};
+use crate::params::unescape;
+use crate::response::ApiResponse;
 use axum::Router;
 use futures::future::BoxFuture;
 use hyper::http::uri::PathAndQuery;

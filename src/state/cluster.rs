@@ -1,9 +1,9 @@
 //! The cluster version and the replica check's state. Both describe the servers rather than the data, so `snapshot restore` does not
 //! take them from the archive.
 
-use super::tables::Writer;
-use super::watch::Space;
-use super::{Command, Outcome, Snapshot, WatchSet};
+use crate::storage::tables::Writer;
+use crate::storage::watch::Space;
+use crate::{Command, Outcome, Snapshot, WatchSet};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tribune_types::Index;

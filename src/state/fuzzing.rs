@@ -1,7 +1,7 @@
 //! Fuzz targets for log entries, snapshots and prepared query templates, used by `tribune_fuzzing`.
 
-use super::query::template::Template;
-use super::{Command, Store};
+use crate::query::template::Template;
+use crate::{Command, Store};
 use tribune_types::PreparedQuery;
 
 /// Applies the entries that decode as commands, then round-trips the state through a snapshot.

@@ -3,8 +3,8 @@
 //! It covers exactly what a snapshot contains, in the snapshot's encoding, so it does not depend on whether a server replayed the
 //! log or loaded a snapshot. Secondary indexes are derived from those rows and are not hashed.
 
-use super::command::kind;
-use super::{Snapshot, records};
+use crate::command::kind;
+use crate::{Snapshot, records};
 use ring::digest::{Context, Digest, SHA256};
 use std::io::{self, Write};
 use tribune_types::replicas::StateHash;

@@ -1,11 +1,11 @@
 //! The `kvs` and `tombstones` tables: writes, locks, listings and their indexes (`spec/semantics.md` 3, 6, 9).
 
-use super::index::Table;
-use super::key::join;
-use super::radix::{Entry, Slot};
-use super::tables::{Rows, Tables, Writer};
-use super::watch::Space;
-use super::{Outcome, Snapshot, WatchSet};
+use crate::storage::index::Table;
+use crate::storage::key::join;
+use crate::storage::radix::{Entry, Slot};
+use crate::storage::tables::{Rows, Tables, Writer};
+use crate::storage::watch::Space;
+use crate::{Outcome, Snapshot, WatchSet};
 use bytes::Bytes;
 use std::sync::Arc;
 use tribune_types::requests::KeyDescription;
@@ -23,7 +23,7 @@ fn is_same(a: &DirEntry, b: &DirEntry) -> bool {
 }
 
 /// Builds a key of `kvs_by_session`: the session ID, then the verbatim KV key.
-fn held_key(session: &str, key: &str) -> super::key::Key {
+fn held_key(session: &str, key: &str) -> crate::storage::key::Key {
     let mut held = join(&[session]);
     held.extend_from_slice(key.as_bytes());
     held
@@ -108,7 +108,7 @@ impl Writer {
     /// none.
     pub fn kv_cas(&mut self, entry: &DirEntry) -> Option<Arc<DirEntry>> {
         let stored = self.tables.entry(&entry.key).map(|row| row.modify_index);
-        if !super::nodes::cas_matches(stored, entry.modify_index) {
+        if !crate::catalog::nodes::cas_matches(stored, entry.modify_index) {
             return None;
         }
         Some(self.kv_set(entry))

@@ -32,51 +32,31 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
 mod acl;
-mod ca;
 mod catalog;
-mod checks;
 mod cluster;
 mod command;
-mod config_entries;
-mod coordinates;
 mod delays;
-mod federation;
 #[doc(hidden)]
 pub mod fuzzing;
-mod gateway_vips;
-mod gateways;
 mod hash;
-mod health;
-mod imports;
-mod index;
-mod intentions;
-mod key;
 mod kv;
-mod nodes;
-mod peerings;
+mod mesh;
 mod query;
-mod radix;
 mod records;
-mod register;
-mod services;
 mod sessions;
+mod storage;
 mod store;
 mod system;
-mod tables;
 #[cfg(test)]
 mod tests;
 mod txn;
-mod upstreams;
-mod usage;
-mod virtual_ips;
-mod watch;
 
 pub use acl::TokenFilter;
 pub use catalog::{MetaFilter, NodeWithServices};
 pub use cluster::{Checkpoint, UnsupportedVersion, version};
 pub use command::{Command, DecodeError, Outcome, kind};
+pub use mesh::upstreams::{UnreachableReason, UnreachableService, UpstreamUse};
 pub use records::{RestoreError, cluster_version_of, verify};
+pub use storage::watch::WatchSet;
 pub use store::{Snapshot, Store};
 pub use txn::{is_write, not_found_message};
-pub use upstreams::{UnreachableReason, UnreachableService, UpstreamUse};
-pub use watch::WatchSet;

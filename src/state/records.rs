@@ -3,12 +3,12 @@
 //! Records of types that Tribune has no table for are preserved and written back unchanged in their
 //! position, so migrating a cluster through Tribune does not lose them.
 
-use super::cluster::{ClusterTables, Mismatches, UnsupportedVersion, version};
-use super::command::kind;
-use super::index::of_peer;
-use super::nodes::request_node;
-use super::register::request_checks;
-use super::tables::{Tables, Writer};
+use crate::catalog::nodes::request_node;
+use crate::catalog::register::request_checks;
+use crate::cluster::{ClusterTables, Mismatches, UnsupportedVersion, version};
+use crate::command::kind;
+use crate::storage::index::of_peer;
+use crate::storage::tables::{Tables, Writer};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -231,7 +231,7 @@ fn write_table(tables: &Tables, kind: u8, sink: &mut Sink) -> io::Result<()> {
         kind::KVS => tables.kvs.iter().try_for_each(|row| sink.put(tag, &**row))?,
         kind::TOMBSTONE => {
             for slot in tables.tombstones.iter() {
-                let key = String::from_utf8_lossy(super::radix::Entry::key(slot)).into_owned();
+                let key = String::from_utf8_lossy(crate::storage::radix::Entry::key(slot)).into_owned();
                 sink.put(tag, &DirEntry { key, modify_index: slot.value, ..Default::default() })?;
             }
         }
@@ -272,7 +272,7 @@ fn write_table(tables: &Tables, kind: u8, sink: &mut Sink) -> io::Result<()> {
             let peers = tables.peerings.catalogs.iter();
             // Use the peering's name in its original case, not the lowercased key.
             let peers = peers.filter_map(|slot| {
-                let name = &tables.peerings.rows.get(super::radix::Entry::key(slot))?.value.name;
+                let name = &tables.peerings.rows.get(crate::storage::radix::Entry::key(slot))?.value.name;
                 Some(slot.value.indexes.rows_of_peer(name).collect::<Vec<_>>())
             });
             let mut rows = tables.indexes.rows().into_iter().chain(peers.flatten());
@@ -309,7 +309,7 @@ fn write_node(tables: &Tables, node: &Node, sink: &mut Sink) -> io::Result<()> {
         sink.put(Some(kind::REGISTER), &record)?;
     }
     record.service = None;
-    for slot in tables.checks.iter_prefix(&super::key::join(&[&node.node])) {
+    for slot in tables.checks.iter_prefix(&crate::storage::key::join(&[&node.node])) {
         record.check = Some(slot.value.clone());
         record.time = slot.value.since;
         sink.put(Some(kind::REGISTER), &record)?;

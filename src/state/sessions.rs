@@ -1,12 +1,12 @@
 //! The `sessions` table: creation and invalidation (`spec/semantics.md` 7, 6.4, 6.5).
 
-use super::index::Table;
-use super::key::{join, lower};
-use super::nodes::MISSING_NODE;
-use super::radix::Slot;
-use super::tables::{Tables, Writer};
-use super::watch::Space;
-use super::{Outcome, Snapshot, WatchSet};
+use crate::catalog::nodes::MISSING_NODE;
+use crate::storage::index::Table;
+use crate::storage::key::{join, lower};
+use crate::storage::radix::Slot;
+use crate::storage::tables::{Tables, Writer};
+use crate::storage::watch::Space;
+use crate::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
 use tribune_types::{Index, Session, SessionOp, SessionRequest};
 

@@ -1,11 +1,11 @@
 //! The store: applies batches, publishes roots, serves race-free reads.
 
-use super::cluster::{Checkpoint, ClusterTables};
-use super::delays::LockDelays;
-use super::records::{self, RestoreError, Source};
-use super::tables::{Tables, Writer};
-use super::watch::{Registry, WatchSet};
-use super::{Command, Outcome};
+use crate::cluster::{Checkpoint, ClusterTables};
+use crate::delays::LockDelays;
+use crate::records::{self, RestoreError, Source};
+use crate::storage::tables::{Tables, Writer};
+use crate::storage::watch::{Registry, WatchSet};
+use crate::{Command, Outcome};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use std::io;

@@ -1,12 +1,12 @@
 //! Small internal tables: the autopilot configuration, the servers' health summary and system
 //! metadata.
 
-use super::index::Table;
-use super::key::{join, lower};
-use super::radix::Slot;
-use super::tables::Writer;
-use super::watch::Space;
-use super::{Outcome, Snapshot, WatchSet};
+use crate::storage::index::Table;
+use crate::storage::key::{join, lower};
+use crate::storage::radix::Slot;
+use crate::storage::tables::Writer;
+use crate::storage::watch::Space;
+use crate::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
 use tribune_types::operator::AutopilotConfig;
 use tribune_types::overview::ServerSummary;

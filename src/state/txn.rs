@@ -1,9 +1,9 @@
 //! Atomic transactions. Operations run in order and each sees the effects of earlier ones
 //! (`spec/semantics.md` 8).
 
-use super::Snapshot;
-use super::kv::verb;
-use super::tables::Writer;
+use crate::Snapshot;
+use crate::kv::verb;
+use crate::storage::tables::Writer;
 use std::sync::Arc;
 use tribune_types::txn::{
     CatalogVerb, TxnCheckOp, TxnError, TxnKvOp, TxnNodeOp, TxnOp, TxnResponse, TxnResult, TxnServiceOp,

@@ -1,7 +1,7 @@
 //! Sends the initial `auto_encrypt` or `auto_config` RPC to each server in turn until one responds.
 
 use super::backoff::{Backoff, with_jitter};
-use crate::notify;
+use crate::daemon::notify;
 use std::sync::Arc;
 use tokio::time::sleep;
 use tribune_config::RuntimeConfig;

@@ -1,7 +1,7 @@
 //! `auto-config.json`: the stored `auto_config` response, so that the agent can start without
 //! servers.
 
-use crate::persist::write_file;
+use crate::services::persist::write_file;
 use serde::Serialize;
 use serde_json::ser::{PrettyFormatter, Serializer};
 use std::path::PathBuf;

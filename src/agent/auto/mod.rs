@@ -12,7 +12,7 @@ mod file;
 mod renewal;
 mod stored;
 
-use super::preflight;
+use crate::daemon::preflight;
 use certificate::{ActiveCertificate, AgentIdentity};
 use client::EnrollmentClient;
 use file::StoredConfig;
@@ -104,7 +104,7 @@ pub(super) async fn configure(
     let loaded = config::load(load).map_err(|error| Error::new(error.to_string()))?;
     preflight::check_enum_values(&loaded.config)?;
     *config = loaded.config;
-    let changed = tls.prepare(super::tls::settings(config)).map_err(Error::new)?;
+    let changed = tls.prepare(crate::security::tls::settings(config)).map_err(Error::new)?;
     tls.apply(changed);
     stored.write(&response);
     let bundle = bundle_from_response(&response)?;

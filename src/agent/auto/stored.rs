@@ -2,7 +2,7 @@
 
 use super::CertificateBundle;
 use super::certificate::AgentIdentity;
-use crate::persist::write_file;
+use crate::services::persist::write_file;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use tribune_config::RuntimeConfig;

@@ -14,7 +14,7 @@ mod tests;
 pub use entry::{CacheOptions, CachedReply, Hit};
 pub(super) use entry::{Fetch, Key};
 
-use super::Agent;
+use crate::Agent;
 use entry::{Entry, Value};
 use limit::Rate;
 use parking_lot::Mutex;
@@ -311,13 +311,13 @@ impl Agent {
 }
 
 /// Upgrades a weak agent handle, or fails if the agent has been dropped.
-pub(super) fn upgrade(agent: &Weak<super::Inner>) -> Result<Agent> {
+pub(super) fn upgrade(agent: &Weak<crate::Inner>) -> Result<Agent> {
     let inner = agent.upgrade().ok_or_else(|| Error::new("the agent is shutting down"))?;
     Ok(Agent { inner })
 }
 
 /// Periodically evicts unused entries until the agent is dropped.
-pub(super) async fn sweep(agent: Weak<super::Inner>) {
+pub(super) async fn sweep(agent: Weak<crate::Inner>) {
     let mut ticks = tokio::time::interval(SWEEP_INTERVAL);
     loop {
         ticks.tick().await;

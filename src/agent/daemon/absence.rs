@@ -27,7 +27,7 @@ pub(super) async fn check_membership(config: &RuntimeConfig, tls: &Arc<Configura
     let (own, max_age) = (server_address(config)?, config.server_rejoin_age_max);
     let connections = Connections::new(ConnectionSettings {
         source: config.bind_addr.filter(|address| !address.is_unspecified()),
-        security: crate::tls::security(tls),
+        security: crate::security::tls::security(tls),
         ..ConnectionSettings::default()
     });
     let hosts = config.join.retry_join.iter().filter_map(|host| JoinAddress::parse(host, own.port()).ok());

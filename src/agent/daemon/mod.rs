@@ -1,15 +1,22 @@
 //! The agent process: startup, signals, reload, graceful leave and exit code (`spec/cli.md` 10).
 
 mod absence;
+pub(crate) mod auto_reload;
+pub(crate) mod banner;
+pub(crate) mod data_dir;
 pub mod memory;
+pub(crate) mod notify;
+pub mod preflight;
+pub(crate) mod reload;
 mod server;
 mod signals;
 
 pub(super) use server::{authorizer, reconfiguration};
 use signals::{CaughtSignal, Signals};
 
-use super::data_dir::{DataDir, new_node_id, valid_id};
-use super::{Agent, Client, Delegate, Leaving, Parts, auto, banner, gossip, notify, preflight};
+use crate::cluster::gossip;
+use crate::daemon::data_dir::{DataDir, new_node_id, valid_id};
+use crate::{Agent, Client, Delegate, Leaving, Parts, auto};
 use futures::future::BoxFuture;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -62,7 +69,7 @@ pub fn run(load: Load, frontends: &'static [Frontend]) -> i32 {
     if let Err(error) = preflight::check_enum_values(&config) {
         return startup_error(&error.message);
     }
-    let tls = match Configurator::new(super::tls::settings(&config)) {
+    let tls = match Configurator::new(crate::security::tls::settings(&config)) {
         Ok(tls) => Arc::new(tls),
         Err(error) => return startup_error(&error),
     };
@@ -259,11 +266,11 @@ async fn start(
     if let Some(warning) = open_api_warning(&config) {
         tracing::warn!(target: "agent", "{warning}");
     }
-    let (secrets, token_store) = super::tokens::load(&config)?;
+    let (secrets, token_store) = crate::security::tokens::load(&config)?;
     let tokens = Tokens::new(secrets);
     let acl = AclSettings::of(&config, Arc::clone(&tokens));
     let encrypted = auto::encrypt(&config, &tokens, &tls).await?;
-    let security = super::tls::security(&tls);
+    let security = crate::security::tls::security(&tls);
     let (lan, wan, delegate) = match config.server {
         true => {
             let started = server::start(&config, acl, &node_id, &tls, security).await;
@@ -398,7 +405,7 @@ impl Process {
 async fn update_server_metadata(data_dir: PathBuf, node_id: String) {
     loop {
         // Also runs immediately, to record that the Raft log now exists.
-        if let Err(error) = super::data_dir::write_server_metadata(&data_dir, &node_id, SystemTime::now()) {
+        if let Err(error) = crate::daemon::data_dir::write_server_metadata(&data_dir, &node_id, SystemTime::now()) {
             tracing::error!(target: "agent", error = %error, "failed to update server metadata");
         }
         tokio::time::sleep(SERVER_METADATA_INTERVAL).await;

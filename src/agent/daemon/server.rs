@@ -1,6 +1,7 @@
 //! Builds and starts the embedded server from the agent's configuration.
 
-use crate::{Delegate, auto, gossip};
+use crate::cluster::gossip;
+use crate::{Delegate, auto};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;

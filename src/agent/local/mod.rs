@@ -2,7 +2,7 @@
 //! (`spec/semantics.md` 15).
 //!
 //! This module holds the state and tracks what is out of sync. `sync` compares and pushes, and
-//! `crate::anti_entropy` schedules it.
+//! `crate::services::anti_entropy` schedules it.
 
 mod sync;
 #[cfg(test)]

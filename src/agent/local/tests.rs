@@ -1,7 +1,7 @@
 //! Tests of the local state against an in-memory catalog.
 
 use super::*;
-use crate::anti_entropy::{AntiEntropy, Timings};
+use crate::services::anti_entropy::{AntiEntropy, Timings};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ use crate::names::one_of;
 use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
 use std::path::PathBuf;
-use tribune_agent::preflight::{ConfigProblem, errors, warnings};
+use tribune_agent::daemon::preflight::{ConfigProblem, errors, warnings};
 use tribune_config::{self as config, Load};
 
 /// Checks configuration files.
@@ -49,7 +49,7 @@ impl Run for Flags {
             Some(location) => format!("{location}: {}", found.message),
             None => found.message,
         };
-        let sockets = tribune_agent::listener::check(&loaded.config)
+        let sockets = tribune_agent::net::listener::check(&loaded.config)
             .err()
             .map(|error| ConfigProblem::new(error, "unix_sockets", ""));
         let errors: Vec<String> = errors(&loaded.config).into_iter().chain(sockets).map(shown).collect();

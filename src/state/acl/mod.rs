@@ -12,11 +12,11 @@ mod tokens;
 
 pub use tokens::TokenFilter;
 
-use super::key::{join, lower};
-use super::radix::Slot;
-use super::tables::{Rows, Tables};
-use super::watch::Space;
-use super::{Snapshot, WatchSet};
+use crate::storage::key::{join, lower};
+use crate::storage::radix::Slot;
+use crate::storage::tables::{Rows, Tables};
+use crate::storage::watch::Space;
+use crate::{Snapshot, WatchSet};
 use std::collections::HashSet;
 use std::sync::Arc;
 use tribune_types::Index;
@@ -121,6 +121,6 @@ impl Snapshot {
 impl WatchSet {
     /// Watches the rows that these links point to.
     fn watch_links(&mut self, space: Space, links: &[AclLink]) {
-        ids(links).for_each(|id| self.watch(space, super::key::lower(id).as_bytes()));
+        ids(links).for_each(|id| self.watch(space, crate::storage::key::lower(id).as_bytes()));
     }
 }

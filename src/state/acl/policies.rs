@@ -1,11 +1,11 @@
 //! State store for ACL policies.
 
 use super::created;
-use crate::index::Table;
-use crate::key::{join, lower};
-use crate::radix::Slot;
-use crate::tables::{Tables, Writer};
-use crate::watch::Space;
+use crate::storage::index::Table;
+use crate::storage::key::{join, lower};
+use crate::storage::radix::Slot;
+use crate::storage::tables::{Tables, Writer};
+use crate::storage::watch::Space;
 use crate::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
 use tribune_types::Index;

@@ -1,11 +1,11 @@
 //! State store for ACL tokens and the ACL bootstrap.
 
 use super::{BOOTSTRAP, created, ids, link_row, refresh_links, unlink_row};
-use crate::index::Table;
-use crate::key::{Key, join};
-use crate::radix::Slot;
-use crate::tables::{Tables, Writer};
-use crate::watch::Space;
+use crate::storage::index::Table;
+use crate::storage::key::{Key, join};
+use crate::storage::radix::Slot;
+use crate::storage::tables::{Tables, Writer};
+use crate::storage::watch::Space;
 use crate::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
 use tribune_types::acl::{
@@ -236,7 +236,7 @@ impl Snapshot {
 
     fn watched_token(&self, ws: &mut WatchSet, token: Option<&Arc<AclToken>>) -> Option<Arc<AclToken>> {
         let token = token?;
-        ws.watch(Space::AclToken, crate::key::lower(&token.accessor_id).as_bytes());
+        ws.watch(Space::AclToken, crate::storage::key::lower(&token.accessor_id).as_bytes());
         ws.watch_links(Space::AclPolicy, &token.policies);
         ws.watch_links(Space::AclRole, &token.roles);
         Some(self.refreshed_token(token))
@@ -244,7 +244,7 @@ impl Snapshot {
 
     /// Returns a token by accessor, even if it has expired.
     pub fn acl_token(&self, ws: &mut WatchSet, accessor: &str) -> (Index, Option<Arc<AclToken>>) {
-        ws.watch(Space::AclToken, crate::key::lower(accessor).as_bytes());
+        ws.watch(Space::AclToken, crate::storage::key::lower(accessor).as_bytes());
         (self.token_index(ws), self.watched_token(ws, self.tables().token(accessor)))
     }
 

@@ -4,12 +4,12 @@
 mod expression;
 pub(super) mod template;
 
-use super::index::Table;
-use super::key::{join, lower};
-use super::radix::Slot;
-use super::tables::{Tables, Writer};
-use super::watch::Space;
-use super::{Outcome, Snapshot, WatchSet};
+use crate::storage::index::Table;
+use crate::storage::key::{join, lower};
+use crate::storage::radix::Slot;
+use crate::storage::tables::{Tables, Writer};
+use crate::storage::watch::Space;
+use crate::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
 use template::Template;
 use tribune_types::prepared_query::{PreparedQuery, PreparedQueryOp, PreparedQueryRequest};

@@ -379,7 +379,7 @@ mod properties {
 
     /// Asserts that every secondary index matches a full scan of its table.
     fn assert_consistent(store: &Store) {
-        use super::super::super::key::join;
+        use crate::storage::key::join;
         let snapshot = store.snapshot();
         let acl = &snapshot.tables().acl;
         let tokens: Vec<_> = acl.tokens.iter().map(|slot| slot.value.clone()).collect();

@@ -18,7 +18,7 @@ mod upstreams;
 mod virtual_ips;
 mod watches;
 
-use super::*;
+use crate::*;
 use std::sync::Arc;
 use tribune_types::{
     DeregisterRequest, DirEntry, GoDuration, HealthCheck, Index, KvOp, KvRequest, NodeService, RegisterRequest,

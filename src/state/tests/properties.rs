@@ -154,12 +154,12 @@ fn catalog_commands() -> impl Strategy<Value = Vec<Command>> {
 }
 
 /// Asserts that every secondary index holds exactly the rows of its table.
-fn assert_consistent(tables: &tables::Tables) {
-    use key::join;
+fn assert_consistent(tables: &storage::tables::Tables) {
+    use storage::key::join;
     let services: Vec<_> = tables.services.iter().collect();
     assert_eq!(tables.services_by_name.len(), services.len());
     assert_eq!(tables.services_by_kind.len(), services.len());
-    let mesh = services.iter().filter(|slot| super::services::connect_name(&slot.value).is_some()).count();
+    let mesh = services.iter().filter(|slot| crate::catalog::services::connect_name(&slot.value).is_some()).count();
     assert_eq!(tables.services_by_connect.len(), mesh);
     for slot in &services {
         let node = &tables.node_of(slot, 0).node;

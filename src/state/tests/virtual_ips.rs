@@ -75,7 +75,7 @@ fn virtual_ip_is_released_with_the_last_instance_and_reused() {
 
 #[test]
 fn allocation_fails_when_virtual_ips_are_exhausted() {
-    let mut writer = tables::Writer::default();
+    let mut writer = storage::tables::Writer::default();
     writer.tables.virtual_ips.counter = 0x0fff_fffc;
     assert_eq!(writer.assign_virtual_ip("last"), Ok(Some(0x0fff_fffd)));
     assert_eq!(writer.assign_virtual_ip("more"), Err("cannot allocate any more unique service virtual IPs".into()));

@@ -118,7 +118,7 @@ impl Gateway {
         let tagged = [("lan", own_lan), ("wan", own_wan)];
         let tagged: BTreeMap<String, ServiceAddress> =
             tagged.into_iter().filter_map(|(tag, addr)| Some((tag.to_owned(), addr?.clone()))).collect();
-        let mut meta = BTreeMap::from([(tribune_sidecar::OWN_PROCESS.to_owned(), "true".to_owned())]);
+        let mut meta = BTreeMap::from([(tribune_proxycfg::OWN_PROCESS.to_owned(), "true".to_owned())]);
         if self.expose_servers {
             meta.insert(WAN_FEDERATION.to_owned(), "1".to_owned());
         }

@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 use tribune_agent::daemon::{self, memory};
 use tribune_client::{Client, Settings};
 use tribune_config::{INVALID_LOG_LEVEL_MESSAGE, LogLevel};
-use tribune_sidecar::{DataQuery, DataResult, Sidecar};
+use tribune_proxycfg::{DataQuery, DataResult, Sidecar};
 use tribune_telemetry::logging;
 
 /// The `connect proxy` command.
@@ -151,7 +151,7 @@ impl Run for Flags {
 
 /// Runs the proxy until it receives a signal.
 async fn run_until_signal(cx: &Context, client: Client, plan: Plan) {
-    let source = Arc::new(tribune_sidecar::Api::new(client.clone()));
+    let source = Arc::new(tribune_proxycfg::Api::new(client.clone()));
     let sidecar = Sidecar::start(source, &plan.id, plan.known);
     let registered = plan.registration.map(|registration| registration.maintain(client, sidecar.listens()));
     crate::interrupted().await;

@@ -11,7 +11,7 @@ use rules::Rules;
 use serde_json::Value;
 use std::net::SocketAddr;
 use tribune_client::{Client, Error, Params, Path};
-use tribune_sidecar::OUTBOUND_PORT;
+use tribune_proxycfg::OUTBOUND_PORT;
 
 /// The `connect redirect-traffic` command.
 pub static COMMAND: Command = Command::new::<Flags>(

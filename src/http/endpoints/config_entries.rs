@@ -1,0 +1,124 @@
+//! `/v1/config` (`spec/mesh.md` 1).
+
+use crate::call::{Call, record_decode_limit};
+use crate::decode::decode;
+use crate::decode::shape::FieldType;
+use crate::encodings::encodings;
+use crate::middleware::upload::BODY_LIMIT;
+use crate::params::parse_uint;
+use crate::response::ApiResponse;
+use crate::routes::{FILTER, NS, READ, routes};
+use serde_json::{Map, Value, json};
+use tribune_mesh::wire::*;
+use tribune_mesh::{ConfigEntry, Kind};
+use tribune_rpc::method::{
+    ConfigEntryApply, ConfigEntryDelete, ConfigEntryGet, ConfigEntryList, ConfigEntryResolvedExports,
+};
+use tribune_server::{check_entry_write, run_offloaded};
+use tribune_types::mesh::{ConfigEntryQuery, ResolvedExports};
+use tribune_types::requests::DcRequest;
+use tribune_types::{Error, Result, go_quote};
+
+routes! {
+    "/v1/config" "PUT" write, NS;
+    "/v1/config/" "GET,DELETE" entries, READ | FILTER | NS;
+    "/v1/exported-services" "GET" exports, READ | NS;
+}
+
+encodings! {
+    ENTRY: ConfigEntryResponse, reply => &reply.entry;
+    ENTRIES: IndexedConfigEntries, reply => &reply.entries;
+    EXPORTS: ResolvedExports, reply => &reply.services;
+}
+
+/// Builds the write request, and returns whether it is a check-and-set.
+fn request(call: &Call<'_>, mut entry: ConfigEntry, ops: [ConfigEntryOp; 2]) -> Result<(ConfigEntryRequest, bool)> {
+    let index = call.params.get("cas").filter(|index| !index.is_empty()).map(parse_uint).transpose()?;
+    if let Some(index) = index {
+        entry.set_indexes(0, index);
+    }
+    let op = ops[usize::from(index.is_some())];
+    let request =
+        ConfigEntryRequest { op, datacenter: call.datacenter(), entry, token: call.token(), checked_at: None };
+    Ok((request, index.is_some()))
+}
+
+/// Bodies above this size are authorized before they are converted to an entry. The leader authorizes every write again.
+const LARGE_BODY_BYTES: usize = 16 << 10;
+
+/// Checks that the caller may write an entry of this kind and name. The policies of the primary datacenter decide, and they can be
+/// scoped to it, so agents in other datacenters leave the decision to its leader.
+async fn authorize(call: &Call<'_>, entry: &ConfigEntry) -> Result<()> {
+    let config = call.config();
+    let is_local = |datacenter: &str| datacenter.is_empty() || datacenter == config.datacenter;
+    if !is_local(&config.primary_datacenter) || !is_local(&call.datacenter()) {
+        return Ok(());
+    }
+    check_entry_write(&call.authorizer().await?, entry)
+}
+
+async fn write(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let body = call.bytes(BODY_LIMIT).await?;
+    let invalid = |why: String| Error::bad_request(format!("Request decoding failed: {why}"));
+    let raw: Map<String, Value> = decode(&body, &FieldType::AnyMap).map_err(record_decode_limit).map_err(invalid)?;
+    let entry = if body.len() > LARGE_BODY_BYTES {
+        let is_identity = |key: &str| key.eq_ignore_ascii_case("kind") || key.eq_ignore_ascii_case("name");
+        let identity = raw.iter().filter(|(key, _)| is_identity(key)).map(|(key, value)| (key.clone(), value.clone()));
+        authorize(call, &ConfigEntry::read(Value::Object(identity.collect())).map_err(invalid)?).await?;
+        run_offloaded(|| ConfigEntry::read(Value::Object(raw))).await
+    } else {
+        ConfigEntry::read(Value::Object(raw))
+    };
+    let entry = entry.map_err(invalid)?;
+    let (request, _) = request(call, entry, [ConfigEntryOp::Upsert, ConfigEntryOp::UpsertCas])?;
+    let done = call.agent.call::<ConfigEntryApply>(request).await?;
+    call.json(&done)
+}
+
+async fn entries(call: &mut Call<'_>) -> Result<ApiResponse> {
+    match (call.method(), call.rest.split_once('/')) {
+        ("GET", Some((kind, name))) => read(call, kind, name).await,
+        ("GET", None) => list(call).await,
+        (_, Some((kind, name))) => delete(call, kind, name).await,
+        (_, None) => Err(Error::not_found("Must provide both a kind and name to delete")),
+    }
+}
+
+fn query(call: &Call<'_>, kind: &str, name: &str) -> ConfigEntryQuery {
+    ConfigEntryQuery {
+        datacenter: call.datacenter(),
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        query: call.read_options(),
+    }
+}
+
+async fn read(call: &mut Call<'_>, kind: &str, name: &str) -> Result<ApiResponse> {
+    let found = call.fetch::<ConfigEntryGet>(query(call, kind, name), &ENTRY).await?;
+    if found.not_found {
+        let (kind, name) = (go_quote(kind), go_quote(name));
+        return Err(Error::not_found(format!("Config entry not found for {kind} / {name}")));
+    }
+    Ok(ApiResponse::encoded(found.body))
+}
+
+async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let found = call.fetch::<ConfigEntryList>(query(call, call.rest, ""), &ENTRIES).await?;
+    Ok(ApiResponse::encoded(found.body))
+}
+
+async fn delete(call: &Call<'_>, kind: &str, name: &str) -> Result<ApiResponse> {
+    let mut entry = Kind::parse(kind).map_err(Error::bad_request)?.empty();
+    entry.set_name(name);
+    let (request, is_cas) = request(call, entry, [ConfigEntryOp::Delete, ConfigEntryOp::DeleteCas])?;
+    let reply = call.agent.call::<ConfigEntryDelete>(request).await?;
+    // Only check-and-set deletes report their outcome.
+    if is_cas { call.json(&reply.deleted) } else { call.json(&json!({})) }
+}
+
+/// Lists the services exported to other clusters.
+async fn exports(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
+    let found = call.fetch::<ConfigEntryResolvedExports>(request, &EXPORTS).await?;
+    Ok(ApiResponse::encoded(found.body))
+}

@@ -1,0 +1,82 @@
+//! `/v1/coordinate` (`spec/http-api.md` 3.11).
+
+use crate::call::Call;
+use crate::decode::bodies::COORDINATE_UPDATE;
+use crate::decode::shape::FieldType;
+use crate::encodings::encodings;
+use crate::response::ApiResponse;
+use crate::routes::{META, NS, PARTITION, READ, routes};
+use hyper::StatusCode;
+use tribune_rpc::method::{CoordinateListDatacenters, CoordinateListNodes, CoordinateNode, CoordinateUpdate};
+use tribune_types::requests::{CoordinateUpdateRequest, DcRequest, IndexedCoordinates, NodeRequest};
+use tribune_types::{Error, NodeCoordinate, Result};
+
+routes! {
+    "/v1/coordinate/datacenters" "GET" datacenters;
+    "/v1/coordinate/nodes" "GET" nodes, READ | PARTITION | META;
+    "/v1/coordinate/node/" "GET" node, READ | PARTITION | META;
+    "/v1/coordinate/update" "PUT" update, NS;
+}
+
+encodings! {
+    ALL: IndexedCoordinates, reply => &reply.coordinates;
+    DEFAULT_SEGMENT: IndexedCoordinates, reply => segment(reply, true);
+    OTHER_SEGMENT: IndexedCoordinates, reply => segment(reply, false);
+}
+
+/// Returns the rows of the default segment, or of all named ones. Tribune has no named segments,
+/// but external rows may.
+fn segment(reply: &IndexedCoordinates, default: bool) -> Vec<&NodeCoordinate> {
+    reply.coordinates.iter().filter(|row| row.segment.is_empty() == default).collect()
+}
+
+fn require_enabled(call: &Call<'_>) -> Result<()> {
+    if call.config().disable_coordinates {
+        return Err(Error::with_status(401, "Coordinate support disabled"));
+    }
+    Ok(())
+}
+
+async fn datacenters(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_enabled(call)?;
+    let maps = call.agent.call::<CoordinateListDatacenters>(DcRequest::default()).await?;
+    call.json(&maps)
+}
+
+async fn nodes(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_enabled(call)?;
+    let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
+    let encodings = match call.params.get("segment") {
+        None => &ALL,
+        Some("") => &DEFAULT_SEGMENT,
+        Some(_) => &OTHER_SEGMENT,
+    };
+    let found = call.fetch::<CoordinateListNodes>(request, encodings).await?;
+    Ok(ApiResponse::encoded(found.body))
+}
+
+async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_enabled(call)?;
+    let request = NodeRequest {
+        datacenter: call.datacenter(),
+        node: call.argument("Missing node name")?.to_owned(),
+        query: call.read_options(),
+        ..NodeRequest::default()
+    };
+    let response = call.read::<CoordinateNode>(request, &ALL).await?;
+    if response.status == StatusCode::NOT_FOUND {
+        call.clear_meta();
+    }
+    Ok(response)
+}
+
+async fn update(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_enabled(call)?;
+    let mut request: CoordinateUpdateRequest = call.decode(&FieldType::Object(&COORDINATE_UPDATE)).await?;
+    if !call.params.datacenter().is_empty() {
+        request.datacenter = call.datacenter();
+    }
+    request.token = call.token();
+    call.agent.call::<CoordinateUpdate>(request).await?;
+    Ok(ApiResponse::done())
+}

@@ -1,0 +1,267 @@
+//! `/v1/connect/intentions` (`spec/mesh.md` 8.4).
+
+use crate::call::{Call, consistency};
+use crate::decode::bodies::INTENTION;
+use crate::decode::decode;
+use crate::decode::shape::FieldType;
+use crate::encodings::encodings;
+use crate::middleware::upload::BODY_LIMIT;
+use crate::response::ApiResponse;
+use crate::routes::{EFFECTIVE, FILTER, META, NS, READ, routes};
+use serde_json::json;
+use std::collections::BTreeMap;
+use tribune_mesh::entries::intentions::CONSUL;
+use tribune_mesh::intention::{IndexedIntentions, Intention, IntentionOp, IntentionRequest, plain_name};
+use tribune_rpc::method::{IntentionApply, IntentionCheck, IntentionGet, IntentionList, IntentionMatch};
+use tribune_types::mesh::*;
+use tribune_types::{Error, ErrorKind, Result, go_quote};
+
+routes! {
+    "/v1/connect/intentions" "GET,POST" intentions, READ | FILTER | META | NS;
+    "/v1/connect/intentions/match" "GET" matching, READ | EFFECTIVE | META | NS;
+    "/v1/connect/intentions/check" "GET" check, READ | NS;
+    "/v1/connect/intentions/exact" "GET,PUT,DELETE" exact, READ | NS;
+    "/v1/connect/intentions/" "GET,PUT,DELETE" with_id, READ | NS;
+}
+
+encodings! {
+    ALL: IndexedIntentions, reply => &reply.intentions;
+    ONE: IndexedIntentions, reply => reply.intentions.first();
+}
+
+async fn intentions(call: &mut Call<'_>) -> Result<ApiResponse> {
+    if call.method() == "POST" {
+        return create(call).await;
+    }
+    let request =
+        IntentionListRequest { datacenter: call.datacenter(), query: call.read_options(), ..Default::default() };
+    let found = call.fetch::<IntentionList>(request, &ALL).await?;
+    Ok(ApiResponse::encoded(found.body))
+}
+
+/// Decodes the intention in the request body.
+async fn body(call: &mut Call<'_>) -> Result<Result<Intention, String>> {
+    let body = call.bytes(BODY_LIMIT).await?;
+    Ok(decode(&body, &FieldType::Object(&INTENTION)))
+}
+
+/// Rejects non-default partitions and namespaces, which are Enterprise features.
+fn check_edition(intention: &Intention) -> Result<()> {
+    let is_default = |name: &str| name.is_empty() || name.eq_ignore_ascii_case("default");
+    for (name, side) in [(&intention.destination_partition, "destination"), (&intention.source_partition, "source")] {
+        if !matches!(name.as_str(), "" | "default") {
+            return Err(Error::bad_request(format!("Cannot specify a {side} partition with this endpoint")));
+        }
+    }
+    for (name, field) in [(&intention.source_ns, "SourceNS"), (&intention.destination_ns, "DestinationNS")] {
+        if !is_default(name) {
+            let text = format!("Invalid {field}({name}): Namespaces is a Consul Enterprise feature");
+            return Err(Error::bad_request(text));
+        }
+    }
+    Ok(())
+}
+
+async fn apply(call: &Call<'_>, op: IntentionOp, intention: Intention) -> Result<String> {
+    let intention = Some(intention);
+    let request =
+        IntentionRequest { datacenter: call.datacenter(), op, intention, token: call.token(), ..Default::default() };
+    call.agent.call::<IntentionApply>(request).await
+}
+
+async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let intention = body(call).await?;
+    let intention = intention.map_err(|why| Error::new(format!("Failed to decode request body: {why}")))?;
+    check_edition(&intention)?;
+    let id = apply(call, IntentionOp::Create, intention).await?;
+    call.json(&json!({ "ID": id }))
+}
+
+/// Responds with one intention. A malformed ID yields 400.
+async fn get(call: &mut Call<'_>, request: IntentionQueryRequest) -> Result<ApiResponse> {
+    let found = call.fetch::<IntentionGet>(request, &ONE).await.map_err(|error| match error {
+        error if error.is(ErrorKind::NotFound) => Error::not_found(error.message),
+        error if error.message.contains("UUID") => Error::bad_request(error.message),
+        error => error,
+    })?;
+    Ok(ApiResponse::encoded(found.body))
+}
+
+async fn with_id(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let id = call.rest.to_owned();
+    match call.method() {
+        "GET" => {
+            let request = IntentionQueryRequest { intention_id: id, ..query(call) };
+            get(call, request).await
+        }
+        "PUT" => {
+            let intention = body(call).await?;
+            let intention = intention.map_err(|why| Error::bad_request(format!("Request decode failed: {why}")))?;
+            check_edition(&intention)?;
+            let id = apply(call, IntentionOp::Update, Intention { id, ..intention }).await?;
+            call.json(&json!({ "ID": id }))
+        }
+        _ => {
+            apply(call, IntentionOp::Delete, Intention { id, ..Intention::default() }).await?;
+            call.json(&true)
+        }
+    }
+}
+
+fn query(call: &Call<'_>) -> IntentionQueryRequest {
+    IntentionQueryRequest { datacenter: call.datacenter(), query: call.read_options(), ..Default::default() }
+}
+
+/// A service name in a parameter: `[[partition/]namespace/]name`, or `peer:<peer>/[namespace/]name`
+/// where peers are allowed.
+struct QualifiedName {
+    peer: String,
+    name: String,
+}
+
+impl QualifiedName {
+    fn parse(text: &str, peers: bool) -> Result<QualifiedName, &'static str> {
+        // A peer takes the position of the partition.
+        let (peer, rest) = match text.strip_prefix("peer:").filter(|_| peers) {
+            None => ("", text),
+            Some(rest) => rest.split_once('/').ok_or("need to specify the service name as well")?,
+        };
+        Ok(QualifiedName { peer: peer.to_owned(), name: plain_name(rest)?.to_owned() })
+    }
+}
+
+/// Returns the value of a parameter that must occur exactly once.
+fn required<'c>(call: &'c Call<'_>, name: &'c str) -> Result<&'c str> {
+    let mut values = call.params.all(name);
+    match (values.next(), values.next()) {
+        (Some(value), None) => Ok(value),
+        _ => Err(Error::new(format!("required query parameter '{name}' not set"))),
+    }
+}
+
+/// Parses the service name in a required parameter.
+fn named(call: &Call<'_>, param: &str, peers: bool) -> Result<QualifiedName> {
+    let text = required(call, param)?;
+    QualifiedName::parse(text, peers).map_err(|why| Error::new(format!("{param} {} is invalid: {why}", go_quote(text))))
+}
+
+async fn exact(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let reads = call.method() == "GET";
+    for param in ["source", "destination"] {
+        if required(call, param)?.is_empty() && !reads {
+            return Err(Error::new(format!("required query parameter '{param}' not set")));
+        }
+    }
+    let (source, destination) = (named(call, "source", reads)?, named(call, "destination", false)?);
+    if reads {
+        let exact = IntentionQueryExact {
+            source_name: source.name,
+            source_ns: namespace(),
+            source_peer: source.peer,
+            destination_name: destination.name,
+            destination_ns: namespace(),
+            ..Default::default()
+        };
+        let request = IntentionQueryRequest { exact: Some(exact), ..query(call) };
+        return get(call, request).await;
+    }
+    let (op, intention) = match call.method() {
+        "PUT" => {
+            let intention = body(call).await?;
+            let intention = intention.map_err(|why| Error::bad_request(format!("Request decode failed: {why}")))?;
+            check_edition(&intention)?;
+            (IntentionOp::Upsert, intention)
+        }
+        _ => (IntentionOp::Delete, Intention::default()),
+    };
+    let (source_name, destination_name) = (source.name, destination.name);
+    apply(call, op, Intention { id: String::new(), source_name, destination_name, ..intention }).await?;
+    call.json(&true)
+}
+
+/// Returns the only namespace. Consul servers before 1.9 require it explicitly.
+fn namespace() -> String {
+    "default".to_owned()
+}
+
+async fn matching(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let side = required(call, "by")?;
+    if !matches!(side, "source" | "destination") {
+        return Err(Error::new("'by' parameter must be one of 'source' or 'destination'"));
+    }
+    let names: Vec<String> = call.params.all("name").map(str::to_owned).collect();
+    if names.is_empty() {
+        return Err(Error::new("required query parameter 'name' not set"));
+    }
+    let plain = |name: &String| match QualifiedName::parse(name, false) {
+        Ok(named) => Ok(named.name),
+        Err(why) => Err(Error::new(format!("name {} is invalid: {why}", go_quote(name)))),
+    };
+    let plain = names.iter().map(plain).collect::<Result<Vec<String>>>()?;
+    let matching = Some(IntentionQueryMatch::new(side, plain));
+    let request = IntentionQueryRequest { matching, ..query(call) };
+    let options = request.query.clone();
+    let matches = if options.use_cache {
+        let (cached, hit) = call.agent.cached::<IntentionMatch>(request).await?;
+        call.set_cache(hit);
+        let found = cached.shared();
+        call.set_meta(&found.meta);
+        found.body.matches.clone()
+    } else {
+        let reply = call.agent.call::<IntentionMatch>(request).await?;
+        call.set_meta(&reply.meta);
+        reply.matches
+    };
+    call.set_effective_consistency(consistency(&options));
+    call.json(&names.into_iter().zip(matches).collect::<BTreeMap<_, _>>())
+}
+
+async fn check(call: &mut Call<'_>) -> Result<ApiResponse> {
+    let source_type = call.params.get("source-type").unwrap_or(CONSUL).to_owned();
+    // Sources of other types have their own name formats.
+    let source_name = match source_type == CONSUL {
+        true => named(call, "source", false)?.name,
+        false => required(call, "source")?.to_owned(),
+    };
+    let destination_name = named(call, "destination", false)?.name;
+    let check = IntentionQueryCheck {
+        source_type,
+        source_name,
+        source_ns: namespace(),
+        destination_name,
+        destination_ns: namespace(),
+        ..Default::default()
+    };
+    let request = IntentionQueryRequest { check: Some(check), ..query(call) };
+    let reply = call.agent.call::<IntentionCheck>(request).await?;
+    call.json(&reply)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_parse_with_optional_partition_namespace_or_peer() {
+        for (text, expected) in [
+            ("web", Ok(("", "web"))),
+            ("default/web", Ok(("", "web"))),
+            ("default/default/web", Ok(("", "web"))),
+            ("Default/web", Ok(("", "web"))),
+            ("b/web", Err("Namespaces is a Consul Enterprise feature")),
+            ("a/default/web", Err("Partitions is a Consul Enterprise feature")),
+            ("a/b/c/web", Err("input can contain at most two '/'")),
+            ("peer:east/web", Ok(("east", "web"))),
+            ("peer:east/default/web", Ok(("east", "web"))),
+            ("peer:east/b/web", Err("Namespaces is a Consul Enterprise feature")),
+            ("peer:east", Err("need to specify the service name as well")),
+        ] {
+            let named = QualifiedName::parse(text, true);
+            assert_eq!(
+                named.as_ref().map(|named| (named.peer.as_str(), named.name.as_str())).map_err(|why| *why),
+                expected
+            );
+        }
+        assert_eq!(QualifiedName::parse("peer:east/web", false).err(), Some("cannot specify a peer here"));
+    }
+}

@@ -1,0 +1,31 @@
+//! The handlers, with one module per group of routes.
+
+pub(crate) mod acl;
+pub(crate) mod agent;
+pub(crate) mod agent_checks;
+pub(crate) mod agent_connect;
+pub(crate) mod agent_services;
+pub(crate) mod catalog;
+pub(crate) mod config_entries;
+pub(crate) mod connect;
+pub(crate) mod coordinate;
+pub(crate) mod discovery_chain;
+pub(crate) mod event;
+pub(crate) mod federation;
+pub(crate) mod health;
+pub(crate) mod intentions;
+pub(crate) mod keyring;
+pub(crate) mod kv;
+pub(crate) mod metrics_proxy;
+pub(crate) mod operator;
+pub(crate) mod pages;
+pub(crate) mod peering;
+pub(crate) mod query;
+pub(crate) mod session;
+pub(crate) mod snapshot;
+pub(crate) mod status;
+pub(crate) mod summaries;
+pub(crate) mod translate;
+pub(crate) mod txn;
+pub(crate) mod ui;
+pub(crate) mod virtual_ip;
