@@ -78,6 +78,7 @@ mod peered_traffic;
 mod peering;
 mod primary_rollback;
 mod query;
+mod readme;
 mod redirect_traffic;
 mod reload;
 mod repeats;
