@@ -74,7 +74,7 @@ pub static DECODERS: &[Decoder] = &[
     row("serf_messages", "Length-prefixed Serf messages and push/pull states.", |data| {
         gossip::fuzzing::messages(&split_chunks(data));
     }),
-    row("user_event", "The payload of a user event.", agent::events::fuzz),
+    row("user_event", "The payload of a user event.", agent::cluster::events::fuzz),
     row("msgpack", "A value.", |data| {
         types::msgpack::fuzzing::value(data);
         rpc::fuzzing::values(data);

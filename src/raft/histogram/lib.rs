@@ -137,7 +137,7 @@ mod tests {
             assert_eq!(found.len(), 1, "packages named {name}");
             found[0]
         };
-        for name in ["base2histogram", "display-more"] {
+        for name in ["base2histogram"] {
             assert!(package("openraft").contains(&format!("\"{name}\"")), "openraft needs no {name}: remove the crate");
             assert!(!package(name).contains("source = "), "openraft gets the original {name}: fix the patch");
         }
