@@ -18,15 +18,18 @@
 //! | [`raft`] | Raft consensus, log storage and snapshots |
 //! | [`state`] | The state store: tables, indexes and watches |
 //! | [`auth`] | ACL auth methods: JWT, Kubernetes and AWS IAM |
+//! | [`config`] | Loading files and flags into `RuntimeConfig` |
 //! | [`acl`] | ACL policies and authorization |
 //! | [`peering`] | The cluster peering model |
 //! | [`mesh`] | The service mesh model: config entries, intentions and discovery chains |
-//! | [`config`] | Loading files and flags into `RuntimeConfig` |
 //! | [`tls`] | Certificates, verifiers and per-protocol TLS configuration |
 //! | [`filter`] | The `?filter=` expression language |
 //! | [`telemetry`] | Metrics, logging and the audit log |
 //! | [`process`] | Child processes |
+//! | [`hcl`] | The HCL 1 parser |
+//! | [`messages`] | RPC requests and replies |
 //! | [`types`] | Domain types |
+//! | [`codec`] | Go-compatible encodings: msgpack, durations, timestamps and quoting |
 
 pub use tribune_acl as acl;
 pub use tribune_agent as agent;
@@ -34,13 +37,16 @@ pub use tribune_auth as auth;
 pub use tribune_checks as checks;
 pub use tribune_cli as cli;
 pub use tribune_client as client;
+pub use tribune_codec as codec;
 pub use tribune_config as config;
 pub use tribune_dns as dns;
 pub use tribune_filter as filter;
 pub use tribune_gossip as gossip;
 pub use tribune_grpc as grpc;
+pub use tribune_hcl as hcl;
 pub use tribune_http as http;
 pub use tribune_mesh as mesh;
+pub use tribune_messages as messages;
 pub use tribune_peering as peering;
 pub use tribune_process as process;
 pub use tribune_proxy as proxy;

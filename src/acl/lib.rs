@@ -24,5 +24,5 @@ pub use compile::Compiler;
 pub use permissions::{Base, Permissions};
 pub use resource::{Access, Level, Resource};
 pub use rules::{Rule, Rules};
-pub use settings::{AclSettings, DownPolicy};
-pub use tokens::{TokenUse, Tokens, same_secret};
+pub use settings::{AclSettings, DefaultPolicy, DownPolicy};
+pub use tokens::{AclTokens, TokenUse, Tokens, same_secret};

@@ -5,9 +5,9 @@
 
 use super::resource::{Access, Level, NAMED, Resource, SCALARS};
 use super::rules::Rules;
+use crate::settings::DefaultPolicy;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use tribune_config::DefaultPolicy;
 
 /// The default policy, which applies when no rule matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

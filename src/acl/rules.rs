@@ -1,8 +1,9 @@
 //! Parses and validates ACL rules written in HCL 1 or JSON (`spec/acl-and-tls.md` 3).
 
 use super::resource::{Level, Resource, SCALARS};
-use tribune_config::hcl::tree::{self, Entry, SourcePosition, Tree, TreeKind};
-use tribune_types::{Error, Result, go_quote};
+use tribune_codec::go_quote;
+use tribune_hcl::tree::{self, Entry, SourcePosition, Tree, TreeKind};
+use tribune_types::{Error, Result};
 
 /// One kind of labelled rule: `keyword "label" { policy = "level" }`.
 struct Labelled {

@@ -4,8 +4,79 @@ use super::permissions::Base;
 use super::tokens::Tokens;
 use std::sync::Arc;
 use std::time::Duration;
-pub use tribune_config::DownPolicy;
-use tribune_config::RuntimeConfig;
+
+/// The decision when no ACL rule matches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DefaultPolicy {
+    /// Allow everything except ACL management.
+    #[default]
+    Allow,
+    /// Deny everything.
+    Deny,
+}
+
+impl DefaultPolicy {
+    /// The names used in configuration files.
+    pub const NAMES: &[&str] = &["allow", "deny"];
+
+    /// Parses a configuration value.
+    pub fn parse(name: &str) -> Option<DefaultPolicy> {
+        match name {
+            "allow" => Some(DefaultPolicy::Allow),
+            "deny" => Some(DefaultPolicy::Deny),
+            _ => None,
+        }
+    }
+
+    /// Returns the name used in configuration files.
+    pub fn name(self) -> &'static str {
+        match self {
+            DefaultPolicy::Allow => "allow",
+            DefaultPolicy::Deny => "deny",
+        }
+    }
+}
+
+/// The behavior when a token cannot be resolved because the servers are unreachable
+/// (`spec/acl-and-tls.md` 5.4).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DownPolicy {
+    /// Allow everything except ACL management.
+    Allow,
+    /// Deny everything.
+    Deny,
+    /// Use expired cache entries, or the default policy if there are none.
+    #[default]
+    ExtendCache,
+    /// Like `extend-cache`, but refresh expired entries in the background instead of waiting.
+    AsyncCache,
+}
+
+impl DownPolicy {
+    /// The names used in configuration files.
+    pub const NAMES: &[&str] = &["allow", "deny", "extend-cache", "async-cache"];
+
+    /// Parses a configuration value.
+    pub fn parse(name: &str) -> Option<DownPolicy> {
+        match name {
+            "allow" => Some(DownPolicy::Allow),
+            "deny" => Some(DownPolicy::Deny),
+            "extend-cache" => Some(DownPolicy::ExtendCache),
+            "async-cache" => Some(DownPolicy::AsyncCache),
+            _ => None,
+        }
+    }
+
+    /// Returns the name used in configuration files.
+    pub fn name(self) -> &'static str {
+        match self {
+            DownPolicy::Allow => "allow",
+            DownPolicy::Deny => "deny",
+            DownPolicy::ExtendCache => "extend-cache",
+            DownPolicy::AsyncCache => "async-cache",
+        }
+    }
+}
 
 /// The `acl` block and related settings.
 #[derive(Clone, Debug)]
@@ -57,29 +128,6 @@ impl Default for AclSettings {
 }
 
 impl AclSettings {
-    /// Builds the settings from a configuration. `tokens` are the current tokens, which may differ
-    /// from the configured ones.
-    pub fn of(config: &RuntimeConfig, tokens: Arc<Tokens>) -> AclSettings {
-        let acl = &config.acl;
-        AclSettings {
-            enabled: acl.enabled,
-            datacenter: config.datacenter.clone(),
-            primary_datacenter: match config.primary_datacenter.as_str() {
-                "" => config.datacenter.clone(),
-                primary => primary.to_owned(),
-            },
-            node_name: config.node_name.clone(),
-            default_policy: acl.default_policy.into(),
-            down_policy: acl.down_policy,
-            token_ttl: acl.token_ttl.to_std(),
-            policy_ttl: acl.policy_ttl.to_std(),
-            role_ttl: acl.role_ttl.to_std(),
-            key_list: acl.enable_key_list_policy,
-            token_replication: acl.enable_token_replication,
-            tokens,
-        }
-    }
-
     /// Returns true if the local datacenter is the primary.
     pub fn is_primary(&self) -> bool {
         self.primary_datacenter.is_empty() || self.primary_datacenter == self.datacenter

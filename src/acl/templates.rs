@@ -1,7 +1,8 @@
 //! Templated policies, and the synthetic policies of service and node identities
 //! (`spec/acl-and-tls.md` 8).
 
-use tribune_types::{Error, Result, go_quote};
+use tribune_codec::go_quote;
+use tribune_types::{Error, Result};
 
 /// A policy template with an optional name variable.
 #[derive(Debug, PartialEq, Eq)]

@@ -2,7 +2,34 @@
 
 use arc_swap::ArcSwap;
 use std::sync::Arc;
-use tribune_config::settings::AclTokens;
+use tribune_types::secret::hidden;
+
+/// The tokens that an agent uses, as configured in the `acl.tokens` block.
+#[derive(Clone, derive_more::Debug, Default, PartialEq)]
+pub struct AclTokens {
+    /// Secret ID of the initial management token, which the leader creates.
+    #[debug("{}", hidden(initial_management))]
+    pub initial_management: String,
+    /// Token for the agent's internal operations.
+    #[debug("{}", hidden(agent))]
+    pub agent: String,
+    /// Token that grants access to this agent's endpoints even when the servers are
+    /// unreachable.
+    #[debug("{}", hidden(agent_recovery))]
+    pub agent_recovery: String,
+    /// Token for requests that do not provide one.
+    #[debug("{}", hidden(default))]
+    pub default: String,
+    /// Token for replication from the primary datacenter.
+    #[debug("{}", hidden(replication))]
+    pub replication: String,
+    /// Token for registering the services and checks defined in configuration files.
+    #[debug("{}", hidden(config_file_service_registration))]
+    pub config_file_service_registration: String,
+    /// Token for DNS queries. Defaults to `acl.tokens.default`.
+    #[debug("{}", hidden(dns))]
+    pub dns: String,
+}
 
 /// The purpose of an agent token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -37,9 +37,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
-use tribune_acl::{AclSettings, Tokens};
+use tribune_acl::{AclTokens, Tokens};
 use tribune_checks::{CheckEnv, CheckHandle, CheckSink, CheckTls, NodeWatches, StartScheduler};
-use tribune_config::settings::AclTokens;
 use tribune_config::{Load, RuntimeConfig};
 use tribune_gossip::Pool;
 use tribune_server::resolver::{CacheSizes, RemoteResolver};
@@ -175,7 +174,7 @@ impl Agent {
     pub fn new(parts: Parts) -> Agent {
         let Parts { config, load, node_id, tokens, token_store, lan, wan, delegate, tls } = parts;
         let local = Arc::new(LocalState::new(local_settings(&config, &tokens.get(), &node_id)));
-        let remote = RemoteResolver::new(AclSettings::of(&config, Arc::clone(&tokens)), CacheSizes::CLIENT);
+        let remote = RemoteResolver::new(config.acl_settings(Arc::clone(&tokens)), CacheSizes::CLIENT);
         let data_dir = config.data_dir.clone().filter(|_| !config.dev_mode);
         let check_tls = Arc::new(CheckTls::agent(tls.clone()));
         let cache = cache::Cache::new(config.cache_entry_fetch_rate, config.cache_entry_fetch_max_burst);

@@ -2,7 +2,7 @@
 
 use super::{Error, Result};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
-use tribune_types::PATH_SEGMENT;
+use tribune_codec::PATH_SEGMENT;
 
 /// Characters to escape in a key, matching Go's `EscapedPath`.
 const KEY: &AsciiSet = &PATH_SEGMENT.remove(b',').remove(b'/').remove(b';');

@@ -1,7 +1,7 @@
 //! Agent configuration (`spec/agent-config.md`).
 //!
 //! [`load`] takes the files, flags and `-hcl` fragments listed in a [`Load`] and returns a
-//! validated [`RuntimeConfig`]. Each source is parsed as [`hcl`] or JSON and decoded against a
+//! validated [`RuntimeConfig`]. Each source is parsed as HCL or JSON and decoded against a
 //! schema of [`Key`]s. The sources are then merged in order, resolved and validated.
 //! [`RuntimeConfig::reloaded`] applies the reloadable subset of a new configuration. This crate
 //! opens no sockets and does not depend on the agent.
@@ -15,9 +15,7 @@ pub mod definition;
 mod docs_page;
 #[doc(hidden)]
 pub mod fuzzing;
-pub mod hcl;
 mod hosts;
-mod json;
 mod locate;
 mod reader;
 mod reload;

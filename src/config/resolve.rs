@@ -11,6 +11,7 @@ use super::*;
 use serde_json::Value;
 use std::net::IpAddr;
 use std::sync::Arc;
+use tribune_acl::{DefaultPolicy, DownPolicy};
 use tribune_mesh::ConfigEntry;
 use tribune_tls::settings::MinVersion;
 use tribune_types::{Cidr, GoDuration};

@@ -4,10 +4,11 @@ use super::decode::{self, Tree};
 use super::reader::Reader;
 use super::schema::{self, ROOT};
 use super::setting::{Key, Note, ValueType};
-use super::{ConfigError, Format, Load, defaults, hcl, json};
+use super::{ConfigError, Format, Load, defaults};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use tribune_hcl::json;
 
 /// The result of merging all sources.
 pub struct Merged {
@@ -190,7 +191,7 @@ pub fn expand(path: &Path, forced: Option<Format>, warnings: &mut Vec<String>) -
 pub fn parse(name: &str, data: &[u8], format: Format) -> Result<(Tree, Vec<String>), ConfigError> {
     let failed = |reason: String| ConfigError(format!("failed to parse {name}: {reason}"));
     let raw = match format {
-        Format::Hcl => hcl::parse(data).map_err(|error| failed(error.to_string()))?,
+        Format::Hcl => tribune_hcl::parse(data).map_err(|error| failed(error.to_string()))?,
         Format::Json => json::parse_object_bytes(data).map_err(failed)?,
     };
     let (mut tree, mut warnings) = decode::decode(raw, ROOT, format).map_err(failed)?;

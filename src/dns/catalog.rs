@@ -7,13 +7,13 @@ use arc_swap::ArcSwap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tribune_agent::Agent;
+use tribune_messages::prepared_query::{PreparedQueryExecuteRequest, PreparedQueryExecuteResponse};
+use tribune_messages::requests::{DcRequest, IndexedCheckServiceNodes, NodeRequest, ServiceRequest};
 use tribune_rpc::method::{
     CatalogListNodes, CatalogNodeServices, CatalogServiceNodes, CatalogVirtualIpForService, HealthServiceNodes,
     PreparedQueryExecute, PreparedQueryList,
 };
 use tribune_server::{ReadEndpoint, any_read};
-use tribune_types::prepared_query::{PreparedQueryExecuteRequest, PreparedQueryExecuteResponse};
-use tribune_types::requests::{DcRequest, IndexedCheckServiceNodes, NodeRequest, ServiceRequest};
 use tribune_types::{ErrorKind, Node, QueryOptions, QuerySource, Result};
 
 /// Performs DNS lookups through an agent and picks up configuration reloads.

@@ -6,8 +6,8 @@ use futures::FutureExt;
 use hickory_server::net::xfer::Protocol;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tribune_types::prepared_query::PreparedQueryExecuteResponse;
-use tribune_types::requests::IndexedCheckServiceNodes;
+use tribune_messages::prepared_query::PreparedQueryExecuteResponse;
+use tribune_messages::requests::IndexedCheckServiceNodes;
 use tribune_types::{CheckServiceNode, Node, NodeService, Result};
 
 /// A stub catalog in which every name exists.

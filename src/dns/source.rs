@@ -4,8 +4,8 @@ use super::settings::Settings;
 use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tribune_types::prepared_query::PreparedQueryExecuteResponse;
-use tribune_types::requests::IndexedCheckServiceNodes;
+use tribune_messages::prepared_query::PreparedQueryExecuteResponse;
+use tribune_messages::requests::IndexedCheckServiceNodes;
 use tribune_types::{Node, Result};
 
 /// Which endpoints of a service to return.

@@ -8,8 +8,9 @@ use hickory_proto::rr::RecordType;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tribune_types::prepared_query::{PreparedQueryExecuteResponse, QueryDns};
-use tribune_types::requests::IndexedCheckServiceNodes;
+use tribune_messages::prepared_query::PreparedQueryExecuteResponse;
+use tribune_messages::requests::IndexedCheckServiceNodes;
+use tribune_types::prepared_query::QueryDns;
 use tribune_types::{CheckServiceNode, Error, HealthCheck, Node, NodeService, Result};
 
 /// An in-memory catalog.

@@ -1,7 +1,7 @@
 //! Fuzz entry point for filter expressions on every row type, used by `tribune_fuzzing`.
 
 use super::{Filter, Filterable, check_syntax, go_regex};
-use tribune_types::requests::NodeInfo;
+use tribune_types::node::NodeInfo;
 use tribune_types::{CheckServiceNode, HealthCheck, Node, NodeService, ServiceNode};
 
 /// Parses an expression for the named row type and evaluates it. The row type `regexp` compiles

@@ -2,8 +2,8 @@
 
 use super::value::{Field, FieldKind, Filterable, Table, TableOf, Typed, Value};
 use serde_json::Value as Json;
-use tribune_types::mesh::{ExportConsumers, ResolvedExport};
-use tribune_types::requests::NodeInfo;
+use tribune_messages::mesh::{ExportConsumers, ResolvedExport};
+use tribune_types::node::NodeInfo;
 use tribune_types::service::{
     ConnectProxyConfig, Expose, ExposePath, MeshGateway, ServiceConnect, TransparentProxy, Upstream,
 };

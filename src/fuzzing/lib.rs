@@ -15,6 +15,7 @@ use rpc::peerstream::messages::{Payload, ReplicationMessage, Resource};
 use tribune_acl as acl;
 use tribune_agent as agent;
 use tribune_auth as auth;
+use tribune_codec as codec;
 use tribune_config as config;
 use tribune_dns as dns;
 use tribune_filter as filter;
@@ -26,7 +27,6 @@ use tribune_raft as raft;
 use tribune_rpc as rpc;
 use tribune_state as state;
 use tribune_tls as tls;
-use tribune_types as types;
 
 /// A decoder of untrusted input.
 #[derive(Clone, Copy)]
@@ -76,7 +76,7 @@ pub static DECODERS: &[Decoder] = &[
     }),
     row("user_event", "The payload of a user event.", agent::cluster::events::fuzz),
     row("msgpack", "A value.", |data| {
-        types::msgpack::fuzzing::value(data);
+        codec::msgpack::fuzzing::value(data);
         rpc::fuzzing::values(data);
     }),
     row("yamux", "Session steps: incoming frames and local operations.", rpc::fuzzing::yamux),

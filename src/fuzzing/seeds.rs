@@ -1,8 +1,8 @@
 //! Seed inputs for the fuzz targets: recorded packets, RPCs and snapshots, and handwritten inputs.
 
 use serde_json::Value as Json;
+use tribune_codec::msgpack;
 use tribune_raft::archive;
-use tribune_types::msgpack;
 
 const PEERING_TOKEN: &str = "eyJDQSI6WyJwZW0iXSwiTWFudWFsU2VydmVyQWRkcmVzc2VzIjpudWxsLCJTZXJ2ZXJBZGRyZXNzZXMiOlsiMTAuMC4wLjE6ODUwMyJdLCJTZXJ2ZXJOYW1lIjoic2VydmVyLmRjMS5wZWVyaW5nLnguY29uc3VsIiwiUGVlcklEIjoicCIsIkVzdGFibGlzaG1lbnRTZWNyZXQiOiJzIiwiUmVtb3RlIjp7IlBhcnRpdGlvbiI6IiIsIkRhdGFjZW50ZXIiOiJkYzEiLCJMb2NhbGl0eSI6bnVsbH19";
 

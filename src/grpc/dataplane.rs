@@ -9,10 +9,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tonic::Status;
 use tribune_agent::{Agent, MemberStatus};
+use tribune_messages::acl::{AclLoginParams, AclLoginRequest, AclLogoutRequest};
+use tribune_messages::ca::CaSignRequest;
+use tribune_messages::requests::{DcRequest, NodeRequest};
 use tribune_rpc::method::{AclLogin, AclLogout, CatalogNodeServices, ConnectCaRoots, ConnectCaSign};
-use tribune_types::acl::{AclLoginParams, AclLoginRequest, AclLogoutRequest};
-use tribune_types::ca::{CaRoot, CaSignRequest};
-use tribune_types::requests::{DcRequest, NodeRequest};
+use tribune_types::ca::CaRoot;
 use tribune_types::{GoDuration, QueryOptions};
 
 /// A message with no fields, or whose fields are all ignored.

@@ -28,12 +28,12 @@ use tribune_agent::Agent;
 use tribune_agent::cache::Hit;
 use tribune_config::RuntimeConfig;
 use tribune_filter::{Filter, Filterable};
+use tribune_messages::requests::{ReadRequest, Request, reported_index};
 use tribune_rpc::{Method, Share};
 use tribune_server::{
     AnyRead, Body, Encoded, Encoding, ReadEndpoint, ReadResponse as ServerResponse, Shared, any_read, with_filter,
 };
 use tribune_telemetry::limits;
-use tribune_types::requests::{ReadRequest, Request, reported_index};
 use tribune_types::{Error, QueryMeta, QueryOptions, QuerySource, Result};
 
 /// The ACL token header.

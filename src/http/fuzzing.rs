@@ -21,11 +21,12 @@ use std::convert::Infallible;
 use std::sync::LazyLock;
 use tower::{Service, service_fn};
 use tribune_checks::{CheckKind, validate};
+use tribune_codec::msgpack;
+use tribune_messages::requests::CoordinateUpdateRequest;
 use tribune_types::ca::CaConfiguration;
 use tribune_types::operator::AutopilotConfig;
-use tribune_types::requests::CoordinateUpdateRequest;
 use tribune_types::validate::has_unprintable;
-use tribune_types::{DeregisterRequest, GoDuration, PreparedQuery, RegisterRequest, msgpack};
+use tribune_types::{DeregisterRequest, GoDuration, PreparedQuery, RegisterRequest};
 
 /// The name and decoder of a body.
 pub(super) type Body = (&'static str, fn(&[u8]));

@@ -27,11 +27,11 @@ use futures::future::BoxFuture;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tribune_acl::DefaultPolicy;
 use tribune_agent::Agent;
 use tribune_agent::daemon::Frontend;
-use tribune_config::{DefaultPolicy, RuntimeConfig};
-use tribune_types::Cidr;
-use tribune_types::{GoDuration, Result};
+use tribune_config::RuntimeConfig;
+use tribune_types::{Cidr, GoDuration, Result};
 
 /// The HTTP API as a frontend of an agent.
 pub const FRONTEND: Frontend = Frontend { name: "HTTP", open: serve };

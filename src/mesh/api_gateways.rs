@@ -10,8 +10,9 @@ use crate::set::Entries;
 use crate::wire::ConfigEntryOp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tribune_codec::go_quote;
+use tribune_types::Timestamp;
 use tribune_types::name::{folded, is_same};
-use tribune_types::{Timestamp, go_quote};
 
 /// The reason code and message of a failed condition.
 type ConditionFailure = (&'static str, String);

@@ -6,8 +6,9 @@ use super::shape::{Field, Shape};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Number, Value};
+use tribune_codec::go_quote;
 use tribune_types::validate::error_list;
-use tribune_types::{GoDuration, Timestamp, go_quote};
+use tribune_types::{GoDuration, Timestamp};
 
 /// Maximum number of unknown keys, and of invalid values, that one error lists.
 const MAX_REPORTED: usize = 100;

@@ -3,7 +3,7 @@
 use super::wire::{ConfigEntryOp, ConfigEntryRequest};
 use super::{ConfigEntry, graph};
 use std::sync::Arc;
-use tribune_types::msgpack;
+use tribune_codec::msgpack;
 
 /// Parses an entry from JSON. A valid entry must survive an encoding round trip, and the graph
 /// check must not panic on it.

@@ -5,13 +5,13 @@
 
 use crate::budget::Exceeded;
 use crate::chain::{Budget, Chain, Request, compile_within};
-use crate::entries::mesh_wide::MESH;
+use crate::entries::mesh::MESH;
 use crate::entries::parts::{WILDCARD, combine_errors, is_http, reject};
 use crate::entries::*;
 use crate::set::{Entries, Proposed, related_services};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use tribune_types::go_quote;
+use tribune_codec::go_quote;
 use tribune_types::name::{folded, is_same};
 use tribune_types::service::PERMISSIVE;
 

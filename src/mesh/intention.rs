@@ -10,11 +10,13 @@ use crate::shape::records;
 use blake2::Digest;
 use blake2::digest::consts::U32;
 use serde::{Deserialize, Serialize};
-use tribune_types::mesh::{IntentionQueryExact, ServiceName};
+use tribune_codec::go_quote;
+use tribune_messages::mesh::IntentionQueryExact;
+use tribune_messages::requests::{replies, writes};
+use tribune_types::mesh::ServiceName;
 use tribune_types::name::is_same;
-use tribune_types::requests::{replies, writes};
 use tribune_types::secret::hidden;
-use tribune_types::{Blob, Index, Timestamp, go_quote};
+use tribune_types::{Blob, Index, Timestamp};
 
 /// The only namespace; others are a Consul Enterprise feature.
 const DEFAULT: &str = "default";

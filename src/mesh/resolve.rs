@@ -10,8 +10,9 @@ use crate::shape::{Shaped, records};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
+use tribune_messages::mesh::ServiceConfigRequest;
 use tribune_types::NodeService;
-use tribune_types::mesh::{PeeredServiceName, ServiceConfigRequest};
+use tribune_types::mesh::PeeredServiceName;
 use tribune_types::service::{CONNECT_PROXY, Expose, MeshGateway, TRANSPARENT, TransparentProxy, Upstream};
 
 /// An opaque configuration map.

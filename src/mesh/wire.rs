@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use tribune_codec::msgpack::{self, Error, Shape};
+use tribune_messages::requests::{read_replies, writes};
 use tribune_types::QueryMeta;
-use tribune_types::msgpack::{self, Error, Shape};
-use tribune_types::requests::{read_replies, writes};
 use tribune_types::secret::hidden;
 
 type Result<T, E = Error> = std::result::Result<T, E>;

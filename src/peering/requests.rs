@@ -5,7 +5,7 @@ use derive_more::Debug;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tribune_types::requests::{read_replies, reads, writes};
+use tribune_messages::requests::{read_replies, reads, writes};
 use tribune_types::secret::hidden;
 use tribune_types::validate::is_host_port;
 use tribune_types::{CheckServiceNode, QueryMeta, QueryOptions, Timestamp};

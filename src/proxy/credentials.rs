@@ -13,7 +13,7 @@ use rustls::{CipherSuite, ClientConfig, Error, ServerConfig, SupportedCipherSuit
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use tribune_mesh::entries::mesh_wide::MeshTls;
+use tribune_mesh::entries::mesh::MeshTls;
 use tribune_mesh::entries::parts::TlsBounds;
 use tribune_mesh::proxy_state::{Identity, Protocol};
 use tribune_tls::settings::{provider_with, versions_between};

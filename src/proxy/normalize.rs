@@ -8,7 +8,7 @@ use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
 use std::borrow::Cow;
 use tribune_mesh::entries::MeshDefaults;
-use tribune_mesh::entries::mesh_wide::Normalization;
+use tribune_mesh::entries::mesh::Normalization;
 
 /// The normalization settings for paths and headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

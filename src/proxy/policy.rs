@@ -14,7 +14,7 @@ use crate::rng::Rng;
 use hyper::http::request::Parts;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tribune_mesh::entries::mesh_wide::MeshTls;
+use tribune_mesh::entries::mesh::MeshTls;
 use tribune_mesh::proxy_state::{self as model, Accept};
 
 /// Clusters by name.

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{interval, timeout};
-use tribune_mesh::entries::mesh_wide::MeshTls;
+use tribune_mesh::entries::mesh::MeshTls;
 use tribune_mesh::proxy_state::{self as model, Accept, Bind, Identity, Protocol, ProxyState};
 
 /// Interval for closing idle connections and reloading certificate files.

@@ -8,9 +8,11 @@ use tribune_mesh::chain::Chain;
 use tribune_mesh::entries::{JwtProvider, MeshDefaults, ProxyDefaults, ServiceDefaults, ServiceResolver};
 use tribune_mesh::intention::Intention;
 use tribune_mesh::{ConfigEntry, Kind};
-use tribune_types::ca::{IndexedCaRoots, IssuedCert};
-use tribune_types::mesh::{GatewayService, MeshPeer};
-use tribune_types::prepared_query::PreparedQueryExecuteResponse;
+use tribune_messages::ca::IndexedCaRoots;
+use tribune_messages::mesh::MeshPeer;
+use tribune_messages::prepared_query::PreparedQueryExecuteResponse;
+use tribune_types::ca::IssuedCert;
+use tribune_types::mesh::GatewayService;
 use tribune_types::service::TERMINATING_GATEWAY;
 use tribune_types::{CheckServiceNode, NodeService};
 

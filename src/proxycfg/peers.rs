@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tribune_mesh::entries::defaults::UpstreamSettings;
 use tribune_mesh::proxy_state::*;
-use tribune_types::mesh::MeshPeer;
+use tribune_messages::mesh::MeshPeer;
 use tribune_types::name::is_same;
 use tribune_types::spiffe::{SpiffeId, peered_sni};
 use tribune_types::virtual_ip::TAGGED;

@@ -9,7 +9,7 @@ use tribune_mesh::entries::parts::WILDCARD;
 use tribune_mesh::intention::Intention;
 use tribune_mesh::proxy_state::{self as model, Action, FieldMatch, PathMatch, RequestMatch, Rule, Rules, Source};
 use tribune_mesh::proxy_state::{JwtRules, ValueMatch, Verdict};
-use tribune_types::mesh::MeshPeer;
+use tribune_messages::mesh::MeshPeer;
 
 /// Parses an action. Anything other than `allow` denies.
 fn action(name: &str) -> Action {

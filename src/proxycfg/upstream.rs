@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tribune_mesh::entries::defaults::UpstreamSettings;
 use tribune_mesh::proxy_state::*;
+use tribune_messages::prepared_query::PreparedQueryExecuteResponse;
 use tribune_types::NodeService;
-use tribune_types::prepared_query::PreparedQueryExecuteResponse;
 use tribune_types::service::Upstream;
 
 /// The destination type of prepared query upstreams.

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use std::fmt;
+use tribune_codec::msgpack;
 use tribune_state::{Command, DecodeError, Outcome};
 use tribune_telemetry::limits;
+use tribune_types::Error;
 use tribune_types::bounds::NOT_STORED;
-use tribune_types::{Error, msgpack};
 use uuid::Uuid;
 
 /// The kind of payload in a log entry.

@@ -7,8 +7,9 @@
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use tribune_types::ca::{CaRoot, IndexedCaRoots, IssuedCert as OwnCert};
-use tribune_types::requests::Request;
+use tribune_messages::ca::IndexedCaRoots;
+use tribune_messages::requests::Request;
+use tribune_types::ca::{CaRoot, IssuedCert as OwnCert};
 use tribune_types::secret::hidden;
 use tribune_types::{Blob, Timestamp as Instant};
 

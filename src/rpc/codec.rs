@@ -12,8 +12,8 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, timeout_at};
+use tribune_codec::msgpack::{self, Bounds, MAX_DEPTH, Shape};
 use tribune_telemetry::limits;
-use tribune_types::msgpack::{self, Bounds, MAX_DEPTH, Shape};
 
 /// Maximum size of a request or response header, in bytes.
 const HEADER_LIMIT: usize = 64 << 10;

@@ -16,10 +16,12 @@ use std::future::Future;
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, join, sink};
 use tokio::runtime::{Builder, Runtime};
+use tribune_codec::msgpack;
+use tribune_messages::ca::IndexedCaRoots;
+use tribune_messages::requests::ServiceRequest;
 use tribune_raft::Raft;
-use tribune_types::ca::{IndexedCaRoots, IssuedCert};
-use tribune_types::requests::ServiceRequest;
-use tribune_types::{Error, Result, msgpack};
+use tribune_types::ca::IssuedCert;
+use tribune_types::{Error, Result};
 
 /// Bytes that a stream may hold.
 const BUDGET: usize = 16 << 20;

@@ -7,28 +7,35 @@
 use super::auto_config::Protobuf;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tribune_codec::msgpack;
 use tribune_mesh::chain::DiscoveryChainResponse;
 use tribune_mesh::intention::*;
 use tribune_mesh::wire::*;
+use tribune_messages::acl::*;
+use tribune_messages::ca::{CaSignRequest, IndexedCaRoots, SignedResponse};
+use tribune_messages::cluster::{
+    AutopilotState, Empty, EventFireRequest, EventFireResponse, KeyringRequest, KeyringResponses, RaftStats,
+};
+use tribune_messages::federation::{
+    DatacenterIndexedCheckServiceNodes, FederationStateQuery, FederationStateResponse, IndexedFederationStates,
+};
+use tribune_messages::mesh::*;
+use tribune_messages::overview::{IndexedCheckTimes, IndexedOverview};
+use tribune_messages::prepared_query::*;
+use tribune_messages::replicas::*;
+use tribune_messages::requests::*;
+use tribune_messages::virtual_ip::ManualVipsRequest;
 use tribune_peering::requests::*;
 use tribune_telemetry::limits;
 use tribune_types::acl::*;
 use tribune_types::bounds::REQUEST_BYTES;
-use tribune_types::ca::{CaConfiguration, CaRequest, CaSignRequest, IndexedCaRoots, IssuedCert, SignedResponse};
-use tribune_types::cluster::{
-    AutopilotState, Empty, EventFireRequest, EventFireResponse, KeyringRequest, KeyringResponses, RaftStats,
-};
+use tribune_types::ca::{CaConfiguration, CaRequest, IssuedCert};
 use tribune_types::coordinate::DatacenterMap;
 use tribune_types::federation::*;
-use tribune_types::mesh::*;
-use tribune_types::msgpack;
-use tribune_types::operator::{AutopilotConfig, ClusterHealth, RaftConfiguration, UsageReport};
-use tribune_types::overview::{IndexedCheckTimes, IndexedOverview};
+use tribune_types::operator::{AutopilotConfig, AutopilotSetRequest, ClusterHealth, RaftConfiguration, UsageReport};
 use tribune_types::prepared_query::*;
-use tribune_types::replicas::*;
-use tribune_types::requests::*;
 use tribune_types::txn::{TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse};
-use tribune_types::virtual_ip::{ManualVipsRequest, ManualVipsResponse};
+use tribune_types::virtual_ip::ManualVipsResponse;
 use tribune_types::{DeregisterRequest, KvRequest, RegisterRequest, SessionRequest};
 
 /// A server method.

@@ -15,9 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tribune_messages::cluster::Empty;
+use tribune_messages::requests::Request;
 use tribune_telemetry::metrics::{self, Counter};
-use tribune_types::cluster::Empty;
-use tribune_types::requests::Request;
 use tribune_types::{Error, ErrorKind, QueryOptions, Result};
 
 /// Default and maximum wait time of a blocking query.

@@ -7,8 +7,8 @@ use futures::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::AsyncRead;
+use tribune_messages::requests::{IndexedCheckServiceNodes, ServiceRequest};
 use tribune_raft::Raft;
-use tribune_types::requests::{IndexedCheckServiceNodes, ServiceRequest};
 use tribune_types::{Error, Index, Result};
 
 /// Bytes of a snapshot archive that arrive or leave as a stream.

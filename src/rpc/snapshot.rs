@@ -15,8 +15,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf, copy_buf, split};
 use tokio::time::timeout;
+use tribune_codec::msgpack;
 use tribune_types::secret::hidden;
-use tribune_types::{Error, QueryMeta, msgpack};
+use tribune_types::{Error, QueryMeta};
 
 /// Maximum size of the request or response map, in bytes.
 const MAP_LIMIT: usize = 64 << 10;

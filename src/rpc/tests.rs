@@ -14,10 +14,11 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tribune_codec::msgpack;
+use tribune_messages::cluster::Empty;
+use tribune_messages::requests::{DcRequest, IndexedDirEntries, KeyRequest, ServiceRequest};
 use tribune_raft::Raft;
-use tribune_types::cluster::Empty;
-use tribune_types::requests::{DcRequest, IndexedDirEntries, KeyRequest, ServiceRequest};
-use tribune_types::{DirEntry, Error, QueryMeta, QueryOptions, msgpack};
+use tribune_types::{DirEntry, Error, QueryMeta, QueryOptions};
 
 /// Timeout for waiting on a condition. Only a failing test reaches it.
 pub(super) const LIMIT: Duration = Duration::from_secs(60);

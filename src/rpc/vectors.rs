@@ -5,7 +5,7 @@ use super::method::{METHODS, recode_args, recode_reply};
 use super::service::CallOutcome;
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
-use tribune_types::msgpack;
+use tribune_codec::msgpack;
 
 fn vectors() -> Json {
     let path = format!("{}/../../tests/vectors/rpc-vectors.json", env!("CARGO_MANIFEST_DIR"));

@@ -11,13 +11,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::MutexGuard;
 use tokio::time::{sleep, timeout};
+use tribune_messages::cluster::Empty;
+use tribune_messages::replicas::ServerVersions;
 use tribune_raft::Peer;
 use tribune_rpc::method::StatusClusterVersion;
 use tribune_rpc::{CallError, Method};
 use tribune_state::{Command, UnsupportedVersion, WatchSet, version};
-use tribune_types::cluster::Empty;
 use tribune_types::overview::Fault;
-use tribune_types::replicas::{ServerVersions, VersionRange};
+use tribune_types::replicas::VersionRange;
 use tribune_types::{Error, Result};
 
 /// Timeout of one request to another server, including the connection.

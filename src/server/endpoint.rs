@@ -8,9 +8,9 @@ use std::hash::Hash;
 use std::sync::Arc;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_filter::{Filter, Filterable};
+use tribune_messages::requests::{ReadReply, ReadRequest};
 use tribune_rpc::Method;
 use tribune_state::{Snapshot, WatchSet};
-use tribune_types::requests::{ReadReply, ReadRequest};
 use tribune_types::{Index, QueryMeta, Result};
 
 /// Which server handles a method (`spec/semantics.md` 11.2). Except with `Here`, a request for

@@ -8,10 +8,10 @@ use futures::future::{BoxFuture, join_all};
 use serde::Serialize;
 use std::time::Duration;
 use tribune_acl::{Access, Resource};
+use tribune_messages::cluster::Empty;
+use tribune_messages::requests::DcRequest;
 use tribune_raft::Peer;
 use tribune_rpc::method::{StatusLeader, StatusRaftStats};
-use tribune_types::cluster::Empty;
-use tribune_types::requests::DcRequest;
 use tribune_types::{Error, Index, Result};
 
 /// Time after which another server counts as unreachable.

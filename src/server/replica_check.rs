@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tribune_acl::{Access, Resource};
+use tribune_messages::replicas::*;
 use tribune_raft::Peer;
 use tribune_rpc::method::{OperatorRaftVerify, StatusReplicaHash};
 use tribune_state::{Checkpoint, Command, Outcome, Snapshot, WatchSet, version};

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tribune_codec::msgpack::{self, Bounds};
 use tribune_mesh::intention::IntentionRequest;
 use tribune_mesh::wire::ConfigEntryRequest;
 use tribune_peering::TrustBundle;
@@ -11,10 +12,9 @@ use tribune_types::acl::*;
 use tribune_types::bounds::{COMMAND_BYTES, VALUE_BYTES};
 use tribune_types::ca::{CaLeafRequest, CaRequest};
 use tribune_types::federation::FederationStateRequest;
-use tribune_types::msgpack::{self, Bounds};
+use tribune_types::operator::AutopilotSetRequest;
 use tribune_types::overview::ServerSummary;
 use tribune_types::replicas::ReplicaMismatch;
-use tribune_types::requests::AutopilotSetRequest;
 use tribune_types::txn::{TxnRequest, TxnResponse};
 use tribune_types::virtual_ip::{ManualVipsResponse, ServiceVirtualIp};
 use tribune_types::{

@@ -8,7 +8,7 @@ use crate::storage::watch::Space;
 use crate::{Outcome, Snapshot, WatchSet};
 use bytes::Bytes;
 use std::sync::Arc;
-use tribune_types::requests::KeyDescription;
+use tribune_types::kv::KeyDescription;
 use tribune_types::{Blob, DirEntry, Index, KvOp, KvRequest};
 
 impl Entry for Arc<DirEntry> {

@@ -8,9 +8,8 @@ use crate::storage::tables::Writer;
 use crate::storage::watch::Space;
 use crate::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
-use tribune_types::operator::AutopilotConfig;
+use tribune_types::operator::{AutopilotConfig, AutopilotSetRequest};
 use tribune_types::overview::ServerSummary;
-use tribune_types::requests::AutopilotSetRequest;
 use tribune_types::{Index, SystemMetadataEntry, SystemMetadataOp, SystemMetadataRequest};
 
 impl Writer {

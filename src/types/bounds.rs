@@ -11,9 +11,9 @@
 //!
 //! The limits of KV values and transactions are configurable, up to [`VALUE_BYTES`].
 
-use super::msgpack::{Bounds, MAX_DEPTH, RECORD_LIMIT, STORED_DEPTH};
 use super::{Error, Result};
 use serde::Serialize;
+use tribune_codec::msgpack::{Bounds, MAX_DEPTH, RECORD_LIMIT, STORED_DEPTH};
 
 /// Maximum nesting depth of a JSON body or a configuration file.
 pub const DOCUMENT_DEPTH: usize = 64;
@@ -55,7 +55,7 @@ pub const NOT_STORED: &str = "Request cannot be stored: ";
 /// Returns a 400 error with the reason.
 pub fn check_row<T: Serialize>(row: &T) -> Result<()> {
     let bounds = Bounds { depth: STORED_DEPTH - 16, bytes: ROW_BYTES };
-    let encoded = super::msgpack::append_within(bounds, &mut Vec::new(), row);
+    let encoded = tribune_codec::msgpack::append_within(bounds, &mut Vec::new(), row);
     encoded.map_err(|error| Error::bad_request(format!("{NOT_STORED}{}", error.0)))
 }
 

@@ -1,12 +1,10 @@
 //! Types of the Connect CA, which signs service mesh and agent certificates (`spec/mesh.md` 4, 6;
 //! `spec/snapshot.md` 3.3).
 
-use super::requests::{replies, writes};
-use super::secret::hidden;
-use super::{Index, StringMap, Timestamp};
+use crate::secret::hidden;
+use crate::{Index, StringMap, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// A CA root.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -163,20 +161,6 @@ pub struct CaLeafRequest {
     pub token: String,
 }
 
-/// A request to sign a certificate.
-#[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct CaSignRequest {
-    /// Target datacenter.
-    pub datacenter: String,
-    /// PEM-encoded certificate signing request.
-    #[serde(rename = "CSR")]
-    pub csr: String,
-    /// The caller's ACL token.
-    #[debug("{}", hidden(token))]
-    pub token: String,
-}
-
 /// A signed leaf certificate.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -218,43 +202,10 @@ pub struct IssuedCert {
     pub modify_index: Index,
 }
 
-replies! {
-    /// The roots.
-    IndexedCaRoots {
-        /// ID of the active root.
-        #[serde(rename = "ActiveRootID")]
-        active_root_id: String,
-        /// The SPIFFE trust domain, `<cluster id>.consul`.
-        trust_domain: String,
-        /// The roots.
-        roots: Vec<Arc<CaRoot>>,
-    }
-}
-
-/// The auto-encrypt response to an agent's first certificate request.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct SignedResponse {
-    /// The agent's certificate.
-    pub issued_cert: IssuedCert,
-    /// The Connect CA's roots.
-    #[serde(rename = "ConnectCARoots")]
-    pub connect_ca_roots: IndexedCaRoots,
-    /// PEM-encoded CA certificates from the servers' configuration.
-    #[serde(rename = "ManualCARoots", deserialize_with = "super::value::null_default")]
-    pub manual_ca_roots: Vec<String>,
-    /// Never filled in.
-    pub gossip_key: String,
-    /// Whether the agent must verify server hostnames.
-    pub verify_server_hostname: bool,
-}
-
-writes!(CaRequest, CaSignRequest);
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::msgpack;
+    use tribune_codec::msgpack;
 
     #[test]
     fn private_keys_are_serialized_but_hidden_from_debug() {

@@ -1,13 +1,13 @@
 //! Health checks: the catalog row, its definition, and the definition an agent runs.
 
-use super::duration::nanos;
-use super::value::{is_zero, map_is_empty};
 use super::{GoDuration, Index, SparseBox, Timestamp};
 use crate::secret::hidden;
 use crate::sparse_box::absent;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
+use tribune_codec::duration::nanos;
+use tribune_codec::value::{is_zero, map_is_empty};
 
 /// Id of the check that gossip maintains on every member.
 pub const SERF_CHECK: &str = "serfHealth";
@@ -77,7 +77,7 @@ pub struct HealthCheck {
     /// Name of that service.
     pub service_name: String,
     /// The service's tags when the check was stored. Consul writes null for node checks.
-    #[serde(deserialize_with = "super::value::null_default")]
+    #[serde(deserialize_with = "tribune_codec::value::null_default")]
     pub service_tags: Vec<String>,
     /// Kind: `http`, `ttl`, ... or empty.
     #[serde(rename = "Type")]

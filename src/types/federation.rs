@@ -1,13 +1,10 @@
 //! Federation states: each datacenter's own report of its mesh gateways (`spec/semantics.md` 23.5).
 
-use super::requests::{reads, replies, writes};
-use super::same::{same_check_but_output, same_node, same_service};
-use super::value::is_zero;
-use super::{CheckServiceNode, CheckStatus, Index, NodeService, QueryOptions, Timestamp};
+use crate::same::{same_check_but_output, same_node, same_service};
 use crate::secret::hidden;
+use crate::{CheckServiceNode, CheckStatus, Index, NodeService, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use tribune_codec::value::is_zero;
 
 /// Service metadata key that marks a mesh gateway for WAN federation. Its value must be `1`.
 pub const WAN_FEDERATION: &str = "consul-wan-federation";
@@ -84,44 +81,6 @@ pub struct FederationStateRequest {
     /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
-}
-
-writes!(FederationStateRequest);
-
-/// Reads one federation state. On the wire, `Datacenter` names the state to read, not the request's
-/// target.
-#[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default)]
-pub struct FederationStateQuery {
-    /// Target datacenter.
-    #[serde(rename = "TargetDatacenter")]
-    pub datacenter: String,
-    /// The datacenter whose state is requested.
-    #[serde(rename = "Datacenter")]
-    pub about: String,
-    /// Options.
-    #[serde(flatten)]
-    pub query: QueryOptions,
-}
-
-reads!(FederationStateQuery);
-
-replies! {
-    /// One state.
-    FederationStateResponse {
-        /// Null when there is none.
-        state: Option<Arc<FederationState>>,
-    }
-    /// All states.
-    IndexedFederationStates {
-        /// The states.
-        states: Vec<Arc<FederationState>>,
-    }
-    /// Mesh gateways by datacenter.
-    DatacenterIndexedCheckServiceNodes {
-        /// The gateways; datacenters without any are left out.
-        datacenter_nodes: BTreeMap<String, Vec<CheckServiceNode>>,
-    }
 }
 
 #[cfg(test)]

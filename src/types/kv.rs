@@ -1,9 +1,9 @@
 //! Key/value entries and the request that changes them.
 
 use super::Index;
-use super::value::Blob;
 use crate::secret::hidden;
 use serde::{Deserialize, Serialize};
+use tribune_codec::value::Blob;
 
 /// A row of the `kvs` table (`spec/semantics.md` 6.1).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,4 +72,22 @@ pub struct KvRequest {
     /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
+}
+
+/// Describes a key or a directory of keys, without values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct KeyDescription {
+    /// The key, or the directory's common prefix.
+    pub key: String,
+    /// Number of keys in the directory; 0 for a single key.
+    pub count: usize,
+    /// Total size of the values, in bytes.
+    pub size: usize,
+    /// Flags of a single key.
+    pub flags: u64,
+    /// The session that holds the key; empty for a directory.
+    pub session: String,
+    /// Highest modify index.
+    pub modify_index: Index,
 }

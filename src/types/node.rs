@@ -1,10 +1,10 @@
 //! Nodes, and the requests that register and remove catalog rows.
 
-use super::value::is_zero;
 use super::{HealthCheck, Index, NodeService, StringMap, Timestamp};
 use crate::secret::hidden;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use tribune_codec::value::is_zero;
 
 /// A row of the `nodes` table (`spec/http-api.md` 2.1).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -114,4 +114,28 @@ pub struct DeregisterRequest {
     /// When the leader proposed the request.
     #[serde(skip_serializing_if = "Timestamp::is_zero")]
     pub time: Timestamp,
+}
+
+/// A node with its services and checks, for the web UI.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeInfo {
+    /// Node id.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Node name.
+    pub node: String,
+    /// The peer that the node is imported from; empty for a local node.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub peer_name: String,
+    /// Address.
+    pub address: String,
+    /// Addresses by purpose.
+    pub tagged_addresses: StringMap,
+    /// Metadata.
+    pub meta: StringMap,
+    /// Instances.
+    pub services: Vec<Arc<NodeService>>,
+    /// Checks.
+    pub checks: Vec<Arc<HealthCheck>>,
 }

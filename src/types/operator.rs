@@ -1,6 +1,7 @@
 //! Raft configuration, autopilot and usage as operators see them (`spec/semantics.md` 13.4, 14).
 
 use super::{GoDuration, Index, QueryMeta};
+use crate::secret::hidden;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -107,7 +108,7 @@ pub struct ServerHealth {
     /// Whether the server is a voter.
     pub voter: bool,
     /// RFC 3339 time of the last change of `healthy`.
-    #[serde(with = "super::time")]
+    #[serde(with = "tribune_codec::time")]
     pub stable_since: String,
 }
 
@@ -173,4 +174,20 @@ mod serf_status {
         let number = u64::deserialize(deserializer)?;
         Ok(SERF_STATUSES.get(number as usize).copied().unwrap_or("none").to_owned())
     }
+}
+
+/// Stores the autopilot settings.
+#[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AutopilotSetRequest {
+    /// Target datacenter.
+    pub datacenter: String,
+    /// The settings; `modify_index` is the index to compare with.
+    pub config: AutopilotConfig,
+    /// Whether to use check-and-set.
+    #[serde(rename = "CAS")]
+    pub cas: bool,
+    /// The caller's ACL token.
+    #[debug("{}", hidden(token))]
+    pub token: String,
 }

@@ -1,23 +1,9 @@
 //! The datacenter overview: server health, failing checks, since when they fail, and the affected
 //! services. Specific to Tribune (`docs/ui.md`).
 
-use super::requests::replies;
-use super::value::is_zero;
-use super::{Index, Timestamp};
+use crate::{Index, Timestamp};
 use serde::{Deserialize, Serialize};
-
-replies! {
-    /// An overview.
-    IndexedOverview {
-        /// The overview.
-        overview: Overview,
-    }
-    /// When checks last changed status.
-    IndexedCheckTimes {
-        /// The checks for which the time is known.
-        checks: Vec<CheckTime>,
-    }
-}
+use tribune_codec::value::is_zero;
 
 /// When a check last changed status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

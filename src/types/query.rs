@@ -1,9 +1,9 @@
 //! The options of every read request and the metadata of every read response (`spec/rpc.md` 7).
 
-use super::duration::nanos;
 use super::{GoDuration, Index};
 use crate::secret::hidden;
 use serde::{Deserialize, Serialize};
+use tribune_codec::duration::nanos;
 
 /// Options of a read.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

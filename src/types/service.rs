@@ -1,11 +1,11 @@
 //! Service instances in their three shapes: as stored, joined with the node, and joined with checks.
 
-use super::value::{is_zero, map_is_empty};
 use super::{HealthCheck, Index, Locality, Node, SparseBox, StringMap};
 use crate::sparse_box::absent;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
+use tribune_codec::value::{is_zero, map_is_empty};
 
 /// Kind of a service; empty for a typical service.
 pub type ServiceKind = String;
@@ -364,3 +364,6 @@ impl Default for CheckServiceNode {
         CheckServiceNode { node: EMPTY.0.clone(), service: EMPTY.1.clone(), checks: Vec::new() }
     }
 }
+
+/// Tags by service name.
+pub type ServiceTags = BTreeMap<String, Vec<String>>;

@@ -1,10 +1,10 @@
 //! Sessions and the request that creates or destroys them.
 
 use super::check::ServiceCheckRef;
-use super::duration::nanos;
 use super::{GoDuration, Index, Timestamp};
 use crate::secret::hidden;
 use serde::{Deserialize, Serialize};
+use tribune_codec::duration::nanos;
 
 /// What happens to held keys when a session ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
 //! SPIFFE IDs of mesh certificates (`spec/mesh.md` 5).
 
-use super::PATH_SEGMENT;
 use crate::name::folded;
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use std::borrow::Cow;
+use tribune_codec::PATH_SEGMENT;
 
 /// Returns the SNI that a peer's proxies use to reach a service of this trust domain. `peer` is the
 /// local name of that peer.

@@ -257,7 +257,7 @@ pub const NO_INDEX: Index = 0;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::msgpack;
+    use tribune_codec::msgpack;
 
     #[test]
     fn unknown_verb_fails_only_its_own_operation() {

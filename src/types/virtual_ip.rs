@@ -1,12 +1,10 @@
 //! Virtual IPs of mesh services, used by transparent proxies (`spec/semantics.md` 5.6,
 //! `spec/snapshot.md` 3.6).
 
-use super::requests::writes;
-use super::secret::hidden;
-use super::value::Blob;
-use super::{Index, ServiceAddress};
+use crate::{Index, ServiceAddress};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
+use tribune_codec::value::Blob;
 
 /// Key of the tagged address that holds a service's virtual IP.
 pub const TAGGED: &str = "consul-virtual";
@@ -110,22 +108,6 @@ pub fn decode_offset(ip: &Blob) -> Option<u32> {
     ip.0[last..].try_into().ok().map(u32::from_be_bytes)
 }
 
-/// Assigns manual virtual IPs to a service, such as the cluster IP of a Kubernetes service.
-#[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct ManualVipsRequest {
-    /// Target datacenter.
-    pub datacenter: String,
-    /// The service.
-    pub service: String,
-    /// The complete list of manual IPs. They are unassigned from any other service.
-    #[serde(rename = "ManualVIPs")]
-    pub manual_vips: Option<Vec<String>>,
-    /// The caller's ACL token.
-    #[debug("{}", hidden(token))]
-    pub token: String,
-}
-
 /// The result of a [`ManualVipsRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -136,12 +118,10 @@ pub struct ManualVipsResponse {
     pub unassigned_from: Option<Vec<PeeredServiceName>>,
 }
 
-writes!(ManualVipsRequest);
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::msgpack;
+    use tribune_codec::msgpack;
 
     #[test]
     fn offsets_round_trip_through_addresses() {

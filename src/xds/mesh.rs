@@ -4,7 +4,7 @@ use crate::listeners::named;
 use crate::secrets::parameters;
 use crate::{jwt_authn, spellings};
 use serde_json::{Value, json};
-use tribune_mesh::entries::mesh_wide::{MeshTls, Normalization};
+use tribune_mesh::entries::mesh::{MeshTls, Normalization};
 use tribune_mesh::entries::parts::TlsBounds;
 use tribune_mesh::proxy_state::{Accept, ProxyState};
 

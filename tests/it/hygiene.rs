@@ -135,21 +135,21 @@ fn no_debug_archive_shows_a_secret() {
 /// Returns the `Debug` output of values that hold [`KEY`] as a secret, by type name.
 fn debug_forms() -> Vec<(&'static str, String)> {
     use serde_json::json;
-    use tribune::acl::Tokens;
+    use tribune::acl::{AclTokens, Tokens};
     use tribune::agent::ServiceRegistration;
     use tribune::agent::local::SyncTokens;
     use tribune::client::watch::{HttpHandler, Plan};
     use tribune::client::{Overrides, Response, Settings, aws};
-    use tribune::config::settings::AclTokens;
     use tribune::config::{CheckDefinitionFile, Load, ServiceDefinition};
     use tribune::gossip::KeyReply;
     use tribune::gossip::keyring::Keyring;
+    use tribune::messages::acl::*;
+    use tribune::messages::cluster::{KeyringRequest, KeyringResponse};
     use tribune::peering::requests::{EstablishRequest, GenerateTokenResponse, SecretsChange};
     use tribune::rpc::SnapshotRequest;
     use tribune::state::Command;
     use tribune::tls::x509::Key;
     use tribune::types::acl::*;
-    use tribune::types::cluster::{KeyringRequest, KeyringResponse};
     use tribune::types::txn::{TxnReadRequest, TxnRequest};
     use tribune::types::{
         CheckType, DeregisterRequest, KvRequest, PreparedQuery, PreparedQueryRequest, QueryOptions, RegisterRequest,
@@ -261,7 +261,7 @@ fn debug_forms() -> Vec<(&'static str, String)> {
         ("AclTokens", format!("{:?}", tokens())),
         ("Tokens", format!("{:?}", Tokens::new(tokens()))),
         ("SyncTokens", format!("{:?}", SyncTokens { agent: secret(), default: secret(), config_file: secret() })),
-        ("Tree", format!("{:?}", tribune::config::hcl::tree::parse(load.hcl[0].as_bytes()).expect("a tree"))),
+        ("Tree", format!("{:?}", tribune::hcl::tree::parse(load.hcl[0].as_bytes()).expect("a tree"))),
         ("Load", format!("{load:?}")),
         ("Loaded", format!("{loaded:?}")),
         ("ServiceDefinition", format!("{:?}", ServiceDefinition { token: secret(), ..Default::default() })),

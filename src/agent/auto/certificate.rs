@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 use tribune_config::RuntimeConfig;
+use tribune_messages::ca::IndexedCaRoots;
 use tribune_tls::x509::{Csr, Key, Request, Usage};
 use tribune_tls::{Certificate, Configurator, pem};
-use tribune_types::ca::IndexedCaRoots;
 use tribune_types::spiffe::{SpiffeId, Subject};
 use tribune_types::{Error, Result, Timestamp};
 

@@ -6,9 +6,10 @@ use serde::Serialize;
 use serde_json::ser::{PrettyFormatter, Serializer};
 use std::path::PathBuf;
 use tribune_config::RuntimeConfig;
+use tribune_messages::ca::IndexedCaRoots;
 use tribune_rpc::auto_config::AutoConfigResponse;
 use tribune_types::Timestamp;
-use tribune_types::ca::{IndexedCaRoots, IssuedCert};
+use tribune_types::ca::IssuedCert;
 
 /// Name in the data directory.
 const FILE: &str = "auto-config.json";

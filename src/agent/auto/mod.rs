@@ -22,11 +22,12 @@ use std::time::Duration;
 use stored::StoredCertificate;
 use tribune_acl::Tokens;
 use tribune_config::{self as config, Load, RuntimeConfig};
+use tribune_messages::ca::{CaSignRequest, IndexedCaRoots};
 use tribune_rpc::auto_config::{AutoConfigRequest, AutoConfigResponse, Protobuf};
 use tribune_rpc::method::{AutoConfigInitialConfiguration, AutoEncryptSign};
 use tribune_telemetry::logging;
 use tribune_tls::Configurator;
-use tribune_types::ca::{CaSignRequest, IndexedCaRoots, IssuedCert};
+use tribune_types::ca::IssuedCert;
 use tribune_types::{Error, Result};
 
 pub(super) use configuration::common;

@@ -7,9 +7,9 @@ use crate::Agent;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use tribune_messages::ca::{CaSignRequest, IndexedCaRoots};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{ConnectCaRoots, ConnectCaSign};
-use tribune_types::ca::{CaSignRequest, IndexedCaRoots};
-use tribune_types::requests::DcRequest;
 use tribune_types::{GoDuration, Index, QueryOptions, Result, Timestamp};
 
 /// Wait time of the blocking query for the CA roots.

@@ -58,7 +58,8 @@ impl StoredCertificate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tribune_types::ca::{IndexedCaRoots, IssuedCert};
+    use tribune_messages::ca::IndexedCaRoots;
+    use tribune_types::ca::IssuedCert;
 
     #[test]
     fn certificate_is_restored_only_for_the_same_names_and_until_it_expires() {

@@ -25,9 +25,9 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tribune_acl::Authorizer;
+use tribune_messages::requests::ReadRequest;
 use tribune_server::{AnyRead, Body, Endpoint, ReadEndpoint, ReadResponse, any_read};
 use tribune_telemetry::metrics;
-use tribune_types::requests::ReadRequest;
 use tribune_types::{Error, GoDuration, Index, QueryMeta, QueryOptions, Result};
 
 /// Wait time of the blocking queries that refresh entries.

@@ -6,12 +6,12 @@ use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use tribune_config::RuntimeConfig;
+use tribune_messages::requests::Request;
 use tribune_rpc::{
     Archive, CallSettings, ConnectionSettings, Connections, Method, Security, Servers, SnapshotOp, SnapshotReply,
     SnapshotRequest,
 };
 use tribune_server::{AnyRead, Body, ReadResponse, SingleFlight};
-use tribune_types::requests::Request;
 use tribune_types::{Error, Result};
 
 /// A blocking query that is retried after this long waits only for its remaining time.

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::watch;
+use tribune_codec::msgpack;
 use tribune_filter::go_regex;
 use tribune_gossip::UserEvent;
-use tribune_types::{Blob, Error, NodeService, Result, msgpack};
+use tribune_types::{Blob, Error, NodeService, Result};
 
 /// Capacity of the buffer of recent events.
 const MAX_RECENT_EVENTS: usize = 256;

@@ -10,9 +10,9 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::{Instant, timeout_at};
+use tribune_messages::requests::KeyRequest;
 use tribune_process as process;
 use tribune_rpc::method::{KvsApply, KvsGet};
-use tribune_types::requests::KeyRequest;
 use tribune_types::{Blob, DirEntry, Error, GoDuration, KvOp, KvRequest, QueryOptions, Result};
 
 /// Maximum size of an output chunk in bytes.

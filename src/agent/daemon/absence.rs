@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tribune_config::RuntimeConfig;
 use tribune_gossip::JoinAddress;
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{StatusLeader, StatusPeers};
 use tribune_rpc::{ConnectionSettings, Connections};
 use tribune_tls::Configurator;
-use tribune_types::requests::DcRequest;
 use tribune_types::{Error, Result};
 
 /// Timeout of each query to another server.

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tribune_acl::{AclSettings, Tokens};
+use tribune_acl::Tokens;
 use tribune_config::{self as config, Load, LogLevel, RuntimeConfig};
 use tribune_telemetry::{audit, logging, metrics};
 use tribune_tls::Configurator;
@@ -268,7 +268,7 @@ async fn start(
     }
     let (secrets, token_store) = crate::security::tokens::load(&config)?;
     let tokens = Tokens::new(secrets);
-    let acl = AclSettings::of(&config, Arc::clone(&tokens));
+    let acl = config.acl_settings(Arc::clone(&tokens));
     let encrypted = auto::encrypt(&config, &tokens, &tls).await?;
     let security = crate::security::tls::security(&tls);
     let (lan, wan, delegate) = match config.server {

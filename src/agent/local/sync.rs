@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
+use tribune_codec::msgpack;
+use tribune_messages::requests::{IndexedHealthChecks, IndexedNodeServiceList, NodeRequest};
 use tribune_telemetry::metrics;
-use tribune_types::msgpack;
-use tribune_types::requests::{IndexedHealthChecks, IndexedNodeServiceList, NodeRequest};
 use tribune_types::same::{same_check, same_check_but_output, same_map, same_service};
 use tribune_types::{
     DeregisterRequest, Error, ErrorKind, GoDuration, HealthCheck, Node, NodeService, QueryOptions, RegisterRequest,

@@ -5,7 +5,7 @@ use crate::services::anti_entropy::{AntiEntropy, Timings};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
-use tribune_types::requests::{IndexedHealthChecks, IndexedNodeServiceList, NodeRequest, NodeServiceList};
+use tribune_messages::requests::{IndexedHealthChecks, IndexedNodeServiceList, NodeRequest, NodeServiceList};
 use tribune_types::{DeregisterRequest, Node, RegisterRequest, ServiceAddress};
 
 /// A catalog with the rows of one node.

@@ -1,11 +1,11 @@
 //! Authorizes service mesh connections against intentions (`spec/mesh.md` 7, 8.2).
 
 use crate::Agent;
-use tribune_config::DefaultPolicy;
+use tribune_acl::DefaultPolicy;
+use tribune_messages::mesh::{IndexedMeshPeers, IntentionQueryMatch, IntentionQueryRequest};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{IntentionMatch, InternalMeshPeers};
 use tribune_server::Shared;
-use tribune_types::mesh::{IndexedMeshPeers, IntentionQueryMatch, IntentionQueryRequest};
-use tribune_types::requests::DcRequest;
 use tribune_types::{ErrorKind, QueryOptions, Result};
 
 impl Agent {

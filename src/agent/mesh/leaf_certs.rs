@@ -10,15 +10,17 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 use tribune_acl::{Access, Resource};
+use tribune_codec::go_quote;
 use tribune_mesh::entries::parts::is_domain_name;
+use tribune_messages::ca::{CaSignRequest, IndexedCaRoots};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{ConnectCaRoots, ConnectCaSign};
 use tribune_server::{Body, ReadResponse};
 use tribune_tls::pem;
 use tribune_tls::x509::{Csr, Key, ParsedCert, Request, Usage};
-use tribune_types::ca::{CaSignRequest, IndexedCaRoots, IssuedCert};
-use tribune_types::requests::DcRequest;
+use tribune_types::ca::IssuedCert;
 use tribune_types::spiffe::{SpiffeId, Subject};
-use tribune_types::{Error, ErrorKind, Index, QueryMeta, QueryOptions, Result, Timestamp, go_quote};
+use tribune_types::{Error, ErrorKind, Index, QueryMeta, QueryOptions, Result, Timestamp};
 
 /// The renewal window, in percent of the remaining lifetime.
 const RENEWAL_WINDOW_PERCENT: (i64, i64) = (50, 60);

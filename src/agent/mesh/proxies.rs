@@ -16,15 +16,15 @@ use tokio::time::{sleep, timeout};
 use tribune_mesh::Kind;
 use tribune_mesh::entries::{JwtProvider, MeshDefaults, ProxyDefaults, ServiceDefaults, ServiceResolver};
 use tribune_mesh::intention::Intention;
+use tribune_messages::mesh::{ConfigEntryQuery, DiscoveryChainRequest, IntentionQueryMatch, IntentionQueryRequest};
+use tribune_messages::prepared_query::PreparedQueryExecuteRequest;
+use tribune_messages::requests::{DcRequest, NodeRequest, ReadRequest, ServiceRequest};
 use tribune_proxycfg::{
     ChainKey, Cursor, DataQuery, DataResult, EntryKey, Follower, IngressLeafKey, InstancesKey, MESH_GATEWAY_FILTER,
     POLL_INTERVAL, PathPolicy, PreparedQueryKey, QueryError, Sidecar, Source, Violation, socket_paths,
 };
 use tribune_rpc::method::*;
 use tribune_server::ReadEndpoint;
-use tribune_types::mesh::*;
-use tribune_types::prepared_query::PreparedQueryExecuteRequest;
-use tribune_types::requests::{DcRequest, NodeRequest, ReadRequest, ServiceRequest};
 use tribune_types::service::{CONNECT_PROXY, GATEWAYS, MeshGateway};
 use tribune_types::{
     CheckServiceNode, CheckStatus, Error, ErrorKind, GoDuration, HealthCheck, NodeService, QueryOptions, Result,

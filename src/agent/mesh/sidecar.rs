@@ -4,8 +4,8 @@ use crate::{ServiceRegistration, Source};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use tribune_codec::value::null_default;
 use tribune_types::service::{CONNECT_PROXY, ConnectProxyConfig, PROXY_SUFFIX, ServiceAddresses};
-use tribune_types::value::null_default;
 use tribune_types::{CheckType, Error, GoDuration, Locality, NodeService, Result, StringMap, Weights};
 
 /// Name of a sidecar's default TCP check.

@@ -11,12 +11,12 @@ use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tribune_acl::{Access, Authorizer, Resource};
-use tribune_rpc::method::{AclPolicyResolve, AclRoleResolve, AclTokenRead};
-use tribune_server::resolver::AclClient;
-use tribune_types::acl::{
+use tribune_messages::acl::{
     AclPolicyBatchGetRequest, AclPolicyBatchResponse, AclRoleBatchGetRequest, AclRoleBatchResponse, AclTokenGetRequest,
     AclTokenResponse,
 };
+use tribune_rpc::method::{AclPolicyResolve, AclRoleResolve, AclTokenRead};
+use tribune_server::resolver::AclClient;
 use tribune_types::check::SERF_CHECK;
 use tribune_types::name::is_same;
 use tribune_types::{HealthCheck, Result};

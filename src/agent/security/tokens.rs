@@ -6,9 +6,8 @@ use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tribune_acl::{TokenUse, Tokens};
+use tribune_acl::{AclTokens, TokenUse, Tokens};
 use tribune_config::RuntimeConfig;
-use tribune_config::settings::AclTokens;
 use tribune_types::{Error, Result};
 
 /// The file that persists tokens set through the API.

@@ -9,10 +9,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tribune_checks::{AliasSource, AliasView, AliasedCheck};
+use tribune_messages::requests::{CoordinateUpdateRequest, IndexedHealthChecks, IndexedNodeServiceList, NodeRequest};
 use tribune_rpc::method::{
     CatalogDeregister, CatalogNodeServiceList, CatalogRegister, CoordinateUpdate, HealthNodeChecks,
 };
-use tribune_types::requests::{CoordinateUpdateRequest, IndexedHealthChecks, IndexedNodeServiceList, NodeRequest};
 use tribune_types::{
     Coordinate, DeregisterRequest, Error, GoDuration, Index, NodeCoordinate, QueryOptions, RegisterRequest, Result,
 };

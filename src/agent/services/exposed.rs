@@ -12,9 +12,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use tribune_messages::mesh::ServiceConfigRequest;
 use tribune_proxycfg::{Cursor, QueryError};
 use tribune_rpc::method::ConfigEntryResolveServiceConfig;
-use tribune_types::mesh::ServiceConfigRequest;
 use tribune_types::service::{CONNECT_PROXY, ExposePath};
 use tribune_types::{CheckType, HealthCheck, NodeService};
 

@@ -29,7 +29,7 @@ pub struct PersistedService {
     #[serde(default)]
     pub source: String,
     /// True for a sidecar registered through its parent.
-    #[serde(default, skip_serializing_if = "tribune_types::value::is_zero")]
+    #[serde(default, skip_serializing_if = "tribune_codec::value::is_zero")]
     pub locally_registered_as_sidecar: bool,
 }
 

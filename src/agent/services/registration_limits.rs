@@ -5,9 +5,10 @@
 use crate::ServiceRegistration;
 use std::collections::BTreeSet;
 use tribune_checks::CheckKind;
+use tribune_codec::msgpack;
 use tribune_types::name::folded;
 use tribune_types::validate::CheckBudget;
-use tribune_types::{Error, NodeService, Result, msgpack};
+use tribune_types::{Error, NodeService, Result};
 
 /// Maximum length of a token that is stored with a service or a check, in bytes.
 const MAX_TOKEN_BYTES: usize = 4096;

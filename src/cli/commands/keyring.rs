@@ -6,8 +6,8 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use tribune_client::{Body, Method, Params};
+use tribune_codec::value::null_default;
 use tribune_types::secret::hidden;
-use tribune_types::value::null_default;
 
 /// The `keyring` command.
 pub static COMMAND: Command = Command::new::<Flags>(

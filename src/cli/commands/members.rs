@@ -9,7 +9,7 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tribune_client::Params;
-use tribune_types::value::null_default;
+use tribune_codec::value::null_default;
 
 /// The `members` command.
 pub static COMMAND: Command = Command::new::<Flags>(

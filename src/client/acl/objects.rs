@@ -7,10 +7,9 @@ pub use tribune_types::acl::{
 };
 
 use serde::{Deserialize, Serialize};
-use tribune_types::Blob;
-use tribune_types::GoDuration;
+use tribune_codec::value::{is_zero, null_default};
 use tribune_types::secret::hidden;
-use tribune_types::value::{is_zero, null_default};
+use tribune_types::{Blob, GoDuration};
 
 /// Go's zero time, sent for fields that the server fills in.
 pub const NO_TIME: &str = "0001-01-01T00:00:00Z";

@@ -6,7 +6,7 @@ use crate::kv::KvPair;
 use crate::{Client, Error, Params};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tribune_types::value::null_default;
+use tribune_codec::value::null_default;
 
 /// Marks keys as those of a semaphore.
 pub const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;

@@ -327,7 +327,7 @@ fn encryption(context: &RuleContext<'_>) -> RuleResult {
         return Ok(());
     }
     match STANDARD.decode(key) {
-        Err(error) => fail(format!("encrypt has invalid key: {}", tribune_types::value::base64_error(&error))),
+        Err(error) => fail(format!("encrypt has invalid key: {}", tribune_codec::value::base64_error(&error))),
         Ok(bytes) if !matches!(bytes.len(), 16 | 24 | 32) => {
             fail("encrypt has invalid key: key size must be 16, 24 or 32 bytes")
         }

@@ -1,6 +1,7 @@
 //! The payload of acks: a version byte and the coordinate (`spec/gossip.md` 5).
 
-use tribune_types::{Coordinate, msgpack};
+use tribune_codec::msgpack;
+use tribune_types::Coordinate;
 
 /// The only defined payload version.
 const VERSION: u8 = 1;

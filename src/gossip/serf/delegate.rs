@@ -23,7 +23,7 @@ impl Serf {
 
     /// Forwards a relay message to its destination.
     fn forward_relay(&mut self, body: &[u8]) {
-        let Ok((header, len)) = tribune_types::msgpack::from_prefix::<RelayHeader>(body) else {
+        let Ok((header, len)) = tribune_codec::msgpack::from_prefix::<RelayHeader>(body) else {
             self.settings.log.error(Layer::Serf, format_args!("Error decoding relay header"));
             return;
         };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use regex::RegexBuilder;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tribune_types::msgpack;
+use tribune_codec::msgpack;
 
 /// Filter by node names.
 const NODES: u8 = 0;

@@ -8,7 +8,7 @@ use crate::swim::{Node, State, Time};
 use rand::RngExt;
 use std::sync::Arc;
 use std::time::Duration;
-use tribune_types::duration::GoDuration;
+use tribune_codec::duration::GoDuration;
 
 /// Maximum number of buffered intents for unknown nodes, since an untrusted peer can invent names.
 const MAX_INTENTS: usize = 16384;

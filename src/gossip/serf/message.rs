@@ -13,7 +13,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tribune_types::msgpack;
+use tribune_codec::msgpack;
 use tribune_types::secret::hidden;
 
 /// First byte of a message.

@@ -2,7 +2,7 @@
 
 use super::member::Tags;
 use bytes::Bytes;
-use tribune_types::msgpack;
+use tribune_codec::msgpack;
 
 /// Maximum encoded size in bytes, which is the limit for node metadata.
 pub const MAX_ENCODED: usize = 512;

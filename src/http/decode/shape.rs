@@ -4,9 +4,9 @@
 use super::scan::{Json, TOO_MANY};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
+pub use tribune_codec::go_quote;
 use tribune_types::GoDuration;
 use tribune_types::bounds::DOCUMENT_STRUCTS;
-pub use tribune_types::go_quote;
 
 /// The type of a field.
 #[derive(Debug)]

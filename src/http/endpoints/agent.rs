@@ -13,8 +13,9 @@ use hyper::header::{ACCEPT, HeaderValue};
 use serde::Deserialize;
 use tribune_acl::{Access, Resource, TokenUse};
 use tribune_agent::Member;
+use tribune_codec::go_quote;
 use tribune_telemetry::{logging, metrics};
-use tribune_types::{Error, Result, go_quote};
+use tribune_types::{Error, Result};
 
 routes! {
     "/v1/agent/self" "GET" own;

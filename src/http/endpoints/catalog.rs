@@ -9,14 +9,14 @@ use crate::response::ApiResponse;
 use crate::routes::{CROSS_DC, DISCOVERY, EFFECTIVE, FILTER, META, NS, PARTITION, READ, REPEATS, routes};
 use serde::Serialize;
 use std::sync::Arc;
+use tribune_messages::mesh::IndexedGatewayServices;
+use tribune_messages::requests::{
+    DcRequest, IndexedNodeServiceList, IndexedNodeServices, IndexedNodes, IndexedServiceNodes, IndexedServices,
+    NodeRequest, NodeServiceList, ServiceRequest,
+};
 use tribune_rpc::method::{
     CatalogDeregister, CatalogGatewayServices, CatalogListDatacenters, CatalogListNodes, CatalogListServices,
     CatalogNodeServiceList, CatalogNodeServices, CatalogRegister, CatalogServiceNodes,
-};
-use tribune_types::mesh::IndexedGatewayServices;
-use tribune_types::requests::{
-    DcRequest, IndexedNodeServiceList, IndexedNodeServices, IndexedNodes, IndexedServiceNodes, IndexedServices,
-    NodeRequest, NodeServiceList, ServiceRequest,
 };
 use tribune_types::{DeregisterRequest, Error, Node, QueryOptions, RegisterRequest, Result};
 

@@ -9,15 +9,16 @@ use crate::params::parse_uint;
 use crate::response::ApiResponse;
 use crate::routes::{FILTER, NS, READ, routes};
 use serde_json::{Map, Value, json};
+use tribune_codec::go_quote;
 use tribune_mesh::wire::*;
 use tribune_mesh::{ConfigEntry, Kind};
+use tribune_messages::mesh::{ConfigEntryQuery, ResolvedExports};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{
     ConfigEntryApply, ConfigEntryDelete, ConfigEntryGet, ConfigEntryList, ConfigEntryResolvedExports,
 };
 use tribune_server::{check_entry_write, run_offloaded};
-use tribune_types::mesh::{ConfigEntryQuery, ResolvedExports};
-use tribune_types::requests::DcRequest;
-use tribune_types::{Error, Result, go_quote};
+use tribune_types::{Error, Result};
 
 routes! {
     "/v1/config" "PUT" write, NS;

@@ -10,9 +10,10 @@ use crate::routes::{READ, routes};
 use bytes::Bytes;
 use hyper::header::HeaderValue;
 use serde::Serialize;
+use tribune_messages::ca::IndexedCaRoots;
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{ConnectCaConfigurationGet, ConnectCaConfigurationSet, ConnectCaRoots};
-use tribune_types::ca::{CaConfiguration, CaOp, CaProviderConfig, CaRequest, CaRoot, IndexedCaRoots};
-use tribune_types::requests::DcRequest;
+use tribune_types::ca::{CaConfiguration, CaOp, CaProviderConfig, CaRequest, CaRoot};
 use tribune_types::{Error, Index, Result, StringMap, Timestamp};
 
 routes! {

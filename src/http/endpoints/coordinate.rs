@@ -7,8 +7,8 @@ use crate::encodings::encodings;
 use crate::response::ApiResponse;
 use crate::routes::{META, NS, PARTITION, READ, routes};
 use hyper::StatusCode;
+use tribune_messages::requests::{CoordinateUpdateRequest, DcRequest, IndexedCoordinates, NodeRequest};
 use tribune_rpc::method::{CoordinateListDatacenters, CoordinateListNodes, CoordinateNode, CoordinateUpdate};
-use tribune_types::requests::{CoordinateUpdateRequest, DcRequest, IndexedCoordinates, NodeRequest};
 use tribune_types::{Error, NodeCoordinate, Result};
 
 routes! {

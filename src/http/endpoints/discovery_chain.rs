@@ -10,8 +10,8 @@ use crate::routes::{EFFECTIVE, META, NS, READ, routes};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use tribune_mesh::chain::{Chain, DiscoveryChainResponse, Overrides};
+use tribune_messages::mesh::DiscoveryChainRequest;
 use tribune_rpc::method::DiscoveryChainGet;
-use tribune_types::mesh::DiscoveryChainRequest;
 use tribune_types::{Error, Result};
 
 routes! {

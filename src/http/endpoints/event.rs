@@ -8,9 +8,9 @@ use hyper::header::HeaderValue;
 use std::time::Duration;
 use tribune_acl::{Access, Resource};
 use tribune_agent::cluster::events::{self, Event};
+use tribune_messages::cluster::EventFireRequest;
 use tribune_rpc::method::InternalEventFire;
 use tribune_server::run_offloaded;
-use tribune_types::cluster::EventFireRequest;
 use tribune_types::{Blob, GoDuration, QueryOptions, Result};
 
 routes! {

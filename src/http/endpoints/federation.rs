@@ -5,9 +5,9 @@ use crate::encodings::encodings;
 use crate::response::ApiResponse;
 use crate::routes::{META, READ, routes};
 use hyper::StatusCode;
+use tribune_messages::federation::{DatacenterIndexedCheckServiceNodes, FederationStateQuery, IndexedFederationStates};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{FederationStateGet, FederationStateList, FederationStateListMeshGateways};
-use tribune_types::federation::{DatacenterIndexedCheckServiceNodes, FederationStateQuery, IndexedFederationStates};
-use tribune_types::requests::DcRequest;
 use tribune_types::{QueryMeta, Result};
 
 routes! {

@@ -9,10 +9,10 @@ use crate::routes::{DISCOVERY, EFFECTIVE, FILTER, META, NS, READ, REPEATS, route
 use serde::Serialize;
 use serde::ser::{SerializeSeq, SerializeStruct, Serializer};
 use std::sync::Arc;
-use tribune_rpc::method::{HealthChecksInState, HealthNodeChecks, HealthServiceChecks, HealthServiceNodes};
-use tribune_types::requests::{
+use tribune_messages::requests::{
     IndexedCheckServiceNodes, IndexedHealthChecks, NodeRequest, ServiceRequest, StateRequest,
 };
+use tribune_rpc::method::{HealthChecksInState, HealthNodeChecks, HealthServiceChecks, HealthServiceNodes};
 use tribune_types::{CheckServiceNode, CheckStatus, Error, NodeService, Result};
 
 /// Route flags shared by the health reads.

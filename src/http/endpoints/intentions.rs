@@ -10,11 +10,12 @@ use crate::response::ApiResponse;
 use crate::routes::{EFFECTIVE, FILTER, META, NS, READ, routes};
 use serde_json::json;
 use std::collections::BTreeMap;
+use tribune_codec::go_quote;
 use tribune_mesh::entries::intentions::CONSUL;
 use tribune_mesh::intention::{IndexedIntentions, Intention, IntentionOp, IntentionRequest, plain_name};
+use tribune_messages::mesh::*;
 use tribune_rpc::method::{IntentionApply, IntentionCheck, IntentionGet, IntentionList, IntentionMatch};
-use tribune_types::mesh::*;
-use tribune_types::{Error, ErrorKind, Result, go_quote};
+use tribune_types::{Error, ErrorKind, Result};
 
 routes! {
     "/v1/connect/intentions" "GET,POST" intentions, READ | FILTER | META | NS;

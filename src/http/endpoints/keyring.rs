@@ -8,8 +8,8 @@ use crate::response::ApiResponse;
 use crate::routes::routes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use tribune_messages::cluster::{KeyringRequest, KeyringResponse};
 use tribune_rpc::method::InternalKeyringOperation;
-use tribune_types::cluster::{KeyringRequest, KeyringResponse};
 use tribune_types::{Error, QueryOptions, Result, StringMap, validate};
 
 routes! {

@@ -11,11 +11,11 @@ use hyper::StatusCode;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use percent_encoding::percent_decode_str;
 use tribune_acl::{Access, Resource};
+use tribune_messages::requests::{IndexedDirEntries, IndexedKeyList, KeyListRequest, KeyRequest, KeySearchRequest};
 use tribune_rpc::method::{KvsApply, KvsGet, KvsList, KvsListKeys, KvsSearchKeys};
 use tribune_server::Encoding;
 use tribune_telemetry::limits;
 use tribune_types::bounds::VALUE_BYTES;
-use tribune_types::requests::{IndexedDirEntries, IndexedKeyList, KeyListRequest, KeyRequest, KeySearchRequest};
 use tribune_types::{Blob, DirEntry, Error, KvOp, KvRequest, Result};
 
 routes! {

@@ -11,14 +11,14 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tribune_acl::{Access, Resource};
+use tribune_messages::replicas::ReplicaCheckRequest;
+use tribune_messages::requests::{DcRequest, RaftRemovePeerRequest, TransferLeaderRequest};
 use tribune_rpc::method::{
     CatalogListDatacenters, CatalogListNodes, OperatorAutopilotGetConfiguration, OperatorAutopilotSetConfiguration,
     OperatorRaftGetConfiguration, OperatorRaftRemovePeer, OperatorRaftTransferLeader, OperatorRaftVerify,
     OperatorResumeReplication, OperatorServerHealth, OperatorUsage,
 };
-use tribune_types::operator::{ServerHealth, UsageReport};
-use tribune_types::replicas::ReplicaCheckRequest;
-use tribune_types::requests::{AutopilotSetRequest, DcRequest, RaftRemovePeerRequest, TransferLeaderRequest};
+use tribune_types::operator::{AutopilotSetRequest, ServerHealth, UsageReport};
 use tribune_types::{Error, QueryOptions, Result, StringMap};
 
 routes! {

@@ -11,13 +11,14 @@ use crate::routes::{NS, READ, routes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use tribune_codec::go_quote;
+use tribune_messages::mesh::IndexedMeshPeers;
+use tribune_messages::requests::DcRequest;
 use tribune_peering::Remote;
 use tribune_peering::requests::*;
 use tribune_rpc::method::{InternalMeshPeers, PeeringDelete, PeeringEstablish, PeeringGenerateToken, PeeringList};
 use tribune_server::REJECTED_TOKEN_PREFIX;
-use tribune_types::mesh::IndexedMeshPeers;
-use tribune_types::requests::DcRequest;
-use tribune_types::{Error, ErrorKind, Index, Result, Timestamp, go_quote};
+use tribune_types::{Error, ErrorKind, Index, Result, Timestamp};
 
 routes! {
     "/v1/peering/token" "POST" token, NS;

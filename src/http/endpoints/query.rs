@@ -12,9 +12,12 @@ use hyper::StatusCode;
 use hyper::header::{ALLOW, HeaderValue};
 use serde_json::json;
 use std::net::IpAddr;
+use tribune_messages::prepared_query::{
+    IndexedPreparedQueries, PreparedQueryExecuteRequest, PreparedQuerySpecificRequest,
+};
+use tribune_messages::requests::{DcRequest, reported_index};
 use tribune_rpc::method::*;
 use tribune_types::prepared_query::*;
-use tribune_types::requests::{DcRequest, reported_index};
 use tribune_types::{Error, ErrorKind, QueryMeta, QuerySource, Result};
 
 routes! {

@@ -8,8 +8,8 @@ use crate::response::ApiResponse;
 use crate::routes::{META, NS, READ, routes};
 use serde::Deserialize;
 use serde_json::json;
+use tribune_messages::requests::{IndexedSessions, NodeRequest, SessionSpecificRequest};
 use tribune_rpc::method::{SessionApply, SessionGet, SessionList, SessionNodeSessions, SessionRenew};
-use tribune_types::requests::{IndexedSessions, NodeRequest, SessionSpecificRequest};
 use tribune_types::{Error, GoDuration, Result, ServiceCheckRef, Session, SessionBehavior, SessionOp, SessionRequest};
 
 routes! {

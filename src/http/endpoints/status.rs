@@ -3,9 +3,9 @@
 use crate::call::Call;
 use crate::response::ApiResponse;
 use crate::routes::{READ, routes};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{StatusLeader, StatusPeers};
 use tribune_types::Result;
-use tribune_types::requests::DcRequest;
 
 routes! {
     "/v1/status/leader" "GET" leader, READ;

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use tribune_codec::value::is_zero;
 use tribune_types::service::{CONNECT_PROXY, TRANSPARENT};
-use tribune_types::value::is_zero;
 use tribune_types::{CheckServiceNode, CheckStatus};
 
 /// The gateway details of a summary.

@@ -3,8 +3,8 @@
 
 use std::any::Any;
 use std::sync::Arc;
-use tribune_types::prepared_query::PreparedQueryExecuteResponse;
-use tribune_types::requests::{
+use tribune_messages::prepared_query::PreparedQueryExecuteResponse;
+use tribune_messages::requests::{
     IndexedCheckServiceNodes, IndexedNodeServiceList, IndexedNodeServices, IndexedNodes, IndexedServiceNodes,
 };
 use tribune_types::service::ServiceAddresses;

@@ -8,18 +8,21 @@ use crate::response::ApiResponse;
 use crate::routes::{FILTER, META, NS, READ, VERBATIM, routes};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use tribune_codec::go_quote;
 use tribune_mesh::intention::IndexedIntentions;
+use tribune_messages::mesh::{IndexedNodesWithGateways, IntentionQueryMatch, IntentionQueryRequest};
+use tribune_messages::overview::{IndexedCheckTimes, IndexedOverview};
+use tribune_messages::requests::{
+    CheckTimesRequest, DcRequest, IndexedKeyDescriptions, IndexedNodeDump, KeyDescribeRequest, NodeRequest,
+    ServiceDumpRequest, ServiceRequest,
+};
 use tribune_rpc::method::{
     InternalCheckTimes, InternalExportedServicesForPeer, InternalGatewayIntentions, InternalGatewayServiceDump,
     InternalNodeDump, InternalNodeInfo, InternalOverview, InternalServiceDump, InternalServiceTopology, KvsDescribe,
 };
 use tribune_types::mesh::*;
-use tribune_types::overview::{IndexedCheckTimes, IndexedOverview, Overview};
-use tribune_types::requests::{
-    CheckTimesRequest, DcRequest, IndexedKeyDescriptions, IndexedNodeDump, KeyDescribeRequest, NodeRequest,
-    ServiceDumpRequest, ServiceRequest,
-};
-use tribune_types::{CheckServiceNode, Error, ErrorKind, Result, go_quote};
+use tribune_types::overview::Overview;
+use tribune_types::{CheckServiceNode, Error, ErrorKind, Result};
 
 routes! {
     "/v1/internal/ui/nodes" "GET" nodes, READ | FILTER | NS | META;

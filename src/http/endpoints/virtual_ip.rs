@@ -6,9 +6,9 @@ use crate::decode::bodies::SERVICE_VIRTUAL_IP;
 use crate::decode::shape::FieldType;
 use crate::response::ApiResponse;
 use crate::routes::{NS, routes};
+use tribune_messages::virtual_ip::ManualVipsRequest;
 use tribune_rpc::method::InternalAssignManualVips;
 use tribune_types::Result;
-use tribune_types::virtual_ip::ManualVipsRequest;
 
 routes! {
     "/v1/internal/service-virtual-ip" "PUT" assign, NS;

@@ -13,8 +13,9 @@ use blake2::Digest;
 use blake2::digest::consts::U4;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tribune_codec::go_quote;
+use tribune_types::GoDuration;
 use tribune_types::service::MeshGateway;
-use tribune_types::{GoDuration, go_quote};
 
 /// The only namespace and partition; others are Consul Enterprise features.
 const DEFAULT: &str = "default";

@@ -20,8 +20,8 @@ use crate::shape::{Nanos, Shaped, records};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use tribune_messages::requests::replies;
 use tribune_types::GoDuration;
-use tribune_types::requests::replies;
 use tribune_types::service::{MeshGateway, TransparentProxy};
 
 records! {

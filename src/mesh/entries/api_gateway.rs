@@ -6,7 +6,8 @@ use super::{Validate, entries};
 use crate::shape::{Nanos, Shape, Shaped, records};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use tribune_types::{Timestamp, go_quote};
+use tribune_codec::go_quote;
+use tribune_types::Timestamp;
 
 /// A placeholder for a Consul Enterprise setting. It has no fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,10 +8,11 @@ use crate::shape::{Nanos, records};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use tribune_codec::go_quote;
 use tribune_tls::pem;
 use tribune_tls::x509::ParsedCert;
+use tribune_types::Blob;
 use tribune_types::secret::hidden;
-use tribune_types::{Blob, go_quote};
 
 entries! {
     /// A certificate and private key stored in the entry.

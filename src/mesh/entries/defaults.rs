@@ -9,7 +9,7 @@ use crate::shape::{Shaped, records};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use tribune_types::go_quote;
+use tribune_codec::go_quote;
 use tribune_types::service::{Expose, MeshGateway, TransparentProxy};
 
 /// The only valid name for a `proxy-defaults` entry.

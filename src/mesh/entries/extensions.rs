@@ -3,9 +3,10 @@
 use super::parts::EnvoyExtension;
 use crate::proxy_state::LambdaFunction;
 use serde_json::Value;
+use tribune_codec::go_quote;
+use tribune_types::GoDuration;
 use tribune_types::service::{API_GATEWAY, CONNECT_PROXY};
 use tribune_types::validate::error_list;
-use tribune_types::{GoDuration, go_quote};
 
 /// Validates the arguments of an extension and appends any errors.
 type Check = fn(&Arguments<'_>, &mut Vec<String>);

@@ -4,7 +4,7 @@ use super::parts::*;
 use super::{Validate, entries};
 use crate::shape::records;
 use std::collections::BTreeSet;
-use tribune_types::go_quote;
+use tribune_codec::go_quote;
 use tribune_types::name::folded;
 
 entries! {

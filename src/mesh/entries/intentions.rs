@@ -6,8 +6,9 @@ use super::routing::count;
 use super::{Validate, entries};
 use crate::shape::{MAX_ELEMENTS, records};
 use std::collections::BTreeSet;
+use tribune_codec::go_quote;
+use tribune_types::Timestamp;
 use tribune_types::name::{folded, is_same};
-use tribune_types::{Timestamp, go_quote};
 
 entries! {
     /// The intentions of one destination. The entry's name is the destination service, or `*`.

@@ -7,10 +7,11 @@
 pub mod api_gateway;
 pub mod certificates;
 pub mod defaults;
+pub mod exported_services;
 pub mod extensions;
 pub mod gateways;
 pub mod intentions;
-pub mod mesh_wide;
+pub mod mesh;
 pub mod parts;
 pub mod resolver;
 pub mod routing;
@@ -18,9 +19,10 @@ pub mod routing;
 pub use api_gateway::{ApiGateway, BoundApiGateway, HttpRoute, TcpRoute};
 pub use certificates::{FileSystemCertificate, InlineCertificate, JwtProvider};
 pub use defaults::{ProxyDefaults, ServiceDefaults};
+pub use exported_services::{ExportedServices, SamenessGroup};
 pub use gateways::{IngressGateway, TerminatingGateway};
 pub use intentions::ServiceIntentions;
-pub use mesh_wide::{ExportedServices, MeshDefaults, SamenessGroup};
+pub use mesh::MeshDefaults;
 pub use resolver::ServiceResolver;
 pub use routing::{ServiceRouter, ServiceSplitter};
 
@@ -33,8 +35,8 @@ use parts::Meta;
 use serde::ser::{SerializeStruct, Serializer};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tribune_codec::msgpack;
 use tribune_types::Index;
-use tribune_types::msgpack;
 use tribune_types::validate::entry_name_error;
 
 /// The fields common to all config entries.
@@ -126,7 +128,7 @@ macro_rules! entries {
 }
 pub(crate) use entries;
 
-stamped!(MeshDefaults, |_entry| mesh_wide::MESH, |_entry, _name| ());
+stamped!(MeshDefaults, |_entry| mesh::MESH, |_entry, _name| ());
 
 /// Declares the config entry kinds, in listing order.
 macro_rules! kinds {

@@ -3,11 +3,10 @@
 use crate::shape::{Nanos, records};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use tribune_codec::go_quote;
 use tribune_filter::go_regex::compile_whole;
-use tribune_types::go_quote;
 use tribune_types::service::PERMISSIVE;
-use tribune_types::validate::error_list;
-use tribune_types::validate::is_header_name;
+use tribune_types::validate::{error_list, is_header_name};
 
 /// Metadata of an entry.
 pub type Meta = BTreeMap<String, String>;

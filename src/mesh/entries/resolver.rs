@@ -6,8 +6,9 @@ use super::parts::*;
 use super::{Validate, entries};
 use crate::shape::{Nanos, records};
 use std::collections::BTreeMap;
+use tribune_codec::go_quote;
 use tribune_filter::Filter;
-use tribune_types::{CheckServiceNode, GoDuration, go_quote};
+use tribune_types::{CheckServiceNode, GoDuration};
 
 entries! {
     /// Selects the instances that serve requests for a service.

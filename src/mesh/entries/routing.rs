@@ -6,7 +6,8 @@ use super::{Validate, entries};
 use crate::shape::{Shape, Shaped, records};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeSet;
-use tribune_types::{GoDuration, go_quote};
+use tribune_codec::go_quote;
+use tribune_types::GoDuration;
 
 entries! {
     /// Routes requests to services by path, header, query parameter or method.

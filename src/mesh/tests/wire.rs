@@ -8,7 +8,8 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::fmt::Debug;
 use std::sync::Arc;
-use tribune_types::{QueryMeta, msgpack};
+use tribune_codec::msgpack;
+use tribune_types::QueryMeta;
 
 fn entries() -> Vec<Arc<ConfigEntry>> {
     let proxies = json!({"Kind": "proxy-defaults", "Config": {"a": {"c": [null, 1.5, "x"]}, "big": 3_000_000_000_u64}});

@@ -5,7 +5,7 @@ use super::{ArchiveError, Meta, State};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read};
-use tribune_types::msgpack;
+use tribune_codec::msgpack;
 
 /// Names of the record types as printed, by type byte (`spec/snapshot.md` 3.2).
 const TYPE_NAMES: [&str; 44] = [

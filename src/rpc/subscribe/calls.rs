@@ -15,9 +15,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Request, Response, Status};
+use tribune_messages::requests::{DcRequest, TransferLeaderRequest};
 use tribune_peering::requests as peering;
 use tribune_peering::{Instant, TrustBundle};
-use tribune_types::requests::{DcRequest, TransferLeaderRequest};
 use tribune_types::{QueryMeta, QueryOptions, Timestamp};
 
 /// The future returned by a handler.
@@ -346,7 +346,7 @@ struct Consumers {
 async fn exported_services(context: CallContext) -> Result<CallReply, Status> {
     let request = DcRequest { query: context.options.clone(), ..DcRequest::default() };
     let found = context.call::<ConfigEntryResolvedExports>(request).await?;
-    let export = |export: tribune_types::mesh::ResolvedExport| Export {
+    let export = |export: tribune_messages::mesh::ResolvedExport| Export {
         service: export.service,
         consumers: Some(Consumers { peers: export.consumers.peers }),
     };

@@ -16,7 +16,7 @@ use tokio::sync::broadcast;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tonic::Status;
-use tribune_types::requests::ServiceRequest;
+use tribune_messages::requests::ServiceRequest;
 use tribune_types::secret::hidden;
 use tribune_types::{CheckServiceNode, Error, ErrorKind, GoDuration, Index, Node, NodeService};
 

@@ -13,14 +13,15 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Streaming};
+use tribune_codec::msgpack;
+use tribune_messages::requests::{IndexedCheckServiceNodes, ServiceRequest};
 use tribune_peering::TrustBundle;
 use tribune_peering::requests::{IndexedTrustBundles, TrustBundleQuery};
 use tribune_raft::Raft;
-use tribune_types::requests::{IndexedCheckServiceNodes, ServiceRequest};
 use tribune_types::service::ConnectProxyConfig;
 use tribune_types::{
     CheckDefinition, CheckServiceNode, Error, GoDuration, HealthCheck, Index, Node, NodeService, QueryMeta,
-    ServiceAddress, Weights, msgpack,
+    ServiceAddress, Weights,
 };
 
 /// A service whose view the test sets.

@@ -3,8 +3,8 @@
 use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use tribune_acl::{Access, Authorizer, Resource};
+use tribune_messages::acl::{AclAuthorizationRequest, AclAuthorizationResponse, AclAuthorizationsRequest};
 use tribune_rpc::method::AclAuthorize;
-use tribune_types::acl::*;
 use tribune_types::{Error, Result};
 
 /// Maximum number of checks in one request.

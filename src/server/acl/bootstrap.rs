@@ -4,6 +4,7 @@ use super::{fresh_id, is_token_id};
 use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use std::path::PathBuf;
+use tribune_messages::acl::AclBootstrapRequest;
 use tribune_rpc::method::AclBootstrapTokens;
 use tribune_state::{Command, WatchSet};
 use tribune_types::acl::*;

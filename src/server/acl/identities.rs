@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 use tribune_acl::templates::Template;
+use tribune_codec::go_quote;
 use tribune_state::{Snapshot, WatchSet};
 use tribune_types::acl::{
     AclLink, AclRole, AclToken, NodeIdentity, ServiceIdentity, TemplatedPolicy, is_identity_name,
 };
 use tribune_types::validate::check_uuid;
-use tribune_types::{Error, Result, go_quote};
+use tribune_types::{Error, Result};
 
 /// Explanation appended to errors about invalid identity names.
 const NAME_RULE: &str = "Only lowercase alphanumeric characters, '-' and '_' are allowed";

@@ -7,6 +7,7 @@ use crate::endpoints::catalog::meta_at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use tribune_auth::KINDS;
+use tribune_messages::acl::*;
 use tribune_rpc::method::*;
 use tribune_state::{Command, WatchSet};
 use tribune_types::acl::*;

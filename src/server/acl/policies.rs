@@ -7,12 +7,14 @@ use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tribune_acl::Rules;
+use tribune_codec::go_quote;
+use tribune_messages::acl::*;
 use tribune_rpc::method::*;
 use tribune_state::{Command, Snapshot, WatchSet};
 use tribune_telemetry::metrics::Sample;
 use tribune_types::acl::*;
 use tribune_types::validate::check_uuid;
-use tribune_types::{Error, Result, Timestamp, go_quote};
+use tribune_types::{Error, Result, Timestamp};
 
 static UPSERT: Sample = Sample::new("acl.policy.upsert");
 static DELETE: Sample = Sample::new("acl.policy.delete");

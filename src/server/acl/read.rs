@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tribune_acl::templates::{NODE, SERVICE, Synthetic, Template};
 use tribune_acl::{Access, Base, Resource};
+use tribune_messages::acl::*;
 use tribune_rpc::method::{AclTokenBatchRead, AclTokenList, AclTokenRead};
 use tribune_state::TokenFilter;
 use tribune_types::acl::*;

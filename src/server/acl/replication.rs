@@ -4,9 +4,9 @@ use crate::leader::rollback::Pauses;
 use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::AclReplicationStatusRead;
 use tribune_types::acl::AclReplicationStatus;
-use tribune_types::requests::DcRequest;
 use tribune_types::{Result, Timestamp};
 
 /// The replication status that the leader reports.

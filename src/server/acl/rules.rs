@@ -5,11 +5,13 @@ use super::{check_read, fresh_id, not_found};
 use crate::endpoints::catalog::meta_at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
+use tribune_codec::go_quote;
+use tribune_messages::acl::*;
 use tribune_rpc::method::*;
 use tribune_state::{Command, WatchSet};
 use tribune_types::acl::*;
 use tribune_types::validate::check_uuid;
-use tribune_types::{Error, Result, go_quote};
+use tribune_types::{Error, Result};
 
 /// Error message for a datacenter that does not store tokens.
 pub(super) const NEEDS_TOKENS: &str = "Token replication is required for auth methods to function";

@@ -4,6 +4,7 @@ use super::not_found;
 use super::write::{Origin, create, update};
 use crate::{Endpoint, Server};
 use futures::future::BoxFuture;
+use tribune_messages::acl::{AclTokenDeleteRequest, AclTokenSetRequest};
 use tribune_rpc::method::{AclTokenClone, AclTokenDelete, AclTokenSet};
 use tribune_state::{Command, WatchSet};
 use tribune_telemetry::metrics::Sample;

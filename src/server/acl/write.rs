@@ -4,10 +4,11 @@
 use super::identities::normalize_token;
 use super::{fresh_id, is_token_id};
 use crate::Server;
+use tribune_codec::go_quote;
 use tribune_state::{Command, WatchSet};
 use tribune_types::acl::{AclToken, AclTokenBatchSet, RESERVED_ID_PREFIX, is_reserved_id};
 use tribune_types::validate::check_uuid;
-use tribune_types::{Error, GoDuration, Result, Timestamp, go_quote};
+use tribune_types::{Error, GoDuration, Result, Timestamp};
 
 /// How a new token was requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,13 +8,15 @@ use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use tribune_auth::{MAX_CREDENTIAL, interpolate, jwt};
+use tribune_codec::go_quote;
+use tribune_messages::acl::AclTokenSetRequest;
+use tribune_messages::ca::CaSignRequest;
 use tribune_rpc::auto_config::{AclTokens, AutoConfigRequest, AutoConfigResponse, Config, Protobuf};
 use tribune_rpc::method::{AclTokenSet, AutoConfigInitialConfiguration};
 use tribune_tls::x509::Csr;
-use tribune_types::acl::{AclToken, AclTokenSetRequest, NodeIdentity, SERVER_MANAGEMENT};
-use tribune_types::ca::CaSignRequest;
+use tribune_types::acl::{AclToken, NodeIdentity, SERVER_MANAGEMENT};
 use tribune_types::spiffe::{SpiffeId, Subject};
-use tribune_types::{Error, Result, go_quote};
+use tribune_types::{Error, Result};
 
 /// Authorization rules for auto-config requests, and the configuration that agents receive.
 pub struct AutoConfig {

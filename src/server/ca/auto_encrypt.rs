@@ -3,10 +3,11 @@
 
 use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
+use tribune_messages::ca::{CaSignRequest, IndexedCaRoots, SignedResponse};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{AutoEncryptSign, ConnectCaRoots, ConnectCaSign};
 use tribune_tls::x509::encode_pem;
-use tribune_types::ca::{CaSignRequest, IndexedCaRoots, IssuedCert, SignedResponse};
-use tribune_types::requests::DcRequest;
+use tribune_types::ca::IssuedCert;
 use tribune_types::{Error, Result};
 
 /// An issued certificate with the roots that its holder should trust.

@@ -7,9 +7,9 @@ use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use serde_json::Value;
 use tribune_acl::{Access, Resource};
+use tribune_messages::requests::{DcRequest, Request};
 use tribune_rpc::method::{ConnectCaConfigurationGet, ConnectCaConfigurationSet};
 use tribune_types::ca::{CaConfiguration, CaRequest};
-use tribune_types::requests::{DcRequest, Request};
 use tribune_types::{Error, Result};
 
 /// Placeholder for a redacted private key.

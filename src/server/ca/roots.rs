@@ -3,10 +3,10 @@
 use super::provider::trust_domain;
 use crate::endpoints::catalog::meta_at;
 use crate::{ReadContext, ReadEndpoint};
+use tribune_messages::ca::IndexedCaRoots;
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::ConnectCaRoots;
 use tribune_types::Result;
-use tribune_types::ca::IndexedCaRoots;
-use tribune_types::requests::DcRequest;
 
 impl ReadEndpoint for ConnectCaRoots {
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<IndexedCaRoots> {

@@ -8,11 +8,12 @@ use crate::leader::rollback::{self, Replicated};
 use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use tribune_acl::{Access, Resource};
+use tribune_messages::ca::{CaSignRequest, IndexedCaRoots};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{ConnectCaRoots, ConnectCaSignIntermediate};
 use tribune_state::WatchSet;
 use tribune_tls::x509::{Csr, Key, Request, Usage};
-use tribune_types::ca::{CaConfiguration, CaProviderState, CaRoot, CaSignRequest, IndexedCaRoots};
-use tribune_types::requests::DcRequest;
+use tribune_types::ca::{CaConfiguration, CaProviderState, CaRoot};
 use tribune_types::{Error, GoDuration, Index, QueryOptions, Result, Timestamp};
 
 /// Wait time of the blocking query for the primary's roots. The intermediate's age is checked after

@@ -7,11 +7,12 @@ use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use std::net::IpAddr;
 use tribune_acl::{Access, Authorizer, Resource};
+use tribune_messages::ca::CaSignRequest;
 use tribune_rpc::method::ConnectCaSign;
 use tribune_state::{Command, Outcome};
 use tribune_telemetry::limits;
 use tribune_tls::x509::{Csr, Key, Names, ParsedCert, Request, Usage};
-use tribune_types::ca::{CaLeafRequest, CaSignRequest, IssuedCert};
+use tribune_types::ca::{CaLeafRequest, IssuedCert};
 use tribune_types::spiffe::{SpiffeId, Subject};
 use tribune_types::{Error, Result, Timestamp};
 

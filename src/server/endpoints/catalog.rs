@@ -11,15 +11,15 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
+use tribune_messages::requests::*;
 use tribune_rpc::method::*;
 use tribune_state::Command;
 use tribune_telemetry::metrics::{Sample, counter_labels, has_counter};
 use tribune_types::name::{folded, is_same};
-use tribune_types::requests::*;
-use tribune_types::validate;
+use tribune_types::service::ServiceTags;
 use tribune_types::{
     DeregisterRequest, Error, ErrorKind, HealthCheck, Index, Node, NodeService, QueryMeta, RegisterRequest, Result,
-    ServiceNode, StringMap,
+    ServiceNode, StringMap, validate,
 };
 
 static REGISTER: Sample = Sample::new("catalog.register");

@@ -7,10 +7,10 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tribune_acl::{Access, Resource};
+use tribune_messages::requests::*;
 use tribune_rpc::method::*;
 use tribune_state::Command;
 use tribune_types::coordinate::{Coordinate, DIMENSIONS, DatacenterMap, NodeCoordinate};
-use tribune_types::requests::*;
 use tribune_types::{Error, Result};
 
 /// The latest unwritten coordinate of each node and segment.

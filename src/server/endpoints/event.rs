@@ -4,9 +4,10 @@ use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use tribune_acl::{Access, Resource};
+use tribune_codec::msgpack;
+use tribune_messages::cluster::{EventFireRequest, EventFireResponse};
 use tribune_rpc::method::InternalEventFire;
-use tribune_types::cluster::{EventFireRequest, EventFireResponse};
-use tribune_types::{Error, Result, msgpack, validate};
+use tribune_types::{Error, Result, validate};
 
 /// Prefix of the Serf event name for user events.
 const PREFIX: &str = "consul:event:";

@@ -6,10 +6,13 @@ use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use tribune_acl::{Access, Resource};
+use tribune_messages::federation::{
+    DatacenterIndexedCheckServiceNodes, FederationStateQuery, FederationStateResponse, IndexedFederationStates,
+};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome};
 use tribune_types::federation::*;
-use tribune_types::requests::DcRequest;
 use tribune_types::{Error, Result, Timestamp};
 
 impl Endpoint for FederationStateApply {

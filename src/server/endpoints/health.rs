@@ -10,8 +10,8 @@ use crate::{ReadContext, ReadEndpoint};
 use std::sync::Arc;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_mesh::Kind;
+use tribune_messages::requests::*;
 use tribune_rpc::method::*;
-use tribune_types::requests::*;
 use tribune_types::{CheckServiceNode, Error, HealthCheck, Index, QuerySource, Result};
 
 const METRICS: ServiceMetrics = ServiceMetrics {

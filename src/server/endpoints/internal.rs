@@ -8,11 +8,14 @@ use crate::peering::of_peer;
 use crate::{Found, ReadContext, ReadEndpoint};
 use std::collections::BTreeMap;
 use tribune_acl::{Access, Resource};
+use tribune_messages::mesh::{IndexedNodesWithGateways, IndexedServiceList};
+use tribune_messages::overview::{IndexedCheckTimes, IndexedOverview};
+use tribune_messages::requests::*;
 use tribune_rpc::method::*;
 use tribune_state::MetaFilter;
-use tribune_types::mesh::{IndexedNodesWithGateways, IndexedServiceList, ServiceName};
-use tribune_types::overview::{CheckTime, IndexedCheckTimes, IndexedOverview, Overview, ServerSummary};
-use tribune_types::requests::*;
+use tribune_types::mesh::ServiceName;
+use tribune_types::node::NodeInfo;
+use tribune_types::overview::{CheckTime, Overview, ServerSummary};
 use tribune_types::{CheckServiceNode, Error, Result};
 
 /// Drops nodes, instances and checks that the caller may not see.

@@ -8,8 +8,8 @@ use futures::future::BoxFuture;
 use futures::future::join_all;
 use tribune_acl::{Access, Resource};
 use tribune_gossip::pool::{KeyReply, Pool};
+use tribune_messages::cluster::{KeyringRequest, KeyringResponse, KeyringResponses};
 use tribune_rpc::method::InternalKeyringOperation;
-use tribune_types::cluster::{KeyringRequest, KeyringResponse, KeyringResponses};
 use tribune_types::{Error, Result};
 
 /// Maximum number of members that relay a response.

@@ -5,11 +5,11 @@ use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
+use tribune_messages::requests::*;
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome};
 use tribune_telemetry::metrics::Sample;
 use tribune_types::name::folded;
-use tribune_types::requests::*;
 use tribune_types::{DirEntry, Error, Index, KvOp, KvRequest, Result};
 
 static APPLY: Sample = Sample::new("kvs.apply");

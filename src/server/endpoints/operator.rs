@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tribune_acl::{Access, Resource};
+use tribune_messages::cluster::AutopilotState;
+use tribune_messages::requests::*;
 use tribune_raft::Peer;
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome};
-use tribune_types::cluster::AutopilotState;
 use tribune_types::operator::{
-    AutopilotConfig, ClusterHealth, RaftConfiguration, RaftServer, ServerHealth, UsageReport,
+    AutopilotConfig, AutopilotSetRequest, ClusterHealth, RaftConfiguration, RaftServer, ServerHealth, UsageReport,
 };
-use tribune_types::requests::*;
 use tribune_types::{Error, QueryOptions, Result};
 
 /// The Raft protocol version that servers report.

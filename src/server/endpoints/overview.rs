@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tribune_types::name::folded;
+use tribune_types::node::NodeInfo;
 use tribune_types::overview::*;
-use tribune_types::requests::NodeInfo;
 use tribune_types::{CheckStatus, HealthCheck, NodeService, Timestamp};
 
 /// Maximum number of problems listed.

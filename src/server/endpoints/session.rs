@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tribune_acl::{Access, Resource};
+use tribune_messages::requests::*;
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome, WatchSet};
 use tribune_telemetry::metrics::Sample;
-use tribune_types::requests::*;
 use tribune_types::session::SessionOp;
 use tribune_types::{Error, GoDuration, Result, Session, SessionRequest};
 

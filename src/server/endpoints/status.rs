@@ -2,11 +2,11 @@
 
 use crate::{Endpoint, ServedBy, Server};
 use futures::future::BoxFuture;
+use tribune_messages::cluster::{Empty, RaftStats};
+use tribune_messages::requests::DcRequest;
 use tribune_raft::Peer;
 use tribune_rpc::method::*;
 use tribune_types::Result;
-use tribune_types::cluster::{Empty, RaftStats};
-use tribune_types::requests::DcRequest;
 
 impl Endpoint for StatusLeader {
     const SERVED_BY: ServedBy = ServedBy::Datacenter;

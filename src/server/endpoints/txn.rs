@@ -10,16 +10,16 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
+use tribune_codec::msgpack;
+use tribune_messages::requests::reported_index;
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome, Snapshot, WatchSet, is_write, not_found_message};
 use tribune_telemetry::limits;
 use tribune_telemetry::metrics::Sample;
-use tribune_types::requests::reported_index;
 use tribune_types::txn::{
     CatalogVerb, TxnError, TxnOp, TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse, TxnResult, check_op_count,
 };
-use tribune_types::{Error, HealthCheck, KvOp, Result};
-use tribune_types::{msgpack, validate};
+use tribune_types::{Error, HealthCheck, KvOp, Result, validate};
 
 /// Maximum number of `get-tree` operations in a transaction that cover the same key.
 const MAX_OVERLAP: usize = 4;

@@ -7,10 +7,11 @@ use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use tribune_acl::{Access, Resource};
+use tribune_messages::requests::ServiceRequest;
+use tribune_messages::virtual_ip::ManualVipsRequest;
 use tribune_rpc::method::{CatalogVirtualIpForService, InternalAssignManualVips};
 use tribune_state::{Command, Outcome, WatchSet};
-use tribune_types::requests::ServiceRequest;
-use tribune_types::virtual_ip::{ManualVipsRequest, ManualVipsResponse, PeeredServiceName, ServiceVirtualIp};
+use tribune_types::virtual_ip::{ManualVipsResponse, PeeredServiceName, ServiceVirtualIp};
 use tribune_types::{Error, Result};
 
 /// Maximum number of manual virtual IPs per service.

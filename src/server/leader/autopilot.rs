@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tribune_state::{Command, WatchSet};
-use tribune_types::operator::{AutopilotConfig, ClusterHealth};
+use tribune_types::operator::{AutopilotConfig, AutopilotSetRequest, ClusterHealth};
 use tribune_types::overview::ServerSummary;
-use tribune_types::requests::AutopilotSetRequest;
 
 /// Leader task: monitors server health, promotes healthy servers and removes dead ones.
 pub(super) async fn run(server: Server) {

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tribune_mesh::wire::{ConfigEntryOp, ConfigEntryRequest};
 use tribune_mesh::{ConfigEntry, Kind};
+use tribune_messages::mesh::ConfigEntryListAllRequest;
 use tribune_rpc::Method;
 use tribune_rpc::method::ConfigEntryListAll;
 use tribune_state::{Command, WatchSet};
 use tribune_telemetry::metrics::Gauge;
-use tribune_types::mesh::ConfigEntryListAllRequest;
 use tribune_types::{Error, Index, QueryOptions, Result};
 
 static STATUS: Gauge = Gauge::new("leader.replication.config-entries.status");

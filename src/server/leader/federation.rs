@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::{FederationStateApply, FederationStateList};
 use tribune_state::{Command, WatchSet};
 use tribune_telemetry::metrics::Gauge;
 use tribune_types::federation::{FederationState, FederationStateOp, FederationStateRequest};
-use tribune_types::requests::DcRequest;
 use tribune_types::service::MESH_GATEWAY;
 use tribune_types::{CheckServiceNode, Index, QueryOptions, Result, Timestamp};
 

@@ -19,11 +19,12 @@ use std::time::Duration;
 use tokio::sync::RwLock;
 use tokio::time::sleep;
 use tribune_acl::{Access, Resource};
+use tribune_messages::acl::AclTokenGetRequest;
+use tribune_messages::requests::{DcRequest, Request};
 use tribune_rpc::method::{AclTokenRead, ConnectCaRoots, FederationStateList, OperatorResumeReplication};
 use tribune_state::{Command, WatchSet};
-use tribune_types::acl::{ANONYMOUS_ACCESSOR, AclToken, AclTokenGetRequest};
+use tribune_types::acl::{ANONYMOUS_ACCESSOR, AclToken};
 use tribune_types::overview::Fault;
-use tribune_types::requests::{DcRequest, Request};
 use tribune_types::{
     Error, ErrorKind, Index, QueryOptions, Result, SystemMetadataEntry, SystemMetadataOp, SystemMetadataRequest,
     Timestamp,

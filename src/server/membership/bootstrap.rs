@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tribune_messages::requests::DcRequest;
 use tribune_raft::Peer;
 use tribune_rpc::CallError;
 use tribune_rpc::method::StatusPeers;
-use tribune_types::requests::DcRequest;
 
 /// Attempts and initial backoff for querying a server's Raft peers. The backoff doubles.
 const PEERS_RETRY: (u32, Duration) = (6, Duration::from_secs(1));

@@ -4,9 +4,9 @@ use crate::Server;
 use futures::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::StatusPeers;
 use tribune_types::Result;
-use tribune_types::requests::DcRequest;
 
 /// Timeout and poll interval for a leaving server's removal from the Raft configuration.
 const REMOVAL: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(100));

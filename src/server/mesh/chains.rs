@@ -5,8 +5,8 @@ use crate::endpoints::catalog::meta_at;
 use crate::{Found, ReadContext, ReadEndpoint};
 use tribune_acl::{Access, Resource};
 use tribune_mesh::chain::{DiscoveryChainResponse, Request, compile};
+use tribune_messages::mesh::DiscoveryChainRequest;
 use tribune_rpc::method::DiscoveryChainGet;
-use tribune_types::mesh::DiscoveryChainRequest;
 use tribune_types::{Error, Result};
 
 impl ReadEndpoint for DiscoveryChainGet {

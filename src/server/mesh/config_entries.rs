@@ -12,10 +12,10 @@ use tribune_acl::{Access, Resource};
 use tribune_mesh::entries::ServiceDefaults;
 use tribune_mesh::wire::*;
 use tribune_mesh::{ConfigEntry, Kind, budget, resolve};
+use tribune_messages::mesh::{ConfigEntryListAllRequest, ConfigEntryQuery, ServiceConfigRequest};
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome};
 use tribune_telemetry::metrics::Sample;
-use tribune_types::mesh::{ConfigEntryListAllRequest, ConfigEntryQuery, ServiceConfigRequest};
 use tribune_types::{Error, Result};
 
 static APPLY: Sample = Sample::new("config_entry.apply");

@@ -7,11 +7,11 @@ use tribune_acl::{Access, Resource};
 use tribune_mesh::Kind;
 use tribune_mesh::entries::ExportedServices;
 use tribune_mesh::entries::parts::WILDCARD;
+use tribune_messages::mesh::{ExportConsumers, ResolvedExport, ResolvedExports};
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::ConfigEntryResolvedExports;
 use tribune_state::{Snapshot, WatchSet};
-use tribune_types::mesh::{ExportConsumers, ResolvedExport, ResolvedExports};
 use tribune_types::name::folded;
-use tribune_types::requests::DcRequest;
 use tribune_types::service::CONSUL_SERVICE;
 use tribune_types::{Index, Result};
 

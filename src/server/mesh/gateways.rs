@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_mesh::Kind;
 use tribune_mesh::intention::{IndexedIntentions, Intention, by_destination};
+use tribune_messages::mesh::{IndexedGatewayServices, IndexedServiceDump, IndexedServiceList, IntentionQueryRequest};
+use tribune_messages::requests::{DcRequest, IndexedCheckServiceNodes, ServiceRequest};
 use tribune_rpc::method::*;
 use tribune_state::MetaFilter;
 use tribune_types::mesh::*;
-use tribune_types::requests::{DcRequest, IndexedCheckServiceNodes, ServiceRequest};
 use tribune_types::{Error, Index, Result};
 
 /// Returns true if the caller may read both the gateway and the linked service.

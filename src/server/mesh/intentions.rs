@@ -7,17 +7,19 @@ use crate::reads::offload::run_offloaded;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use tribune_acl::{Access, Authorizer, Base, Resource};
+use tribune_codec::go_quote;
 use tribune_mesh::Kind;
 use tribune_mesh::budget::{self, Exceeded, MAX_REPEATED_BYTES};
 use tribune_mesh::entries::intentions::CONSUL;
 use tribune_mesh::intention::*;
 use tribune_mesh::shape::Shaped;
+use tribune_messages::mesh::{IntentionListRequest, IntentionQueryRequest};
 use tribune_rpc::method::*;
 use tribune_state::{Command, WatchSet};
 use tribune_telemetry::metrics::Sample;
-use tribune_types::mesh::{IntentionListRequest, IntentionQueryRequest, ServiceName};
+use tribune_types::mesh::ServiceName;
 use tribune_types::validate::{check_uuid, entry_name_error};
-use tribune_types::{Error, Result, Timestamp, go_quote};
+use tribune_types::{Error, Result, Timestamp};
 
 static APPLY: Sample = Sample::new("intention.apply");
 

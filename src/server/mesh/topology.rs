@@ -6,11 +6,12 @@ use crate::endpoints::health::may_see_instance;
 use crate::{ReadContext, ReadEndpoint};
 use tribune_acl::{Access, Resource};
 use tribune_mesh::topology::{RelatedService, Source, TopologyQuery, allowed_upstreams, topology};
+use tribune_messages::mesh::{IndexedServiceList, IndexedServiceTopology};
+use tribune_messages::requests::ServiceRequest;
 use tribune_rpc::method::{InternalIntentionUpstreams, InternalServiceTopology};
 use tribune_state::MetaFilter;
-use tribune_types::mesh::{IndexedServiceList, IndexedServiceTopology, ServiceName, ServiceTopology};
+use tribune_types::mesh::{ServiceName, ServiceTopology};
 use tribune_types::name::is_same;
-use tribune_types::requests::ServiceRequest;
 use tribune_types::service::CONNECT_PROXY;
 use tribune_types::{CheckServiceNode, Error, Index, Result};
 

@@ -7,11 +7,11 @@ use crate::endpoints::catalog::meta_at;
 use crate::{ReadContext, ReadEndpoint};
 use std::collections::BTreeSet;
 use tribune_acl::{Access, Resource};
+use tribune_messages::mesh::{IndexedMeshPeers, MeshPeer};
+use tribune_messages::requests::DcRequest;
 use tribune_peering::requests::{IndexedTrustBundles, TrustBundleQuery};
 use tribune_rpc::method::{InternalMeshPeers, PeeringTrustBundles};
 use tribune_types::Result;
-use tribune_types::mesh::{IndexedMeshPeers, MeshPeer};
-use tribune_types::requests::DcRequest;
 use tribune_types::service::MESH_GATEWAY;
 
 impl ReadEndpoint for InternalMeshPeers {

@@ -3,8 +3,8 @@
 
 use crate::endpoint::{Found, ReadContext, ReadEndpoint};
 use tribune_acl::{Access, Authorizer, Base, Resource};
+use tribune_messages::requests::*;
 use tribune_types::Result;
-use tribune_types::requests::*;
 
 /// A request that can target a peer.
 pub trait OfPeer: Clone {

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tribune_acl::Authorizer;
+use tribune_codec::msgpack;
 use tribune_rpc::CallOutcome;
 use tribune_telemetry::audit::{self, AuditedOperation, Auditor, EventType, Request};
-use tribune_types::{Error, Result, msgpack};
+use tribune_types::{Error, Result};
 
 /// Returns the caller's identity for the audit log.
 pub fn owner(resolved: Result<Authorizer>) -> String {
@@ -106,7 +107,7 @@ pub fn secret(body: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tribune_types::requests::KeyRequest;
+    use tribune_messages::requests::KeyRequest;
     use tribune_types::{KvRequest, QueryOptions};
 
     #[test]

@@ -15,7 +15,10 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use tokio::time::Instant;
+use tribune_codec::msgpack;
+use tribune_codec::msgpack::Bounds;
 use tribune_gossip::TrafficKind;
+use tribune_messages::requests::ServiceRequest;
 use tribune_raft::Raft;
 use tribune_rpc::method::*;
 use tribune_rpc::{
@@ -23,9 +26,7 @@ use tribune_rpc::{
 };
 use tribune_telemetry::metrics::{Counter, measure_since_labels};
 use tribune_types::bounds::NOT_STORED;
-use tribune_types::msgpack::Bounds;
-use tribune_types::requests::ServiceRequest;
-use tribune_types::{Error, Index, KvOp, KvRequest, QueryMeta, QueryOptions, Result, msgpack};
+use tribune_types::{Error, Index, KvOp, KvRequest, QueryMeta, QueryOptions, Result};
 
 static REQUESTS: Counter = Counter::new("rpc.request");
 static FAILED: Counter = Counter::new("rpc.request_error");

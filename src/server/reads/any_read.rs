@@ -13,7 +13,7 @@ use std::any::{Any, TypeId};
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 use tribune_acl::Authorizer;
-use tribune_types::requests::{ReadReply, ReadRequest, Request};
+use tribune_messages::requests::{ReadReply, ReadRequest, Request};
 use tribune_types::{QueryOptions, Result};
 
 /// A reply in the form in which it is cached and shared between identical requests.

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tribune_acl::Authorizer;
+use tribune_messages::requests::{ReadReply, reported_index};
 use tribune_state::{Snapshot, WatchSet};
-use tribune_types::requests::{ReadReply, reported_index};
 use tribune_types::{Index, QueryOptions, Result};
 
 /// The wait gets up to 1/16 of random jitter, to avoid a thundering herd of watchers.

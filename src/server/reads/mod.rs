@@ -22,7 +22,7 @@ use shared::Entry;
 use std::sync::Arc;
 use tribune_acl::Authorizer;
 use tribune_filter::is_costly;
-use tribune_types::requests::ReadReply;
+use tribune_messages::requests::ReadReply;
 use tribune_types::{QueryOptions, Result};
 
 impl Server {

@@ -281,9 +281,9 @@ impl Cache {
 mod tests {
     use super::super::{Body, any_read};
     use super::*;
+    use tribune_messages::requests::KeyRequest;
     use tribune_rpc::method::KvsGet;
     use tribune_state::WatchSet;
-    use tribune_types::requests::KeyRequest;
 
     fn query(cache: &Cache, key: usize, body: &'static [u8]) -> Arc<Entry> {
         let read = any_read::typed::<KvsGet>(KeyRequest { key: key.to_string(), ..KeyRequest::default() });

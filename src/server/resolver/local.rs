@@ -7,10 +7,10 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use tribune_acl::lru::LruCache;
 use tribune_acl::{AclSettings, Authorizer, Base, Compiler, same_secret};
+use tribune_codec::time::Timestamp;
 use tribune_state::{Snapshot, Store, WatchSet};
 use tribune_types::Result;
 use tribune_types::acl::{ANONYMOUS_SECRET, AclPolicy, AclRole, AclToken, SERVER_MANAGEMENT};
-use tribune_types::time::Timestamp;
 
 /// Number of independently locked shards; a power of two.
 const SHARDS: usize = 16;

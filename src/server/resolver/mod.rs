@@ -19,13 +19,14 @@ use local::LocalResolver;
 use std::sync::Arc;
 use tokio::time::Instant;
 use tribune_acl::{ANONYMOUS, AclSettings, Authorizer, Base, Compiler, Level, Permissions, Resource, Rule, Rules};
+use tribune_messages::acl::{
+    AclPolicyBatchGetRequest, AclPolicyBatchResponse, AclRoleBatchGetRequest, AclRoleBatchResponse, AclTokenGetRequest,
+    AclTokenResponse,
+};
 use tribune_rpc::method::{AclPolicyResolve, AclRoleResolve, AclTokenRead};
 use tribune_state::WatchSet;
 use tribune_telemetry::metrics::Sample;
-use tribune_types::acl::{
-    ANONYMOUS_SECRET, AclPolicyBatchGetRequest, AclPolicyBatchResponse, AclRoleBatchGetRequest, AclRoleBatchResponse,
-    AclTokenGetRequest, AclTokenResponse,
-};
+use tribune_types::acl::ANONYMOUS_SECRET;
 use tribune_types::{Error, Result};
 
 /// Time taken to resolve a token.

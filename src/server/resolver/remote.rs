@@ -12,12 +12,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tribune_acl::lru::LruCache;
 use tribune_acl::{AclSettings, Authorizer, Base, Compiler, DownPolicy};
-use tribune_telemetry::metrics::Counter;
-use tribune_types::acl::{
-    AclPolicy, AclPolicyBatchGetRequest, AclPolicyBatchResponse, AclRole, AclRoleBatchGetRequest, AclRoleBatchResponse,
-    AclToken, AclTokenGetRequest, AclTokenResponse,
+use tribune_codec::time::Timestamp;
+use tribune_messages::acl::{
+    AclPolicyBatchGetRequest, AclPolicyBatchResponse, AclRoleBatchGetRequest, AclRoleBatchResponse, AclTokenGetRequest,
+    AclTokenResponse,
 };
-use tribune_types::time::Timestamp;
+use tribune_telemetry::metrics::Counter;
+use tribune_types::acl::{AclPolicy, AclRole, AclToken};
 use tribune_types::{Error, ErrorKind, QueryOptions, Result};
 
 static CACHE_HITS: Counter = Counter::new("acl.token.cache_hit");

@@ -4,9 +4,10 @@ use super::*;
 use parking_lot::Mutex;
 use std::time::Duration;
 use tribune_acl::{Access, DownPolicy};
+use tribune_codec::time::Timestamp;
+use tribune_messages::acl::*;
 use tribune_state::{Command, Store};
 use tribune_types::acl::*;
-use tribune_types::time::Timestamp;
 use tribune_types::{GoDuration, QueryMeta};
 
 const READ_A: &str = r#"key_prefix "a" { policy = "read" }"#;
@@ -232,10 +233,8 @@ async fn acls_are_disabled_if_the_servers_disable_them() {
 
 #[tokio::test]
 async fn recovery_and_root_secrets_need_no_servers() {
-    let tokens = tribune_acl::Tokens::new(tribune_config::settings::AclTokens {
-        agent_recovery: "recovery".into(),
-        ..Default::default()
-    });
+    let tokens =
+        tribune_acl::Tokens::new(tribune_acl::AclTokens { agent_recovery: "recovery".into(), ..Default::default() });
     let (remote, servers) = (remote(|settings| settings.tokens = tokens), servers());
     servers.change(|servers| servers.error = Some("No known Consul servers"));
     for root in ["allow", "deny", "manage"] {

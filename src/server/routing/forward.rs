@@ -16,10 +16,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tribune_messages::requests::Request;
 use tribune_rpc::{CallError, Method, Retry};
 use tribune_state::WatchSet;
 use tribune_telemetry::metrics::counter_labels;
-use tribune_types::requests::Request;
 use tribune_types::{Error, ErrorKind, QueryOptions, Result};
 
 /// The server that handles a request.

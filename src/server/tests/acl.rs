@@ -2,10 +2,10 @@
 
 use super::gossip::{Node, eventually};
 use super::*;
-use tribune_acl::{AclSettings, Base, Tokens};
-use tribune_config::settings::AclTokens;
+use tribune_acl::{AclSettings, AclTokens, Base, Tokens};
+use tribune_codec::time::Timestamp;
+use tribune_messages::acl::*;
 use tribune_types::acl::*;
-use tribune_types::time::Timestamp;
 
 /// Secret of the management token of the configuration.
 pub(super) const MANAGER: &str = "11111111-2222-3333-4444-555555555555";

@@ -355,7 +355,7 @@ async fn rpc_responses_match_consul() {
         let reply = connections.call::<KvsGet>(to, &key("k"), second).await.expect("read");
         assert_eq!(reply.entries.expect("present")[0].value, Blob::from("2"));
         assert!(reply.meta.known_leader && reply.meta.index > 1);
-        connections.call::<StatusPing>(to, &tribune_types::cluster::Empty {}, second).await.expect("alive");
+        connections.call::<StatusPing>(to, &tribune_messages::cluster::Empty {}, second).await.expect("alive");
         let rejected =
             connections.call::<KvsGet>(to, &KeyRequest { datacenter: "dc9".into(), ..key("k") }, second).await;
         assert_eq!(rejected.expect_err("rejected").to_string(), "rpc error making call: No path to datacenter");
@@ -449,8 +449,8 @@ fn base_version_only(config: &mut ServerConfig) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_version_waits_for_old_and_unreachable_servers() {
+    use tribune_messages::replicas::ReplicaStatus::{self, NotCompared, Unreachable, Unsupported};
     use tribune_state::version::{BASE, SUPPORTED};
-    use tribune_types::replicas::ReplicaStatus::{self, NotCompared, Unreachable, Unsupported};
     let mut cluster = Cluster::with(1, true, base_version_only).await;
     cluster.expect = 0;
     cluster.start(&[2]).await;

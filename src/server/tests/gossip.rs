@@ -4,8 +4,8 @@ use super::*;
 use std::time::Instant;
 use tribune_gossip::serf::Logger;
 use tribune_gossip::{Pool, PoolConfig, Timing};
+use tribune_messages::cluster::{EventFireRequest, KeyringRequest};
 use tribune_rpc::{PortLimits, listen};
-use tribune_types::cluster::{EventFireRequest, KeyringRequest};
 
 /// Timeout for an expected condition.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -16,9 +16,11 @@ use super::*;
 use bytes::Bytes;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use tokio::io::AsyncReadExt;
+use tribune_codec::msgpack;
+use tribune_messages::requests::*;
 use tribune_rpc::method::*;
 use tribune_rpc::{SnapshotOp, SnapshotRequest};
-use tribune_types::requests::*;
+use tribune_types::operator::AutopilotSetRequest;
 use tribune_types::txn::*;
 use tribune_types::*;
 

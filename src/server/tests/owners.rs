@@ -3,8 +3,8 @@
 
 use super::acl::{MANAGER, named, server_with_acls, set_policy, token};
 use super::*;
+use tribune_messages::cluster::EventFireRequest;
 use tribune_types::acl::{AclPolicy, AclToken};
-use tribune_types::cluster::EventFireRequest;
 
 /// A server with a node `victim`, its service `payments`, a check of each, and a session.
 async fn server_with_victim() -> (Server, String) {

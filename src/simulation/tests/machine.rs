@@ -13,12 +13,12 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tribune_gossip::{Pool, PoolConfig};
+use tribune_messages::requests::{KeyRequest, RaftRemovePeerRequest, ReadRequest, TransferLeaderRequest};
 use tribune_raft::{MemoryDisk, Peer, SnapshotRules, archive};
 use tribune_rpc::method::{KvsList, OperatorRaftRemovePeer, OperatorRaftTransferLeader};
 use tribune_rpc::{PortLimits, SnapshotOp, SnapshotRequest};
 use tribune_server::{Gossip, Server, ServerConfig};
 use tribune_state::{Store, WatchSet};
-use tribune_types::requests::{KeyRequest, RaftRemovePeerRequest, ReadRequest, TransferLeaderRequest};
 use tribune_types::{GoDuration, Index, Result};
 
 const DATACENTER: &str = "dc1";

@@ -7,10 +7,10 @@ use std::cell::RefCell;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tribune_env::rng;
+use tribune_messages::requests::{KeyRequest, ReadRequest, SessionSpecificRequest};
 use tribune_rpc::method::{CatalogRegister, KvsApply, KvsGet, SessionApply, SessionRenew};
 use tribune_server::{Endpoint, Server};
 use tribune_simulation::linearizability::{Operation, Value};
-use tribune_types::requests::{KeyRequest, ReadRequest, SessionSpecificRequest};
 use tribune_types::{
     DirEntry, GoDuration, Index, KvOp, KvRequest, RegisterRequest, Session, SessionOp, SessionRequest,
 };

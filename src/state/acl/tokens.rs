@@ -8,9 +8,9 @@ use crate::storage::tables::{Tables, Writer};
 use crate::storage::watch::Space;
 use crate::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
+use tribune_messages::acl::AclTokenListRequest;
 use tribune_types::acl::{
     ANONYMOUS_ACCESSOR, AclBootstrapEntry, AclLink, AclRole, AclToken, AclTokenBatchDelete, AclTokenBatchSet,
-    AclTokenListRequest,
 };
 use tribune_types::{Error, Index, Result, Timestamp};
 

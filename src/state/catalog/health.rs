@@ -11,7 +11,7 @@ use crate::storage::watch::Space;
 use crate::{Snapshot, WatchSet};
 use std::sync::Arc;
 use tribune_mesh::Kind;
-use tribune_types::requests::NodeInfo;
+use tribune_types::node::NodeInfo;
 use tribune_types::{CheckServiceNode, HealthCheck, Index, Node, NodeService};
 
 /// Tables that queries joining nodes, instances and checks depend on.

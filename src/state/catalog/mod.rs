@@ -19,7 +19,7 @@ use crate::{Snapshot, WatchSet};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tribune_mesh::Kind;
-use tribune_types::requests::ServiceTags;
+use tribune_types::service::ServiceTags;
 use tribune_types::{HealthCheck, Index, Node, NodeService, ServiceNode};
 
 /// Conditions on node metadata; all pairs must match.

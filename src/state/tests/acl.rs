@@ -2,6 +2,7 @@
 
 use super::*;
 use std::collections::BTreeMap;
+use tribune_messages::acl::AclTokenListRequest;
 use tribune_types::Timestamp;
 use tribune_types::acl::*;
 

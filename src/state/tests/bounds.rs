@@ -4,9 +4,9 @@
 use super::*;
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
+use tribune_codec::msgpack::{self, STORED_DEPTH};
 use tribune_types::acl::*;
 use tribune_types::ca::{CaConfiguration, CaOp, CaProviderState, CaRequest, CaRoot};
-use tribune_types::msgpack::{self, STORED_DEPTH};
 use tribune_types::txn::{CatalogVerb, TxnCheckOp, TxnKvOp, TxnNodeOp, TxnOp, TxnRequest, TxnServiceOp};
 use tribune_types::{Coordinate, Node, NodeCoordinate, PreparedQuery, PreparedQueryRequest, SystemMetadataRequest};
 

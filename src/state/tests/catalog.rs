@@ -352,7 +352,7 @@ fn coordinates_skip_unknown_nodes_and_are_deleted_with_their_node() {
 
 #[test]
 fn autopilot_settings_and_system_metadata_keep_their_create_index() {
-    use tribune_types::requests::AutopilotSetRequest;
+    use tribune_types::operator::AutopilotSetRequest;
     use tribune_types::{SystemMetadataEntry, SystemMetadataRequest};
     let mut scene = Scene::new();
     let first = scene.apply_ok(Command::Autopilot(AutopilotSetRequest::default()));

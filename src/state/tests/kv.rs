@@ -1,5 +1,5 @@
 use super::*;
-use tribune_types::requests::KeyDescription;
+use tribune_types::kv::KeyDescription;
 
 fn get(scene: &Scene, key: &str) -> (Index, Option<Arc<DirEntry>>) {
     scene.query(|snapshot, ws| snapshot.kv_get(ws, key))

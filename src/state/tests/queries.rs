@@ -167,7 +167,7 @@ fn unsupported_template_in_a_snapshot_is_kept_and_fails_to_resolve() {
     dump.truncate(dump.len() - chunks);
     let foreign = template(ONE, "t-", "${true ? \"a\" : \"b\"}");
     dump.push(kind::PREPARED_QUERY);
-    dump.extend(tribune_types::msgpack::to_vec(&foreign).expect("encodes"));
+    dump.extend(tribune_codec::msgpack::to_vec(&foreign).expect("encodes"));
     let scene = Scene::new();
     scene.store.restore(&mut &dump[..]).expect("restores");
     let error = scene.store.snapshot().resolve_query("t-x", "").expect_err("not understood").message;

@@ -2,9 +2,10 @@ use super::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::Read;
+use tribune_codec::msgpack;
 use tribune_mesh::ConfigEntry;
+use tribune_types::Timestamp;
 use tribune_types::overview::ServerSummary;
-use tribune_types::{Timestamp, msgpack};
 
 /// Returns the `state.bin` of a recorded archive and the expected content of its records.
 fn recorded(archive: &[u8], expected: &str) -> (Vec<u8>, Value) {

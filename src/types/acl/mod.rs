@@ -1,20 +1,20 @@
 //! ACL types: tokens, policies, roles, auth methods and binding rules (`spec/acl-and-tls.md` 1).
 
 mod builtin;
+mod entries;
 mod hash;
 mod ids;
-mod requests;
 
 pub use builtin::*;
+pub use entries::*;
 pub use ids::*;
-pub use requests::*;
 
-use super::value::{is_zero, null_default};
 use super::{Blob, GoDuration, Index, Timestamp};
 use crate::secret::hidden;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
+use tribune_codec::value::{is_zero, null_default};
 
 /// A link to a policy or a role. It is stored by ID; reads fill in the current name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -440,7 +440,7 @@ pub struct AclReplicationStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::msgpack;
+    use tribune_codec::msgpack;
 
     #[test]
     fn json_fields_match_consul_in_name_and_order() {

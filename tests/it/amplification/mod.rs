@@ -15,8 +15,8 @@ use crate::support::*;
 use serde_json::{Map, Value, json};
 use std::io::{BufReader, Write};
 use std::net::TcpStream;
-use tribune::types::cluster::RaftStats;
-use tribune::types::msgpack;
+use tribune::codec::msgpack;
+use tribune::messages::cluster::RaftStats;
 
 /// Maximum size of a generated input, in bytes.
 const INPUT_BYTES: usize = 1 << 20;

@@ -13,8 +13,9 @@ static FIELD_NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
     let field = Regex::new(r#"(?m)rename = "(\w+)"|^\s+(?:pub )?([a-z_0-9]+): "#).unwrap();
     let capitalize = |word: &str| word.get(..1).map(|first| first.to_uppercase() + &word[1..]).unwrap_or_default();
     let mut names = BTreeSet::new();
-    for path in
-        ["src/types", "src/mesh", "src/peering"].into_iter().flat_map(|dir| crate::source_lints::files(dir, &["rs"]))
+    for path in ["src/types", "src/messages", "src/mesh", "src/peering"]
+        .into_iter()
+        .flat_map(|dir| crate::source_lints::files(dir, &["rs"]))
     {
         for found in field.captures_iter(&std::fs::read_to_string(path).unwrap()) {
             let renamed = found.get(1).map(|name| name.as_str().to_owned());

@@ -7,10 +7,11 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+use tribune_codec::msgpack;
 use tribune_mesh::wire::ConfigEntryResponse;
 use tribune_proxycfg::{DataQuery, DataResult, Input};
 use tribune_types::ca::IssuedCert;
-use tribune_types::{Blob, Timestamp, msgpack};
+use tribune_types::{Blob, Timestamp};
 
 /// Name of the directory in the data directory.
 const DIRECTORY: &str = "proxies";

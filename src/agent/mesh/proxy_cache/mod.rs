@@ -19,10 +19,10 @@ use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
+use tribune_messages::requests::DcRequest;
 use tribune_proxycfg::{Cursor, DataQuery, DataResult, Input, QueryError, Source};
 use tribune_rpc::method::ConnectCaRoots;
 use tribune_types::QueryOptions;
-use tribune_types::requests::DcRequest;
 
 /// How long a starting proxy waits for any server before it uses its stored inputs.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);

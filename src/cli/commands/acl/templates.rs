@@ -1,10 +1,9 @@
 //! `-templated-policy`, `-templated-policy-file` and `-var` (`spec/cli.md` 6).
 
 use crate::Exit;
-use ::hcl::Value;
+use hcl::Value;
 use tribune_client::acl::{TemplatedPolicy, Variables};
 use tribune_client::os_text;
-use tribune_config::hcl;
 
 /// Loads the templated policies given by name or by file.
 ///
@@ -76,7 +75,7 @@ fn read(path: &str) -> Result<Vec<u8>, Exit> {
 }
 
 fn parse(source: &[u8]) -> Result<Vec<TemplatedPolicy>, String> {
-    let mut root = hcl::parse(source).map_err(|error| error.to_string())?;
+    let mut root = tribune_hcl::parse(source).map_err(|error| error.to_string())?;
     let mut policies = Vec::new();
     let Some((_, uses)) = root.iter_mut().find(|(key, _)| key.eq_ignore_ascii_case("TemplatedPolicy")) else {
         return Err("the file contains no TemplatedPolicy".to_owned());
@@ -112,7 +111,7 @@ fn each_object(value: &Value, visit: &mut dyn FnMut(&str, &Value) -> Result<(), 
 }
 
 /// Callback for the body of a `TemplatedPolicy` block.
-type Visit<'a> = &'a mut dyn FnMut(&::hcl::Map<String, Value>) -> Result<(), String>;
+type Visit<'a> = &'a mut dyn FnMut(&hcl::Map<String, Value>) -> Result<(), String>;
 
 /// Calls `visit` with an object, or with every object of a list.
 fn each_body(value: &Value, visit: Visit<'_>) -> Result<(), String> {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use tribune_client::{Params, Path};
-use tribune_types::value::null_default;
+use tribune_codec::value::null_default;
 
 /// The `catalog nodes` command.
 pub static COMMAND: Command = Command::new::<Flags>(

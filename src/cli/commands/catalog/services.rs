@@ -9,7 +9,7 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use tribune_client::{Params, Path};
-use tribune_types::value::null_default;
+use tribune_codec::value::null_default;
 
 /// The `catalog services` command.
 pub static COMMAND: Command = Command::new::<Flags>(

@@ -9,9 +9,9 @@ use crate::data::load_file;
 use crate::{Command, Context, Exit, OrExit};
 use serde_json::Value;
 use tribune_client::{Body, Client, Params, Path};
-use tribune_config::hcl;
 use tribune_mesh::entries::defaults::GLOBAL;
-use tribune_mesh::entries::mesh_wide::{EXPORTS, MESH};
+use tribune_mesh::entries::exported_services::EXPORTS;
+use tribune_mesh::entries::mesh::MESH;
 use tribune_mesh::{ConfigEntry, Kind};
 
 /// API path of config entries.
@@ -105,7 +105,8 @@ pub fn write_entry(cx: &Context, client: &Client, entry: &ConfigEntry) -> Result
 }
 
 fn parse(text: &[u8]) -> Result<ConfigEntry, String> {
-    let tree = hcl::parse_one(text, "Kind").map_err(|error| format!("Failed to decode config entry input: {error}"))?;
+    let tree = tribune_hcl::parse_one(text, "Kind")
+        .map_err(|error| format!("Failed to decode config entry input: {error}"))?;
     let tree = serde_json::to_value(tree).map_err(|error| error.to_string())?;
     ConfigEntry::read(tree)
 }

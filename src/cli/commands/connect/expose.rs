@@ -7,12 +7,12 @@ use crate::flags::{Api, reject_args};
 use crate::names::{NameSource, one_of};
 use crate::{Command, Context, Exit, Run};
 use tribune_client::{Body, Client};
+use tribune_codec::go_quote;
 use tribune_mesh::Kind;
 use tribune_mesh::entries::IngressGateway;
 use tribune_mesh::entries::gateways::{IngressListener, IngressService};
 use tribune_mesh::entries::intentions::CONSUL;
 use tribune_mesh::intention::{Intention, plain_name};
-use tribune_types::go_quote;
 
 /// The `connect expose` command.
 pub static COMMAND: Command = Command::new::<Flags>(

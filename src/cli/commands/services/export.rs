@@ -6,11 +6,11 @@ use crate::connect::connect_with_context;
 use crate::flags::{Api, reject_args};
 use crate::names::NameSource;
 use crate::{Command, Context, Exit, Run};
+use tribune_codec::go_quote;
 use tribune_mesh::Kind;
 use tribune_mesh::entries::ExportedServices;
-use tribune_mesh::entries::mesh_wide::EXPORTS;
-use tribune_mesh::entries::mesh_wide::{Consumer, ExportedService};
-use tribune_types::go_quote;
+use tribune_mesh::entries::exported_services::EXPORTS;
+use tribune_mesh::entries::exported_services::{Consumer, ExportedService};
 
 /// The `services export` command.
 pub static COMMAND: Command = Command::new::<Flags>(

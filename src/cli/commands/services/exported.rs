@@ -7,7 +7,7 @@ use crate::output::{columns, json};
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_filter::Filter;
-use tribune_types::mesh::ResolvedExport;
+use tribune_messages::mesh::ResolvedExport;
 
 /// The `services exported-services` command.
 pub static COMMAND: Command = Command::new::<Flags>(

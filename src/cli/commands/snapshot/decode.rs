@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::io::BufReader;
+use tribune_codec::msgpack;
 use tribune_raft::archive::{Records, State, type_name};
-use tribune_types::msgpack;
 
 /// The `snapshot decode` command.
 pub static COMMAND: Command = Command::new::<Flags>(

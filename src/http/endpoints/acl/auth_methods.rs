@@ -6,11 +6,12 @@ use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
 use crate::response::ApiResponse;
-use tribune_rpc::method::{AclAuthMethodDelete, AclAuthMethodList, AclAuthMethodRead, AclAuthMethodSet};
-use tribune_types::acl::{
+use tribune_messages::acl::{
     AclAuthMethodDeleteRequest, AclAuthMethodGetRequest, AclAuthMethodListRequest, AclAuthMethodListResponse,
-    AclAuthMethodResponse, AclAuthMethodSetRequest, AuthMethod,
+    AclAuthMethodResponse, AclAuthMethodSetRequest,
 };
+use tribune_rpc::method::{AclAuthMethodDelete, AclAuthMethodList, AclAuthMethodRead, AclAuthMethodSet};
+use tribune_types::acl::AuthMethod;
 use tribune_types::{Error, Result};
 
 encodings! {

@@ -5,8 +5,8 @@ use super::bodies::AUTHORIZATIONS;
 use super::{decode, enabled};
 use crate::call::Call;
 use crate::response::ApiResponse;
+use tribune_messages::acl::{AclAuthorizationRequest, AclAuthorizationResponse, AclAuthorizationsRequest};
 use tribune_rpc::method::AclAuthorize;
-use tribune_types::acl::{AclAuthorizationRequest, AclAuthorizationResponse, AclAuthorizationsRequest};
 use tribune_types::{Error, ErrorKind, Result};
 
 /// Maximum number of authorizations in one request.

@@ -6,11 +6,12 @@ use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
 use crate::response::ApiResponse;
-use tribune_rpc::method::{AclBindingRuleDelete, AclBindingRuleList, AclBindingRuleRead, AclBindingRuleSet};
-use tribune_types::acl::{
+use tribune_messages::acl::{
     AclBindingRuleDeleteRequest, AclBindingRuleGetRequest, AclBindingRuleListRequest, AclBindingRuleListResponse,
-    AclBindingRuleResponse, AclBindingRuleSetRequest, BindingRule,
+    AclBindingRuleResponse, AclBindingRuleSetRequest,
 };
+use tribune_rpc::method::{AclBindingRuleDelete, AclBindingRuleList, AclBindingRuleRead, AclBindingRuleSet};
+use tribune_types::acl::BindingRule;
 use tribune_types::{Error, Result};
 
 encodings! {

@@ -6,6 +6,7 @@ use crate::decode::shape::{FieldType, Shape};
 use crate::fuzzing::{Body, assert_round_trip};
 use serde::de::DeserializeOwned;
 use tribune_acl::templates::Template;
+use tribune_messages::acl::{AclAuthorizationRequest, AclLoginParams, AclTokenSetRequest};
 use tribune_types::acl::*;
 
 fn object<T: DeserializeOwned + Default>(body: &[u8], shape: &'static Shape) -> Option<T> {

@@ -5,8 +5,8 @@ use super::{decode, enabled};
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::response::ApiResponse;
+use tribune_messages::acl::{AclLoginParams, AclLoginRequest, AclLogoutRequest};
 use tribune_rpc::method::{AclLogin, AclLogout};
-use tribune_types::acl::{AclLoginParams, AclLoginRequest, AclLogoutRequest};
 use tribune_types::{Error, Result};
 
 /// Exchanges a bearer credential for a token. Any ACL token on the request is ignored.

@@ -23,10 +23,10 @@ use crate::response::ApiResponse;
 use crate::routes::{META, NS, routes};
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
+use tribune_messages::requests::{DcRequest, ReadRequest};
 use tribune_rpc::Method;
 use tribune_rpc::method::AclReplicationStatusRead;
 use tribune_server::ReadEndpoint;
-use tribune_types::requests::{DcRequest, ReadRequest};
 use tribune_types::{Error, ErrorKind, Result};
 
 /// Route flags shared by all ACL object reads.

@@ -6,11 +6,12 @@ use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
 use crate::response::ApiResponse;
-use tribune_rpc::method::{AclPolicyDelete, AclPolicyList, AclPolicyRead, AclPolicySet};
-use tribune_types::acl::{
-    AclPolicy, AclPolicyDeleteRequest, AclPolicyGetRequest, AclPolicyListRequest, AclPolicyListResponse,
-    AclPolicyResponse, AclPolicySetRequest,
+use tribune_messages::acl::{
+    AclPolicyDeleteRequest, AclPolicyGetRequest, AclPolicyListRequest, AclPolicyListResponse, AclPolicyResponse,
+    AclPolicySetRequest,
 };
+use tribune_rpc::method::{AclPolicyDelete, AclPolicyList, AclPolicyRead, AclPolicySet};
+use tribune_types::acl::AclPolicy;
 use tribune_types::{Error, Result};
 
 encodings! {

@@ -6,11 +6,12 @@ use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
 use crate::response::ApiResponse;
-use tribune_rpc::method::{AclRoleDelete, AclRoleList, AclRoleRead, AclRoleSet};
-use tribune_types::acl::{
-    AclRole, AclRoleDeleteRequest, AclRoleGetRequest, AclRoleListRequest, AclRoleListResponse, AclRoleResponse,
+use tribune_messages::acl::{
+    AclRoleDeleteRequest, AclRoleGetRequest, AclRoleListRequest, AclRoleListResponse, AclRoleResponse,
     AclRoleSetRequest,
 };
+use tribune_rpc::method::{AclRoleDelete, AclRoleList, AclRoleRead, AclRoleSet};
+use tribune_types::acl::AclRole;
 use tribune_types::{Error, Result};
 
 encodings! {

@@ -10,8 +10,9 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use tribune_acl::templates::{TEMPLATES, Template};
 use tribune_acl::{Access, Resource};
+use tribune_codec::go_quote;
 use tribune_types::acl::{AclPolicy, TemplateVariables};
-use tribune_types::{Error, Result, go_quote};
+use tribune_types::{Error, Result};
 
 /// The API representation of a template.
 #[derive(Serialize)]

@@ -5,6 +5,7 @@ use super::*;
 use crate::json::{Style, to_bytes};
 use serde::Serialize;
 use serde_json::Value;
+use tribune_messages::acl::AclTokenResponse;
 use tribune_types::acl::*;
 
 fn decode_error(kind: &FieldType, body: &str) -> String {

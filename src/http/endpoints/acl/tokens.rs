@@ -8,11 +8,12 @@ use crate::encodings::encodings;
 use crate::response::ApiResponse;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use tribune_rpc::method::{AclBootstrapTokens, AclTokenClone, AclTokenDelete, AclTokenList, AclTokenRead, AclTokenSet};
-use tribune_types::acl::{
-    AclBootstrapRequest, AclPolicy, AclRole, AclToken, AclTokenDeleteRequest, AclTokenGetRequest, AclTokenListRequest,
-    AclTokenListResponse, AclTokenResponse, AclTokenSetRequest,
+use tribune_messages::acl::{
+    AclBootstrapRequest, AclTokenDeleteRequest, AclTokenGetRequest, AclTokenListRequest, AclTokenListResponse,
+    AclTokenResponse, AclTokenSetRequest,
 };
+use tribune_rpc::method::{AclBootstrapTokens, AclTokenClone, AclTokenDelete, AclTokenList, AclTokenRead, AclTokenSet};
+use tribune_types::acl::{AclPolicy, AclRole, AclToken};
 use tribune_types::{Error, Result};
 
 encodings! {

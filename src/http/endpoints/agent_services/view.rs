@@ -6,8 +6,8 @@ use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tribune_codec::value::is_zero;
 use tribune_types::service::{ConnectProxyConfig, Expose, MeshGateway, ServiceAddress, TransparentProxy, Upstream};
-use tribune_types::value::is_zero;
 use tribune_types::{HealthCheck, Locality, NodeService, Weights};
 
 /// An `AgentService`.

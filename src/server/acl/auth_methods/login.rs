@@ -7,13 +7,13 @@ use super::super::write::{Origin, create};
 use crate::{Endpoint, Server};
 use futures::future::BoxFuture;
 use tribune_auth::binding::{self, Bindings};
+use tribune_codec::go_quote;
+use tribune_messages::acl::{AclLoginRequest, AclLogoutRequest};
 use tribune_rpc::method::{AclLogin, AclLogout};
 use tribune_state::{Snapshot, WatchSet};
 use tribune_telemetry::metrics::Sample;
-use tribune_types::acl::{
-    AclLink, AclLoginRequest, AclLogoutRequest, AclToken, AuthMethod, NodeIdentity, ServiceIdentity,
-};
-use tribune_types::{Error, ErrorKind, GoDuration, Result, StringMap, go_quote};
+use tribune_types::acl::{AclLink, AclToken, AuthMethod, NodeIdentity, ServiceIdentity};
+use tribune_types::{Error, ErrorKind, GoDuration, Result, StringMap};
 
 /// Maximum length of a bearer token, which has to be parsed before the caller is known.
 const MAX_BEARER_TOKEN_BYTES: usize = 128 << 10;

@@ -10,6 +10,9 @@ use rand::seq::SliceRandom;
 use std::collections::{BTreeMap, HashSet};
 use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
+use tribune_messages::prepared_query::{
+    PreparedQueryExecuteRemoteRequest, PreparedQueryExecuteRequest, PreparedQueryExecuteResponse,
+};
 use tribune_rpc::method::*;
 use tribune_state::{Snapshot, WatchSet};
 use tribune_telemetry::metrics::Sample;

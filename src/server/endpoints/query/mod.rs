@@ -9,14 +9,14 @@ use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
+use tribune_messages::prepared_query::*;
+use tribune_messages::requests::DcRequest;
 use tribune_rpc::method::*;
 use tribune_state::{Command, WatchSet};
 use tribune_telemetry::metrics::Sample;
 use tribune_types::prepared_query::*;
-use tribune_types::requests::DcRequest;
 use tribune_types::secret::REDACTED;
-use tribune_types::validate;
-use tribune_types::{Error, GoDuration, Result};
+use tribune_types::{Error, GoDuration, Result, validate};
 
 /// Maximum length of each list in a query.
 const MAX_LIST_ELEMENTS: usize = 256;

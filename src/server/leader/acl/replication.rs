@@ -12,11 +12,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
+use tribune_codec::msgpack;
+use tribune_messages::acl::*;
 use tribune_rpc::method::*;
 use tribune_state::{Command, TokenFilter, WatchSet};
 use tribune_telemetry::metrics::gauge;
 use tribune_types::acl::*;
-use tribune_types::{Blob, Error, Index, QueryOptions, Result, Timestamp, msgpack};
+use tribune_types::{Blob, Error, Index, QueryOptions, Result, Timestamp};
 
 /// Rate limit for replication rounds: interval and burst.
 const ROUND_RATE: (Duration, u32) = (Duration::from_secs(1), 5);

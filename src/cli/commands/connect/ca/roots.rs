@@ -5,10 +5,11 @@ use crate::flags::{Api, Format, Server};
 use crate::output::columns;
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
+use tribune_messages::ca::IndexedCaRoots;
 use tribune_tls::pem;
 use tribune_tls::x509::ParsedCert;
 use tribune_types::Timestamp;
-use tribune_types::ca::{CaRoot, IndexedCaRoots};
+use tribune_types::ca::CaRoot;
 
 /// The `connect ca roots` command.
 pub static COMMAND: Command = Command::new::<Flags>(

@@ -6,10 +6,11 @@ use crate::names::one_of;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, TcpListener};
+use tribune_codec::go_quote;
 use tribune_config::sockaddr;
 use tribune_types::federation::WAN_FEDERATION;
 use tribune_types::service::*;
-use tribune_types::{GoDuration, NodeService, go_quote};
+use tribune_types::{GoDuration, NodeService};
 
 /// Kinds of gateways by their short names.
 const KINDS: [(&str, &str); 4] =

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use tribune_types::value::null_default;
+use tribune_codec::value::null_default;
 
 /// The `operator autopilot state` command.
 pub static COMMAND: Command = Command::new::<Flags>(

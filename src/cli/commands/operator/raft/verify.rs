@@ -6,7 +6,7 @@ use crate::output::columns;
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Method;
-use tribune_types::replicas::{ReplicaReport, ReplicaResult, ReplicaStatus};
+use tribune_messages::replicas::{ReplicaReport, ReplicaResult, ReplicaStatus};
 
 /// Hexadecimal digits of a hash in the table.
 const HASH_DIGITS: usize = 16;

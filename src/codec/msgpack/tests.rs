@@ -1,7 +1,5 @@
 use super::*;
-use crate::requests::{CoordinateUpdateRequest, IndexedDirEntries, KeyRequest};
-use crate::txn::TxnRequest;
-use crate::{Blob, DirEntry, GoDuration, KvOp, KvRequest, RegisterRequest, Session, StringMap};
+use crate::{Blob, GoDuration, StringMap};
 use proptest::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -68,23 +66,10 @@ fn nil_is_the_zero_of_any_type() {
     assert!(!from_slice::<bool>(&[0xc0]).expect("bool"));
     assert_eq!(from_slice::<Vec<String>>(&[0xc0]).expect("slice"), Vec::<String>::new());
     assert_eq!(from_slice::<GoDuration>(&[0xc0]).expect("duration"), GoDuration::ZERO);
-    assert_eq!(from_slice::<DirEntry>(&[0xc0]).expect("struct"), DirEntry::default());
     assert_eq!(from_slice::<StringMap>(&[0xc0]).expect("map"), None);
     let unused = from_slice::<Option<serde_json::Value>>(&[0xc1]);
     assert_eq!(unused.expect("a marker that no writer uses"), None);
     assert_eq!(from_slice::<StringMap>(&[0x80]).expect("map"), Some(BTreeMap::new()));
-}
-
-#[test]
-fn struct_fields_are_sorted_and_flattened_parts_join_them() {
-    let request = KeyRequest { key: "k".into(), ..Default::default() };
-    let value: Value = from_slice(&to_vec(&request).expect("encodes")).expect("decodes");
-    let names: Vec<_> = value.as_object().expect("a map").keys().cloned().collect();
-    let mut sorted = names.clone();
-    sorted.sort();
-    assert_eq!(names, sorted);
-    assert!(names.contains(&"MinQueryIndex".to_string()) && names.contains(&"Key".to_string()));
-    assert_eq!(from_slice::<KeyRequest>(&to_vec(&request).expect("encodes")).expect("decodes"), request);
 }
 
 #[test]
@@ -163,43 +148,6 @@ fn recorded_bodies_decode_as_expected_and_reencode_identically() {
     assert!(compared > 20, "{compared} bodies compared");
 }
 
-/// Decodes the recorded requests of a method and checks that they round-trip.
-fn typed<T: Serialize + for<'de> Deserialize<'de> + PartialEq + fmt::Debug>(method: &str) {
-    let vectors = vectors();
-    let calls = vectors["calls"].as_array().expect("calls").iter();
-    let mut seen = 0;
-    for call in calls.filter(|call| call["method"] == method && call["error"] == "") {
-        let request: T = from_slice(&hex(call["request_body_hex"].as_str().expect("hex"))).expect(method);
-        let again: T = from_slice(&to_vec(&request).expect("encodes")).expect("decodes");
-        assert_eq!(request, again);
-        seen += 1;
-    }
-    assert!(seen > 0, "no recorded call of {method}");
-}
-
-#[test]
-fn recorded_requests_decode_into_our_types() {
-    typed::<KvRequest>("KVS.Apply");
-    typed::<KeyRequest>("KVS.Get");
-    typed::<RegisterRequest>("Catalog.Register");
-    typed::<TxnRequest>("Txn.Apply");
-    typed::<crate::SessionRequest>("Session.Apply");
-    typed::<CoordinateUpdateRequest>("Coordinate.Update");
-}
-
-fn entries() -> impl Strategy<Value = DirEntry> {
-    (any::<u64>(), ".{0,40}", any::<u64>(), prop::collection::vec(any::<u8>(), 0..300), ".{0,3}", any::<u64>())
-        .prop_map(|(lock_index, key, flags, value, session, index)| DirEntry {
-            lock_index,
-            key,
-            flags,
-            value: Blob::from(value),
-            session,
-            create_index: index / 2,
-            modify_index: index,
-        })
-}
-
 fn trees() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
@@ -221,16 +169,6 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn typed_values_round_trip(rows in prop::collection::vec(entries(), 0..5), delay in any::<i64>()) {
-        let reply = IndexedDirEntries { entries: Some(rows.iter().cloned().map(Into::into).collect()), ..Default::default() };
-        prop_assert_eq!(from_slice::<IndexedDirEntries>(&to_vec(&reply).unwrap()).unwrap(), reply);
-        let session = Session { lock_delay: GoDuration(delay), node_checks: Some(vec![]), ..Default::default() };
-        prop_assert_eq!(from_slice::<Session>(&to_vec(&session).unwrap()).unwrap(), session);
-        let request = KvRequest { op: KvOp::DeleteCas, dir_ent: rows.into_iter().next().unwrap_or_default(), ..Default::default() };
-        prop_assert_eq!(from_slice::<KvRequest>(&to_vec(&request).unwrap()).unwrap(), request);
-    }
-
-    #[test]
     fn free_values_round_trip_and_their_length_is_known(value in trees()) {
         let bytes = to_vec(&value).unwrap();
         prop_assert_eq!(&from_slice::<Value>(&bytes).unwrap(), &value);
@@ -245,6 +183,5 @@ proptest! {
             read_value(&mut bytes.as_slice(), &mut copy).unwrap();
             prop_assert_eq!(copy.len(), len);
         }
-        let _ = from_prefix::<RegisterRequest>(&bytes);
     }
 }

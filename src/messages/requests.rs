@@ -1,16 +1,19 @@
 //! Requests and replies of the read endpoints, named as on the wire (`spec/rpc.md` 10).
 
-use super::coordinate::NodeCoordinate;
-use super::name::folded;
-use super::operator::AutopilotConfig;
-use super::{
-    CheckServiceNode, DirEntry, Error, HealthCheck, Index, Node, NodeService, QueryMeta, QueryOptions, QuerySource,
-    Result, ServiceNode, Session, StringMap,
-};
-use crate::secret::hidden;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tribune_types::coordinate::NodeCoordinate;
+use tribune_types::kv::KeyDescription;
+use tribune_types::name::folded;
+use tribune_types::node::NodeInfo;
+use tribune_types::operator::AutopilotSetRequest;
+use tribune_types::secret::hidden;
+use tribune_types::service::ServiceTags;
+use tribune_types::{
+    CheckServiceNode, DirEntry, Error, HealthCheck, Index, Node, NodeService, QueryMeta, QueryOptions, QuerySource,
+    Result, ServiceNode, Session,
+};
 
 /// The fields that blocking queries and request forwarding need from every request.
 pub trait Request {
@@ -57,11 +60,11 @@ macro_rules! reads {
             fn datacenter_mut(&mut self) -> Option<&mut String> { Some(&mut self.datacenter) }
             fn token(&self) -> &str { &self.query.token }
             fn token_mut(&mut self) -> Option<&mut String> { Some(&mut self.query.token) }
-            fn query(&self) -> Option<&$crate::QueryOptions> { Some(&self.query) }
+            fn query(&self) -> Option<&::tribune_types::QueryOptions> { Some(&self.query) }
         }
         impl $crate::requests::ReadRequest for $name {
-            fn options(&self) -> &$crate::QueryOptions { &self.query }
-            fn options_mut(&mut self) -> &mut $crate::QueryOptions { &mut self.query }
+            fn options(&self) -> &::tribune_types::QueryOptions { &self.query }
+            fn options_mut(&mut self) -> &mut ::tribune_types::QueryOptions { &mut self.query }
         }
     )*};
 }
@@ -86,8 +89,8 @@ pub use writes;
 macro_rules! read_replies {
     ($($name:ident)*) => {$(
         impl $crate::requests::ReadReply for $name {
-            fn meta(&self) -> &$crate::QueryMeta { &self.meta }
-            fn meta_mut(&mut self) -> &mut $crate::QueryMeta { &mut self.meta }
+            fn meta(&self) -> &::tribune_types::QueryMeta { &self.meta }
+            fn meta_mut(&mut self) -> &mut ::tribune_types::QueryMeta { &mut self.meta }
         }
     )*};
 }
@@ -227,11 +230,11 @@ read_requests! {
         peer_name: String,
     }
 }
-
-pub(super) use read_requests;
+pub(crate) use read_requests;
 
 /// Maximum length of a key search string, in bytes.
 const MAX_SEARCH_BYTES: usize = 256;
+
 /// Maximum number of search terms.
 const MAX_SEARCH_TERMS: usize = 8;
 
@@ -262,24 +265,6 @@ impl SessionSpecificRequest {
     }
 }
 
-/// Describes a key or a directory of keys, without values.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct KeyDescription {
-    /// The key, or the directory's common prefix.
-    pub key: String,
-    /// Number of keys in the directory; 0 for a single key.
-    pub count: usize,
-    /// Total size of the values, in bytes.
-    pub size: usize,
-    /// Flags of a single key.
-    pub flags: u64,
-    /// The session that holds the key; empty for a directory.
-    pub session: String,
-    /// Highest modify index.
-    pub modify_index: Index,
-}
-
 /// Declares read reply structs: the given fields plus flattened query metadata.
 #[macro_export]
 macro_rules! replies {
@@ -291,15 +276,12 @@ macro_rules! replies {
             $($(#[$field_doc])* pub $field: $type,)*
             /// Query metadata.
             #[serde(flatten)]
-            pub meta: $crate::QueryMeta,
+            pub meta: ::tribune_types::QueryMeta,
         }
         $crate::requests::read_replies!($name);
     )*};
 }
 pub use replies;
-
-/// Tags by service name.
-pub type ServiceTags = BTreeMap<String, Vec<String>>;
 
 /// A node with its instances by id.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -319,30 +301,6 @@ pub struct NodeServiceList {
     pub node: Option<Arc<Node>>,
     /// Its instances.
     pub services: Option<Vec<Arc<NodeService>>>,
-}
-
-/// A node with its services and checks, for the web UI.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct NodeInfo {
-    /// Node id.
-    #[serde(rename = "ID")]
-    pub id: String,
-    /// Node name.
-    pub node: String,
-    /// The peer that the node is imported from; empty for a local node.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub peer_name: String,
-    /// Address.
-    pub address: String,
-    /// Addresses by purpose.
-    pub tagged_addresses: StringMap,
-    /// Metadata.
-    pub meta: StringMap,
-    /// Instances.
-    pub services: Vec<Arc<NodeService>>,
-    /// Checks.
-    pub checks: Vec<Arc<HealthCheck>>,
 }
 
 replies! {
@@ -429,22 +387,6 @@ pub struct CoordinateUpdateRequest {
     pub token: String,
 }
 
-/// Stores the autopilot settings.
-#[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct AutopilotSetRequest {
-    /// Target datacenter.
-    pub datacenter: String,
-    /// The settings; `modify_index` is the index to compare with.
-    pub config: AutopilotConfig,
-    /// Whether to use check-and-set.
-    #[serde(rename = "CAS")]
-    pub cas: bool,
-    /// The caller's ACL token.
-    #[debug("{}", hidden(token))]
-    pub token: String,
-}
-
 /// Removes a server from the raft configuration, by id or by address.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -477,18 +419,18 @@ pub struct TransferLeaderRequest {
 }
 
 writes!(
-    super::RegisterRequest,
-    super::DeregisterRequest,
-    super::KvRequest,
-    super::SessionRequest,
-    super::txn::TxnRequest,
+    tribune_types::RegisterRequest,
+    tribune_types::DeregisterRequest,
+    tribune_types::KvRequest,
+    tribune_types::SessionRequest,
+    tribune_types::txn::TxnRequest,
     CoordinateUpdateRequest,
     AutopilotSetRequest,
     RaftRemovePeerRequest,
     TransferLeaderRequest,
 );
 
-impl Request for super::txn::TxnReadRequest {
+impl Request for tribune_types::txn::TxnReadRequest {
     fn datacenter(&self) -> &str {
         &self.datacenter
     }

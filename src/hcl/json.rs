@@ -1,6 +1,7 @@
 //! JSON parser that produces [`hcl::Value`] and the same error messages as Go's `encoding/json`.
 
-use super::hcl::{DuplicateKeys, MAX_DEPTH, Position, SyntaxError, already_set};
+use super::parser::{DuplicateKeys, already_set};
+use super::{MAX_DEPTH, Position, SyntaxError};
 use hcl::{Map, Value};
 
 /// Parses a document whose top-level value must be an object. For a duplicate key, the last value

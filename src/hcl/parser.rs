@@ -233,7 +233,7 @@ impl<'a> Parser<'a> {
 
 /// Returns the error for an attribute that is set twice.
 pub fn already_set(key: &str, position: Position) -> SyntaxError {
-    let key = tribune_types::go_quote(key);
+    let key = tribune_codec::go_quote(key);
     SyntaxError::plain(format!(
         "The argument {key} at {position} was already set. Each argument can only be defined once"
     ))

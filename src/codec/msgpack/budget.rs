@@ -54,17 +54,22 @@ impl Error {
 mod tests {
     use super::*;
     use crate::msgpack::{from_slice, to_vec};
-    use crate::{HealthCheck, Node};
     use std::sync::Arc;
+
+    #[derive(Default, serde::Deserialize)]
+    #[serde(default)]
+    struct Large {
+        _values: [u64; 32],
+    }
 
     #[test]
     fn elements_are_charged_by_their_decoded_size() {
         let nils = to_vec(&vec![(); 1000]).expect("encodes");
         let budget = 1000 * MIN_ELEMENT_BYTES;
         assert!(with_budget(budget, || from_slice::<Vec<String>>(&nils)).is_ok());
-        assert!(with_budget(budget, || from_slice::<Vec<Node>>(&nils)).is_err_and(|error| error.is_over_budget()));
-        assert!(with_budget(budget, || from_slice::<Vec<Arc<HealthCheck>>>(&nils)).is_err());
-        assert!(from_slice::<Vec<Node>>(&nils).is_ok(), "the budget ends with its closure");
+        assert!(with_budget(budget, || from_slice::<Vec<Large>>(&nils)).is_err_and(|error| error.is_over_budget()));
+        assert!(with_budget(budget, || from_slice::<Vec<Arc<Large>>>(&nils)).is_err());
+        assert!(from_slice::<Vec<Large>>(&nils).is_ok(), "the budget ends with its closure");
     }
 
     #[test]

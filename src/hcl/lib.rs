@@ -4,14 +4,13 @@
 //! merge, a block is a list of one object, and numbers may be octal. Error messages and positions
 //! match Consul's.
 
+pub mod json;
 mod parser;
 mod scanner;
 pub mod tree;
 mod value;
 
-pub(super) use parser::{DuplicateKeys, already_set};
-
-use super::json;
+use parser::DuplicateKeys;
 use std::fmt;
 
 /// Maximum nesting depth of lists and objects.

@@ -1,12 +1,12 @@
 //! Requests and replies about the cluster itself: liveness, raft progress, autopilot, user events, gossip keys
 //! (`spec/rpc.md` 10).
 
-use super::operator::ServerHealth;
-use super::requests::{Request, read_replies, reads};
-use super::{Blob, Index, QueryMeta, QueryOptions, StringMap};
-use crate::secret::hidden;
+use crate::requests::{Request, read_replies, reads};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use tribune_types::operator::ServerHealth;
+use tribune_types::secret::hidden;
+use tribune_types::{Blob, Index, QueryMeta, QueryOptions, StringMap};
 
 /// A request without content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ pub struct AutopilotServerHealth {
     /// Healthy.
     pub healthy: bool,
     /// RFC 3339 time of the last change of `healthy`.
-    #[serde(with = "super::time")]
+    #[serde(with = "tribune_codec::time")]
     pub stable_since: String,
 }
 
@@ -88,7 +88,7 @@ pub struct AutopilotServerState {
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotServerStats {
     /// Time since the last contact with the leader.
-    pub last_contact: super::GoDuration,
+    pub last_contact: tribune_types::GoDuration,
     /// Term of the last entry.
     pub last_term: u64,
     /// Index of the last entry.
@@ -113,7 +113,10 @@ pub struct AutopilotState {
 
 impl AutopilotState {
     /// Builds the state from the servers' health and their nodes' metadata.
-    pub fn of(health: &super::operator::ClusterHealth, meta: impl Fn(&ServerHealth) -> StringMap) -> AutopilotState {
+    pub fn of(
+        health: &tribune_types::operator::ClusterHealth,
+        meta: impl Fn(&ServerHealth) -> StringMap,
+    ) -> AutopilotState {
         let state = |server: &ServerHealth| match (server.leader, server.voter) {
             (true, _) => "leader",
             (false, true) => "voter",
