@@ -87,6 +87,8 @@ pub struct FederationStateRequest {
 mod tests {
     use super::*;
     use crate::HealthCheck;
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
 
     fn gateway(meta: &str, status: CheckStatus) -> CheckServiceNode {
         let meta = Some(BTreeMap::from([(WAN_FEDERATION.to_owned(), meta.to_owned())]));
