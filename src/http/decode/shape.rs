@@ -1,10 +1,10 @@
 //! Request body schemas and their validation (`spec/http-api.md` 1.5). Reproduces Go's handling of
 //! case-insensitive keys, aliases, unknown fields, nulls, durations and type errors.
 
-use super::scan::{Json, TOO_MANY};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 pub use tribune_codec::go_quote;
+use tribune_codec::json::{Json, TOO_MANY};
 use tribune_types::GoDuration;
 use tribune_types::bounds::DOCUMENT_STRUCTS;
 

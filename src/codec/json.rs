@@ -1,13 +1,16 @@
-//! A JSON parser for request bodies, with the syntax errors of Go's JSON scanner
-//! (`spec/http-api.md` 1.5).
+//! A JSON scanner with the syntax errors of Go's `encoding/json` (`spec/http-api.md` 1.5).
+//!
+//! It reads HTTP request bodies and configuration files. `serde_json` does not fit, because its
+//! error messages differ from Consul's and it rejects invalid UTF-8 and lone surrogates, which Go
+//! replaces with U+FFFD.
 
 use std::borrow::Cow;
-use tribune_types::bounds::{DOCUMENT_DEPTH, DOCUMENT_VALUES};
+use std::collections::HashSet;
 
-/// The error for nesting deeper than [`DOCUMENT_DEPTH`].
+/// The message of [`ErrorKind::TooDeep`].
 pub const TOO_DEEP: &str = "exceeded max depth";
 
-/// The error for more than [`DOCUMENT_VALUES`] values.
+/// The message of [`ErrorKind::TooManyValues`].
 pub const TOO_MANY: &str = "exceeded max number of values";
 
 /// A parsed JSON value. Numbers retain their source text.
@@ -23,7 +26,7 @@ pub enum Json<'a> {
     Text(Cow<'a, str>),
     /// An array.
     List(Vec<Json<'a>>),
-    /// An object in the order of the body.
+    /// An object in the order of the input.
     Object(Vec<(Cow<'a, str>, Json<'a>)>),
 }
 
@@ -41,55 +44,135 @@ impl Json<'_> {
     }
 }
 
-/// Parses one value and ignores any trailing bytes.
+/// Limits on the input.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Maximum nesting depth of arrays and objects.
+    pub depth: usize,
+    /// Maximum number of values, including arrays and objects.
+    pub values: usize,
+    /// Whether an object may contain a key only once.
+    pub unique_keys: bool,
+}
+
+/// A syntax error or an exceeded limit.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{kind}")]
+pub struct Error {
+    /// Byte offset in the input.
+    pub offset: usize,
+    /// What is wrong.
+    pub kind: ErrorKind,
+}
+
+/// The cause of an [`Error`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ErrorKind {
+    /// The input of [`scan_first`] contains no value.
+    #[error("EOF")]
+    Empty,
+    /// The input of [`scan_first`] ends inside a value.
+    #[error("unexpected EOF")]
+    TruncatedStream,
+    /// The input of [`scan_document`] ends before its value does.
+    #[error("unexpected end of JSON input")]
+    TruncatedDocument,
+    /// A byte is not allowed at its position.
+    #[error("invalid character {} {context}", quote(*.byte))]
+    InvalidCharacter {
+        /// The offending byte.
+        byte: u8,
+        /// What the scanner was reading, in Go's words.
+        context: String,
+    },
+    /// A number in the input of [`scan_document`] does not fit into an `f64`.
+    #[error("json: cannot unmarshal number {0} into Go value of type float64")]
+    NumberOutOfRange(String),
+    /// The input exceeds [`Limits::depth`].
+    #[error("{}", TOO_DEEP)]
+    TooDeep,
+    /// The input exceeds [`Limits::values`].
+    #[error("{}", TOO_MANY)]
+    TooManyValues,
+    /// An object repeats this key although [`Limits::unique_keys`] is set.
+    #[error("duplicate key {0:?}")]
+    DuplicateKey(String),
+}
+
+/// Parses the first value and ignores the bytes after it, like Go's `json.Decoder`.
 ///
 /// # Errors
-/// Returns `EOF` for an empty body, `unexpected EOF`, `invalid character ...`, [`TOO_DEEP`] or
-/// [`TOO_MANY`].
-pub fn scan(body: &[u8]) -> Result<Json<'_>, String> {
-    let mut scanner = Scanner { bytes: body, at: 0, depth: 0, values: 0 };
-    scanner.skip_space();
-    if scanner.at == body.len() {
-        return Err("EOF".into());
+/// Returns an error if the syntax is invalid or a limit is exceeded.
+pub fn scan_first(bytes: &[u8], limits: Limits) -> Result<Json<'_>, Error> {
+    let mut scanner = Scanner::new(bytes, limits, Mode::Stream);
+    if scanner.peek().is_err() {
+        return Err(scanner.error(ErrorKind::Empty));
     }
     scanner.value()
 }
 
+/// Parses one value that spans the whole input, like Go's `json.Unmarshal` into an `interface{}`.
+///
+/// # Errors
+/// Returns an error if the syntax is invalid, a limit is exceeded, or a number overflows an `f64`.
+pub fn scan_document(bytes: &[u8], limits: Limits) -> Result<Json<'_>, Error> {
+    let mut scanner = Scanner::new(bytes, limits, Mode::Document);
+    let value = scanner.value()?;
+    if scanner.peek().is_ok() {
+        return scanner.invalid("after top-level value");
+    }
+    Ok(value)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Stream,
+    Document,
+}
+
 struct Scanner<'a> {
     bytes: &'a [u8],
+    limits: Limits,
+    mode: Mode,
     at: usize,
     depth: usize,
     values: usize,
 }
 
 impl<'a> Scanner<'a> {
-    fn skip_space(&mut self) {
-        while matches!(self.bytes.get(self.at), Some(b' ' | b'\t' | b'\r' | b'\n')) {
-            self.at += 1;
-        }
+    fn new(bytes: &'a [u8], limits: Limits, mode: Mode) -> Scanner<'a> {
+        Scanner { bytes, limits, mode, at: 0, depth: 0, values: 0 }
+    }
+
+    fn error(&self, kind: ErrorKind) -> Error {
+        Error { offset: self.at, kind }
     }
 
     /// Skips whitespace and returns the next byte without consuming it.
-    fn peek(&mut self) -> Result<u8, String> {
-        self.skip_space();
+    fn peek(&mut self) -> Result<u8, Error> {
+        while matches!(self.bytes.get(self.at), Some(b' ' | b'\t' | b'\r' | b'\n')) {
+            self.at += 1;
+        }
         self.byte()
     }
 
     /// Returns the next byte without consuming it.
-    fn byte(&self) -> Result<u8, String> {
-        self.bytes.get(self.at).copied().ok_or_else(|| "unexpected EOF".into())
+    fn byte(&self) -> Result<u8, Error> {
+        self.bytes.get(self.at).copied().ok_or_else(|| match self.mode {
+            Mode::Stream => self.error(ErrorKind::TruncatedStream),
+            Mode::Document => self.error(ErrorKind::TruncatedDocument),
+        })
     }
 
-    /// Returns Go's syntax error for the current byte.
-    fn invalid<T>(&self, context: &str) -> Result<T, String> {
-        let byte = self.byte()?;
-        Err(format!("invalid character {} {context}", quote(byte)))
+    /// Returns the syntax error for the current byte.
+    fn invalid<T>(&self, context: &str) -> Result<T, Error> {
+        Err(self.error(ErrorKind::InvalidCharacter { byte: self.byte()?, context: context.to_owned() }))
     }
 
-    fn value(&mut self) -> Result<Json<'a>, String> {
+    fn value(&mut self) -> Result<Json<'a>, Error> {
         self.values += 1;
-        if self.values > DOCUMENT_VALUES {
-            return Err(TOO_MANY.into());
+        if self.values > self.limits.values {
+            return Err(self.error(ErrorKind::TooManyValues));
         }
         match self.peek()? {
             b'{' => self.nested(Self::object),
@@ -103,10 +186,10 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn nested(&mut self, read: fn(&mut Self) -> Result<Json<'a>, String>) -> Result<Json<'a>, String> {
+    fn nested(&mut self, read: fn(&mut Self) -> Result<Json<'a>, Error>) -> Result<Json<'a>, Error> {
         self.depth += 1;
-        if self.depth > DOCUMENT_DEPTH {
-            return Err(TOO_DEEP.into());
+        if self.depth > self.limits.depth {
+            return Err(self.error(ErrorKind::TooDeep));
         }
         self.at += 1;
         let value = read(self);
@@ -114,8 +197,9 @@ impl<'a> Scanner<'a> {
         value
     }
 
-    fn object(&mut self) -> Result<Json<'a>, String> {
+    fn object(&mut self) -> Result<Json<'a>, Error> {
         let mut members = Vec::new();
+        let mut seen = self.limits.unique_keys.then(HashSet::new);
         if self.peek()? == b'}' {
             self.at += 1;
             return Ok(Json::Object(members));
@@ -124,7 +208,11 @@ impl<'a> Scanner<'a> {
             if self.peek()? != b'"' {
                 return self.invalid("looking for beginning of object key string");
             }
+            let offset = self.at;
             let key = self.string()?;
+            if seen.as_mut().is_some_and(|seen| !seen.insert(key.clone())) {
+                return Err(Error { offset, kind: ErrorKind::DuplicateKey(key.into_owned()) });
+            }
             if self.peek()? != b':' {
                 return self.invalid("after object key");
             }
@@ -141,7 +229,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn list(&mut self) -> Result<Json<'a>, String> {
+    fn list(&mut self) -> Result<Json<'a>, Error> {
         let mut items = Vec::new();
         if self.peek()? == b']' {
             self.at += 1;
@@ -160,7 +248,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn literal(&mut self, word: &str, value: Json<'a>) -> Result<Json<'a>, String> {
+    fn literal(&mut self, word: &str, value: Json<'a>) -> Result<Json<'a>, Error> {
         for expected in word.bytes() {
             if self.byte()? != expected {
                 return self.invalid(&format!("in literal {word} (expecting {})", quote(expected)));
@@ -170,7 +258,7 @@ impl<'a> Scanner<'a> {
         Ok(value)
     }
 
-    fn digits(&mut self, context: &str) -> Result<(), String> {
+    fn digits(&mut self, context: &str) -> Result<(), Error> {
         if !self.byte()?.is_ascii_digit() {
             return self.invalid(context);
         }
@@ -180,7 +268,7 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    fn number(&mut self) -> Result<Json<'a>, String> {
+    fn number(&mut self) -> Result<Json<'a>, Error> {
         let start = self.at;
         if self.byte()? == b'-' {
             self.at += 1;
@@ -202,11 +290,14 @@ impl<'a> Scanner<'a> {
             self.digits("in exponent of numeric literal")?;
         }
         let text = std::str::from_utf8(&self.bytes[start..self.at]).expect("digits and signs are ASCII");
+        if self.mode == Mode::Document && !text.parse().is_ok_and(f64::is_finite) {
+            return Err(self.error(ErrorKind::NumberOutOfRange(text.to_owned())));
+        }
         Ok(Json::Number(text))
     }
 
     /// Parses a string, starting at its opening quote.
-    fn string(&mut self) -> Result<Cow<'a, str>, String> {
+    fn string(&mut self) -> Result<Cow<'a, str>, Error> {
         self.at += 1;
         let start = self.at;
         loop {
@@ -243,7 +334,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Parses the escape sequence after a backslash.
-    fn escape(&mut self) -> Result<char, String> {
+    fn escape(&mut self) -> Result<char, Error> {
         let character = match self.byte()? {
             b'b' => '\u{8}',
             b'f' => '\u{c}',
@@ -261,7 +352,7 @@ impl<'a> Scanner<'a> {
         Ok(character)
     }
 
-    fn hex4(&mut self) -> Result<u32, String> {
+    fn hex4(&mut self) -> Result<u32, Error> {
         let mut code = 0;
         for _ in 0..4 {
             match char::from(self.byte()?).to_digit(16) {
@@ -275,7 +366,7 @@ impl<'a> Scanner<'a> {
 
     /// Parses the digits of a `\u` escape, including the second half of a surrogate pair. Lone
     /// surrogates become U+FFFD.
-    fn unicode_escape(&mut self) -> Result<char, String> {
+    fn unicode_escape(&mut self) -> Result<char, Error> {
         let first = self.hex4()?;
         if (0xd800..0xdc00).contains(&first) && self.bytes[self.at..].starts_with(b"\\u") {
             let back = self.at;
@@ -314,6 +405,12 @@ fn quote(byte: u8) -> String {
 mod tests {
     use super::*;
 
+    const LIMITS: Limits = Limits { depth: 64, values: 1000, unique_keys: false };
+
+    fn scan(bytes: &[u8]) -> Result<Json<'_>, Error> {
+        scan_first(bytes, LIMITS)
+    }
+
     #[test]
     fn syntax_errors_match_go() {
         let cases: [(&[u8], &str); 24] = [
@@ -343,23 +440,45 @@ mod tests {
             (b"\"", "unexpected EOF"),
         ];
         for (body, expected) in cases {
-            assert_eq!(scan(body).expect_err("not JSON"), expected, "{}", body.escape_ascii());
+            assert_eq!(scan(body).expect_err("not JSON").to_string(), expected, "{}", body.escape_ascii());
         }
+    }
+
+    #[test]
+    fn document_errors_match_go_and_have_offsets() {
+        for (text, offset, expected) in [
+            (" ", 1, "unexpected end of JSON input"),
+            ("{\"a\":", 5, "unexpected end of JSON input"),
+            ("{} x", 3, "invalid character 'x' after top-level value"),
+            ("[1e999]", 6, "json: cannot unmarshal number 1e999 into Go value of type float64"),
+        ] {
+            let error = scan_document(text.as_bytes(), LIMITS).expect_err("invalid");
+            assert_eq!((error.offset, error.to_string().as_str()), (offset, expected), "{text}");
+        }
+        assert_eq!(scan_document(b" 1 \n", LIMITS), Ok(Json::Number("1")));
+        assert_eq!(scan(b"1e999"), Ok(Json::Number("1e999")), "the field's type decides");
+    }
+
+    #[test]
+    fn duplicate_keys_are_rejected_on_request() {
+        let (text, unique) = (br#"{"a":{"a":1},"\u0061":2}"#, Limits { unique_keys: true, ..LIMITS });
+        assert!(scan_document(text, LIMITS).is_ok());
+        assert_eq!(scan_document(text, unique), Err(Error { offset: 13, kind: ErrorKind::DuplicateKey("a".into()) }));
     }
 
     #[test]
     fn nesting_is_bounded() {
         let deep = "[".repeat(100_000);
-        assert_eq!(scan(deep.as_bytes()).expect_err("too deep"), "exceeded max depth");
-        let fine = format!("{}{}", "[".repeat(DOCUMENT_DEPTH), "]".repeat(DOCUMENT_DEPTH));
+        assert_eq!(scan(deep.as_bytes()).expect_err("too deep").to_string(), "exceeded max depth");
+        let fine = format!("{}{}", "[".repeat(LIMITS.depth), "]".repeat(LIMITS.depth));
         assert!(scan(fine.as_bytes()).is_ok());
     }
 
     #[test]
     fn the_number_of_values_is_bounded() {
         let list = |count: usize| format!("[{}]", vec!["1"; count].join(","));
-        assert!(scan(list(DOCUMENT_VALUES - 1).as_bytes()).is_ok());
-        assert_eq!(scan(list(DOCUMENT_VALUES).as_bytes()).expect_err("too many"), TOO_MANY);
+        assert!(scan(list(LIMITS.values - 1).as_bytes()).is_ok());
+        assert_eq!(scan(list(LIMITS.values).as_bytes()).expect_err("too many").to_string(), TOO_MANY);
     }
 
     #[test]
