@@ -3,6 +3,11 @@
 //!
 //! All session state is behind one briefly held lock. Frames of all streams collect in one buffer
 //! that the driver writes in a batch, so many small calls share a system call.
+//!
+//! The `yamux` crate (0.14) cannot enforce the limits of the RPC port (`docs/limits.md`). It keeps
+//! reading until each stream's 256 KiB window is full, so a session with 8192 streams could buffer
+//! 2 GiB instead of 32 MiB, and at its stream limit it ends the whole session instead of rejecting
+//! the one stream.
 
 mod frame;
 pub(super) mod fuzz;
