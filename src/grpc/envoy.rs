@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Response, Status, Streaming};
+use tracing::Instrument;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_agent::{Agent, ENVOY_MINORS, ExternalProxy};
 use tribune_rpc::grpc_limits::{ValueLimit, first_message};
@@ -155,8 +156,9 @@ async fn serve(
         agent.resolve(token).await.and_then(|authorizer| authorizer.check(Resource::Service, Access::Write, service));
     allowed.map_err(|error| denied(Some(id), error))?;
     tracing::debug!(target: "agent.envoy", proxy = id, "Envoy connected");
+    let span = tracing::error_span!(target: "agent.envoy", "xds_stream", proxy = id);
     tokio::select! {
-        end = push_updates(agent, &proxy, id, first, requests, sender) => end,
+        end = push_updates(agent, &proxy, first, requests, sender).instrument(span) => end,
         status = call::revoked(agent, token, |authorizer| is_allowed(authorizer, service)) => Err(status),
     }
 }
@@ -165,7 +167,6 @@ async fn serve(
 async fn push_updates(
     agent: &Agent,
     proxy: &ExternalProxy,
-    id: &str,
     first: DeltaDiscoveryRequest,
     mut requests: Streaming<DeltaDiscoveryRequest>,
     sender: &ResponseSender,
@@ -181,7 +182,7 @@ async fn push_updates(
             }
             if let Err(nack) = exchange.handle_request(request) {
                 let (kind, why) = (nack.kind, nack.reason);
-                tracing::error!(target: "agent.envoy", proxy = id, ?kind, why, "Envoy rejected a configuration update (NACK)");
+                tracing::error!(target: "agent.envoy", ?kind, why, "Envoy rejected a configuration update (NACK)");
             }
         }
         while let Some(response) = exchange.respond() {
@@ -204,7 +205,7 @@ async fn push_updates(
                 let rejected = translator.over_budget();
                 if rejected > 0 && !was_over_budget {
                     let message = "xDS resources exceed the proxy's memory budget: those that do not fit reject all traffic";
-                    tracing::error!(target: "agent.envoy", proxy = id, rejected, "{message}");
+                    tracing::error!(target: "agent.envoy", rejected, "{message}");
                 }
             }
         }

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{interval, timeout};
+use tracing::Instrument;
 use tribune_mesh::entries::mesh::MeshTls;
 use tribune_mesh::proxy_state::{self as model, Accept, Bind, Identity, Protocol, ProxyState};
 
@@ -86,7 +87,8 @@ impl Proxy {
             draining: Vec::new(),
             published,
         };
-        Proxy { stop, status, task: tokio::spawn(worker.run(state, phase)) }
+        let span = tracing::error_span!(target: "proxy", "proxy", proxy = name);
+        Proxy { stop, status, task: tokio::spawn(worker.run(state, phase).instrument(span)) }
     }
 
     /// Returns a receiver for status updates.
@@ -222,8 +224,7 @@ impl Worker {
                 self.identity = identity.cloned();
             }
             Err(error) => {
-                let proxy = &*self.shared.name;
-                tracing::error!(target: "proxy", proxy, %error, "ignoring invalid certificate");
+                tracing::error!(target: "proxy", %error, "ignoring invalid certificate");
             }
         }
     }

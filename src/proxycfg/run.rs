@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tracing::Instrument;
 use tribune_mesh::proxy_state::ProxyState;
 use tribune_proxy::{Proxy, Status};
 
@@ -35,7 +36,8 @@ impl Sidecar {
         let (publish, state) = watch::channel(Arc::default());
         let (report, violation) = watch::channel(None);
         let (states, kind, revocation) = (follower.state(), follower.kind(), follower.revocation());
-        tokio::spawn(apply_restrictions(id.to_owned(), states, kind, revocation, paths, publish, report));
+        let span = tracing::error_span!(target: "proxy", "restrictions", proxy = id);
+        tokio::spawn(apply_restrictions(states, kind, revocation, paths, publish, report).instrument(span));
         let proxy = Proxy::start(id, state.clone(), rand::random());
         Sidecar { follower, proxy, state, violation }
     }
@@ -74,7 +76,6 @@ impl Sidecar {
 
 /// Restricts each state and passes it to the proxy, until the follower is dropped.
 async fn apply_restrictions(
-    proxy: String,
     mut states: watch::Receiver<Arc<ProxyState>>,
     kind: watch::Receiver<String>,
     mut revocation: watch::Receiver<Option<String>>,
@@ -107,14 +108,14 @@ async fn apply_restrictions(
             None => restrict(&full, &kind, policy.as_ref()),
         };
         for error in skipped.difference(&logged) {
-            tracing::error!(target: "proxy", proxy, %error, "skipping a socket or file");
+            tracing::error!(target: "proxy", %error, "skipping a socket or file");
         }
         logged = skipped;
         publish.send_replace(Arc::new(state));
         if *report.borrow() != fatal {
             match &fatal {
-                Some(error) => tracing::error!(target: "proxy", proxy, %error, "rejecting all traffic"),
-                None => tracing::info!(target: "proxy", proxy, "accepting traffic again"),
+                Some(error) => tracing::error!(target: "proxy", %error, "rejecting all traffic"),
+                None => tracing::info!(target: "proxy", "accepting traffic again"),
             }
             report.send_replace(fatal);
         }

@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, interval, sleep, timeout};
+use tracing::Instrument;
 use tribune_peering::{Peering, PeeringState};
 use tribune_rpc::peerstream::Incoming;
 use tribune_rpc::peerstream::messages::{EmptyMessage, Payload, Rejection, ReplicationMessage, Request, TOPICS, Topic};
@@ -73,9 +74,10 @@ pub async fn run(
     let reader = Reader { server, peering: &peering, incoming, acks, subscribed };
     let renewed = until(server, &peering, |row| row.is_some_and(|row| row.peer_id != peering.peer_id));
     let writer = Writer { server, peering: &peering, side, outgoing, queue, subscriptions };
+    let span = tracing::error_span!(target: "agent.server.peering", "stream", peer = %peering.name);
     let end = tokio::select! {
-        end = reader.run() => end,
-        end = writer.run() => end,
+        end = reader.run().instrument(span.clone()) => end,
+        end = writer.run().instrument(span) => end,
         () = guard.superseded() => End::Replaced,
         () = renewed => End::Lost("the peering was re-established with a new token".into()),
         _ = readiness.wait_for(|ready| !ready) => End::Lost("this server is no longer the leader".into()),
@@ -128,8 +130,7 @@ impl Reader<'_> {
                 Some(Payload::Response(response)) => {
                     let taken = imports.handle_update(&response).await;
                     if let Err(reason) = &taken {
-                        let (peer, resource) = (&self.peering.name, &response.id);
-                        tracing::warn!(target: "agent.server.peering", %peer, ?resource, error = %reason, "rejected a resource from peer");
+                        tracing::warn!(target: "agent.server.peering", resource = ?response.id, error = %reason, "rejected a resource from peer");
                     }
                     let error = taken.err().map(|message| Rejection { code: UNKNOWN, message });
                     let ack = Request { peer_id: String::new(), nonce: response.nonce, url: response.url, error };
@@ -148,8 +149,7 @@ impl Reader<'_> {
     fn request(&self, request: &Request) {
         let Some(topic) = Topic::of(&request.url) else { return };
         if let Some(error) = &request.error {
-            let (peer, error) = (&self.peering.name, &error.message);
-            tracing::warn!(target: "agent.server.peering", %peer, ?topic, ?error, "peer rejected a resource");
+            tracing::warn!(target: "agent.server.peering", ?topic, error = ?error.message, "peer rejected a resource");
         }
         self.subscribed.send_if_modified(|subscribed| subscribed.insert(topic));
     }
@@ -157,7 +157,7 @@ impl Reader<'_> {
 
 /// Records that the peer has terminated the peering.
 async fn terminated(server: &Server, peering: &Peering) -> End {
-    tracing::info!(target: "agent.server.peering", peer = %peering.name, "the other cluster has removed the peering");
+    tracing::info!(target: "agent.server.peering", "the other cluster has removed the peering");
     match server.apply(Command::PeeringTerminate(peering.id.clone()), "").await {
         Ok(_) => End::Terminated,
         Err(error) => End::Lost(error.message),

@@ -3,14 +3,19 @@
 use crate::platform;
 use std::fmt::{Debug, Write};
 use tracing::field::Field;
-use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+use tracing_subscriber::registry::Registry;
 
-/// A `tracing` subscriber for the replay of one seed. It ignores spans.
-pub struct Logger;
+/// Returns a `tracing` subscriber for the replay of one seed. It ignores spans.
+pub fn subscriber() -> impl Subscriber {
+    Registry::default().with(Logger)
+}
 
-impl Subscriber for Logger {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+struct Logger;
+
+impl Layer<Registry> for Logger {
+    fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, Registry>) -> bool {
         let maximum = match metadata.target() {
             target if target.starts_with("agent") || target.starts_with("simulation") => Level::DEBUG,
             target if target.starts_with("openraft") => Level::ERROR,
@@ -19,7 +24,7 @@ impl Subscriber for Logger {
         metadata.is_event() && *metadata.level() <= maximum
     }
 
-    fn event(&self, event: &Event<'_>) {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
         let mut line = String::new();
         event.record(&mut |field: &Field, value: &dyn Debug| {
             let _ = match field.name() {
@@ -36,16 +41,4 @@ impl Subscriber for Logger {
             None => println!("========{line}"),
         }
     }
-
-    fn new_span(&self, _: &Attributes<'_>) -> Id {
-        Id::from_u64(1)
-    }
-
-    fn record(&self, _: &Id, _: &Record<'_>) {}
-
-    fn record_follows_from(&self, _: &Id, _: &Id) {}
-
-    fn enter(&self, _: &Id) {}
-
-    fn exit(&self, _: &Id) {}
 }

@@ -36,7 +36,7 @@ fn run(seed: u64, logs: bool) -> thread::Result<scenario::Report> {
     let simulate = move || {
         let _finished = finished;
         match logs {
-            true => tracing::subscriber::with_default(logger::Logger, || scenario::run(seed)),
+            true => tracing::subscriber::with_default(logger::subscriber(), || scenario::run(seed)),
             false => scenario::run(seed),
         }
     };

@@ -34,6 +34,20 @@ pub struct Record {
     pub pairs: Vec<(String, FieldValue)>,
 }
 
+/// The fields of an event or a span, in their original order.
+#[derive(Debug, Default)]
+pub struct Fields(Vec<(String, FieldValue)>);
+
+impl Fields {
+    /// Sets a field. A span may record the same field again.
+    fn add(&mut self, field: &Field, value: FieldValue) {
+        match self.0.iter_mut().find(|(name, _)| name == field.name()) {
+            Some((_, old)) => *old = value,
+            None => self.0.push((field.name().to_owned(), value)),
+        }
+    }
+}
+
 impl Record {
     /// Creates a record from a tracing event, with the current time.
     pub fn from_event(event: &Event<'_>) -> Record {
@@ -44,7 +58,14 @@ impl Record {
             message: String::new(),
             pairs: Vec::new(),
         };
-        event.record(&mut record);
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        for (name, value) in fields.0 {
+            match (name.as_str(), value) {
+                ("message", FieldValue::Text(text) | FieldValue::Printed(text)) => record.message = text,
+                (_, value) => record.pairs.push((name, value)),
+            }
+        }
         record
     }
 
@@ -54,10 +75,12 @@ impl Record {
         Record { time: Local::now(), level, module: "agent".to_owned(), message: message.to_owned(), pairs }
     }
 
-    fn add(&mut self, field: &Field, pair: FieldValue) {
-        match (field.name(), pair) {
-            ("message", FieldValue::Text(text) | FieldValue::Printed(text)) => self.message = text,
-            (name, pair) => self.pairs.push((name.to_owned(), pair)),
+    /// Appends the fields of an enclosing span, except those whose names the record already has.
+    pub fn inherit(&mut self, span: &Fields) {
+        for (name, value) in &span.0 {
+            if self.pairs.iter().all(|(known, _)| known != name) {
+                self.pairs.push((name.clone(), value.clone()));
+            }
         }
     }
 
@@ -99,7 +122,7 @@ impl Record {
     }
 }
 
-impl Visit for Record {
+impl Visit for Fields {
     fn record_f64(&mut self, field: &Field, value: f64) {
         self.add(field, FieldValue::Plain(value.into()));
     }

@@ -1,8 +1,13 @@
-//! Logging: a `tracing` subscriber that writes hclog's text and JSON formats (`spec/cli.md` 10.5).
+//! Logging: a `tracing-subscriber` layer for hclog's text and JSON formats (`spec/cli.md` 10.5).
 //!
 //! An event's target is the logger name, as in `tracing::info!(target: "agent.server", service =
 //! %id, "Synced service")`. Library events are logged only at the error level. Lines go to stdout
 //! and, if configured, to a file and syslog. Each monitor receives lines at its own level.
+//!
+//! The fields of enclosing spans follow an event's own, innermost span first. Create a span with
+//! `error_span!` and a logger name as its target: a span of a lower level would be missing from
+//! warnings and errors while that level is disabled. Do not put a span around lines that must match
+//! Consul's. The spans of libraries are always disabled.
 
 mod file;
 mod format;
@@ -11,7 +16,7 @@ mod syslog;
 pub use file::{LogFile, MODE, Rotation};
 
 use super::limits;
-use format::Record;
+use format::{Fields, Record};
 use parking_lot::Mutex;
 use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -21,6 +26,8 @@ use syslog::Syslog;
 use tokio::sync::mpsc;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber, span};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+use tracing_subscriber::registry::Registry;
 
 /// Number of lines buffered for a slow monitor. Further lines are dropped.
 pub const MONITOR_BUFFER: usize = 512;
@@ -162,7 +169,8 @@ impl Hub {
 
     fn is_enabled(&self, metadata: &Metadata<'_>) -> bool {
         let level = verbosity(*metadata.level());
-        level <= self.max_verbosity.load(Relaxed) && (format::is_tribune_target(metadata.target()) || level == 1)
+        level <= self.max_verbosity.load(Relaxed)
+            && (format::is_tribune_target(metadata.target()) || (level == 1 && metadata.is_event()))
     }
 
     fn write(&self, record: &Record) {
@@ -212,28 +220,52 @@ impl Outputs {
     }
 }
 
-/// A `tracing` subscriber that forwards events to a [`Hub`]. Spans are disabled.
-pub struct HubSubscriber(pub Arc<Hub>);
+/// Returns a `tracing` subscriber that writes to `hub`.
+fn subscriber(hub: Arc<Hub>) -> impl Subscriber {
+    Registry::default().with(HubLayer(hub))
+}
 
-impl Subscriber for HubSubscriber {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && self.0.is_enabled(metadata)
+/// Forwards events to a [`Hub`], and stores the fields of each span in the registry.
+///
+/// The layer filters for the whole subscriber, so `tracing` caches the decision at each call site
+/// and a disabled event or span never reaches the registry.
+struct HubLayer(Arc<Hub>);
+
+impl Layer<Registry> for HubLayer {
+    fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, Registry>) -> bool {
+        self.0.is_enabled(metadata)
     }
+
     fn max_level_hint(&self) -> Option<LevelFilter> {
         const LEVELS: [LevelFilter; 5] =
             [LevelFilter::ERROR, LevelFilter::WARN, LevelFilter::INFO, LevelFilter::DEBUG, LevelFilter::TRACE];
         LEVELS.get(self.0.max_verbosity.load(Relaxed).saturating_sub(1)).copied()
     }
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
+
+    fn on_new_span(&self, attributes: &span::Attributes<'_>, id: &span::Id, context: Context<'_, Registry>) {
+        let Some(span) = context.span(id) else { return };
+        let mut fields = Fields::default();
+        attributes.record(&mut fields);
+        span.extensions_mut().insert(fields);
     }
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-    fn event(&self, event: &Event<'_>) {
-        self.0.write(&Record::from_event(event));
+
+    fn on_record(&self, id: &span::Id, values: &span::Record<'_>, context: Context<'_, Registry>) {
+        if let Some(span) = context.span(id)
+            && let Some(fields) = span.extensions_mut().get_mut::<Fields>()
+        {
+            values.record(fields);
+        }
     }
-    fn enter(&self, _: &span::Id) {}
-    fn exit(&self, _: &span::Id) {}
+
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, Registry>) {
+        let mut record = Record::from_event(event);
+        for span in context.event_scope(event).into_iter().flatten() {
+            if let Some(fields) = span.extensions().get::<Fields>() {
+                record.inherit(fields);
+            }
+        }
+        self.0.write(&record);
+    }
 }
 
 /// Returns the process-wide hub. Before [`start`] there is none, and events are discarded.
@@ -251,7 +283,7 @@ pub fn start(settings: &Settings) -> std::io::Result<()> {
     let hub = Arc::new(Hub::open(settings, Box::new(std::io::stdout()))?);
     let taken = || std::io::Error::other("logging was already started");
     HUB.set(hub.clone()).map_err(|_| taken())?;
-    tracing::subscriber::set_global_default(HubSubscriber(hub)).map_err(|_| taken())
+    tracing::subscriber::set_global_default(subscriber(hub)).map_err(|_| taken())
 }
 
 /// Flushes the buffered lines to the console and stops buffering.
@@ -336,7 +368,7 @@ mod tests {
         let console = Console::default();
         let hub = Hub::open(&Settings { level, ..Settings::default() }, Box::new(console.clone())).expect("no files");
         let hub = Arc::new(hub);
-        let guard = tracing::subscriber::set_default(HubSubscriber(hub.clone()));
+        let guard = tracing::subscriber::set_default(subscriber(hub.clone()));
         (hub, console, guard)
     }
 
@@ -373,7 +405,7 @@ mod tests {
         let console = Console::default();
         let settings = Settings { file: Some(rotation), ..Settings::default() };
         let hub = Arc::new(Hub::open(&settings, Box::new(console.clone())).expect("a file"));
-        let _guard = tracing::subscriber::set_default(HubSubscriber(hub.clone()));
+        let _guard = tracing::subscriber::set_default(subscriber(hub.clone()));
         hub.release();
         std::fs::rename(&logs, &away).expect("moved");
         hub.reopen();
@@ -393,6 +425,34 @@ mod tests {
         tracing::warn!(target: "openraft::core", "chatter");
         tracing::error!(target: "openraft::core", "failure");
         assert_eq!(console.messages(), ["failure"]);
+    }
+
+    #[tokio::test]
+    async fn span_fields_follow_the_event_fields_in_text_and_json() {
+        let (hub, console, _guard) = log(Level::ERROR);
+        hub.release();
+        let mut monitor = hub.monitor(Level::ERROR, true);
+        let outer = tracing::error_span!(target: "proxy", "outer", proxy = "web", port = 1, kind = "outer").entered();
+        let inner = tracing::error_span!(target: "proxy", "inner", port = 2, peer = tracing::field::Empty).entered();
+        inner.record("peer", "east");
+        inner.record("port", 3);
+        tracing::error!(target: "proxy", kind = "event", "inside");
+        drop((inner, outer));
+        tracing::error!(target: "proxy", "outside");
+        assert_eq!(console.messages(), ["kind=event port=3 peer=east proxy=web", "outside"]);
+        let json = monitor.next().await.expect("a line");
+        assert!(json.trim_end().ends_with(r#""kind":"event","peer":"east","port":3,"proxy":"web"}"#), "{json}");
+    }
+
+    #[test]
+    fn library_spans_are_disabled_and_add_no_fields() {
+        let (hub, console, _guard) = log(Level::TRACE);
+        hub.release();
+        let _ours = tracing::error_span!(target: "agent", "ours", peer = "east").entered();
+        let foreign = tracing::error_span!(target: "h2::proto", "connection", stream = 7).entered();
+        assert!(foreign.is_disabled());
+        tracing::info!(target: "agent", "inside");
+        assert_eq!(console.messages(), ["peer=east"]);
     }
 
     #[tokio::test]
