@@ -1,9 +1,10 @@
 //! Compiles policy rules into permissions, caching both the parsed rules and the merged result.
 
-use super::lru::LruCache;
 use super::permissions::{Base, Permissions};
 use super::rules::Rules;
+use lru::LruCache;
 use parking_lot::Mutex;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use tribune_types::Result;
 
@@ -20,7 +21,13 @@ pub struct Compiler {
 impl Compiler {
     /// Creates a compiler with the given cache capacities (`spec/acl-and-tls.md` 5.3).
     pub fn new(base: Base, policies: usize, permissions: usize) -> Compiler {
-        Compiler { base, parsed: Mutex::new(LruCache::new(policies)), merged: Mutex::new(LruCache::new(permissions)) }
+        let [policies, permissions] =
+            [policies, permissions].map(|size| NonZeroUsize::new(size).unwrap_or(NonZeroUsize::MIN));
+        Compiler {
+            base,
+            parsed: Mutex::new(LruCache::sparse(policies)),
+            merged: Mutex::new(LruCache::sparse(permissions)),
+        }
     }
 
     /// Returns the default policy, which applies when no rule matches.
@@ -41,7 +48,7 @@ impl Compiler {
         }
         let rules: Vec<Arc<Rules>> = texts.iter().map(|text| self.rules(text)).collect::<Result<_>>()?;
         let permissions = Arc::new(Permissions::merged(self.base, rules.iter().map(|rules| &**rules)));
-        self.merged.lock().insert(texts, Arc::clone(&permissions));
+        self.merged.lock().put(texts, Arc::clone(&permissions));
         Ok(permissions)
     }
 
@@ -50,7 +57,7 @@ impl Compiler {
             return Ok(Arc::clone(cached));
         }
         let rules = Arc::new(Rules::parse(text)?);
-        self.parsed.lock().insert(Arc::clone(text), Arc::clone(&rules));
+        self.parsed.lock().put(Arc::clone(text), Arc::clone(&rules));
         Ok(rules)
     }
 }

@@ -9,7 +9,6 @@ mod authorizer;
 mod compile;
 #[doc(hidden)]
 pub mod fuzzing;
-pub mod lru;
 mod permissions;
 mod resource;
 mod rules;

@@ -2,28 +2,24 @@
 //! to evaluate on a few rows.
 
 use super::evaluate::Program;
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use lru::LruCache;
+use std::num::NonZeroUsize;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 /// Maximum number of cached filters.
-const MAX_ENTRIES: usize = 32;
+const MAX_ENTRIES: NonZeroUsize = NonZeroUsize::new(32).expect("not zero");
 /// Maximum length of a cached expression.
 const MAX_EXPRESSION_BYTES: usize = 1 << 10;
 /// Maximum number of patterns in a cached filter. With the per-pattern size limit, this bounds
 /// memory use.
 const MAX_CACHED_PATTERNS: usize = 4;
 
-struct CacheEntry {
-    /// Name of the row type.
-    rows: &'static str,
-    text: Box<str>,
-    program: Arc<Program>,
-}
+/// Programs by the name of their row type and their expression.
+type Programs = LruCache<(&'static str, Box<str>), Arc<Program>>;
 
-/// Ordered from least to most recently used.
-static CACHE: Mutex<VecDeque<CacheEntry>> = Mutex::new(VecDeque::new());
+static CACHE: LazyLock<Mutex<Programs>> = LazyLock::new(|| Mutex::new(LruCache::new(MAX_ENTRIES)));
 
-fn lock_cache() -> MutexGuard<'static, VecDeque<CacheEntry>> {
+fn lock_cache() -> MutexGuard<'static, Programs> {
     CACHE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -32,22 +28,14 @@ pub fn get(rows: &'static str, text: &str) -> Option<Arc<Program>> {
     if text.is_empty() || text.len() > MAX_EXPRESSION_BYTES {
         return None;
     }
-    let mut entries = lock_cache();
-    let at = entries.iter().rposition(|entry| *entry.text == *text && entry.rows == rows)?;
-    let found = entries.remove(at)?;
-    let program = Arc::clone(&found.program);
-    entries.push_back(found);
-    Some(program)
+    let key = (rows, text.into());
+    lock_cache().get(&key).cloned()
 }
 
-/// Caches a program if it has patterns and is within the limits, evicting the oldest entry if full.
+/// Caches a program if it has patterns and is within the limits.
 pub fn put(rows: &'static str, text: &str, program: &Arc<Program>) {
     if text.len() > MAX_EXPRESSION_BYTES || !(1..=MAX_CACHED_PATTERNS).contains(&program.size().patterns) {
         return;
     }
-    let mut entries = lock_cache();
-    if entries.len() >= MAX_ENTRIES {
-        entries.pop_front();
-    }
-    entries.push_back(CacheEntry { rows, text: text.into(), program: Arc::clone(program) });
+    lock_cache().put((rows, text.into()), Arc::clone(program));
 }

@@ -1,29 +1,31 @@
 //! mTLS certificate verification. A peer's chain is checked only against the roots of the trust
 //! domain in its SPIFFE ID.
 
-use parking_lot::RwLock;
+use lru::LruCache;
+use parking_lot::Mutex;
 use ring::digest;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
 };
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
-use tribune_tls::x509::{ParsedCert, peer_uri};
+use tribune_tls::x509::{ParsedCert, PeerUriError, peer_uri};
 use tribune_tls::{pem, provider};
-use tribune_types::spiffe::SpiffeId;
+use tribune_types::spiffe::{SpiffeError, SpiffeId};
 
 /// Returns the SPIFFE ID of a certificate.
 ///
 /// # Errors
 /// Returns an error unless the certificate has exactly one valid ID.
-pub fn id_of(certificate: &CertificateDer<'_>) -> Result<SpiffeId, String> {
-    SpiffeId::parse(&peer_uri(certificate).map_err(|error| error.to_string())?)
+pub fn id_of(certificate: &CertificateDer<'_>) -> Result<SpiffeId, UntrustedPeer> {
+    Ok(SpiffeId::parse(&peer_uri(certificate)?)?)
 }
 
 /// A client and server certificate verifier with separate roots for each trust domain.
@@ -66,42 +68,70 @@ fn expiry_of(certificate: &[u8]) -> u64 {
 }
 
 /// Maximum number of cached chains.
-const MAX_CACHED_CHAINS: usize = 4096;
+const MAX_CACHED_CHAINS: NonZeroUsize = NonZeroUsize::new(4096).expect("not zero");
 
 /// A cache of verified chains, so that their signatures are checked once instead of on every
 /// connection. New roots start with an empty cache. Possession of the private key is still checked
 /// in every handshake.
-#[derive(Debug, Default)]
-struct VerifiedChainCache(RwLock<HashMap<[u8; 32], u64>>);
+#[derive(Debug)]
+struct VerifiedChainCache(Mutex<LruCache<[u8; 32], u64>>);
+
+impl Default for VerifiedChainCache {
+    fn default() -> VerifiedChainCache {
+        VerifiedChainCache(Mutex::new(LruCache::sparse(MAX_CACHED_CHAINS)))
+    }
+}
 
 impl VerifiedChainCache {
     fn contains(&self, digest: &[u8; 32], now: UnixTime) -> bool {
-        self.0.read().get(digest).is_some_and(|expiry| now.as_secs() <= *expiry)
+        self.0.lock().get(digest).is_some_and(|expiry| now.as_secs() <= *expiry)
     }
 
     fn insert(&self, digest: [u8; 32], expiry: u64) {
-        let mut chains = self.0.write();
-        if chains.len() >= MAX_CACHED_CHAINS {
-            chains.clear();
-        }
-        chains.insert(digest, expiry);
+        self.0.lock().put(digest, expiry);
     }
 }
 
 /// The reason why a possibly well-formed certificate is not trusted.
-#[derive(Debug)]
-struct UntrustedPeer(String);
+#[derive(thiserror::Error)]
+pub enum UntrustedPeer {
+    /// The certificate does not have exactly one URI SAN.
+    #[error(transparent)]
+    Uri(#[from] PeerUriError),
+    /// The URI SAN is not a SPIFFE ID.
+    #[error(transparent)]
+    SpiffeId(#[from] SpiffeError),
+    /// There are no roots for the trust domain of this SPIFFE ID.
+    #[error("{0} belongs to an untrusted trust domain")]
+    TrustDomain(String),
+}
 
-impl fmt::Display for UntrustedPeer {
+// rustls displays a custom certificate error with `Debug`, so this must show the message.
+impl fmt::Debug for UntrustedPeer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.debug_tuple("UntrustedPeer").field(&self.to_string()).finish()
     }
 }
 
-impl std::error::Error for UntrustedPeer {}
+impl From<UntrustedPeer> for Error {
+    fn from(reason: UntrustedPeer) -> Error {
+        Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
+    }
+}
 
-fn untrusted(reason: String) -> Error {
-    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(UntrustedPeer(reason)))))
+/// Why the roots of an identity are unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum RootsError {
+    /// No trust domain has roots.
+    #[error("no roots")]
+    Empty,
+    /// A trust domain has no root that can be parsed.
+    #[error("roots of {domain}: {source}")]
+    Invalid {
+        domain: String,
+        /// The cause.
+        source: VerifierBuilderError,
+    },
 }
 
 impl MeshVerifier {
@@ -109,16 +139,16 @@ impl MeshVerifier {
     ///
     /// # Errors
     /// Returns an error if there are no roots, or if a domain has none that can be parsed.
-    pub fn new(roots: &BTreeMap<String, Vec<String>>) -> Result<MeshVerifier, String> {
+    pub fn new(roots: &BTreeMap<String, Vec<String>>) -> Result<MeshVerifier, RootsError> {
         let mut domains = BTreeMap::new();
         for (name, texts) in roots {
             let roots = Arc::new(pem::store(&pem::valid_certificates(texts)));
             let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build();
-            let callers = verifier.map_err(|error| format!("roots of {name}: {error}"))?;
+            let callers = verifier.map_err(|source| RootsError::Invalid { domain: name.clone(), source })?;
             domains.insert(name.to_ascii_lowercase(), Domain { roots, callers });
         }
         if domains.is_empty() {
-            Err("no roots".into())
+            Err(RootsError::Empty)
         } else {
             Ok(MeshVerifier { domains, cache: VerifiedChainCache::default() })
         }
@@ -126,9 +156,9 @@ impl MeshVerifier {
 
     /// Returns the roots of the trust domain in a certificate's SPIFFE ID.
     fn domain_of(&self, certificate: &CertificateDer<'_>) -> Result<&Domain, Error> {
-        let id = id_of(certificate).map_err(untrusted)?;
+        let id = id_of(certificate)?;
         let domain = self.domains.get(&id.host.to_ascii_lowercase());
-        domain.ok_or_else(|| untrusted(format!("{} belongs to an untrusted trust domain", id.uri())))
+        domain.ok_or_else(|| UntrustedPeer::TrustDomain(id.uri()).into())
     }
 
     /// Verifies a chain against the roots of its trust domain, unless it is cached.
@@ -256,9 +286,9 @@ mod tests {
             assert!(matches!(error, Error::InvalidCertificate(CertificateError::ExpiredContext { .. })), "{error}");
         }
         let name = ServerName::try_from("any").expect("a name");
-        assert_eq!(trust.cache.0.read().len(), 1);
+        assert_eq!(trust.cache.0.lock().len(), 1);
         trust.verify_server_cert(&leaf, &[], &name, &[], now).expect("the certificate is valid for both roles");
-        assert_eq!(trust.cache.0.read().len(), 2, "each role is verified separately");
+        assert_eq!(trust.cache.0.lock().len(), 2, "each role is verified separately");
         let foreign = TestCa::new(DOMAIN).identity("web");
         for _ in 0..2 {
             let certificate = pem::certificates(foreign.chain.as_bytes()).expect("certificates").remove(0);

@@ -17,10 +17,10 @@ pub(super) use entry::{Fetch, Key};
 use crate::Agent;
 use entry::{Entry, Value};
 use limit::Rate;
+use lru::LruCache;
 use parking_lot::Mutex;
 use rand::RngExt;
 use std::any::TypeId;
-use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -51,7 +51,8 @@ static ENTRIES: metrics::Gauge = metrics::Gauge::new("cache.entries_count");
 /// The cached requests of an agent.
 pub struct Cache {
     hasher: RandomState,
-    entries: Mutex<HashMap<u64, Arc<Entry>>>,
+    /// Unbounded, because [`evict_lru`] enforces the limits and spares entries that are being read.
+    entries: Mutex<LruCache<u64, Arc<Entry>>>,
     rate: Arc<Rate>,
     started: Instant,
 }
@@ -63,7 +64,7 @@ impl Cache {
     /// Creates an empty cache with the given per-entry fetch rate and burst.
     pub fn new(per_second: f64, burst: usize) -> Cache {
         let rate = Arc::new(Rate::new(per_second, burst));
-        Cache { hasher: RandomState::new(), entries: Mutex::default(), rate, started: Instant::now() }
+        Cache { hasher: RandomState::new(), entries: Mutex::new(LruCache::unbounded()), rate, started: Instant::now() }
     }
 
     /// Changes the per-entry fetch rate limit.
@@ -73,7 +74,8 @@ impl Cache {
 
     /// Removes all entries and stops their fetch tasks.
     pub fn close(&self) {
-        for (_, entry) in self.entries.lock().drain() {
+        let mut entries = self.entries.lock();
+        while let Some((_, entry)) = entries.pop_lru() {
             entry.close();
         }
     }
@@ -125,7 +127,7 @@ impl Cache {
             if entries.len() >= MAX_ENTRIES {
                 evict_lru(&mut entries, MAX_ENTRIES / 16, 0);
             }
-            entries.insert(hash, entry.clone());
+            entries.put(hash, entry.clone());
             ENTRIES.set(entries.len() as f64);
         }
         entry
@@ -134,12 +136,12 @@ impl Cache {
     /// Removes the entry for a request.
     fn remove(&self, key: &dyn Key, refreshed: bool) {
         let hash = self.hash(key, refreshed);
-        self.entries.lock().remove(&hash);
+        self.entries.lock().pop(&hash);
     }
 
     /// Makes all failing entries retry now. Called when a server becomes available.
     pub(super) fn retry(&self) {
-        self.entries.lock().values().for_each(|entry| entry.retry());
+        self.entries.lock().iter().for_each(|(_, entry)| entry.retry());
     }
 
     /// Evicts idle entries and enforces the size limit.
@@ -149,7 +151,7 @@ impl Cache {
         let before = entries.len();
         entries.retain(|_, entry| entry.has_readers() || now.saturating_sub(entry.last_used()) < idle.as_secs());
         EXPIRED.add((before - entries.len()) as u64);
-        let weight: usize = entries.values().map(|entry| entry.weight()).sum();
+        let weight: usize = entries.iter().map(|(_, entry)| entry.weight()).sum();
         if weight > MAX_BYTES {
             evict_lru(&mut entries, 0, weight - MAX_BYTES);
         }
@@ -159,21 +161,18 @@ impl Cache {
 
 /// Evicts least recently used entries without readers, until at least `count` entries and `bytes`
 /// bytes are freed.
-fn evict_lru(entries: &mut HashMap<u64, Arc<Entry>>, count: usize, bytes: usize) -> Vec<Arc<Entry>> {
-    let unread = entries.iter().filter(|(_, entry)| !entry.has_readers());
-    let mut oldest: Vec<(u64, u64)> = unread.map(|(hash, entry)| (entry.last_used(), *hash)).collect();
-    oldest.sort_unstable();
-    let (mut dropped, mut freed) = (Vec::new(), 0);
-    for (_, hash) in oldest {
-        if dropped.len() >= count && freed >= bytes {
+fn evict_lru(entries: &mut LruCache<u64, Arc<Entry>>, count: usize, bytes: usize) {
+    let (mut evicted, mut freed) = (Vec::new(), 0);
+    for (hash, entry) in entries.iter().rev().filter(|(_, entry)| !entry.has_readers()) {
+        if evicted.len() >= count && freed >= bytes {
             break;
         }
-        if let Some(entry) = entries.remove(&hash) {
-            freed += entry.weight();
-            dropped.push(entry);
-        }
+        freed += entry.weight();
+        evicted.push(*hash);
     }
-    dropped
+    for hash in evicted {
+        entries.pop(&hash);
+    }
 }
 
 /// Converts query options to cache options, clamping the wait time and adding jitter.

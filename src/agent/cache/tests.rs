@@ -184,10 +184,12 @@ async fn idle_and_excess_entries_are_evicted() {
         cache.entry(number, None, true, |_| Box::new(|_| Box::pin(std::future::pending())));
     }
     assert!(cache.len() <= MAX_ENTRIES && cache.len() > MAX_ENTRIES / 2);
+    let is_cached = |number: usize| cache.entries.lock().contains(&cache.hash(&number, true));
+    assert!(!is_cached(0) && is_cached(MAX_ENTRIES - 1), "the least recently used entries go first");
     get(&cache, &source, true, CacheOptions::default()).await.expect("fetched");
     let reader = cache.entry(0_usize, None, true, |_| Box::new(|_| Box::pin(std::future::pending())));
     let waiting = tokio::spawn(async move { reader.get(&CacheOptions::default()).await.is_ok() });
-    while !cache.entries.lock().values().any(|entry| entry.has_readers()) {
+    while !cache.entries.lock().iter().any(|(_, entry)| entry.has_readers()) {
         tokio::task::yield_now().await;
     }
     cache.sweep(Duration::ZERO);

@@ -10,6 +10,7 @@ use super::any_read::AnyRead;
 use super::blocking::Evaluated;
 use arc_swap::ArcSwapOption;
 use foldhash::quality::RandomState;
+use lru::LruCache;
 use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher};
@@ -113,33 +114,44 @@ impl Hasher for Identity {
     }
 }
 
-type ByHash<T> = HashMap<u64, T, BuildHasherDefault<Identity>>;
+type PassThrough = BuildHasherDefault<Identity>;
 
-#[derive(Default)]
 struct Shard {
     /// All entries in use. There is one per watched query, so no single request may scan them.
-    entries: ByHash<Weak<Entry>>,
+    entries: HashMap<u64, Weak<Entry>, PassThrough>,
     /// Number of live entries after the last cleanup.
     lived: usize,
-    retained: ByHash<Retained>,
+    retained: LruCache<u64, Retained, PassThrough>,
     bytes: usize,
 }
 
+impl Default for Shard {
+    fn default() -> Shard {
+        let retained = LruCache::unbounded_with_hasher(PassThrough::default());
+        Shard { entries: HashMap::default(), lived: 0, retained, bytes: 0 }
+    }
+}
+
 impl Shard {
+    /// Returns the live entry with this hash, and marks it as the most recently used.
+    fn get(&mut self, hash: u64) -> Option<Arc<Entry>> {
+        self.retained.promote(&hash);
+        self.entries.get(&hash)?.upgrade()
+    }
+
     fn release(&mut self, hash: u64) {
-        self.bytes -= self.retained.remove(&hash).map_or(0, |retained| retained.bytes);
+        self.bytes -= self.retained.pop(&hash).map_or(0, |retained| retained.bytes);
     }
 
     /// Retains an entry, evicting the least recently used ones to stay within the limits.
     fn keep(&mut self, entry: Arc<Entry>, bytes: usize) {
         while (self.retained.len() >= SHARD_ENTRIES || self.bytes + bytes > SHARD_BYTES)
-            && let Some(oldest) =
-                self.retained.values().min_by_key(|retained| retained.entry.used.load(Ordering::Relaxed))
+            && let Some((_, oldest)) = self.retained.pop_lru()
         {
-            self.release(oldest.entry.hash);
+            self.bytes -= oldest.bytes;
         }
         self.bytes += bytes;
-        self.retained.insert(entry.hash, Retained { entry, bytes });
+        self.retained.put(entry.hash, Retained { entry, bytes });
     }
 
     fn remove_dead(&mut self) {
@@ -151,7 +163,7 @@ impl Shard {
 /// The results of recent queries.
 pub struct Cache {
     hasher: RandomState,
-    shards: [RwLock<Shard>; SHARDS],
+    shards: [Mutex<Shard>; SHARDS],
     /// Advances with every sweep.
     clock: AtomicU64,
     evaluations: AtomicU64,
@@ -163,7 +175,7 @@ impl Default for Cache {
     fn default() -> Self {
         Cache {
             hasher: RandomState::default(),
-            shards: std::array::from_fn(|_| RwLock::default()),
+            shards: std::array::from_fn(|_| Mutex::default()),
             clock: AtomicU64::new(1),
             evaluations: AtomicU64::new(0),
             large: RwLock::default(),
@@ -172,7 +184,7 @@ impl Default for Cache {
 }
 
 impl Cache {
-    fn shard(&self, hash: u64) -> &RwLock<Shard> {
+    fn shard(&self, hash: u64) -> &Mutex<Shard> {
         &self.shards[(hash >> 32) as usize % SHARDS]
     }
 
@@ -180,7 +192,7 @@ impl Cache {
     pub fn entry(&self, authorizer: &Authorizer, read: Box<dyn AnyRead>) -> Arc<Entry> {
         let hash = self.hasher.hash_one((read.digest(), authorizer));
         let now = self.clock.load(Ordering::Relaxed);
-        let found = self.shard(hash).read().entries.get(&hash).and_then(Weak::upgrade);
+        let found = self.shard(hash).lock().get(hash);
         if let Some(entry) = found.filter(|entry| entry.is_for(authorizer, &*read)) {
             entry.used.store(now, Ordering::Relaxed);
             return entry;
@@ -200,7 +212,7 @@ impl Cache {
     /// Inserts an entry, or returns the one that a concurrent request inserted. On a hash collision
     /// the existing entry stays, and the new one lives only as long as its users.
     fn insert(&self, new: Entry) -> Arc<Entry> {
-        let mut shard = self.shard(new.hash).write();
+        let mut shard = self.shard(new.hash).lock();
         if let Some(entry) = shard.entries.get(&new.hash).and_then(Weak::upgrade) {
             return if entry.is_for(&new.authorizer, &*new.read) { entry } else { Arc::new(new) };
         }
@@ -245,7 +257,7 @@ impl Cache {
 
     /// Retains an entry with its new result, unless that is too large.
     fn account(&self, entry: &Arc<Entry>, bytes: usize) {
-        let mut shard = self.shard(entry.hash).write();
+        let mut shard = self.shard(entry.hash).lock();
         if !shard.entries.get(&entry.hash).is_some_and(|known| std::ptr::eq(known.as_ptr(), Arc::as_ptr(entry))) {
             return;
         }
@@ -259,15 +271,14 @@ impl Cache {
     pub fn sweep(&self) {
         let now = self.clock.fetch_add(1, Ordering::Relaxed) + 1;
         for shard in &self.shards {
-            let mut shard = shard.write();
+            let mut shard = shard.lock();
             shard.retained.retain(|_, retained| {
                 Arc::strong_count(&retained.entry) > 1
                     || now < retained.entry.used.load(Ordering::Relaxed) + IDLE_SWEEPS
             });
-            shard.bytes = shard.retained.values().map(|retained| retained.bytes).sum();
+            shard.bytes = shard.retained.iter().map(|(_, retained)| retained.bytes).sum();
             shard.remove_dead();
             shard.entries.shrink_to_fit();
-            shard.retained.shrink_to_fit();
         }
     }
 
@@ -296,7 +307,7 @@ mod tests {
     fn watched_entries_stay_shared_and_the_cache_is_bounded() {
         static LARGE: [u8; 100 << 10] = [0; _];
         let cache = Cache::default();
-        let max = |of: fn(&Shard) -> usize| cache.shards.iter().map(|shard| of(&shard.read())).max().unwrap_or(0);
+        let max = |of: fn(&Shard) -> usize| cache.shards.iter().map(|shard| of(&shard.lock())).max().unwrap_or(0);
         let waited = query(&cache, 0, b"");
         (1..30_000).for_each(|key| drop(query(&cache, key, b"")));
         assert_eq!(max(|shard| shard.retained.len()), SHARD_ENTRIES);

@@ -1,11 +1,11 @@
 //! Resolves tokens from this server's state store.
 
-use super::{CacheSizes, anonymous, authorizer, links};
-use parking_lot::RwLock;
+use super::{CacheSizes, anonymous, authorizer, links, lru_cache};
+use lru::LruCache;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use tribune_acl::lru::LruCache;
 use tribune_acl::{AclSettings, Authorizer, Base, Compiler, same_secret};
 use tribune_codec::time::Timestamp;
 use tribune_state::{Snapshot, Store, WatchSet};
@@ -30,7 +30,7 @@ pub(super) struct LocalResolver {
     primary: bool,
     compiler: Arc<Compiler>,
     hasher: RandomState,
-    found: [RwLock<LruCache<Box<str>, CachedToken>>; SHARDS],
+    found: [Mutex<LruCache<Box<str>, CachedToken>>; SHARDS],
 }
 
 impl LocalResolver {
@@ -40,11 +40,11 @@ impl LocalResolver {
             primary: settings.is_primary(),
             compiler,
             hasher: RandomState::new(),
-            found: std::array::from_fn(|_| RwLock::new(LruCache::new(bounds.identities / SHARDS))),
+            found: std::array::from_fn(|_| lru_cache(bounds.identities / SHARDS)),
         }
     }
 
-    fn shard(&self, secret: &str) -> &RwLock<LruCache<Box<str>, CachedToken>> {
+    fn shard(&self, secret: &str) -> &Mutex<LruCache<Box<str>, CachedToken>> {
         &self.found[self.hasher.hash_one(secret) as usize % SHARDS]
     }
 
@@ -54,7 +54,7 @@ impl LocalResolver {
     /// Returns an error if the rules of a policy cannot be parsed.
     pub(super) fn resolve(&self, store: &Store, secret: &str) -> Result<Option<Authorizer>> {
         let shard = self.shard(secret);
-        if let Some(found) = shard.read().get(secret)
+        if let Some(found) = shard.lock().get(secret)
             && found.end.is_none_or(|end| Timestamp::now() < end)
             && found.watch.is_current()
         {
@@ -62,17 +62,17 @@ impl LocalResolver {
         }
         let (result, watch) = store.read(|state, watch| self.lookup(state, watch, secret));
         let Some((authorizer, end)) = result? else {
-            shard.write().remove(secret);
+            shard.lock().pop(secret);
             return Ok(None);
         };
-        shard.write().insert(secret.into(), CachedToken { authorizer: authorizer.clone(), end, watch });
+        shard.lock().put(secret.into(), CachedToken { authorizer: authorizer.clone(), end, watch });
         Ok(Some(authorizer))
     }
 
     /// Returns the watches from the last resolution of `secret`, or an empty set if it is not
     /// cached.
     pub(super) fn watches(&self, secret: &str) -> WatchSet {
-        self.shard(secret).read().get(secret).map_or_else(WatchSet::none, |found| found.watch.clone())
+        self.shard(secret).lock().get(secret).map_or_else(WatchSet::none, |found| found.watch.clone())
     }
 
     fn lookup(

@@ -16,6 +16,10 @@ use crate::Server;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use local::LocalResolver;
+use lru::LruCache;
+use parking_lot::Mutex;
+use std::hash::Hash;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use tokio::time::Instant;
 use tribune_acl::{ANONYMOUS, AclSettings, Authorizer, Base, Compiler, Level, Permissions, Resource, Rule, Rules};
@@ -126,6 +130,11 @@ impl Resolver {
             fixed: StaticResolver::new(settings),
         }
     }
+}
+
+/// Creates a cache for up to `capacity` entries, and at least one.
+fn lru_cache<K: Hash + Eq, V>(capacity: usize) -> Mutex<LruCache<K, V>> {
+    Mutex::new(LruCache::sparse(NonZeroUsize::new(capacity).unwrap_or(NonZeroUsize::MIN)))
 }
 
 fn compiler(settings: &AclSettings, bounds: CacheSizes) -> Compiler {

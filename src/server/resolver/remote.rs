@@ -1,16 +1,18 @@
 //! Resolves tokens by querying servers, with TTL caching and the down policy (`spec/acl-and-tls.md`
 //! 5.3, 5.4).
 
-use super::{CacheSizes, RESOLVE, StaticResolution, StaticResolver, authorizer, compiler, links, or_anonymous};
+use super::{
+    CacheSizes, RESOLVE, StaticResolution, StaticResolver, authorizer, compiler, links, lru_cache, or_anonymous,
+};
 use crate::SingleFlight;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::{Mutex, RwLock};
+use lru::LruCache;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tribune_acl::lru::LruCache;
 use tribune_acl::{AclSettings, Authorizer, Base, Compiler, DownPolicy};
 use tribune_codec::time::Timestamp;
 use tribune_messages::acl::{
@@ -95,7 +97,7 @@ pub struct RemoteResolver {
 struct Inner {
     fixed: StaticResolver,
     compiler: Arc<Compiler>,
-    ready: RwLock<LruCache<Box<str>, CachedAuthorizer>>,
+    ready: Mutex<LruCache<Box<str>, CachedAuthorizer>>,
     tokens: Mutex<LruCache<Box<str>, Cached<Arc<AclToken>>>>,
     policies: Mutex<LruCache<String, Cached<Arc<AclPolicy>>>>,
     roles: Mutex<LruCache<String, Cached<Arc<AclRole>>>>,
@@ -115,10 +117,10 @@ impl RemoteResolver {
             inner: Arc::new(Inner {
                 fixed: StaticResolver::new(settings),
                 compiler,
-                ready: RwLock::new(LruCache::new(bounds.authorizers)),
-                tokens: Mutex::new(LruCache::new(bounds.identities)),
-                policies: Mutex::new(LruCache::new(bounds.policies)),
-                roles: Mutex::new(LruCache::new(bounds.roles)),
+                ready: lru_cache(bounds.authorizers),
+                tokens: lru_cache(bounds.identities),
+                policies: lru_cache(bounds.policies),
+                roles: lru_cache(bounds.roles),
                 disabled: Mutex::new(None),
                 shared_calls: SingleFlight::default(),
             }),
@@ -142,7 +144,7 @@ impl RemoteResolver {
         if self.inner.disabled.lock().is_some_and(|since| since.elapsed() < DISABLED_FOR) {
             return Ok(Authorizer::manage());
         }
-        if let Some(ready) = self.inner.ready.read().get(secret)
+        if let Some(ready) = self.inner.ready.lock().get(secret)
             && Instant::now() < ready.until
             && ready.end.is_none_or(|end| Timestamp::now() < end)
         {
@@ -188,8 +190,8 @@ impl RemoteResolver {
     }
 
     fn evict(&self, secret: &str) {
-        self.inner.tokens.lock().remove(secret);
-        self.inner.ready.write().remove(secret);
+        self.inner.tokens.lock().pop(secret);
+        self.inner.ready.lock().pop(secret);
     }
 
     async fn lookup(&self, secret: &str, client: &dyn AclClient) -> Result<Authorizer, ResolveError> {
@@ -214,7 +216,7 @@ impl RemoteResolver {
         let authorizer = authorizer(&self.inner.compiler, &token.accessor_id, texts).map_err(ResolveError::NotFound)?;
         let end = token.expiration_time.filter(|end| !end.is_zero());
         let ready = CachedAuthorizer { authorizer: authorizer.clone(), until, end };
-        self.inner.ready.write().insert(secret.into(), ready);
+        self.inner.ready.lock().put(secret.into(), ready);
         Ok(authorizer)
     }
 
@@ -243,7 +245,7 @@ impl RemoteResolver {
             (Err(ResolveError::Unavailable(error)), Some(known)) if self.extends_cache() => {
                 tracing::warn!(target: "agent.acl", %error, "failed to refresh ACL token, using the expired cache entry");
                 let token = Arc::clone(&known.value);
-                self.inner.tokens.lock().insert(secret.into(), Cached::now(known.value));
+                self.inner.tokens.lock().put(secret.into(), Cached::now(known.value));
                 Ok((token, Instant::now()))
             }
             (Err(error), _) => Err(error),
@@ -287,7 +289,7 @@ impl RemoteResolver {
             let reason = format!("This is a local token in datacenter \"{datacenter}\"");
             return Err(ResolveError::NotFound(Error::denied(&reason)));
         }
-        self.inner.tokens.lock().insert(secret.into(), Cached::now(Arc::clone(&token)));
+        self.inner.tokens.lock().put(secret.into(), Cached::now(Arc::clone(&token)));
         Ok(token)
     }
 
@@ -333,7 +335,7 @@ impl RemoteResolver {
         let mut found: Vec<Cached<Arc<T>>> = Vec::new();
         let (mut missing, mut old) = (Vec::new(), Vec::new());
         {
-            let cache = cache.lock();
+            let mut cache = cache.lock();
             for id in ids {
                 match cache.get(*id) {
                     Some(entry) if entry.is_fresh(ttl) => found.push(entry.clone()),
@@ -352,7 +354,7 @@ impl RemoteResolver {
                     let mut cache = cache.lock();
                     for response in fetched.into_iter().take(requested) {
                         let entry = Cached::now(response);
-                        cache.insert(id(&entry.value).clone(), entry.clone());
+                        cache.put(id(&entry.value).clone(), entry.clone());
                         found.push(entry);
                     }
                 }
@@ -361,7 +363,7 @@ impl RemoteResolver {
                     found.extend(old.into_iter().map(|entry| Cached::now(entry.value)));
                     let mut cache = cache.lock();
                     for entry in &found {
-                        cache.insert(id(&entry.value).clone(), entry.clone());
+                        cache.put(id(&entry.value).clone(), entry.clone());
                     }
                 }
                 Err(error) => return Err(error),
