@@ -35,9 +35,10 @@ use futures::future::BoxFuture;
 use runner::{Probe, Schedule, Thresholds};
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tribune_types::{CheckStatus, CheckType, Error, GoDuration, Index};
 
 /// Receives the result of every run, even if it is unchanged. Must not block.

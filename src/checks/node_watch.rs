@@ -7,14 +7,18 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
+use tribune_pacing::Backoff;
 use tribune_types::Result;
 use tribune_types::name::folded;
 
-/// Consecutive failures before the backoff grows.
+/// Delay after each of the first few consecutive failures.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Number of consecutive failures before the backoff applies.
 const FREE_FAILURES: u32 = 3;
 
-/// Maximum delay between failed queries.
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// Backoff after further failures.
+const RETRY_BACKOFF: Backoff = Backoff::exponential(Duration::from_secs(16), Duration::from_secs(60));
 
 /// Minimum time between a result and a refresh for new subscribers, so that many of them cause few queries.
 const REFRESH_DELAY: Duration = Duration::from_secs(1);
@@ -112,8 +116,7 @@ async fn query(
 }
 
 fn backoff(failures: u32) -> Duration {
-    let seconds = if failures > FREE_FAILURES { 1_u64.checked_shl(failures).unwrap_or(u64::MAX) } else { 1 };
-    Duration::from_secs(seconds).min(MAX_BACKOFF)
+    failures.checked_sub(FREE_FAILURES + 1).map_or(RETRY_DELAY, |retry| RETRY_BACKOFF.delay(retry))
 }
 
 #[cfg(test)]

@@ -2,11 +2,11 @@
 //! (`spec/services-and-checks.md` 4 and 5).
 
 use super::CheckSink;
-use super::starts::random_fraction;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, warn};
+use tribune_pacing::jitter;
 use tribune_types::{CheckStatus, CheckType};
 
 /// Result of one run.
@@ -56,7 +56,7 @@ impl Schedule {
         tokio::time::sleep(delay).await;
         // Randomize the first interval to desynchronize checks that started together, across agents
         // too.
-        let mut wait = random_fraction(interval, 0.5);
+        let mut wait = jitter(interval, 0.5..1.0);
         loop {
             let mut report = |outcome: Outcome| {
                 if let Some(status) = thresholds.count(&check_id, &outcome) {

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
+use tribune_pacing::{RateLimit, TokenBucket};
 use tribune_telemetry::limits;
 
 /// Maximum number of pending handshakes. Legitimate ones take milliseconds, so the oldest of this
@@ -97,27 +98,24 @@ impl Drop for HandshakeSlot<'_> {
 }
 
 /// Rate-limits a log message, so that a client cannot flood the log.
-#[derive(Debug, Default)]
-pub struct Throttle(AtomicU64);
+#[derive(Debug)]
+pub struct Throttle(Mutex<TokenBucket>);
 
-impl Throttle {
-    /// Returns whether another line may be logged. The state has the current second in its upper
-    /// bits and the count in its lower 8.
-    pub fn allow(&self) -> bool {
-        let second = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let next = |state: u64| {
-            if state >> 8 == second {
-                (state & 0xff < MAX_LINES_PER_SECOND).then_some(state + 1)
-            } else {
-                Some(second << 8 | 1)
-            }
-        };
-        self.0.fetch_update(Relaxed, Relaxed, next).is_ok()
+impl Default for Throttle {
+    fn default() -> Throttle {
+        Throttle(Mutex::new(TokenBucket::new(LOG_RATE)))
     }
 }
 
-/// Maximum number of lines per second.
-const MAX_LINES_PER_SECOND: u64 = 20;
+impl Throttle {
+    /// Returns whether another line may be logged.
+    pub fn allow(&self) -> bool {
+        self.0.lock().try_acquire(Instant::now())
+    }
+}
+
+/// Rate limit for the lines of one [`Throttle`].
+const LOG_RATE: RateLimit = RateLimit { per_second: 20.0, burst: 20.0 };
 
 #[cfg(test)]
 mod tests {

@@ -19,16 +19,17 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
+use tracing::Instrument;
 use tribune_mesh::proxy_state::ProxyState;
+use tribune_pacing::Backoff;
 
 /// Poll interval for queries that cannot block.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Initial backoff after a failure. It doubles with each further failure.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
-
-/// Maximum backoff after a failure.
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// Backoff after a failed query. The jitter keeps the clients of a restarted agent from all
+/// retrying together.
+const RETRY_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(100), Duration::from_secs(5)).with_jitter(0.5..1.0);
 
 /// How long the first state waits for other datacenters once all local inputs are known. It exceeds
 /// the maximum backoff, so a query that failed while the local servers were down is retried in time.
@@ -124,7 +125,8 @@ impl Follower {
         let (publish, state) = watch::channel(Arc::default());
         let (publish_kind, kind) = watch::channel(String::new());
         let (publish_revocation, revocation) = watch::channel(None);
-        let task = tokio::spawn(follow(source, proxy.to_owned(), known, publish, publish_kind, publish_revocation));
+        let follow = follow(source, proxy.to_owned(), known, publish, publish_kind, publish_revocation);
+        let task = tokio::spawn(follow.instrument(tracing::error_span!(target: "proxy", "follower", proxy)));
         Follower { state, kind, revocation, task }
     }
 
@@ -170,7 +172,7 @@ async fn follow(
             let rejected = inputs.routes.take().rejected;
             for service in rejected.difference(&over_budget) {
                 let message = "routes exceed the proxy's memory budget: upstreams that do not fit reject all traffic";
-                tracing::error!(target: "proxy", proxy, service, "{message}");
+                tracing::error!(target: "proxy", service, "{message}");
             }
             over_budget = rejected;
             (state, kind, inputs.requested())
@@ -208,7 +210,7 @@ async fn follow(
         };
         let Ok(first) = received else {
             for (pending_query, open) in open.iter_mut().filter(|(_, open)| !open.is_resolved) {
-                tracing::warn!(target: "proxy", proxy, query = ?pending_query, "starting without a result from another datacenter");
+                tracing::warn!(target: "proxy", query = ?pending_query, "starting without a result from another datacenter");
                 (open.input, open.is_resolved) = (Some(Input::Unavailable), true);
             }
             continue;
@@ -218,7 +220,7 @@ async fn follow(
         let mut next = Some(first);
         while let Some((query, result)) = next {
             if let Some(open) = open.get_mut(&query) {
-                apply_update(&proxy, &query, open, result, &mut failure);
+                apply_update(&query, open, result, &mut failure);
             }
             next = update_rx.try_recv().ok();
         }
@@ -250,21 +252,21 @@ fn start(
 
 /// Applies an update to a query's state. After an error the last result stays in use. `failure` is
 /// the last logged error: an unreachable agent fails every query, and is logged only once.
-fn apply_update(proxy: &str, query: &DataQuery, open: &mut RunningQuery, update: Update, failure: &mut String) {
+fn apply_update(query: &DataQuery, open: &mut RunningQuery, update: Update, failure: &mut String) {
     match update {
         Update::Result(result) => {
             failure.clear();
             (open.input, open.is_resolved, open.revocation) = (Some(Input::Known(result)), true, None);
         }
         Update::Revoked(error) => {
-            tracing::error!(target: "proxy", proxy, ?query, %error, "the token may no longer read intentions");
+            tracing::error!(target: "proxy", ?query, %error, "the token may no longer read intentions");
             (open.input, open.revocation) = (Some(Input::Unavailable), Some(error.to_string()));
         }
         Update::Error(error) => {
             open.is_resolved |= error.is_rejection();
             let error = error.to_string();
             if *failure != error {
-                tracing::warn!(target: "proxy", proxy, ?query, error, "query failed, keeping the current configuration");
+                tracing::warn!(target: "proxy", ?query, error, "query failed, keeping the current configuration");
                 *failure = error;
             }
             open.input.get_or_insert(Input::Unavailable);
@@ -275,14 +277,14 @@ fn apply_update(proxy: &str, query: &DataQuery, open: &mut RunningQuery, update:
 /// Runs one query in a loop and reports changes: new results, the first of consecutive errors, a
 /// rejection after failures, and a lasting denial of intentions.
 async fn watch_query(source: Arc<dyn Source>, query: DataQuery, update_tx: mpsc::Sender<QueryUpdate>) {
-    let (mut seen, mut last, mut backoff) = (Cursor::new(), None, INITIAL_BACKOFF);
+    let (mut seen, mut last, mut backoff) = (Cursor::new(), None, RETRY_BACKOFF);
     let (mut last_error, mut denied_since) = (None, None);
     loop {
         let begun = Instant::now();
         match source.fetch(&query, &seen).await {
             Ok((result, next)) => {
                 let is_same = next == seen && begun.elapsed() < MIN_QUERY_INTERVAL;
-                (seen, backoff) = (next, INITIAL_BACKOFF);
+                (seen, backoff) = (next, RETRY_BACKOFF);
                 (last_error, denied_since) = (None, None);
                 if last.as_ref() != Some(&result) {
                     last = Some(result.clone());
@@ -297,7 +299,7 @@ async fn watch_query(source: Arc<dyn Source>, query: DataQuery, update_tx: mpsc:
                 let is_new = last_error.replace(error.is_rejection()) != Some(error.is_rejection());
                 let is_denied = error.is_denial() && matches!(last, Some(DataResult::Intentions(_)));
                 if is_denied && denied_since.is_none() {
-                    (denied_since, backoff) = (Some(Instant::now()), INITIAL_BACKOFF);
+                    (denied_since, backoff) = (Some(Instant::now()), RETRY_BACKOFF);
                 }
                 let update = if is_denied && denied_since.is_some_and(|since| since.elapsed() >= DENIAL_TIMEOUT) {
                     last = None;
@@ -310,10 +312,8 @@ async fn watch_query(source: Arc<dyn Source>, query: DataQuery, update_tx: mpsc:
                 {
                     return;
                 }
-                // Add jitter, so that the clients of a restarted agent do not all retry together.
-                let jitter = rand::random_range(0.5..1.0);
-                sleep(backoff.mul_f64(jitter)).await;
-                (seen, backoff) = (Cursor::new(), (backoff * 2).min(MAX_BACKOFF));
+                backoff.wait().await;
+                seen = Cursor::new();
             }
         }
     }

@@ -10,7 +10,6 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
 pub mod auto_config;
-mod bucket;
 mod budget;
 mod codec;
 mod connections;
@@ -37,7 +36,6 @@ mod tls;
 mod vectors;
 mod yamux;
 
-pub use bucket::Bucket;
 pub use budget::{Budget, Share};
 pub use connections::{ConnectionSettings, Connections, Destination};
 pub use error::CallError;

@@ -1,6 +1,5 @@
 //! Server selection, retries and rate limiting for RPCs to one datacenter (`spec/rpc.md` 8).
 
-use super::bucket::Bucket;
 use super::codec;
 use super::connections::Connections;
 use super::method::{Method, StatusPing};
@@ -17,6 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tribune_messages::cluster::Empty;
 use tribune_messages::requests::Request;
+use tribune_pacing::{Backoff, RateLimit, TokenBucket};
 use tribune_telemetry::metrics::{self, Counter};
 use tribune_types::{Error, ErrorKind, QueryOptions, Result};
 
@@ -92,8 +92,8 @@ impl CallSettings {
     }
 
     /// Pairs the settings with a full token bucket.
-    fn into_limiter(self) -> (Arc<CallSettings>, Bucket) {
-        let bucket = Bucket::full(self.burst as f64, Instant::now());
+    fn into_limiter(self) -> (Arc<CallSettings>, TokenBucket) {
+        let bucket = TokenBucket::new(RateLimit { per_second: self.rate, burst: self.burst as f64 });
         (Arc::new(self), bucket)
     }
 
@@ -107,16 +107,17 @@ impl CallSettings {
 #[derive(Debug)]
 pub struct Retry {
     start: Instant,
-    hold: Duration,
     limit: Duration,
-    attempt: u32,
+    /// Upper bound of each delay. The lower bound is the previous delay.
+    backoff: Backoff,
     previous: Duration,
 }
 
 impl Retry {
     /// Allows retries for the hold time plus the time that the call itself may block.
     pub fn new(hold: Duration, blocking: Duration) -> Retry {
-        Retry { start: Instant::now(), hold, limit: hold + blocking, attempt: 0, previous: Duration::ZERO }
+        let backoff = Backoff::exponential(hold / 16, MAX_BACKOFF);
+        Retry { start: Instant::now(), limit: hold + blocking, backoff, previous: Duration::ZERO }
     }
 
     /// Sleeps before the next attempt, at most until the deadline. Returns `false` immediately if
@@ -126,8 +127,7 @@ impl Retry {
         if left.is_zero() {
             return false;
         }
-        let max_delay = (self.hold / 16).saturating_mul(1 << self.attempt.min(16)).min(MAX_BACKOFF).max(self.previous);
-        self.attempt += 1;
+        let max_delay = self.backoff.next_delay().max(self.previous);
         self.previous = tribune_env::rng().random_range(self.previous..=max_delay);
         sleep(self.previous.min(left)).await;
         true
@@ -142,7 +142,7 @@ struct Inner {
     list: Mutex<Vec<Arc<ServerAddress>>>,
     /// Counts the changes of the list.
     changes: watch::Sender<u64>,
-    limiter: Mutex<(Arc<CallSettings>, Bucket)>,
+    limiter: Mutex<(Arc<CallSettings>, TokenBucket)>,
     offline: AtomicBool,
 }
 
@@ -354,7 +354,7 @@ impl Servers {
         let passes = {
             let (settings, bucket) = &mut *self.0.limiter.lock();
             let limited = settings.rate.is_finite() && settings.rate > 0.0;
-            !limited || bucket.try_acquire(settings.rate, settings.burst as f64, Instant::now())
+            !limited || bucket.try_acquire(Instant::now())
         };
         if !passes {
             EXCEEDED.add(1);

@@ -1,14 +1,22 @@
 //! Sends the initial `auto_encrypt` or `auto_config` RPC to each server in turn until one responds.
 
-use super::backoff::{Backoff, with_jitter};
 use crate::daemon::notify;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::sleep;
 use tribune_config::RuntimeConfig;
 use tribune_gossip::JoinAddress;
+use tribune_pacing::{Backoff, jitter};
 use tribune_rpc::{BootstrapClient, Method};
 use tribune_tls::Configurator;
 use tribune_types::{Error, Result};
+
+/// Backoff after a failed request to the servers.
+pub(super) const RETRY_BACKOFF: Backoff = Backoff::exponential(Duration::from_secs(1), Duration::from_secs(30));
+
+/// Up to 25% is added to the backoff, so that agents do not all retry together.
+pub(super) const RETRY_JITTER: Range<f64> = 1.0..1.25;
 
 /// An RPC client for an agent that has not joined the cluster yet.
 pub(super) struct EnrollmentClient {
@@ -80,7 +88,7 @@ impl EnrollmentClient {
 
     /// Retries with backoff until a server responds. The request is rebuilt for each round.
     pub async fn call_with_retry<M: Method>(&self, request: impl Fn() -> Result<M::Args>) -> M::Reply {
-        let (mut backoff, mut attempt) = (Backoff::new(), 0);
+        let (mut backoff, mut attempt) = (RETRY_BACKOFF, 0);
         loop {
             attempt += 1;
             let reason = match request() {
@@ -93,7 +101,7 @@ impl EnrollmentClient {
             tracing::error!(target: "agent.auto_config", "{reason}");
             let delay = backoff.next_delay();
             notify::requesting(self.request_name, attempt, &reason, delay);
-            sleep(with_jitter(delay)).await;
+            sleep(jitter(delay, RETRY_JITTER)).await;
         }
     }
 }

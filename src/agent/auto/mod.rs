@@ -4,7 +4,6 @@
 //! Unless it has a valid certificate on disk, the agent starts nothing until a server responds.
 //! Afterwards it watches the CA roots and renews the certificate before it expires.
 
-mod backoff;
 mod certificate;
 mod client;
 mod configuration;
@@ -105,7 +104,7 @@ pub(super) async fn configure(
     let loaded = config::load(load).map_err(|error| Error::new(error.to_string()))?;
     preflight::check_enum_values(&loaded.config)?;
     *config = loaded.config;
-    let changed = tls.prepare(crate::security::tls::settings(config)).map_err(Error::new)?;
+    let changed = tls.prepare(crate::security::tls::settings(config))?;
     tls.apply(changed);
     stored.write(&response);
     let bundle = bundle_from_response(&response)?;

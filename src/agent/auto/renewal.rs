@@ -1,7 +1,7 @@
 //! Background task that watches the CA roots and renews the agent's certificate.
 
-use super::backoff::{Backoff, random_delay, with_jitter};
 use super::certificate::{ActiveCertificate, root_certificates};
+use super::client::{RETRY_BACKOFF, RETRY_JITTER};
 use super::{CertificateBundle, Enrolled, EnrollmentMethod, bundle_from_response, request_certificate, request_config};
 use crate::Agent;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tribune_messages::ca::{CaSignRequest, IndexedCaRoots};
 use tribune_messages::requests::DcRequest;
+use tribune_pacing::{Backoff, jitter};
 use tribune_rpc::method::{ConnectCaRoots, ConnectCaSign};
 use tribune_types::{GoDuration, Index, QueryOptions, Result, Timestamp};
 
@@ -51,14 +52,14 @@ impl Enrolled {
         self.certificate.trust_domain.clone_from(&roots.trust_domain);
         self.certificate.roots = roots;
         if rotated {
-            sleep(random_delay(ROTATION_JITTER)).await;
+            sleep(jitter(ROTATION_JITTER, 0.0..1.0)).await;
             self.renew(agent).await;
         }
     }
 
     /// Renews the certificate, retrying with backoff until it succeeds.
     async fn renew(&mut self, agent: &Agent) {
-        let mut backoff = Backoff::new();
+        let mut backoff = RETRY_BACKOFF.with_jitter(RETRY_JITTER);
         loop {
             // Boxed because RPC futures are deeply nested.
             let renewed = match self.certificate.is_expired(Timestamp::now()) {
@@ -78,7 +79,7 @@ impl Enrolled {
                     tracing::error!(target: "agent.auto_config", error = %error, "failed to renew the certificate");
                 }
             }
-            sleep(with_jitter(backoff.next_delay())).await;
+            backoff.wait().await;
         }
     }
 
@@ -119,7 +120,7 @@ impl Enrolled {
 
 /// Watches the CA roots with a blocking query and publishes changes.
 async fn watch_roots(agent: Agent, sender: watch::Sender<IndexedCaRoots>) {
-    let (mut seen, mut backoff): (Index, Backoff) = (0, Backoff::new());
+    let (mut seen, mut backoff): (Index, Backoff) = (0, RETRY_BACKOFF);
     while !sender.is_closed() {
         let max_query_time = if seen > 0 { MAX_QUERY_TIME } else { GoDuration::ZERO };
         let token = agent.tokens().agent();
@@ -127,7 +128,7 @@ async fn watch_roots(agent: Agent, sender: watch::Sender<IndexedCaRoots>) {
             QueryOptions { token, min_query_index: seen, max_query_time, allow_stale: true, ..QueryOptions::default() };
         match agent.call::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await {
             Ok(reply) => {
-                backoff = Backoff::new();
+                backoff.reset();
                 // Reset the index if it goes backwards, since the state was replaced.
                 seen = if reply.meta.index < seen { 0 } else { reply.meta.index.max(1) };
                 sender.send_if_modified(|known| {
@@ -141,7 +142,7 @@ async fn watch_roots(agent: Agent, sender: watch::Sender<IndexedCaRoots>) {
             }
             Err(error) => {
                 tracing::debug!(target: "agent.auto_config", error = %error, "failed to fetch the CA roots");
-                sleep(backoff.next_delay()).await;
+                backoff.wait().await;
             }
         }
     }

@@ -4,7 +4,6 @@ use super::limit::{FetchLimiter, Rate};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use rand::RngExt;
 use std::any::Any;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::marker::PhantomData;
@@ -15,6 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 use tribune_acl::Authorizer;
+use tribune_pacing::Backoff;
 use tribune_server::{Body, Encoded, Encoding, ReadResponse, Shared};
 use tribune_telemetry::metrics::Counter;
 use tribune_types::{Error, Index, Result};
@@ -22,8 +22,9 @@ use tribune_types::{Error, Index, Result};
 /// Number of consecutive failures that are retried without backoff.
 const IMMEDIATE_RETRIES: u32 = 3;
 
-/// Maximum backoff after a failure, before jitter.
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// Backoff after further failures.
+const RETRY_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_secs(2), Duration::from_secs(60)).with_jitter(1.0..2.0);
 
 /// A blocking query that returns unchanged faster than this did not block, so the next one is
 /// delayed.
@@ -441,7 +442,5 @@ async fn fetch_loop(entry: Weak<Entry>, fetch: Fetch, mut limiter: FetchLimiter)
 
 /// Returns the jittered exponential backoff for a number of consecutive failures.
 fn backoff_delay(failures: u32) -> Duration {
-    let Some(doublings) = failures.checked_sub(IMMEDIATE_RETRIES + 1) else { return Duration::ZERO };
-    let base = Duration::from_secs(1 << (doublings + 1).min(6)).min(MAX_BACKOFF);
-    base + rand::rng().random_range(Duration::ZERO..base)
+    failures.checked_sub(IMMEDIATE_RETRIES + 1).map_or(Duration::ZERO, |retry| RETRY_BACKOFF.delay(retry))
 }

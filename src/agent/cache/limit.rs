@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tribune_rpc::Bucket;
+use tribune_pacing::{RateLimit, TokenBucket};
 
 /// Maximum time a throttled entry sleeps before it checks the limits again.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
@@ -27,33 +27,34 @@ impl Rate {
         self.burst.store(burst, Ordering::Relaxed);
     }
 
-    fn get(&self) -> (f64, f64) {
-        (f64::from_bits(self.per_second.load(Ordering::Relaxed)), self.burst.load(Ordering::Relaxed) as f64)
+    fn get(&self) -> RateLimit {
+        let per_second = f64::from_bits(self.per_second.load(Ordering::Relaxed));
+        RateLimit { per_second, burst: self.burst.load(Ordering::Relaxed).max(1) as f64 }
     }
 }
 
 /// The token bucket of one entry.
 pub struct FetchLimiter {
     rate: Arc<Rate>,
-    bucket: Bucket,
+    bucket: TokenBucket,
 }
 
 impl FetchLimiter {
     /// Creates a full bucket.
     pub fn new(rate: Arc<Rate>) -> FetchLimiter {
-        let (_, burst) = rate.get();
-        FetchLimiter { rate, bucket: Bucket::full(burst, Instant::now()) }
+        FetchLimiter { bucket: TokenBucket::new(rate.get()), rate }
     }
 
     /// Waits until the next fetch may begin.
     pub async fn take(&mut self) {
         loop {
-            let (per_second, burst) = self.rate.get();
-            if !per_second.is_finite() || self.bucket.try_acquire(per_second, burst.max(1.0), Instant::now()) {
+            let limit = self.rate.get();
+            self.bucket.set_limit(limit);
+            if !limit.per_second.is_finite() || self.bucket.try_acquire(Instant::now()) {
                 return;
             }
             // The sleep is capped so that a changed limit takes effect soon.
-            sleep(self.bucket.next(per_second, MAX_SLEEP)).await;
+            sleep(self.bucket.time_to_next_token().min(MAX_SLEEP)).await;
         }
     }
 }

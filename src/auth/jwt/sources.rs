@@ -2,15 +2,17 @@
 
 use super::super::fetch;
 use super::JwtConfig;
+use super::error::{ConfigError, JwksError, SignatureError};
 use super::keys::{self, Key};
 use super::token::Token;
 use arc_swap::ArcSwap;
+use lru::LruCache;
 use parking_lot::Mutex;
 use serde::Deserialize;
-use std::collections::HashSet;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
+use tribune_pacing::Backoff;
 
 /// Default time for which a fetched JWKS is cached.
 pub(super) const DEFAULT_CACHE_TTL: Duration = Duration::from_secs(300);
@@ -42,14 +44,14 @@ impl Default for Retries {
 #[derive(Default)]
 pub(super) struct KeySet {
     keys: Vec<Key>,
-    verified: Mutex<HashSet<[u8; 32]>>,
-    /// Maximum number of cached tokens.
-    cache_size: usize,
+    /// Digests of verified tokens, or `None` if caching is disabled.
+    verified: Option<Mutex<LruCache<[u8; 32], ()>>>,
 }
 
 impl KeySet {
     pub(super) fn new(keys: Vec<Key>, cache_size: usize) -> KeySet {
-        KeySet { keys, verified: Mutex::default(), cache_size: cache_size.min(MAX_RETRIES_AND_CACHE_SIZE.1) }
+        let capacity = NonZeroUsize::new(cache_size.min(MAX_RETRIES_AND_CACHE_SIZE.1));
+        KeySet { keys, verified: capacity.map(|capacity| Mutex::new(LruCache::sparse(capacity))) }
     }
 
     /// Returns whether one of the keys signed the token. A token with a `kid` is not checked
@@ -58,22 +60,14 @@ impl KeySet {
         let named = |key: &&Key| token.key_id.is_empty() || key.id.is_empty() || key.id == token.key_id;
         let verifies = |key: &Key| key.verifies(&token.algorithm, token.signed.as_bytes(), &token.signature);
         let signed = || self.keys.iter().filter(named).any(verifies);
-        if self.cache_size == 0 {
-            return signed();
-        }
+        let Some(verified) = &self.verified else { return signed() };
         let id = token.id();
-        if self.verified.lock().contains(&id) {
+        if verified.lock().promote(&id) {
             return true;
         }
         let is_valid = signed();
         if is_valid {
-            let mut verified = self.verified.lock();
-            if verified.len() >= self.cache_size
-                && let Some(any) = verified.iter().next().copied()
-            {
-                verified.remove(&any);
-            }
-            verified.insert(id);
+            verified.lock().put(id, ());
         }
         is_valid
     }
@@ -83,7 +77,7 @@ impl KeySet {
 impl KeySet {
     /// Returns the number of cached tokens.
     pub(super) fn cached_tokens(&self) -> usize {
-        self.verified.lock().len()
+        self.verified.as_ref().map_or(0, |verified| verified.lock().len())
     }
 }
 
@@ -131,14 +125,10 @@ struct Discovery {
 
 impl Discovery {
     /// Parses a discovery document and checks that its issuer matches `url`.
-    fn parse(body: &[u8], url: &str) -> Result<Discovery, String> {
-        let found: Discovery =
-            serde_json::from_slice(body).map_err(|error| format!("failed to decode provider discovery: {error}"))?;
+    fn parse(body: &[u8], url: &str) -> Result<Discovery, JwksError> {
+        let found: Discovery = serde_json::from_slice(body).map_err(JwksError::Discovery)?;
         if found.issuer.trim_end_matches('/') != url.trim_end_matches('/') {
-            return Err(format!(
-                "issuer did not match the issuer returned by provider, expected {url:?} got {:?}",
-                found.issuer
-            ));
+            return Err(JwksError::IssuerMismatch { expected: url.to_owned(), found: found.issuer });
         }
         Ok(found)
     }
@@ -154,9 +144,9 @@ impl Keys {
     ///
     /// # Errors
     /// Returns an error if a key or CA certificate cannot be parsed.
-    pub(super) fn from_config(config: &JwtConfig) -> Result<Keys, String> {
-        let remote = |url: &str, ca: &str, name: &str, discover| {
-            let http = fetch::client(ca).map_err(|reason| format!("'{name}' could not be parsed: {reason}"))?;
+    pub(super) fn from_config(config: &JwtConfig) -> Result<Keys, ConfigError> {
+        let remote = |url: &str, ca: &str, key, discover| {
+            let http = fetch::client(ca).map_err(|source| ConfigError::CaCert { key, source })?;
             Ok(Keys::Remote(RemoteJwks::new(http, url, discover, DEFAULT_CACHE_TTL, Retries::default(), 0)))
         };
         if !config.jwks_url.is_empty() {
@@ -173,7 +163,7 @@ impl Keys {
     ///
     /// # Errors
     /// Returns an error if the JWKS cannot be fetched or parsed.
-    pub(super) async fn refresh(&self) -> Result<(), String> {
+    pub(super) async fn refresh(&self) -> Result<(), JwksError> {
         match self {
             Keys::Fixed(_) => Ok(()),
             Keys::Remote(remote) => {
@@ -187,12 +177,9 @@ impl Keys {
     ///
     /// # Errors
     /// Returns an error if no key matches or the JWKS cannot be fetched.
-    pub(super) async fn verify(&self, token: &Token<'_>) -> Result<Option<String>, String> {
+    pub(super) async fn verify(&self, token: &Token<'_>) -> Result<Option<String>, SignatureError> {
         match self {
-            Keys::Fixed(keys) => keys
-                .verifies_token(token)
-                .then_some(None)
-                .ok_or_else(|| "no known key successfully validated the token signature".to_owned()),
+            Keys::Fixed(keys) => keys.verifies_token(token).then_some(None).ok_or(SignatureError::NoStaticKey),
             Keys::Remote(remote) => remote.verify(token).await,
         }
     }
@@ -213,7 +200,7 @@ impl RemoteJwks {
         RemoteJwks { http, url: url.to_owned(), discover, cache_ttl, retries, cache_size, cached, fetch_lock }
     }
 
-    async fn verify(&self, token: &Token<'_>) -> Result<Option<String>, String> {
+    async fn verify(&self, token: &Token<'_>) -> Result<Option<String>, SignatureError> {
         let old = |at: Option<Instant>, age: Duration| at.is_none_or(|at| at.elapsed() >= age);
         let is_due = |cached: &CachedJwks| {
             old(cached.fetched_at, self.cache_ttl) && old(cached.attempted_at, MIN_REFETCH_INTERVAL)
@@ -237,13 +224,13 @@ impl RemoteJwks {
         let cached = self.cached.load_full();
         match (is_verified(&cached), read) {
             (true, _) => Ok(cached.issuer.clone()),
-            (false, Err(reason)) => Err(format!("fetching keys: {reason}")),
-            (false, Ok(())) => Err("failed to verify id token signature".to_owned()),
+            (false, Err(error)) => Err(SignatureError::Jwks(error)),
+            (false, Ok(())) => Err(SignatureError::NoRemoteKey),
         }
     }
 
     /// Fetches the JWKS and updates the cache. On failure, the cached keys remain.
-    async fn reload(&self) -> Result<(), String> {
+    async fn reload(&self) -> Result<(), JwksError> {
         let attempted_at = Some(Instant::now());
         self.cached.store(Arc::new(CachedJwks { attempted_at, ..CachedJwks::clone(&self.cached.load()) }));
         let (keys, issuer) = self.fetch().await?;
@@ -253,34 +240,35 @@ impl RemoteJwks {
     }
 
     /// Fetches the keys and the discovered issuer, retrying with exponential backoff.
-    async fn fetch(&self) -> Result<(Vec<Key>, Option<String>), String> {
-        let Retries { initial_backoff: mut backoff, max_backoff, attempts } = self.retries;
+    async fn fetch(&self) -> Result<(Vec<Key>, Option<String>), JwksError> {
+        let Retries { initial_backoff, max_backoff, attempts } = self.retries;
+        let mut backoff = Backoff::exponential(initial_backoff, max_backoff);
         let mut left = attempts.min(MAX_RETRIES_AND_CACHE_SIZE.0);
         loop {
             match self.fetch_once().await {
-                Err(_) if left > 0 => sleep(backoff.min(max_backoff)).await,
+                Err(_) if left > 0 => backoff.wait().await,
                 fetched => return fetched,
             }
-            (left, backoff) = (left - 1, backoff.saturating_mul(2));
+            left -= 1;
         }
     }
 
-    async fn fetch_once(&self) -> Result<(Vec<Key>, Option<String>), String> {
+    async fn fetch_once(&self) -> Result<(Vec<Key>, Option<String>), JwksError> {
         let (url, issuer) = if self.discover { self.discovered().await? } else { (self.url.clone(), None) };
         Ok((keys::from_set(&self.get(&url).await?)?, issuer))
     }
 
     /// Returns the JWKS URL and issuer from the provider's discovery document.
-    async fn discovered(&self) -> Result<(String, Option<String>), String> {
+    async fn discovered(&self) -> Result<(String, Option<String>), JwksError> {
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let found = Discovery::parse(&self.get(&url).await?, &self.url)?;
         Ok((found.jwks_uri, Some(found.issuer)))
     }
 
-    async fn get(&self, url: &str) -> Result<Vec<u8>, String> {
+    async fn get(&self, url: &str) -> Result<Vec<u8>, JwksError> {
         match fetch::send(self.http.get(url)).await? {
             (200, body) => Ok(body),
-            (status, _) => Err(format!("GET {url}: unexpected status {status}")),
+            (status, _) => Err(JwksError::Status { url: url.to_owned(), status }),
         }
     }
 }

@@ -6,6 +6,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Url};
 use std::net::SocketAddr;
 use std::time::Duration;
+use tribune_pacing::Backoff;
 
 /// Maximum response size.
 const MAX_RESPONSE_BYTES: usize = 256 << 10;
@@ -17,8 +18,8 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of attempts for a local metadata endpoint.
 const MAX_ATTEMPTS: u32 = 3;
-/// Backoff before the second attempt; doubled for the third.
-const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// Backoff between those attempts.
+const RETRY_BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(200), Duration::from_millis(400));
 
 fn client(url: &Url, tune: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder) -> Result<Client, String> {
     let tls = tls::config(&Settings::for_address("")?, url.scheme() == "https")?;
@@ -93,11 +94,11 @@ pub(super) async fn send(request: RequestBuilder) -> Result<(u16, String), Failu
 
 /// Sends a request, retrying connection failures and 5xx responses with backoff.
 pub(super) async fn send_with_retries(make: impl Fn() -> RequestBuilder) -> Result<(u16, String), Failure> {
-    let mut tries = 1;
+    let (mut tries, mut backoff) = (1, RETRY_BACKOFF);
     loop {
         match send(make()).await {
             Ok((500.., _)) | Err(Failure { reached: false, .. }) if tries < MAX_ATTEMPTS => {
-                tokio::time::sleep(RETRY_BACKOFF * tries).await;
+                backoff.wait().await;
             }
             result => return result,
         }

@@ -14,13 +14,11 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
+use tribune_pacing::Backoff;
 use tribune_types::secret::hidden;
 
-/// Backoff after the first failed query. It grows with the square of the number of consecutive
-/// failures.
-const BASE_BACKOFF: Duration = Duration::from_secs(5);
-/// Maximum backoff.
-const MAX_BACKOFF: Duration = Duration::from_secs(180);
+/// Backoff after a failed query.
+const RETRY_BACKOFF: Backoff = Backoff::quadratic(Duration::from_secs(5), Duration::from_secs(180));
 
 /// Parameters that are valid for every watch type.
 const COMMON: [&str; 7] = ["type", "datacenter", "token", "handler_type", "args", "handler", "http_handler_config"];
@@ -193,7 +191,7 @@ impl Plan {
     ) -> B {
         let mut cursor = Cursor::default();
         let mut last: Option<Value> = None;
-        let mut failures = 0u32;
+        let mut backoff = RETRY_BACKOFF;
         // True before the first response and after a failure, when the next response always counts
         // as a change.
         let mut fresh = true;
@@ -210,19 +208,18 @@ impl Plan {
             let (next, result) = match outcome {
                 Ok(outcome) => outcome,
                 Err(error) => {
-                    failures = failures.saturating_add(1);
-                    let backoff = BASE_BACKOFF.saturating_mul(failures.saturating_mul(failures)).min(MAX_BACKOFF);
-                    let retry = tribune_types::GoDuration::from(backoff);
+                    let delay = backoff.next_delay();
+                    let retry = tribune_types::GoDuration::from(delay);
                     let text = format!("Watch errored: type={} error={:?} retry={retry}", self.kind, error.to_string());
                     // A failure must not cause events to be delivered again.
                     if !self.is_event() {
                         (cursor, fresh) = (Cursor::default(), true);
                     }
-                    failed(&text, backoff).await;
+                    failed(&text, delay).await;
                     continue;
                 }
             };
-            failures = 0;
+            backoff.reset();
             if !fresh && cursor == next {
                 continue;
             }

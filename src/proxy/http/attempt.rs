@@ -4,20 +4,22 @@
 use crate::cluster::{Choice, Cluster, Permit, View};
 use crate::credentials::Credentials;
 use crate::dial;
+use crate::error::{ConnectError, ForwardError};
 use crate::http::body::{Outgoing, Source};
 use crate::http::heads;
 use crate::http::pool::Connection;
 use crate::http::reply::RequestGuard;
 use crate::instance::Instance;
+use hyper::Response;
 use hyper::body::Incoming;
 use hyper::header::{HOST, HeaderMap, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
-use hyper::{Response, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tribune_mesh::proxy_state::{Address, Protocol, Retry, RetryOn};
+use tribune_pacing::Backoff;
 use tribune_telemetry::metrics;
 
 /// Maximum number of instances tried for one connection.
@@ -27,8 +29,8 @@ const MAX_CONNECT_ATTEMPTS: usize = 4;
 /// idle.
 const MAX_STALE_RETRIES: u32 = 8;
 
-/// Initial retry backoff. It doubles with each retry, up to 16 times this value.
-const RETRY_BACKOFF: Duration = Duration::from_millis(25);
+/// Backoff between retries of a request.
+const RETRY_BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(25), Duration::from_millis(400));
 
 /// A request to be sent to a cluster.
 pub struct UpstreamRequest<'a> {
@@ -60,26 +62,26 @@ pub type UpstreamResponse = (Response<Incoming>, RequestGuard);
 /// The reason why an attempt produced no response.
 enum AttemptError {
     /// No instance was reachable, and nothing was sent.
-    Unreachable(Outgoing, String),
+    Unreachable(Outgoing, ConnectError),
     /// The connection had been closed before anything was sent.
     Closed(Outgoing),
     /// The connection failed before the response arrived.
-    Broken { error: String, was_used: bool },
+    Broken { error: hyper::Error, was_used: bool },
 }
 
 impl UpstreamRequest<'_> {
     /// Sends the request, retrying until there is a response to forward.
     ///
     /// # Errors
-    /// Returns the status and message for the client if no attempt produced a response.
-    pub async fn run(&self, mut body: Source) -> Result<UpstreamResponse, (StatusCode, String)> {
+    /// Returns the last failure if no attempt produced a response.
+    pub async fn run(&self, mut body: Source) -> Result<UpstreamResponse, ForwardError> {
         let (mut tried, mut stale, mut attempt) = (Vec::new(), 0, 0);
         let idempotent = self.head.method.is_idempotent();
         let mut last = None;
         loop {
             let Some(outgoing) = body.take() else {
                 // The body was too large to buffer, so return the last response.
-                return last.ok_or((StatusCode::BAD_GATEWAY, "the request body is too large to retry".to_owned()));
+                return last.ok_or(ForwardError::BodyTooLarge);
             };
             let may_repeat = attempt < self.retry.attempts;
             let error = match self.attempt(outgoing, &mut tried).await {
@@ -100,24 +102,22 @@ impl UpstreamRequest<'_> {
                     stale += 1;
                     continue;
                 }
-                Err(AttemptError::Closed(_)) => {
-                    Some((RetryOn::ConnectFailure, "all connections were closed".to_owned()))
-                }
+                Err(AttemptError::Closed(_)) => Some((RetryOn::ConnectFailure, ForwardError::ConnectionsClosed)),
                 Err(AttemptError::Unreachable(outgoing, error)) => {
                     body.give_back(outgoing);
-                    Some((RetryOn::ConnectFailure, error))
+                    Some((RetryOn::ConnectFailure, ForwardError::Connect(error)))
                 }
-                Err(AttemptError::Broken { error, .. }) => Some((RetryOn::Reset, error)),
+                Err(AttemptError::Broken { error, .. }) => Some((RetryOn::Reset, ForwardError::Reset(error))),
             };
             if let Some((reason, error)) = error {
                 let is_retryable =
                     [reason, RetryOn::ServerError, RetryOn::GatewayError].iter().any(|on| self.retry.on.contains(on));
                 if !may_repeat || !is_retryable {
-                    return last.ok_or((StatusCode::SERVICE_UNAVAILABLE, error));
+                    return last.ok_or(error);
                 }
             }
             metrics::counter_labels("proxy.upstream.retries", 1, &self.cluster.labels());
-            sleep(RETRY_BACKOFF * 2u32.pow(attempt.min(4))).await;
+            sleep(RETRY_BACKOFF.delay(attempt)).await;
             attempt += 1;
         }
     }
@@ -165,13 +165,13 @@ impl UpstreamRequest<'_> {
                     self.cluster.record_result(self.view, &choice, false);
                     tried.push(choice.busy.instance().clone());
                 }
-                Err(AttemptError::Broken { error: error.into_error().to_string(), was_used })
+                Err(AttemptError::Broken { error: error.into_error(), was_used })
             }
         }
     }
 
     /// Returns a pooled or new connection, trying other instances if one is unreachable.
-    async fn connection(&self, tried: &mut Vec<Arc<Instance>>) -> Result<(Connection, Choice), String> {
+    async fn connection(&self, tried: &mut Vec<Arc<Instance>>) -> Result<(Connection, Choice), ConnectError> {
         let mut failure = None;
         // If every instance has been tried, start over.
         if !tried.is_empty() && self.cluster.choose(self.view, self.hash, tried).is_none() {
@@ -187,10 +187,10 @@ impl UpstreamRequest<'_> {
                 }
             }
         }
-        Err(failure.unwrap_or_else(|| format!("{} has no healthy instance", self.cluster.name)))
+        Err(failure.unwrap_or_else(|| ConnectError::NoHealthyInstance { cluster: self.cluster.name.clone() }))
     }
 
-    async fn connect(&self, choice: &Choice) -> Result<Connection, String> {
+    async fn connect(&self, choice: &Choice) -> Result<Connection, ConnectError> {
         let pool = &choice.busy.instance().pool;
         let credentials = self.credentials.filter(|_| choice.tier.peer.is_some());
         let generation = credentials.map_or(0, |credentials| credentials.generation);
@@ -227,11 +227,11 @@ impl UpstreamRequest<'_> {
     }
 
     /// Waits for an idle connection or for a permit to open a new one.
-    async fn wait_for_capacity(&self, take: &impl Fn() -> Option<Connection>) -> Result<Capacity, String> {
+    async fn wait_for_capacity(&self, take: &impl Fn() -> Option<Connection>) -> Result<Capacity, ConnectError> {
         let limits = &self.view.config.limits;
         let waiting =
             self.cluster.try_acquire(|cluster| &cluster.pending, limits.pending.or(Some(DEFAULT_MAX_PENDING)));
-        let _waiting = waiting.ok_or("too many requests are waiting for a connection")?;
+        let _waiting = waiting.ok_or(ConnectError::TooManyPending)?;
         let freed = async {
             loop {
                 self.cluster.freed.notified().await;
@@ -243,7 +243,7 @@ impl UpstreamRequest<'_> {
                 }
             }
         };
-        timeout(self.view.config.connect_timeout, freed).await.map_err(|_| "timed out waiting for a connection".into())
+        timeout(self.view.config.connect_timeout, freed).await.map_err(|_| ConnectError::PoolTimeout)
     }
 }
 

@@ -26,15 +26,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use tribune_pacing::Backoff;
 use tribune_raft::{LentArchive, Peer, Transport};
 use wire::{Identity, LinkKind};
 
 /// Resolves a node ID to the server's current address.
 pub type Lookup = Arc<dyn Fn(&str) -> Option<SocketAddr> + Send + Sync>;
 
-/// Backoff after the first failed dial. It doubles up to the maximum.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_millis(800);
+/// Backoff after a failed dial.
+const DIAL_BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(50), Duration::from_millis(800));
 
 /// Dial timeout. It is short because a live server accepts immediately.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -54,8 +54,8 @@ struct Inner {
 enum Entry {
     /// A link, which may have ended since.
     Linked(Arc<Link>),
-    /// The last dial failed.
-    Failed { address: String, since: Instant, backoff: Duration, reason: String },
+    /// The last dial failed, after `retries` earlier failures.
+    Failed { address: String, since: Instant, retries: u32, reason: String },
 }
 
 impl RaftLinks {
@@ -98,14 +98,14 @@ impl RaftLinks {
     fn link(&self, to: &Peer) -> io::Result<Arc<Link>> {
         let address = self.address(to);
         let mut peers = self.0.peers.lock();
-        let mut backoff = INITIAL_BACKOFF;
+        let mut retries = 0;
         match peers.get(&to.id) {
             Some(Entry::Linked(link)) if link.address() == address && link.is_alive() => return Ok(link.clone()),
-            Some(Entry::Failed { address: failed, since, backoff: last, reason }) if *failed == address => {
-                if since.elapsed() < *last {
+            Some(Entry::Failed { address: failed, since, retries: last, reason }) if *failed == address => {
+                if since.elapsed() < DIAL_BACKOFF.delay(*last) {
                     return Err(io::Error::new(io::ErrorKind::NotConnected, reason.clone()));
                 }
-                backoff = (*last * 2).min(MAX_BACKOFF);
+                retries = last.saturating_add(1);
             }
             _ => {}
         }
@@ -120,7 +120,7 @@ impl RaftLinks {
                 let Some(inner) = inner.upgrade() else { return };
                 let mut peers = inner.peers.lock();
                 if matches!(peers.get(&id), Some(Entry::Linked(present)) if Link::is(present, link)) {
-                    peers.insert(id, Entry::Failed { address, since: Instant::now(), backoff, reason });
+                    peers.insert(id, Entry::Failed { address, since: Instant::now(), retries, reason });
                 }
             }
         };

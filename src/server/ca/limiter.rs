@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tribune_rpc::Bucket;
+use tribune_pacing::{RateLimit, TokenBucket};
 
 /// How long a request may wait for a permit.
 const PERMIT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A token bucket for the signing rate, and a count of the requests in flight.
 #[derive(Default)]
 pub struct SigningLimiter {
-    bucket: Mutex<Option<Bucket>>,
+    bucket: Mutex<Option<TokenBucket>>,
     busy: AtomicUsize,
 }
 
@@ -51,12 +51,13 @@ impl SigningLimiter {
     /// Returns a permit, or the delay before the next attempt.
     fn try_acquire(&self, per_second: f64, concurrent: usize, now: Instant) -> Result<Permit<'_>, Duration> {
         if per_second > 0.0 {
-            let burst = per_second.max(1.0);
+            let limit = RateLimit { per_second, burst: per_second.max(1.0) };
             let mut bucket = self.bucket.lock();
-            let bucket = bucket.get_or_insert_with(|| Bucket::full(burst, now));
-            return match bucket.try_acquire(per_second, burst, now) {
+            let bucket = bucket.get_or_insert_with(|| TokenBucket::new(limit));
+            bucket.set_limit(limit);
+            return match bucket.try_acquire(now) {
                 true => Ok(Permit(None)),
-                false => Err(bucket.next(per_second, PERMIT_TIMEOUT * 2).max(POLL_INTERVAL)),
+                false => Err(bucket.time_to_next_token().clamp(POLL_INTERVAL, PERMIT_TIMEOUT * 2)),
             };
         }
         if concurrent == 0 {

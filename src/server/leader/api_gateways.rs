@@ -1,24 +1,24 @@
 //! API gateway controller. The primary datacenter's leader rebinds routes whenever a related config
 //! entry changes (`spec/mesh.md` 2.11).
 
-use super::rate_limit::{Backoff, RateLimiter};
+use super::ROUND_BACKOFF;
 use crate::Server;
-use std::time::Duration;
 use tribune_mesh::Entries;
 use tribune_mesh::api_gateways::bind;
 use tribune_mesh::wire::ConfigEntryRequest;
+use tribune_pacing::{RateLimit, TokenBucket};
 use tribune_state::Command;
 use tribune_types::Timestamp;
 
-/// Rate limit for config entry writes: interval and burst.
-const WRITE_RATE: (Duration, u32) = (Duration::from_millis(20), 100);
+/// Rate limit for config entry writes.
+const WRITE_RATE: RateLimit = RateLimit { per_second: 50.0, burst: 100.0 };
 
 /// Leader task: keeps routes bound to their gateways.
 pub(super) async fn run(server: Server) {
     if !server.acl().is_primary() {
         return std::future::pending().await;
     }
-    let (mut limiter, mut failures) = (RateLimiter::new(WRITE_RATE.0, WRITE_RATE.1), Backoff::default());
+    let (mut limiter, mut backoff) = (TokenBucket::new(WRITE_RATE), ROUND_BACKOFF);
     loop {
         let bind_routes = |all: &dyn Entries| bind(all, Timestamp::now());
         let (changes, watch) = server.store().read(|state, watch| state.with_config_entries(watch, bind_routes).1);
@@ -28,7 +28,7 @@ pub(super) async fn run(server: Server) {
         }
         let mut written = Ok(());
         for (op, entry) in changes {
-            limiter.wait(1).await;
+            limiter.acquire().await;
             // An entry that was modified concurrently is handled in the next round.
             let command = Command::ConfigEntry(Box::new(ConfigEntryRequest::new(op, entry)));
             written = server.apply(command, "").await.map(drop);
@@ -37,14 +37,14 @@ pub(super) async fn run(server: Server) {
             }
         }
         match written {
-            Ok(()) => failures = Backoff::default(),
+            Ok(()) => backoff.reset(),
             Err(error) => {
                 tracing::warn!(
                     target: "agent.server.api_gateway",
                     error = %error.message,
                     "failed to bind API gateway routes (will retry if still leader)",
                 );
-                failures.wait().await;
+                backoff.wait().await;
             }
         }
     }

@@ -5,22 +5,14 @@ use super::rollback::{self, Replicated};
 use crate::{Server, ca};
 use std::time::Duration;
 use tokio::time::sleep;
+use tribune_pacing::Backoff;
 
 /// Interval between root expiry checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Backoff schedule. The last delay repeats.
-const RETRY_DELAYS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(5), Duration::from_secs(30)];
-
-/// Counts consecutive failures to select a delay from `RETRY_DELAYS`.
-struct Backoff(usize);
-
-impl Backoff {
-    async fn wait(&mut self) {
-        sleep(RETRY_DELAYS[self.0.min(RETRY_DELAYS.len() - 1)]).await;
-        self.0 += 1;
-    }
-}
+/// Backoff after a failure to initialize the CA.
+const RETRY_BACKOFF: Backoff =
+    Backoff::steps(&[Duration::from_secs(1), Duration::from_secs(5), Duration::from_secs(30)]);
 
 /// Leader task: maintains the CA and warns about expiry.
 pub(super) async fn run(server: Server) {
@@ -37,7 +29,7 @@ pub(super) async fn run(server: Server) {
 }
 
 async fn primary(server: &Server) {
-    let mut backoff = Backoff(0);
+    let mut backoff = RETRY_BACKOFF;
     while let Err(error) = ca::ensure(server).await {
         tracing::error!(target: "agent.server.connect", error = %error.message, "Failed to initialize Connect CA");
         backoff.wait().await;
@@ -54,10 +46,10 @@ async fn primary(server: &Server) {
 }
 
 async fn secondary(server: &Server) {
-    let (mut backoff, mut seen) = (Backoff(0), 0);
+    let (mut backoff, mut seen) = (RETRY_BACKOFF, 0);
     loop {
         match ca::follow_primary(server, &mut seen).await {
-            Ok(()) => backoff = Backoff(0),
+            Ok(()) => backoff.reset(),
             Err(error) => {
                 // the index may belong to a state that the primary has lost
                 seen = 0;

@@ -1,7 +1,6 @@
 //! Bootstraps the configured config entries in the primary datacenter, and replicates config
 //! entries to secondaries (`spec/mesh.md` 1).
 
-use super::rate_limit::RateLimiter;
 use super::replication::Replicator;
 use super::rollback::{self, Replicated};
 use crate::Server;
@@ -10,6 +9,7 @@ use std::sync::Arc;
 use tribune_mesh::wire::{ConfigEntryOp, ConfigEntryRequest};
 use tribune_mesh::{ConfigEntry, Kind};
 use tribune_messages::mesh::ConfigEntryListAllRequest;
+use tribune_pacing::TokenBucket;
 use tribune_rpc::Method;
 use tribune_rpc::method::ConfigEntryListAll;
 use tribune_state::{Command, WatchSet};
@@ -60,7 +60,7 @@ pub(super) async fn list(server: &Server, query: QueryOptions) -> Result<<Config
 }
 
 /// Runs one replication round and returns the replicated index.
-async fn round(server: &Server, last: Index, apply: &mut RateLimiter) -> Result<Index> {
+async fn round(server: &Server, last: Index, apply: &mut TokenBucket) -> Result<Index> {
     let token = server.acl().tokens.replication();
     let remote = list(server, QueryOptions { token, min_query_index: last, ..QueryOptions::default() }).await?;
     if remote.meta.results_filtered_by_acls {
@@ -112,11 +112,11 @@ fn difference(local: &[Arc<ConfigEntry>], remote: &[Arc<ConfigEntry>]) -> Vec<Co
 
 /// Applies the changes. One may depend on another, so rejected changes are retried as long as any
 /// succeeds.
-async fn apply_changes(server: &Server, mut changes: Vec<ConfigEntryRequest>, apply: &mut RateLimiter) -> Result<()> {
+async fn apply_changes(server: &Server, mut changes: Vec<ConfigEntryRequest>, apply: &mut TokenBucket) -> Result<()> {
     while !changes.is_empty() {
         let (before, mut rejected, mut last_error) = (changes.len(), Vec::new(), None);
         for change in changes {
-            apply.wait(1).await;
+            apply.acquire().await;
             if let Err(error) = server.apply(Command::ConfigEntry(Box::new(change.clone())), "").await {
                 rejected.push(change);
                 last_error = Some(error);

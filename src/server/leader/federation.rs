@@ -2,15 +2,16 @@
 //! leader reports its mesh gateways to the primary and replicates the states of the other
 //! datacenters.
 
-use super::rate_limit::{Backoff, RateLimiter, TOKEN_POLL_INTERVAL};
 use super::replication::{Replicator, lacks_replication_token};
 use super::rollback::{self, Replicated};
+use super::{ROUND_BACKOFF, TOKEN_POLL_INTERVAL};
 use crate::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tribune_messages::requests::DcRequest;
+use tribune_pacing::{RateLimit, TokenBucket};
 use tribune_rpc::method::{FederationStateApply, FederationStateList};
 use tribune_state::{Command, WatchSet};
 use tribune_telemetry::metrics::Gauge;
@@ -21,8 +22,8 @@ use tribune_types::{CheckServiceNode, Index, QueryOptions, Result, Timestamp};
 static STATUS: Gauge = Gauge::new("leader.replication.federation-state.status");
 static INDEX: Gauge = Gauge::new("leader.replication.federation-state.index");
 
-/// Rate limit for anti-entropy syncs: interval and burst.
-const SYNC_RATE: (Duration, u32) = (Duration::from_secs(5), 3);
+/// Rate limit for anti-entropy syncs.
+const SYNC_RATE: RateLimit = RateLimit { per_second: 0.2, burst: 3.0 };
 /// How long to wait for a synced state to be replicated back before syncing it again.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks for datacenters that no longer exist.
@@ -54,7 +55,7 @@ async fn apply(server: &Server, op: FederationStateOp, state: FederationState) -
 /// Leader task: keeps this datacenter's federation state in sync with its catalog.
 pub(super) async fn sync_federation_state(server: Server) {
     let datacenter = server.config().datacenter.as_str();
-    let (mut limiter, mut failures) = (RateLimiter::new(SYNC_RATE.0, SYNC_RATE.1), Backoff::default());
+    let (mut limiter, mut backoff) = (TokenBucket::new(SYNC_RATE), ROUND_BACKOFF);
     loop {
         if !server.acl().is_primary() && lacks_replication_token(&server) {
             sleep(TOKEN_POLL_INTERVAL).await;
@@ -69,10 +70,10 @@ pub(super) async fn sync_federation_state(server: Server) {
             watch.changed().await;
             continue;
         };
-        limiter.wait(1).await;
+        limiter.acquire().await;
         match sync_once(&server, gateways).await {
             Ok(()) => {
-                failures = Backoff::default();
+                backoff.reset();
                 let _ = timeout(ECHO_TIMEOUT, watch.changed()).await;
             }
             Err(error) => {
@@ -81,7 +82,7 @@ pub(super) async fn sync_federation_state(server: Server) {
                     true => tracing::warn!(target: "agent.server", error, "{message}"),
                     false => tracing::debug!(target: "agent.server", error, "{message}"),
                 }
-                failures.wait().await;
+                backoff.wait().await;
             }
         }
     }
@@ -101,7 +102,7 @@ async fn sync_once(server: &Server, mesh_gateways: Vec<CheckServiceNode>) -> Res
 }
 
 /// Runs one replication round and returns the replicated index.
-async fn round(server: &Server, last: Index, limiter: &mut RateLimiter) -> Result<Index> {
+async fn round(server: &Server, last: Index, limiter: &mut TokenBucket) -> Result<Index> {
     let acl = &server.config().acl;
     let token = acl.tokens.replication();
     let query = QueryOptions { token, min_query_index: last, ..QueryOptions::default() };
@@ -112,7 +113,7 @@ async fn round(server: &Server, last: Index, limiter: &mut RateLimiter) -> Resul
     let loses_data = |_| changes.iter().any(|(op, _)| matches!(op, FederationStateOp::Delete));
     rollback::verify(server, Replicated::FederationStates, remote.meta.index, loses_data).await?;
     for (op, state) in changes {
-        limiter.wait(1).await;
+        limiter.acquire().await;
         apply(server, op, state).await?;
     }
     Ok(remote.meta.index)

@@ -10,7 +10,6 @@ mod dead;
 mod faults;
 mod federation;
 mod health;
-mod rate_limit;
 mod reconcile;
 mod replication;
 pub(crate) mod rollback;
@@ -19,7 +18,6 @@ mod sessions;
 mod tombstones;
 
 pub(super) use health::Health;
-pub(super) use rate_limit::RateLimiter;
 pub(super) use sessions::SessionTimers;
 
 use crate::{Server, endpoints::coordinate, peering};
@@ -27,6 +25,7 @@ use bytes::Bytes;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use tribune_pacing::Backoff;
 use tribune_telemetry::metrics::{Gauge, Sample};
 
 static IS_LEADER: Gauge = Gauge::new("server.isLeader");
@@ -38,6 +37,13 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(120);
 const NEW_LEADER: &str = "consul:new-leader";
 /// Delay before retrying after the leader tasks failed to start.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Backoff after a failed round of a replication or sync task.
+const ROUND_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_secs(2), Duration::from_secs(64)).with_jitter(0.5..1.0);
+
+/// Interval between checks for a replication token while there is none.
+const TOKEN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts and stops the leader tasks as leadership changes.
 pub(super) async fn watch_leadership(server: Server) {

@@ -1,23 +1,23 @@
 //! The replication loop of secondary datacenters (`spec/semantics.md` 23.4). Each round runs a
 //! blocking query against the primary and applies the differences.
 
-use super::rate_limit::{Backoff, RateLimiter, TOKEN_POLL_INTERVAL};
 use super::rollback::{self, Replicated};
+use super::{ROUND_BACKOFF, TOKEN_POLL_INTERVAL};
 use crate::Server;
 use futures::future::BoxFuture;
-use std::time::Duration;
 use tokio::time::sleep;
 use tribune_acl::Base;
+use tribune_pacing::{RateLimit, TokenBucket};
 use tribune_telemetry::metrics::Gauge;
 use tribune_types::{Index, Result};
 
-/// Rate limit for replication rounds: interval and burst.
-const ROUND_RATE: (Duration, u32) = (Duration::from_secs(1), 5);
-/// Rate limit for Raft applies: interval and burst.
-const APPLY_RATE: (Duration, u32) = (Duration::from_millis(10), 100);
+/// Rate limit for replication rounds.
+const ROUND_RATE: RateLimit = RateLimit { per_second: 1.0, burst: 5.0 };
+/// Rate limit for Raft applies.
+const APPLY_RATE: RateLimit = RateLimit { per_second: 100.0, burst: 100.0 };
 
 /// Runs one round, blocking until the primary passes the given index. Returns the replicated index.
-type Round = for<'a> fn(&'a Server, Index, &'a mut RateLimiter) -> BoxFuture<'a, Result<Index>>;
+type Round = for<'a> fn(&'a Server, Index, &'a mut TokenBucket) -> BoxFuture<'a, Result<Index>>;
 
 /// Replicates one kind of data from the primary datacenter.
 pub(super) struct Replicator {
@@ -39,19 +39,19 @@ impl Replicator {
         if server.acl().is_primary() {
             return std::future::pending().await;
         }
-        let (mut rounds, mut apply) =
-            (RateLimiter::new(ROUND_RATE.0, ROUND_RATE.1), RateLimiter::new(APPLY_RATE.0, APPLY_RATE.1));
-        let (mut last, mut failures) = (0, Backoff::default());
+        let (mut rounds, mut apply) = (TokenBucket::new(ROUND_RATE), TokenBucket::new(APPLY_RATE));
+        let (mut last, mut backoff) = (0, ROUND_BACKOFF);
         loop {
             if lacks_replication_token(&server) {
                 last = 0;
                 sleep(TOKEN_POLL_INTERVAL).await;
                 continue;
             }
-            rounds.wait(1).await;
+            rounds.acquire().await;
             match (self.round)(&server, last, &mut apply).await {
                 Ok(index) => {
-                    (last, failures) = (index, Backoff::default());
+                    last = index;
+                    backoff.reset();
                     self.status.set(1.0);
                     self.index.set(index as f64);
                 }
@@ -67,7 +67,7 @@ impl Replicator {
                         true => tracing::warn!(target: "agent.server.replication", what, error, "{message}"),
                         false => tracing::debug!(target: "agent.server.replication", what, error, "{message}"),
                     }
-                    failures.wait().await;
+                    backoff.wait().await;
                 }
             }
         }

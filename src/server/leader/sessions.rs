@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
+use tribune_pacing::Backoff;
 use tribune_state::{Command, Snapshot, WatchSet};
 use tribune_telemetry::metrics::{Gauge, Sample};
 use tribune_types::session::SessionOp;
@@ -21,8 +22,8 @@ static ACTIVE: Gauge = Gauge::new("session_ttl.active");
 const TTL_FACTOR: u32 = 2;
 /// Maximum number of attempts to destroy an expired session.
 const ATTEMPTS: u32 = 6;
-/// Initial backoff after a failed attempt. It doubles each time.
-const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Backoff after a failed attempt.
+const RETRY_BACKOFF: Backoff = Backoff::exponential(Duration::from_secs(10), Duration::MAX);
 /// Sleep while there is no timer at all.
 const IDLE: Duration = Duration::from_secs(3600);
 
@@ -161,7 +162,7 @@ async fn end(server: Server, id: String) {
             }
             Err(error) => {
                 tracing::error!(target: "agent.server", error = %error.message, session = %id, "Invalidation failed");
-                sleep(RETRY_DELAY * 2u32.pow(attempt)).await;
+                sleep(RETRY_BACKOFF.delay(attempt)).await;
             }
         }
     }

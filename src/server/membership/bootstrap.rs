@@ -9,12 +9,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tribune_messages::requests::DcRequest;
+use tribune_pacing::Backoff;
 use tribune_raft::Peer;
 use tribune_rpc::CallError;
 use tribune_rpc::method::StatusPeers;
 
-/// Attempts and initial backoff for querying a server's Raft peers. The backoff doubles.
-const PEERS_RETRY: (u32, Duration) = (6, Duration::from_secs(1));
+/// Maximum number of attempts to query a server's Raft peers.
+const PEERS_ATTEMPTS: u32 = 6;
+/// Backoff between those attempts.
+const PEERS_BACKOFF: Backoff = Backoff::exponential(Duration::from_secs(1), Duration::MAX);
 /// Timeout for that query.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before retrying a round that failed for a reason other than the member list.
@@ -288,8 +291,9 @@ fn compatible_servers(members: Vec<Arc<Member>>, expected: u32) -> Result<Vec<Ar
 
 /// Returns whether a server belongs to a cluster, or `None` if it does not respond.
 async fn has_peers(server: &Server, member: &Member) -> Option<bool> {
-    let (tries, mut delay) = PEERS_RETRY;
-    for attempt in 1..=tries {
+    let mut backoff = PEERS_BACKOFF;
+    for attempt in 1..=PEERS_ATTEMPTS {
+        let delay = backoff.next_delay();
         match peers_of(server, member).await {
             Ok(peers) => return Some(!peers.is_empty()),
             Err(error) => {
@@ -303,9 +307,8 @@ async fn has_peers(server: &Server, member: &Member) -> Option<bool> {
                 );
             }
         }
-        if attempt < tries {
+        if attempt < PEERS_ATTEMPTS {
             sleep(delay).await;
-            delay *= 2;
         }
     }
     None

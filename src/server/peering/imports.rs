@@ -2,12 +2,11 @@
 //! and the state store keeps each peer's data separate.
 
 use crate::Server;
-use crate::leader::RateLimiter;
 use crate::reads::offload::run_offloaded;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::Duration;
+use tribune_pacing::{RateLimit, TokenBucket};
 use tribune_peering::requests::{ImportRequest, PeeringWrite, check_address};
 use tribune_peering::{Peering, TrustBundle};
 use tribune_rpc::peerstream::messages::{Resource, Response};
@@ -25,8 +24,8 @@ const MAX_SERVICES: usize = 8192;
 /// Maximum total size of a peer's services, as encoded on the wire.
 const MAX_IMPORTED_BYTES: usize = 64 << 20;
 
-/// Rate limit for a peer's writes: interval and burst. Excess writes are delayed.
-const WRITE_RATE: (Duration, u32) = (Duration::from_millis(5), 2000);
+/// Rate limit for a peer's writes. Excess writes are delayed.
+const WRITE_RATE: RateLimit = RateLimit { per_second: 200.0, burst: 2000.0 };
 
 /// Maximum number of checks per instance. A peer normally sends one.
 const MAX_CHECKS: usize = 64;
@@ -53,7 +52,7 @@ pub struct Imports {
     /// Size and hash of each service.
     imported: BTreeMap<String, (usize, u64)>,
     hasher: RandomState,
-    limiter: RateLimiter,
+    limiter: TokenBucket,
 }
 
 /// Returns an error if `found` exceeds the limit.
@@ -104,13 +103,7 @@ impl Imports {
             let sizes = names.iter().map(|name| (folded(name).into_owned(), (size(name), 0)));
             run_offloaded(|| imported.extend(sizes)).await;
         }
-        Imports {
-            server,
-            peering,
-            imported,
-            hasher: RandomState::new(),
-            limiter: RateLimiter::new(WRITE_RATE.0, WRITE_RATE.1),
-        }
+        Imports { server, peering, imported, hasher: RandomState::new(), limiter: TokenBucket::new(WRITE_RATE) }
     }
 
     /// Validates and stores a resource.
@@ -167,7 +160,7 @@ impl Imports {
     }
 
     async fn import(&mut self, service: &str, instances: Vec<CheckServiceNode>) -> Result<(), String> {
-        self.limiter.wait(1).await;
+        self.limiter.acquire().await;
         let (peer_id, service) = (self.peering.id.clone(), service.to_owned());
         let request = ImportRequest { peer_id, service, instances, ..ImportRequest::default() };
         self.apply(Command::Import(Box::new(request))).await

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
+use tribune_pacing::Backoff;
 use tribune_peering::{Peering, PeeringState, Remote};
 use tribune_rpc::peerstream::messages::{Open, Payload, ReplicationMessage};
 use tribune_rpc::peerstream::{PeerClient, PeerError, PeerReason};
@@ -18,12 +19,15 @@ use tribune_state::Command;
 /// Capacity of the outgoing message queue.
 const QUEUE_CAPACITY: usize = 16;
 
-/// Backoff range after reaching a server that is not the leader. It is short because elections end
+/// Backoff after reaching a server that is not the leader. It is short because elections end
 /// quickly.
-const FAST_BACKOFF: [Duration; 2] = [Duration::from_millis(8), Duration::from_millis(8192)];
+const FAST_BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(16), Duration::from_millis(8192));
 
-/// Backoff range after other failures.
-const SLOW_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(64)];
+/// Backoff after other failures.
+const SLOW_BACKOFF: Backoff = Backoff::exponential(Duration::from_secs(1), Duration::from_secs(32));
+
+/// A stream that lasted longer than this resets both backoffs.
+const STABLE_STREAM_TIME: Duration = Duration::from_secs(64);
 
 /// How long to wait for the peer to learn that a peering was deleted.
 const TERMINATION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -125,7 +129,7 @@ pub async fn exchange(peering: &Peering, establishment: &str) -> Result<String, 
 
 /// Keeps a stream to the peer open until the peering ends, reconnecting with backoff.
 async fn dial(server: Server, id: String) {
-    let (mut fast, mut slow) = (FAST_BACKOFF[0], SLOW_BACKOFF[0]);
+    let (mut fast, mut slow) = (FAST_BACKOFF, SLOW_BACKOFF);
     let (mut leader, mut turn) = (None, 0);
     loop {
         let state = server.store().snapshot();
@@ -140,20 +144,18 @@ async fn dial(server: Server, id: String) {
             Err(error) => error,
         };
         server.inner.peers.of(&id).failed();
-        if started.elapsed() > SLOW_BACKOFF[1] {
-            (fast, slow) = (FAST_BACKOFF[0], SLOW_BACKOFF[0]);
+        if started.elapsed() > STABLE_STREAM_TIME {
+            (fast, slow) = (FAST_BACKOFF, SLOW_BACKOFF);
         }
         let delay = match error.reason {
             PeerReason::NotLeader(address) => {
                 leader = address;
-                fast = (fast * 2).min(FAST_BACKOFF[1]);
-                fast
+                fast.next_delay()
             }
             _ => {
                 let (peer, error) = (&peering.name, &error.message);
                 tracing::warn!(target: "agent.server.peering", %peer, %address, %error, "failed to connect to peer");
-                slow = (slow * 2).min(SLOW_BACKOFF[1]);
-                slow / 2
+                slow.next_delay()
             }
         };
         sleep(delay).await;

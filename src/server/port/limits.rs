@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::time::Instant;
-use tribune_rpc::Bucket;
+use tribune_pacing::{RateLimit, TokenBucket};
 use tribune_telemetry::metrics::counter_labels;
 use tribune_types::{Error, Result};
 
@@ -74,16 +74,20 @@ impl Default for RequestLimits {
     }
 }
 
-/// Takes a token from the bucket, whose burst equals `rate`. A negative rate is unlimited.
-fn pass(bucket: &mut Bucket, rate: f64, now: Instant) -> bool {
+/// Returns a bucket whose burst equals `rate`, or `None` for a negative rate, which is unlimited.
+fn bucket(rate: f64) -> Option<TokenBucket> {
     // The burst is at least one, so that rates below one per second still admit requests.
-    rate < 0.0 || bucket.try_acquire(rate, rate.max(1.0), now)
+    (rate >= 0.0).then(|| TokenBucket::with_tokens(RateLimit { per_second: rate, burst: rate.max(1.0) }, rate))
+}
+
+fn pass(bucket: &mut Option<TokenBucket>, now: Instant) -> bool {
+    bucket.as_mut().is_none_or(|bucket| bucket.try_acquire(now))
 }
 
 struct State {
     limits: RequestLimits,
-    read: Bucket,
-    write: Bucket,
+    read: Option<TokenBucket>,
+    write: Option<TokenBucket>,
 }
 
 /// A server's rate limits and their token buckets.
@@ -94,11 +98,6 @@ pub(crate) struct Limiter {
 }
 
 impl Limiter {
-    /// Returns true if rate limiting is enabled.
-    pub(crate) fn is_active(&self) -> bool {
-        self.active.load(Relaxed)
-    }
-
     pub fn new(limits: RequestLimits) -> Limiter {
         Limiter { active: AtomicBool::new(limits.mode != Mode::Disabled), state: Mutex::new(State::new(limits)) }
     }
@@ -121,8 +120,8 @@ impl Limiter {
         }
         let passes = match class {
             Class::Exempt => true,
-            Class::Read => pass(read, limits.read_rate, now),
-            Class::Write => pass(write, limits.write_rate, now),
+            Class::Read => pass(read, now),
+            Class::Write => pass(write, now),
         };
         (!passes).then_some(limits.mode)
     }
@@ -130,8 +129,7 @@ impl Limiter {
 
 impl State {
     fn new(limits: RequestLimits) -> State {
-        let now = Instant::now();
-        State { limits, read: Bucket::full(limits.read_rate, now), write: Bucket::full(limits.write_rate, now) }
+        State { limits, read: bucket(limits.read_rate), write: bucket(limits.write_rate) }
     }
 }
 
@@ -143,7 +141,7 @@ impl Server {
     /// Returns an error if the limit is enforced and exceeded. The error indicates whether the
     /// caller may retry on another server.
     pub(crate) fn limit(&self, method: &str, from: Option<SocketAddr>) -> Result<()> {
-        if !self.inner.limiter.is_active() {
+        if !self.inner.limiter.active.load(Relaxed) {
             return Ok(());
         }
         let class = Class::of(method, wire::is_read(method));
@@ -179,8 +177,8 @@ mod tests {
         let start = Instant::now();
         // Rate, how many of 20 pass immediately, and how many after two seconds.
         for (rate, burst, later) in [(10.0, 10, 10), (-1.0, 20, 20), (0.0, 0, 0), (0.5, 0, 1)] {
-            let mut bucket = Bucket::full(rate, start);
-            let mut passed = |now| (0..20).filter(|_| pass(&mut bucket, rate, now)).count();
+            let mut bucket = bucket(rate);
+            let mut passed = |now| (0..20).filter(|_| pass(&mut bucket, now)).count();
             assert_eq!((passed(start), passed(start + Duration::from_secs(2))), (burst, later), "{rate}");
         }
     }

@@ -4,26 +4,26 @@
 //! Each round runs a blocking query for the primary's list. Objects whose hash differs from the
 //! local replica are fetched and stored, and objects that the primary no longer has are deleted.
 
-use super::super::rate_limit::{Backoff, RateLimiter, TOKEN_POLL_INTERVAL};
 use super::super::rollback::{self, Replicated};
+use super::super::{ROUND_BACKOFF, TOKEN_POLL_INTERVAL};
 use crate::Server;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::sleep;
 use tribune_codec::msgpack;
 use tribune_messages::acl::*;
+use tribune_pacing::{RateLimit, TokenBucket};
 use tribune_rpc::method::*;
 use tribune_state::{Command, TokenFilter, WatchSet};
 use tribune_telemetry::metrics::gauge;
 use tribune_types::acl::*;
 use tribune_types::{Blob, Error, Index, QueryOptions, Result, Timestamp};
 
-/// Rate limit for replication rounds: interval and burst.
-const ROUND_RATE: (Duration, u32) = (Duration::from_secs(1), 5);
-/// Rate limit for Raft applies: interval and burst.
-const APPLY_RATE: (Duration, u32) = (Duration::from_millis(10), 100);
+/// Rate limit for replication rounds.
+const ROUND_RATE: RateLimit = RateLimit { per_second: 1.0, burst: 5.0 };
+/// Rate limit for Raft applies.
+const APPLY_RATE: RateLimit = RateLimit { per_second: 100.0, burst: 100.0 };
 /// Maximum size of the objects in one Raft entry.
 const BATCH_BYTES: usize = 256 << 10;
 /// Maximum number of deletions in one Raft entry.
@@ -96,14 +96,15 @@ impl From<Error> for ReplicationError {
 
 /// Leader task: replicates one kind of object.
 pub(super) async fn run<K: ReplicatedKind>(server: &Server) {
-    let mut rounds = RateLimiter::new(ROUND_RATE.0, ROUND_RATE.1);
-    let mut apply = RateLimiter::new(APPLY_RATE.0, APPLY_RATE.1);
-    let (mut last, mut failures) = (0, Backoff::default());
+    let mut rounds = TokenBucket::new(ROUND_RATE);
+    let mut apply = TokenBucket::new(APPLY_RATE);
+    let (mut last, mut backoff) = (0, ROUND_BACKOFF);
     loop {
-        rounds.wait(1).await;
+        rounds.acquire().await;
         match round::<K>(server, last, &mut apply).await {
             Ok(index) => {
-                (last, failures) = (index, Backoff::default());
+                last = index;
+                backoff.reset();
                 gauge(&format!("leader.replication.{}.status", K::METRIC), 1.0);
                 gauge(&format!("leader.replication.{}.index", K::METRIC), index as f64);
                 server.inner.acl_replication.succeeded(|status| K::note(status, index));
@@ -125,7 +126,7 @@ pub(super) async fn run<K: ReplicatedKind>(server: &Server) {
                     error = %error.message,
                     "ACL replication error (will retry if still leader)",
                 );
-                failures.wait().await;
+                backoff.wait().await;
             }
         }
     }
@@ -144,7 +145,7 @@ fn options(server: &Server, last: Index) -> Result<QueryOptions, ReplicationErro
 async fn round<K: ReplicatedKind>(
     server: &Server,
     last: Index,
-    apply: &mut RateLimiter,
+    apply: &mut TokenBucket,
 ) -> Result<Index, ReplicationError> {
     let (index, remote, mut rows) = K::list_remote(server, options(server, last)?).await?;
     let loses_data = |highest| {
@@ -158,7 +159,7 @@ async fn round<K: ReplicatedKind>(
     let last = if index < last { 0 } else { last };
     let (to_delete, to_fetch) = difference(&K::list_local(server), &remote, last);
     for ids in to_delete.chunks(BATCH_DELETES) {
-        apply.wait(1).await;
+        apply.acquire().await;
         server.apply(K::remove(ids.to_vec()), "").await?;
     }
     if to_fetch.is_empty() {
@@ -171,7 +172,7 @@ async fn round<K: ReplicatedKind>(
     }
     let rows: Vec<K::Row> = rows.into_iter().filter_map(Arc::into_inner).collect();
     for batch in batches(rows, BATCH_BYTES) {
-        apply.wait(1).await;
+        apply.acquire().await;
         server.apply(K::store(batch), "").await?;
     }
     Ok(index)
