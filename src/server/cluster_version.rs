@@ -19,7 +19,7 @@ use tribune_rpc::{CallError, Method};
 use tribune_state::{Command, UnsupportedVersion, WatchSet, version};
 use tribune_types::overview::Fault;
 use tribune_types::replicas::VersionRange;
-use tribune_types::{Error, Result};
+use tribune_types::{Error, ErrorKind, Result};
 
 /// Timeout of one request to another server, including the connection.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -51,7 +51,7 @@ pub(crate) enum ProbeError {
 impl ProbeError {
     /// Returns whether the server runs a release without the method.
     pub(crate) fn is_unknown_method(&self) -> bool {
-        matches!(self, ProbeError::Call(CallError::Remote(message)) if message.starts_with("rpc: can't find method"))
+        matches!(self, ProbeError::Call(error) if error.kind() == Some(ErrorKind::UnknownMethod))
     }
 }
 
