@@ -248,19 +248,14 @@ impl Raft {
 
     /// Returns whether every quorum includes this server, so that it has every committed entry.
     fn is_in_every_quorum(&self) -> bool {
-        self.metrics(|metrics| {
-            let sets = metrics.membership_config.get_joint_config();
-            !sets.is_empty() && sets.iter().all(|voters| voters.len() <= 2 && voters.contains(&self.0.id))
-        })
+        self.all_voter_sets(|voters| voters.len() <= 2 && voters.contains(&self.0.id))
     }
 
     /// Returns whether the voters outside `empty` cannot form a quorum, although every quorum
     /// includes one of them. Nothing can be committed then, and nothing committed has been lost.
     fn is_blocked_but_intact(&self, empty: &[&str]) -> bool {
         let is_empty = |id: &Uuid| empty.contains(&id.to_string().as_str());
-        let intact = self.metrics(|metrics| {
-            metrics.membership_config.get_joint_config().iter().all(|voters| !is_majority(voters, is_empty))
-        });
+        let intact = self.all_voter_sets(|voters| !is_majority(voters, is_empty));
         intact && !self.is_quorum(|id| !empty.contains(&id))
     }
 

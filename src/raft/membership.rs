@@ -25,22 +25,24 @@ pub(crate) fn is_majority(voters: &BTreeSet<Uuid>, selected: impl Fn(&Uuid) -> b
 }
 
 impl Raft {
+    /// Returns whether there are voters and `holds` is true for each voter set. There are two sets
+    /// during a joint consensus, and one otherwise.
+    pub(crate) fn all_voter_sets(&self, holds: impl Fn(&BTreeSet<Uuid>) -> bool) -> bool {
+        self.metrics(|metrics| {
+            let sets = metrics.membership_config.get_joint_config();
+            !sets.is_empty() && sets.iter().all(&holds)
+        })
+    }
+
     /// Returns whether the `selected` node IDs are a quorum. While the voters are changing, that
     /// takes a majority of both the old and the new set (Raft paper, section 6).
     pub fn is_quorum(&self, selected: impl Fn(&str) -> bool) -> bool {
-        self.metrics(|metrics| {
-            let sets = metrics.membership_config.get_joint_config();
-            !sets.is_empty() && sets.iter().all(|voters| is_majority(voters, |id| selected(&id.to_string())))
-        })
+        self.all_voter_sets(|voters| is_majority(voters, |id| selected(&id.to_string())))
     }
 
     /// Returns whether a server votes, and is not in the middle of being promoted or removed.
     pub fn is_full_voter(&self, id: &str) -> bool {
-        let Ok(id) = parse_id(id) else { return false };
-        self.metrics(|metrics| {
-            let sets = metrics.membership_config.get_joint_config();
-            !sets.is_empty() && sets.iter().all(|voters| voters.contains(&id))
-        })
+        parse_id(id).is_ok_and(|id| self.all_voter_sets(|voters| voters.contains(&id)))
     }
 
     /// Returns whether a server has responded to this leader within the time of an election.
