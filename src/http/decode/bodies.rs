@@ -90,7 +90,8 @@ static CHECK_TYPE: Shape = custom(
     ],
 );
 
-static MESH_GATEWAY: Shape = plain(
+/// The mesh gateway mode of a proxy or an upstream.
+pub static MESH_GATEWAY: Shape = plain(
     "MeshGatewayConfig",
     "structs.MeshGatewayConfig",
     &[&[field("Mode", FieldType::Named("structs.MeshGatewayMode"))]],
@@ -222,9 +223,6 @@ pub static SERVICE_REGISTER: Shape = custom(
 /// Body of `/v1/agent/check/update/`.
 pub static CHECK_UPDATE: Shape =
     plain("checkUpdate", "agent.checkUpdate", &[&[field("Status", FieldType::Text), field("Output", FieldType::Text)]]);
-
-/// Body of `/v1/agent/token/`.
-pub static TOKEN_UPDATE: Shape = plain("AgentToken", "api.AgentToken", &[&[field("Token", FieldType::Text)]]);
 
 /// The raft indexes of a row.
 pub const INDEXES: &[Field] = &[field("CreateIndex", FieldType::Uint), field("ModifyIndex", FieldType::Uint)];
