@@ -59,7 +59,7 @@ impl Server {
         }
     }
 
-    /// Returns the leader's gRPC TLS address.
+    /// Returns the address at which peers can reach the leader.
     fn leader_for_peers(&self) -> Option<String> {
         let leader = self.raft().leader()?;
         let state = self.store().snapshot();
@@ -67,8 +67,7 @@ impl Server {
         let none = &mut WatchSet::none();
         let rows = state.service_nodes(none, CONSUL_SERVICE, &[], &Default::default()).1;
         let row = rows.iter().find(|row| row.node == node.node)?;
-        let port = row.service_meta.get(super::GRPC_TLS_PORT)?;
-        Some(format!("{}:{port}", row.address))
+        super::address_for_peers(row)
     }
 
     /// Checks an establishment secret before anything is proposed. The state machine checks it again, so it is used only once.

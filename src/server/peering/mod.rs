@@ -36,7 +36,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use tribune_state::{MetaFilter, Snapshot, WatchSet};
 use tribune_types::service::CONSUL_SERVICE;
-use tribune_types::{Error, Result};
+use tribune_types::{Error, Result, ServiceNode};
 
 /// Key in the `consul` service's metadata that holds the port for peers.
 const GRPC_TLS_PORT: &str = "grpc_tls_port";
@@ -74,20 +74,50 @@ impl Server {
     }
 }
 
+/// Returns the gRPC TLS address of a server for peers, given its instance of the `consul` service.
+/// The WAN address is preferred. Returns `None` if the server has no such port.
+fn address_for_peers(server: &ServiceNode) -> Option<String> {
+    let port = server.service_meta.get(GRPC_TLS_PORT)?.parse::<u16>().ok()?;
+    let wan = server.tagged_addresses.as_ref().and_then(|tagged| tagged.get(WAN));
+    let host = wan.unwrap_or(&server.address);
+    Some(host.parse().map_or_else(|_| format!("{host}:{port}"), |ip| SocketAddr::new(ip, port).to_string()))
+}
+
 /// Returns the addresses at which peers can reach the local servers.
 fn server_addresses(state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
     let (_, rows) = state.service_nodes(watch, CONSUL_SERVICE, &[], &MetaFilter::new());
-    let address = |row: &tribune_types::ServiceNode| {
-        let port = row.service_meta.get(GRPC_TLS_PORT)?.parse::<u16>().ok()?;
-        let wan = row.tagged_addresses.as_ref().and_then(|tagged| tagged.get(WAN));
-        let host = wan.unwrap_or(&row.address);
-        Some(host.parse().map_or_else(|_| format!("{host}:{port}"), |ip| SocketAddr::new(ip, port).to_string()))
-    };
-    let found: BTreeSet<String> = rows.iter().filter_map(address).collect();
+    let found: BTreeSet<String> = rows.iter().filter_map(address_for_peers).collect();
     found.into_iter().collect()
 }
 
 /// Returns the local CA roots as PEM.
 fn local_root_pems(state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
     state.ca_roots(watch).1.iter().map(|root| root.root_cert.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(address: &str, wan: Option<&str>) -> ServiceNode {
+        ServiceNode {
+            address: address.into(),
+            tagged_addresses: wan.map(|wan| [(WAN.into(), wan.into())].into()),
+            service_meta: [(GRPC_TLS_PORT.into(), "8503".into())].into(),
+            ..ServiceNode::default()
+        }
+    }
+
+    #[test]
+    fn address_for_peers_prefers_the_wan_address_and_brackets_ipv6() {
+        for (address, wan, expected) in [
+            ("10.0.0.1", None, "10.0.0.1:8503"),
+            ("fd00::1", None, "[fd00::1]:8503"),
+            ("10.0.0.1", Some("2001:db8::1"), "[2001:db8::1]:8503"),
+            ("10.0.0.1", Some("server.example"), "server.example:8503"),
+        ] {
+            assert_eq!(address_for_peers(&server(address, wan)).as_deref(), Some(expected));
+        }
+        assert_eq!(address_for_peers(&ServiceNode::default()), None);
+    }
 }
