@@ -34,7 +34,8 @@ pub(super) struct Contents {
     results: BTreeMap<String, Blob>,
 }
 
-/// Returns the key of a query. If another version formats it differently, the result is missing and the proxy waits for it.
+/// Returns the key of a query. If another version formats it differently, the result is missing and
+/// the proxy waits for it, so a test pins the format.
 fn key(query: &DataQuery) -> String {
     format!("{query:?}")
 }
@@ -179,7 +180,7 @@ mod tests {
     use std::sync::Arc;
     use tribune_mesh::intention::Intention;
     use tribune_mesh::{ConfigEntry, Kind};
-    use tribune_proxycfg::EntryKey;
+    use tribune_proxycfg::{ChainKey, EntryKey, IngressLeafKey, InstancesKey, PreparedQueryKey};
 
     fn inputs(seconds_left: i64) -> Inputs {
         let valid_before = Timestamp::from_unix(Timestamp::now().unix() + seconds_left);
@@ -196,6 +197,65 @@ mod tests {
             ),
             (DataQuery::Peers(()), Input::Unavailable),
         ])
+    }
+
+    /// The keys come from `Debug`, so renaming a variant or a field invalidates existing files.
+    #[test]
+    fn keys_are_stable_across_versions() {
+        let name = || "a".to_owned();
+        let keys = [
+            (DataQuery::Roots(()), "Roots(())"),
+            (DataQuery::Leaf(name()), r#"Leaf("a")"#),
+            (
+                DataQuery::IngressLeaf(IngressLeafKey::default()),
+                r#"IngressLeaf(IngressLeafKey { service: "", hosts: [] })"#,
+            ),
+            (DataQuery::Intentions(name()), r#"Intentions("a")"#),
+            (DataQuery::IntentionsOf(name()), r#"IntentionsOf("a")"#),
+            (DataQuery::ProxyDefaults(()), "ProxyDefaults(())"),
+            (DataQuery::ServiceDefaults(name()), r#"ServiceDefaults("a")"#),
+            (DataQuery::Resolvers(()), "Resolvers(())"),
+            (
+                DataQuery::Entry(EntryKey { kind: Kind::ServiceDefaults, name: name() }),
+                r#"Entry(EntryKey { kind: ServiceDefaults, name: "a" })"#,
+            ),
+            (DataQuery::GatewayServices(name()), r#"GatewayServices("a")"#),
+            (DataQuery::JwtProvider(name()), r#"JwtProvider("a")"#),
+            (DataQuery::MeshDefaults(()), "MeshDefaults(())"),
+            (
+                DataQuery::Chain(ChainKey::default()),
+                r#"Chain(ChainKey { service: "", datacenter: "", protocol: "", mesh_gateway: "", connect_timeout_ms: 0 })"#,
+            ),
+            (
+                DataQuery::Instances(InstancesKey::default()),
+                r#"Instances(InstancesKey { service: "", datacenter: "", peer: "", filter: "" })"#,
+            ),
+            (
+                DataQuery::Members(InstancesKey::default()),
+                r#"Members(InstancesKey { service: "", datacenter: "", peer: "", filter: "" })"#,
+            ),
+            (DataQuery::MeshGateways(name()), r#"MeshGateways("a")"#),
+            (DataQuery::Datacenters(()), "Datacenters(())"),
+            (DataQuery::Query(PreparedQueryKey::default()), r#"Query(PreparedQueryKey { name: "", datacenter: "" })"#),
+            (DataQuery::Services(name()), r#"Services("a")"#),
+            (DataQuery::Peers(()), "Peers(())"),
+            (DataQuery::FederatedGateways(()), "FederatedGateways(())"),
+        ];
+        for (query, expected) in keys {
+            assert_eq!(key(&query), expected);
+        }
+        let kinds = [
+            (Kind::ApiGateway, "ApiGateway"),
+            (Kind::BoundApiGateway, "BoundApiGateway"),
+            (Kind::FileSystemCertificate, "FileSystemCertificate"),
+            (Kind::HttpRoute, "HttpRoute"),
+            (Kind::IngressGateway, "IngressGateway"),
+            (Kind::InlineCertificate, "InlineCertificate"),
+            (Kind::TcpRoute, "TcpRoute"),
+        ];
+        for (kind, expected) in kinds {
+            assert_eq!(format!("{kind:?}"), expected);
+        }
     }
 
     #[test]
