@@ -1,18 +1,36 @@
 //! Converts literals to typed values, with the error messages of Go's `strconv`.
 
+/// A literal is not a valid boolean or integer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("strconv.{function}: parsing {literal:?}: {reason}")]
+pub struct CoerceError {
+    /// The Go function that reports this error in Consul.
+    function: &'static str,
+    pub(crate) literal: String,
+    reason: Reason,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum Reason {
+    #[error("invalid syntax")]
+    Syntax,
+    #[error("value out of range")]
+    Range,
+}
+
 /// Parses a boolean like Go's `strconv.ParseBool`.
-pub fn parse_bool(text: &str) -> Result<bool, String> {
+pub fn parse_bool(text: &str) -> Result<bool, CoerceError> {
     match text {
         "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(true),
         "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(false),
-        _ => Err(format!("strconv.ParseBool: parsing {text:?}: invalid syntax")),
+        _ => Err(CoerceError { function: "ParseBool", literal: text.to_owned(), reason: Reason::Syntax }),
     }
 }
 
 /// Parses an integer like Go's `strconv.ParseInt(text, 0, 64)`. Accepts the prefixes `0x`, `0o`,
 /// `0` and `0b`, and `_` between digits.
-pub fn parse_int(text: &str) -> Result<i64, String> {
-    let error = |reason| format!("strconv.ParseInt: parsing {text:?}: {reason}");
+pub fn parse_int(text: &str) -> Result<i64, CoerceError> {
+    let error = |reason| CoerceError { function: "ParseInt", literal: text.to_owned(), reason };
     let (negative, digits) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
         Some(b'+') => (false, &text[1..]),
@@ -20,20 +38,17 @@ pub fn parse_int(text: &str) -> Result<i64, String> {
     };
     let value = magnitude(digits).map_err(error)?;
     let signed = if negative { -i128::from(value) } else { i128::from(value) };
-    i64::try_from(signed).map_err(|_| error(OUT_OF_RANGE))
+    i64::try_from(signed).map_err(|_| error(Reason::Range))
 }
 
 /// Parses an unsigned integer like Go's `strconv.ParseUint(text, 0, bits)`.
-pub fn parse_uint(text: &str, bits: u32) -> Result<u64, String> {
-    let error = |reason| format!("strconv.ParseUint: parsing {text:?}: {reason}");
+pub fn parse_uint(text: &str, bits: u32) -> Result<u64, CoerceError> {
+    let error = |reason| CoerceError { function: "ParseUint", literal: text.to_owned(), reason };
     let value = magnitude(text).map_err(error)?;
-    if bits < 64 && value >> bits != 0 { Err(error(OUT_OF_RANGE)) } else { Ok(value) }
+    if bits < 64 && value >> bits != 0 { Err(error(Reason::Range)) } else { Ok(value) }
 }
 
-const INVALID: &str = "invalid syntax";
-const OUT_OF_RANGE: &str = "value out of range";
-
-fn magnitude(text: &str) -> Result<u64, &'static str> {
+fn magnitude(text: &str) -> Result<u64, Reason> {
     let prefixed = |prefixes: [&str; 2]| prefixes.iter().find_map(|prefix| text.strip_prefix(prefix));
     let (radix, digits) = if let Some(rest) = prefixed(["0x", "0X"]) {
         (16, rest)
@@ -49,18 +64,18 @@ fn magnitude(text: &str) -> Result<u64, &'static str> {
     // An underscore is allowed only between digits or after the base prefix.
     let lone = if radix == 10 { digits.starts_with('_') } else { digits.is_empty() };
     if lone || digits.is_empty() || digits.ends_with('_') || digits.contains("__") {
-        return Err(INVALID);
+        return Err(Reason::Syntax);
     }
     let mut value: u64 = 0;
     let mut overflow = false;
     for c in digits.chars().filter(|c| *c != '_') {
-        let digit = c.to_digit(radix).ok_or(INVALID)?;
+        let digit = c.to_digit(radix).ok_or(Reason::Syntax)?;
         match value.checked_mul(u64::from(radix)).and_then(|v| v.checked_add(u64::from(digit))) {
             Some(next) => value = next,
             None => overflow = true,
         }
     }
-    if overflow { Err(OUT_OF_RANGE) } else { Ok(value) }
+    if overflow { Err(Reason::Range) } else { Ok(value) }
 }
 
 #[cfg(test)]
@@ -89,20 +104,22 @@ mod tests {
     #[test]
     fn invalid_numbers_return_go_error_messages() {
         for (text, reason) in [
-            ("", INVALID),
-            ("x", INVALID),
-            ("1.5", INVALID),
-            ("_1", INVALID),
-            ("1_", INVALID),
-            ("1__0", INVALID),
-            ("08", INVALID),
-            ("0x", INVALID),
-            ("9223372036854775808", OUT_OF_RANGE),
-            ("99999999999999999999", OUT_OF_RANGE),
+            ("", Reason::Syntax),
+            ("x", Reason::Syntax),
+            ("1.5", Reason::Syntax),
+            ("_1", Reason::Syntax),
+            ("1_", Reason::Syntax),
+            ("1__0", Reason::Syntax),
+            ("08", Reason::Syntax),
+            ("0x", Reason::Syntax),
+            ("9223372036854775808", Reason::Range),
+            ("99999999999999999999", Reason::Range),
         ] {
-            assert_eq!(parse_int(text), Err(format!("strconv.ParseInt: parsing {text:?}: {reason}")), "{text}");
+            let error = parse_int(text).expect_err(text);
+            assert_eq!(error.to_string(), format!("strconv.ParseInt: parsing {text:?}: {reason}"));
         }
-        assert_eq!(parse_uint("256", 8), Err(format!("strconv.ParseUint: parsing \"256\": {OUT_OF_RANGE}")));
-        assert_eq!(parse_uint("-1", 8), Err(format!("strconv.ParseUint: parsing \"-1\": {INVALID}")));
+        let message = |text| parse_uint(text, 8).expect_err(text).to_string();
+        assert_eq!(message("256"), "strconv.ParseUint: parsing \"256\": value out of range");
+        assert_eq!(message("-1"), "strconv.ParseUint: parsing \"-1\": invalid syntax");
     }
 }

@@ -1,9 +1,9 @@
 //! Compiles a parsed expression into a type-checked program, and evaluates it on borrowed values.
 
 use super::coerce::{parse_bool, parse_int, parse_uint};
-use super::go_regex;
 use super::parse::{Op, Size, Syntax};
 use super::value::{FieldKind, Table, Value};
+use super::{ExpressionError, go_regex};
 use regex::Regex;
 use std::net::IpAddr;
 
@@ -51,11 +51,11 @@ enum Test {
 }
 
 /// Resolves selectors, checks operators and converts literals.
-pub fn compile(syntax: &Syntax, table: &'static dyn Table) -> Result<Program, String> {
+pub fn compile(syntax: &Syntax, table: &'static dyn Table) -> Result<Program, ExpressionError> {
     Ok(Program { root: node(syntax, table)?, size: syntax.size() })
 }
 
-fn node(syntax: &Syntax, table: &'static dyn Table) -> Result<Node, String> {
+fn node(syntax: &Syntax, table: &'static dyn Table) -> Result<Node, ExpressionError> {
     let all = |terms: &[Syntax]| terms.iter().map(|term| node(term, table)).collect::<Result<Vec<_>, _>>();
     Ok(match syntax {
         Syntax::Any(terms) => Node::Any(all(terms)?),
@@ -65,10 +65,15 @@ fn node(syntax: &Syntax, table: &'static dyn Table) -> Result<Node, String> {
     })
 }
 
-fn comparison(path: &[String], op: Op, literal: &str, table: &'static dyn Table) -> Result<Comparison, String> {
+fn comparison(
+    path: &[String],
+    op: Op,
+    literal: &str,
+    table: &'static dyn Table,
+) -> Result<Comparison, ExpressionError> {
     let (steps, kind) = resolve(path, table)?;
     let selector = || path.join(".");
-    let coerced = |error| format!("Failed to coerce value {literal:?} for selector {:?}: {error}", selector());
+    let coerced = |source| ExpressionError::Coerce { selector: selector(), source };
     let text = || literal.to_owned();
     let test = match (op, kind) {
         (Op::Equal | Op::NotEqual, FieldKind::Str) => Test::SameStr(text()),
@@ -84,10 +89,9 @@ fn comparison(path: &[String], op: Op, literal: &str, table: &'static dyn Table)
             FieldKind::Strs | FieldKind::Bytes | FieldKind::Map(_) | FieldKind::Objects(_),
         ) => Test::Empty,
         (Op::Matches | Op::NotMatches, FieldKind::Str) => Test::Regex(
-            go_regex::compile(literal)
-                .map_err(|error| format!("Failed to compile regular expression {literal:?}: {error}"))?,
+            go_regex::compile(literal).map_err(|source| ExpressionError::Regex { pattern: text(), source })?,
         ),
-        _ => return Err(format!("Invalid match operator {:?} for selector {:?}", op.name(), selector())),
+        _ => return Err(ExpressionError::InvalidOperator { operator: op.name(), selector: selector() }),
     };
     Ok(Comparison {
         steps,
@@ -97,11 +101,11 @@ fn comparison(path: &[String], op: Op, literal: &str, table: &'static dyn Table)
     })
 }
 
-fn resolve(path: &[String], table: &'static dyn Table) -> Result<(Vec<Step>, FieldKind), String> {
+fn resolve(path: &[String], table: &'static dyn Table) -> Result<(Vec<Step>, FieldKind), ExpressionError> {
     let mut kind = FieldKind::Object(table);
     let mut steps = Vec::with_capacity(path.len());
     for (index, part) in path.iter().enumerate() {
-        let invalid = || format!("Selector {:?} is not valid", path[..=index].join("."));
+        let invalid = || ExpressionError::UnknownSelector(path[..=index].join("."));
         match kind {
             FieldKind::Object(table) | FieldKind::Objects(table) => {
                 let (field, next) = table.find(part).ok_or_else(invalid)?;

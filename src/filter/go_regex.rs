@@ -21,25 +21,45 @@ const FOLDED_CLASS_COST: usize = 16;
 /// A range of more characters than this is a wide class, like a Unicode property or a negated class inside brackets.
 const WIDE_RANGE: u32 = 4096;
 
+/// Why a pattern does not compile.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RegexError {
+    /// The pattern exceeds [`MAX_BYTES`] with this number of bytes.
+    #[error("error parsing regexp: expression too large: {0} bytes, at most {MAX_BYTES}")]
+    TooLong(usize),
+    /// Go rejects the pattern.
+    #[error("error parsing regexp: {reason}: `{part}`")]
+    Syntax {
+        /// Go's error code, such as `missing closing )`.
+        reason: &'static str,
+        /// The offending part of the pattern.
+        part: String,
+    },
+    /// This pattern exceeds [`MAX_COMPILED`] when compiled.
+    #[error("error parsing regexp: expression too large: `{0}`")]
+    TooComplex(String),
+    /// The `regex` crate rejects the translation of this pattern.
+    #[error("error parsing regexp: invalid or unsupported syntax: `{0}`")]
+    Unsupported(String),
+}
+
 /// Compiles a Go pattern within the size limits. Errors are Go's (`error parsing regexp: ...`). All
 /// untrusted patterns must go through this function.
-pub fn compile(pattern: &str) -> Result<Regex, String> {
+pub fn compile(pattern: &str) -> Result<Regex, RegexError> {
     if pattern.len() > MAX_BYTES {
         limits::FILTER_PATTERNS.exceeded();
-        return Err(format!(
-            "error parsing regexp: expression too large: {} bytes, at most {MAX_BYTES}",
-            pattern.len()
-        ));
+        return Err(RegexError::TooLong(pattern.len()));
     }
-    let translated =
-        Translator::new(pattern).run().map_err(|(reason, part)| format!("error parsing regexp: {reason}: `{part}`"))?;
+    let translated = Translator::new(pattern)
+        .run()
+        .map_err(|(reason, part)| RegexError::Syntax { reason, part: part.to_owned() })?;
     let built = RegexBuilder::new(&translated).size_limit(MAX_COMPILED).dfa_size_limit(MAX_COMPILED).build();
     built.map_err(|error| match error {
         regex::Error::CompiledTooBig(_) => {
             limits::FILTER_PATTERNS.exceeded();
-            format!("error parsing regexp: expression too large: `{pattern}`")
+            RegexError::TooComplex(pattern.to_owned())
         }
-        _ => format!("error parsing regexp: invalid or unsupported syntax: `{pattern}`"),
+        _ => RegexError::Unsupported(pattern.to_owned()),
     })
 }
 
@@ -47,7 +67,7 @@ pub fn compile(pattern: &str) -> Result<Regex, String> {
 ///
 /// # Errors
 /// Returns an error if the pattern is invalid or too large.
-pub fn compile_whole(pattern: &str, ignore_case: bool) -> Result<Regex, String> {
+pub fn compile_whole(pattern: &str, ignore_case: bool) -> Result<Regex, RegexError> {
     // Validate the pattern alone first, because `a)|(b` would become valid once wrapped in a group.
     compile(pattern)?;
     compile(&format!("{}^(?:{pattern})$", if ignore_case { "(?i)" } else { "" }))
@@ -491,7 +511,7 @@ mod tests {
             ("\\", "trailing backslash at end of expression: ``"),
         ] {
             let error = format!("error parsing regexp: {error}");
-            assert_eq!(compile(pattern).map(|_| ()), Err(error), "{pattern}");
+            assert_eq!(compile(pattern).expect_err(pattern).to_string(), error, "{pattern}");
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod cache;
 mod coerce;
+mod error;
 mod evaluate;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -16,6 +17,8 @@ mod tables;
 mod tests;
 mod value;
 
+pub use coerce::CoerceError;
+pub use error::ExpressionError;
 pub use value::{Field, FieldKind, Filterable, Mapping, Record, Sequence, Table, TableOf, Typed, Value, kind_of};
 
 use evaluate::Program;
@@ -57,6 +60,14 @@ impl<T: Filterable> Filter<T> {
     /// Errors have status 500 and match Consul's messages, including the prefix (`spec/http-api.md`
     /// 1.15).
     pub fn parse(text: &str) -> Result<Filter<T>, Error> {
+        Filter::compile(text).map_err(parse_error)
+    }
+
+    /// Parses an expression as [`Filter::parse`] does, for callers that report the error themselves.
+    ///
+    /// # Errors
+    /// Returns an error if the expression is malformed, too large or does not fit `T`.
+    pub fn compile(text: &str) -> Result<Filter<T>, ExpressionError> {
         let cached = cache::get(type_name::<T>(), text);
         let program = match cached {
             Some(program) => Some(program),
@@ -110,7 +121,7 @@ impl<T: Filterable> Filter<T> {
 /// Checks only the syntax, for endpoints that validate selectors only when there are rows
 /// (`/v1/agent/checks`).
 pub fn check_syntax(text: &str) -> Result<(), Error> {
-    syntax(text).map(|_| ())
+    syntax(text).map(drop).map_err(parse_error)
 }
 
 /// Returns the number of regular expressions in a filter without compiling them; zero if the filter does not parse.
@@ -125,40 +136,34 @@ pub fn is_costly(text: &str) -> bool {
     text.len() > COSTLY_BYTES || text.contains("matches")
 }
 
-fn parse_error(reason: String) -> Error {
+fn parse_error(reason: ExpressionError) -> Error {
     Error::with_status(500, format!("{ERROR_PREFIX}{reason}"))
 }
 
 /// Parses an expression and enforces all limits except the compiled size of its patterns.
-fn syntax(text: &str) -> Result<Option<parse::Syntax>, Error> {
+fn syntax(text: &str) -> Result<Option<parse::Syntax>, ExpressionError> {
     if text.is_empty() {
         return Ok(None);
     }
-    let too_large = |size: usize, what: &str, max: usize| {
-        limits::FILTER_SIZE.exceeded();
-        Err(parse_error(format!("the expression has {size} {what}, at most {max} are allowed")))
-    };
     if text.len() > MAX_BYTES {
-        return too_large(text.len(), "bytes", MAX_BYTES);
+        limits::FILTER_SIZE.exceeded();
+        return Err(ExpressionError::TooLong(text.len()));
     }
-    let syntax = parse::parse(text).map_err(parse_error)?;
+    let syntax = parse::parse(text)?;
     let size = syntax.size();
     if size.comparisons > MAX_COMPARISONS {
-        return too_large(size.comparisons, "comparisons", MAX_COMPARISONS);
+        limits::FILTER_SIZE.exceeded();
+        return Err(ExpressionError::TooManyComparisons(size.comparisons));
     }
     if size.patterns > MAX_PATTERNS || size.pattern_bytes > go_regex::MAX_BYTES {
         limits::FILTER_PATTERNS.exceeded();
-        let limit_message = format!("at most {MAX_PATTERNS} with {} bytes are allowed", go_regex::MAX_BYTES);
-        return Err(parse_error(format!(
-            "the expression has {} patterns with {} bytes, {limit_message}",
-            size.patterns, size.pattern_bytes
-        )));
+        return Err(ExpressionError::TooManyPatterns { patterns: size.patterns, bytes: size.pattern_bytes });
     }
     Ok(Some(syntax))
 }
 
-fn compile<T: Filterable>(text: &str, syntax: &parse::Syntax) -> Result<Arc<Program>, Error> {
-    let program = Arc::new(evaluate::compile(syntax, &TableOf::<T>::TABLE).map_err(parse_error)?);
+fn compile<T: Filterable>(text: &str, syntax: &parse::Syntax) -> Result<Arc<Program>, ExpressionError> {
+    let program = Arc::new(evaluate::compile(syntax, &TableOf::<T>::TABLE)?);
     cache::put(type_name::<T>(), text, &program);
     Ok(program)
 }

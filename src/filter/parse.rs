@@ -5,6 +5,7 @@
 //! time because `or`, the only rule that would be reparsed (inside parentheses), is memoized by
 //! position. Only parentheses recurse, and their depth is limited.
 
+use super::ExpressionError;
 use std::collections::BTreeSet;
 use std::collections::HashMap;
 
@@ -111,8 +112,8 @@ const WITHOUT_VALUE: [(&[&str], Op); 2] = [(&["is", "empty"], Op::IsEmpty), (&["
 /// Operators between a value and a selector.
 const BEFORE_SELECTOR: [(&[&str], Op); 2] = [(&["in"], Op::In), (&["not", "in"], Op::NotIn)];
 
-/// Parses an expression. The caller adds the prefix to an error.
-pub fn parse(text: &str) -> Result<Syntax, String> {
+/// Parses an expression.
+pub fn parse(text: &str) -> Result<Syntax, ExpressionError> {
     let mut parser = Parser {
         text,
         at: 0,
@@ -126,7 +127,7 @@ pub fn parse(text: &str) -> Result<Syntax, String> {
     let parsed = parser.input();
     match parsed {
         Some(syntax) if parser.errors.is_empty() => Ok(syntax),
-        _ => Err(parser.error_message()),
+        _ => Err(ExpressionError::Syntax { diagnostics: parser.error_message() }),
     }
 }
 

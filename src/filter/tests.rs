@@ -682,7 +682,7 @@ proptest! {
     #[test]
     fn every_translated_pattern_compiles(pattern in "[ -~]{0,12}|[\\[\\]()*+?{}\\\\a-z0-9,:^|.-]{0,12}") {
         if let Err(error) = go_regex::compile(&pattern) {
-            prop_assert!(!error.contains("unsupported syntax"), "{}", error);
+            prop_assert!(!matches!(error, go_regex::RegexError::Unsupported(_)), "{}", error);
         }
     }
 }
