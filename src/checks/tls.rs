@@ -6,7 +6,7 @@ pub use tribune_tls::Alpn;
 use rustls::ClientConfig;
 use std::io;
 use std::sync::Arc;
-use tribune_tls::{Certificate, Clients, Configurator, go_errors};
+use tribune_tls::{Certificate, Clients, Configurator, ProtocolError, go_errors};
 
 /// Provides TLS client configurations for checks.
 pub struct CheckTls {
@@ -36,7 +36,7 @@ impl CheckTls {
     ///
     /// # Errors
     /// Returns an error if the TLS settings are incompatible.
-    pub fn client(&self, skip_verify: bool, alpn: Alpn) -> Result<(Arc<ClientConfig>, String), String> {
+    pub fn client(&self, skip_verify: bool, alpn: Alpn) -> Result<(Arc<ClientConfig>, String), ProtocolError> {
         let agents = self.agent.as_ref().and_then(|agent| agent.for_check(skip_verify, alpn));
         agents.unwrap_or_else(|| Ok((self.others.get(skip_verify, alpn)?, String::new())))
     }

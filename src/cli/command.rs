@@ -160,6 +160,11 @@ impl Exit {
         Exit { code: 1, message: Some(message.into()), help: false }
     }
 
+    /// Exits with code 1 and prints the error's message.
+    pub fn failure(error: impl std::error::Error) -> Exit {
+        Exit::error(error.to_string())
+    }
+
     /// Exits with `code` without printing anything.
     pub const fn code(code: i32) -> Exit {
         Exit { code, message: None, help: false }

@@ -6,7 +6,7 @@ use rustls::{ClientConfig, RootCertStore};
 use std::path::Path;
 use std::sync::Arc;
 use tribune_tls::verify::LenientVerifier;
-use tribune_tls::{Identity, pem, provider};
+use tribune_tls::{Identity, PemError, pem, provider};
 
 /// Builds the TLS configuration. System roots are loaded only if `https` is set.
 ///
@@ -33,7 +33,7 @@ fn identity(settings: &Settings) -> Result<Option<Identity>, String> {
     match (settings.client_cert.as_str(), settings.client_key.as_str()) {
         ("", "") => Ok(None),
         ("", _) | (_, "") => Err("both client cert and client key must be provided".into()),
-        (cert, key) => pem::identity(cert, key).map(Some),
+        (cert, key) => pem::identity(cert, key).map(Some).map_err(|error| error.to_string()),
     }
 }
 
@@ -53,7 +53,7 @@ fn roots(settings: &Settings, https: bool) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-fn add_file(roots: &mut RootCertStore, path: &str) -> Result<(), String> {
+fn add_file(roots: &mut RootCertStore, path: &str) -> Result<(), PemError> {
     roots.add_parsable_certificates(pem::load_ca_file(path)?);
     Ok(())
 }

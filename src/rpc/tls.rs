@@ -91,7 +91,7 @@ impl TlsSecurity {
         let connection: &ServerConnection = stream.get_ref().1;
         let trust = match self.tls.authorize_server(connection.peer_certificates().unwrap_or_default()) {
             Ok(()) => Trust::Server,
-            Err(reason) => Trust::Client(reason),
+            Err(reason) => Trust::Client(reason.to_string()),
         };
         Accepted { kind, stream: Box::new(stream), trust }
     }

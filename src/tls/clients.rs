@@ -1,11 +1,10 @@
 //! TLS client configurations that share one trust store and one certificate. Each combination of
 //! options is built on first use.
 
-use super::go_errors;
 use super::settings::MinVersion;
 use super::settings::versions;
 use super::verify::LenientVerifier;
-use super::{Certificate, Identity, pem, provider};
+use super::{Certificate, Identity, ProtocolError, pem, provider};
 use rustls::crypto::CryptoProvider;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, SupportedProtocolVersion};
@@ -38,7 +37,7 @@ pub struct Clients {
     provider: Arc<CryptoProvider>,
     versions: &'static [&'static SupportedProtocolVersion],
     /// Indexed by `skip_verify` and ALPN protocol.
-    configs: [OnceLock<Result<Arc<ClientConfig>, String>>; 6],
+    configs: [OnceLock<Result<Arc<ClientConfig>, ProtocolError>>; 6],
 }
 
 impl Clients {
@@ -72,14 +71,13 @@ impl Clients {
     ///
     /// # Errors
     /// Returns an error if the TLS versions and cipher suites are incompatible.
-    pub fn get(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, String> {
+    pub fn get(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, ProtocolError> {
         self.configs[usize::from(skip_verify) * 3 + alpn as usize].get_or_init(|| self.build(skip_verify, alpn)).clone()
     }
 
-    fn build(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, String> {
-        let builder = ClientConfig::builder_with_provider(self.provider.clone())
-            .with_protocol_versions(self.versions)
-            .map_err(|error| go_errors::error_message(&error, ""))?;
+    fn build(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, ProtocolError> {
+        let builder =
+            ClientConfig::builder_with_provider(self.provider.clone()).with_protocol_versions(self.versions)?;
         let builder = if skip_verify {
             builder.dangerous().with_custom_certificate_verifier(LenientVerifier::accept_any())
         } else {

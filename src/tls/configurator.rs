@@ -3,7 +3,7 @@
 use super::clients::Alpn;
 use super::ports::{AutoTls, Incoming, Ports, for_peers};
 use super::settings::Settings;
-use super::{Certificate, Identity, verify};
+use super::{Certificate, ConfigError, Identity, NotAServer, ProtocolError, VerifyError, verify};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
@@ -37,7 +37,7 @@ impl Configurator {
     ///
     /// # Errors
     /// Returns Consul's error message if a file is invalid or the settings are inconsistent.
-    pub fn new(settings: Settings) -> Result<Configurator, String> {
+    pub fn new(settings: Settings) -> Result<Configurator, ConfigError> {
         let auto = AutoTls::default();
         let ports = Ports::build(settings, &auto)?;
         Ok(Configurator {
@@ -56,7 +56,7 @@ impl Configurator {
     ///
     /// # Errors
     /// Returns the same errors as [`Configurator::new`]. The active configuration is unchanged.
-    pub fn prepare(&self, settings: Settings) -> Result<Prepared, String> {
+    pub fn prepare(&self, settings: Settings) -> Result<Prepared, ConfigError> {
         Ports::build(settings, &self.auto.lock()).map(Prepared)
     }
 
@@ -74,7 +74,7 @@ impl Configurator {
     ///
     /// # Errors
     /// Returns an error if a TLS configuration cannot be built for the certificate.
-    pub fn serve_peers(&self, name: &str, identity: Identity) -> Result<(), String> {
+    pub fn serve_peers(&self, name: &str, identity: Identity) -> Result<(), ConfigError> {
         let config = for_peers(&self.ports.load().settings, &identity)?;
         self.peering.store(Some(Arc::new(Peering { name: name.to_owned(), identity, config })));
         Ok(())
@@ -85,7 +85,7 @@ impl Configurator {
     /// # Errors
     /// Returns the same errors as [`Configurator::new`]. The active configuration is then
     /// unchanged.
-    pub fn update_auto(&self, change: impl FnOnce(&mut AutoTls)) -> Result<(), String> {
+    pub fn update_auto(&self, change: impl FnOnce(&mut AutoTls)) -> Result<(), ConfigError> {
         let mut auto = self.auto.lock();
         let mut next = auto.clone();
         change(&mut next);
@@ -161,7 +161,7 @@ impl Configurator {
     ///
     /// # Errors
     /// Returns the verification error that other servers would report.
-    pub fn verify_own_server_cert(&self) -> Result<(), String> {
+    pub fn verify_own_server_cert(&self) -> Result<(), VerifyError> {
         let ports = self.ports.load();
         let name = ports.settings.server_name(&ports.settings.datacenter);
         let proven = |identity: &Identity| verify::verify_role(&identity.cert, &ports.internal_rpc.role_roots, &name);
@@ -200,7 +200,7 @@ impl Configurator {
     ///
     /// # Errors
     /// Returns Consul's error message if the chain is rejected (`spec/acl-and-tls.md` 14.3).
-    pub fn authorize_server(&self, chain: &[Certificate]) -> Result<(), String> {
+    pub fn authorize_server(&self, chain: &[Certificate]) -> Result<(), NotAServer> {
         let ports = self.ports.load();
         let rpc = &ports.internal_rpc;
         let name = ports.settings.server_name(&ports.settings.datacenter);
@@ -209,16 +209,16 @@ impl Configurator {
             (false, true) => verify::verify_client_chain(chain, &rpc.role_roots, &name).map(drop),
             (false, false) => Ok(()),
         };
-        proven.map_err(|error| {
-            format!(
-                "AuthorizeServerConn failed certificate validation for certificate with a SAN.DNSName of {name}: {error}"
-            )
-        })
+        proven.map_err(|source| NotAServer { name, source })
     }
 
     /// Returns the client configuration and default server name for a health check, or `None`
     /// unless `enable_agent_tls_for_checks` is set.
-    pub fn for_check(&self, skip_verify: bool, alpn: Alpn) -> Option<Result<(Arc<ClientConfig>, String), String>> {
+    pub fn for_check(
+        &self,
+        skip_verify: bool,
+        alpn: Alpn,
+    ) -> Option<Result<(Arc<ClientConfig>, String), ProtocolError>> {
         let ports = self.ports.load();
         let clients = ports.checks.as_ref()?;
         let name = match ports.settings.tls.server_name.as_str() {

@@ -26,7 +26,7 @@ pub fn certificate_message(reason: &CertificateError, name: &str) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "x509: certificate specifies an incompatible key usage".to_owned()
         }
-        other if format!("{other:?}").contains("NameConstraintViolation") => {
+        CertificateError::Other(other) if matches!(other.0.downcast_ref(), Some(webpki::Error::NameConstraintViolation)) => {
             "x509: a root or intermediate certificate is not authorized to sign for this name: a name of the certificate \
              is not permitted by any constraint"
                 .to_owned()

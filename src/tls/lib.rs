@@ -8,6 +8,7 @@
 
 pub mod clients;
 mod configurator;
+mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod go_errors;
@@ -19,6 +20,7 @@ pub mod x509;
 
 pub use clients::{Alpn, Clients, Roots};
 pub use configurator::{Configurator, Prepared};
+pub use error::{ConfigError, NotAServer, PemError, ProtocolError, VerifyError};
 pub use ports::{AutoTls, GOSSIP_PACKETS, GOSSIP_STREAM, Incoming, native_kind, native_protocol};
 pub use settings::{Settings, TlsConfig, TlsProtocol};
 

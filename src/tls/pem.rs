@@ -1,6 +1,6 @@
 //! Loads certificates and keys from PEM files, with Consul's error messages.
 
-use super::{Certificate, Identity, provider};
+use super::{Certificate, Identity, PemError, provider};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::sign::CertifiedKey;
@@ -9,21 +9,20 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tribune_types::error::os_message;
 
 /// Maximum file size. A bundle of all public CAs is about 250 KiB.
-const MAX_FILE_BYTES: u64 = 16 << 20;
+pub(super) const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// Reads a file.
 ///
 /// # Errors
 /// Returns an error if the file cannot be read or is too large.
-pub fn read(path: &str) -> Result<Vec<u8>, String> {
-    let failed = |error: std::io::Error| format!("open {path}: {}", os_message(&error));
+pub fn read(path: &str) -> Result<Vec<u8>, PemError> {
+    let failed = |source| PemError::Read { path: path.to_owned(), source };
     let mut content = Vec::new();
     File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content)).map_err(failed)?;
     match content.len() as u64 > MAX_FILE_BYTES {
-        true => Err(format!("open {path}: more than {MAX_FILE_BYTES} bytes")),
+        true => Err(PemError::TooLarge { path: path.to_owned() }),
         false => Ok(content),
     }
 }
@@ -32,11 +31,11 @@ pub fn read(path: &str) -> Result<Vec<u8>, String> {
 ///
 /// # Errors
 /// Returns an error if a block is malformed or there are no certificates.
-pub fn certificates(pem: &[u8]) -> Result<Vec<Certificate>, String> {
+pub fn certificates(pem: &[u8]) -> Result<Vec<Certificate>, PemError> {
     let found: Result<Vec<Certificate>, _> = Certificate::pem_slice_iter(pem).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err("tls: failed to find any PEM data in certificate input".into()),
+        _ => Err(PemError::NoCertificate),
     }
 }
 
@@ -49,8 +48,8 @@ pub fn valid_certificates<'a>(texts: impl IntoIterator<Item = &'a String>) -> Ve
 ///
 /// # Errors
 /// Returns an error that names the file if it is unreadable or has no usable CA.
-pub fn load_ca_file(path: &str) -> Result<Vec<Certificate>, String> {
-    let unparsable = || format!("Couldn't parse PEM in: {path}");
+pub fn load_ca_file(path: &str) -> Result<Vec<Certificate>, PemError> {
+    let unparsable = || PemError::NoUsableCa { path: path.to_owned() };
     let found = certificates(&read(path)?).map_err(|_| unparsable())?;
     let (usable, _) = RootCertStore::empty().add_parsable_certificates(found.iter().cloned());
     if usable == 0 { Err(unparsable()) } else { Ok(found) }
@@ -74,27 +73,27 @@ pub fn files_below(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
 ///
 /// # Errors
 /// Returns an error if a file is unreadable or invalid, or the directory contains no CAs.
-pub fn load_cas(file: &str, directory: &str) -> Result<Vec<Certificate>, String> {
+pub fn load_cas(file: &str, directory: &str) -> Result<Vec<Certificate>, PemError> {
     if !file.is_empty() {
-        return load_ca_file(file).map_err(|error| format!("Error loading from {file}: {error}"));
+        return load_ca_file(file).map_err(|error| PemError::CaFile { path: file.to_owned(), source: Box::new(error) });
     }
     if directory.is_empty() {
         return Ok(Vec::new());
     }
-    let files =
-        files_below(Path::new(directory)).map_err(|error| format!("lstat {directory}: {}", os_message(&error)))?;
+    let files = files_below(Path::new(directory))
+        .map_err(|source| PemError::CaDirectory { path: directory.to_owned(), source })?;
     let mut found = Vec::new();
     for file in files {
         found.extend(load_cas(&file.to_string_lossy(), "")?);
     }
-    if found.is_empty() { Err("Error loading from CAPath: no CAs found".into()) } else { Ok(found) }
+    if found.is_empty() { Err(PemError::EmptyCaDirectory) } else { Ok(found) }
 }
 
 /// Loads a certificate chain and its private key from files.
 ///
 /// # Errors
 /// Returns an error if a file is unreadable or not PEM, or the key does not match the certificate.
-pub fn identity(cert_file: &str, key_file: &str) -> Result<Identity, String> {
+pub fn identity(cert_file: &str, key_file: &str) -> Result<Identity, PemError> {
     let (chain, key) = (read(cert_file)?, read(key_file)?);
     identity_of(&chain, &key)
 }
@@ -103,16 +102,13 @@ pub fn identity(cert_file: &str, key_file: &str) -> Result<Identity, String> {
 ///
 /// # Errors
 /// Returns an error if either is invalid or the key does not match the certificate.
-pub fn identity_of(chain: &[u8], key: &[u8]) -> Result<Identity, String> {
+pub fn identity_of(chain: &[u8], key: &[u8]) -> Result<Identity, PemError> {
     let chain = certificates(chain)?;
-    let key =
-        PrivateKeyDer::from_pem_slice(key).map_err(|_| "tls: failed to find any PEM data in key input".to_owned())?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| PemError::NoKey)?;
     match CertifiedKey::from_der(chain, key, &provider()) {
         Ok(identity) => Ok(Arc::new(identity)),
-        Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-            Err("tls: private key does not match public key".into())
-        }
-        Err(error) => Err(format!("tls: {}", super::go_errors::lowercase_first(&error.to_string()))),
+        Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(PemError::KeyMismatch),
+        Err(error) => Err(PemError::Unusable(error)),
     }
 }
 
@@ -150,19 +146,19 @@ mod tests {
             ("/nope.pem", key.as_str(), "open /nope.pem: no such file or directory"),
         ];
         for (cert, key, text) in failures {
-            assert_eq!(identity(cert, key).map(drop).expect_err("not valid"), text);
+            assert_eq!(identity(cert, key).map(drop).expect_err("not valid").to_string(), text);
         }
         assert_eq!(load_cas(&cert, "/nope").expect("the file wins").len(), 1);
-        let error = load_cas(&key, "").expect_err("a key is not a CA");
+        let error = load_cas(&key, "").expect_err("a key is not a CA").to_string();
         assert_eq!(error, format!("Error loading from {key}: Couldn't parse PEM in: {key}"));
-        assert_eq!(load_cas("", "/nope").expect_err("absent"), "lstat /nope: no such file or directory");
+        assert_eq!(load_cas("", "/nope").expect_err("absent").to_string(), "lstat /nope: no such file or directory");
     }
 
     #[test]
     fn ca_path_is_walked_recursively_and_must_contain_ca() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().to_string_lossy().into_owned();
-        assert_eq!(load_cas("", &path).expect_err("empty"), "Error loading from CAPath: no CAs found");
+        assert_eq!(load_cas("", &path).expect_err("empty").to_string(), "Error loading from CAPath: no CAs found");
         std::fs::create_dir(directory.path().join("deep")).expect("a directory");
         std::fs::write(directory.path().join("a.pem"), self_signed().0).expect("a file");
         std::fs::write(directory.path().join("deep/b.pem"), self_signed().0 + &self_signed().0).expect("a file");

@@ -4,7 +4,7 @@ use super::clients::{Clients, Roots};
 use super::settings::{Settings, TlsProtocol, provider_with, versions};
 use super::verify::LenientVerifier;
 use super::x509::ParsedCert;
-use super::{Certificate, Identity, go_errors, pem};
+use super::{Certificate, ConfigError, Identity, ProtocolError, pem};
 use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::ServerName;
 use rustls::server::WebPkiClientVerifier;
@@ -92,30 +92,26 @@ struct Material {
 }
 
 impl Material {
-    fn load(block: &TlsProtocol) -> Result<Material, String> {
-        let cas = pem::load_cas(&block.ca_file, &block.ca_path)?;
+    fn load(block: &TlsProtocol) -> Result<Material, ConfigError> {
+        let cas = pem::load_cas(&block.ca_file, &block.ca_path).map_err(ConfigError::Ca)?;
         let identity = match (block.cert_file.as_str(), block.key_file.as_str()) {
             ("", _) | (_, "") => None,
-            (cert, key) => {
-                Some(pem::identity(cert, key).map_err(|error| format!("Failed to load cert/key pair: {error}"))?)
-            }
+            (cert, key) => Some(pem::identity(cert, key).map_err(ConfigError::KeyPair)?),
         };
         Ok(Material { cas, identity })
     }
 
     /// Checks that the `verify_*` settings have the files they need (`spec/acl-and-tls.md` 14.1).
-    fn check(&self, block: &TlsProtocol, settings: &Settings) -> Result<(), String> {
+    fn check(&self, block: &TlsProtocol, settings: &Settings) -> Result<(), ConfigError> {
         let no_ca = self.cas.is_empty() && !settings.auto;
         if block.verify_outgoing && no_ca {
-            return Err("VerifyOutgoing set but no CA certificates were provided".into());
+            return Err(ConfigError::OutgoingWithoutCa);
         }
         if block.verify_incoming && no_ca {
-            return Err("VerifyIncoming set but no CA certificates were provided".into());
+            return Err(ConfigError::IncomingWithoutCa);
         }
         if block.verify_incoming && self.identity.is_none() && !settings.auto {
-            return Err("VerifyIncoming requires either a Cert and Key pair in the configuration file, or \
-                 auto_encrypt/auto_config be enabled"
-                .into());
+            return Err(ConfigError::IncomingWithoutCertificate);
         }
         Ok(())
     }
@@ -126,7 +122,7 @@ impl Ports {
     ///
     /// # Errors
     /// Returns an error if a file is invalid or the settings are inconsistent.
-    pub fn build(settings: Settings, auto: &AutoTls) -> Result<Ports, String> {
+    pub fn build(settings: Settings, auto: &AutoTls) -> Result<Ports, ConfigError> {
         let tls = &settings.tls;
         let load = |block: &TlsProtocol| {
             let material = Material::load(block)?;
@@ -208,7 +204,7 @@ pub fn native_kind(protocol: &[u8]) -> Option<u8> {
     NATIVE.iter().find(|(name, _)| name.as_bytes() == protocol).map(|(_, kind)| *kind)
 }
 
-fn internal_rpc(settings: &Settings, material: Material, auto: &AutoTls) -> Result<InternalRpc, String> {
+fn internal_rpc(settings: &Settings, material: Material, auto: &AutoTls) -> Result<InternalRpc, ConfigError> {
     let block = &settings.tls.internal_rpc;
     let identity = material.identity.clone().or_else(|| auto.identity.clone());
     let verify_name = block.verify_server_hostname || auto.verify_server_hostname;
@@ -299,26 +295,23 @@ fn listener(
     client_auth: ClientAuth,
     protocols: &[&[u8]],
     resume: bool,
-) -> Result<Option<Arc<ServerConfig>>, String> {
+) -> Result<Option<Arc<ServerConfig>>, ConfigError> {
     let Some(identity) = identity else { return Ok(None) };
-    let format_error = |error: rustls::Error| go_errors::error_message(&error, "");
     let provider = provider_with(&block.tls_cipher_suites);
     let verifier: Arc<dyn ClientCertVerifier> = match client_auth {
         ClientAuth::Disabled => WebPkiClientVerifier::no_client_auth(),
         // No client can be verified until the agent receives its roots.
         ClientAuth::Required(roots) if roots.is_empty() => return Ok(None),
-        ClientAuth::Required(roots) => WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
-            .build()
-            .map_err(|error| error.to_string())?,
+        ClientAuth::Required(roots) => WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build()?,
     };
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(versions(block.tls_min_version))
-        .map_err(format_error)?
+        .map_err(ProtocolError::from)?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     if resume {
-        config.ticketer = Ticketer::new().map_err(format_error)?;
+        config.ticketer = Ticketer::new().map_err(ConfigError::TicketKeys)?;
     } else {
         config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
@@ -328,7 +321,7 @@ fn listener(
 
 /// Builds the gRPC configuration for cluster peers. They authenticate with a peering secret instead
 /// of a client certificate.
-pub(super) fn for_peers(settings: &Settings, identity: &Identity) -> Result<Option<Arc<ServerConfig>>, String> {
+pub(super) fn for_peers(settings: &Settings, identity: &Identity) -> Result<Option<Arc<ServerConfig>>, ConfigError> {
     listener(&settings.tls.grpc, Some(identity.clone()), ClientAuth::Disabled, &[b"h2"], false)
 }
 
@@ -353,11 +346,11 @@ fn dialer(
     block: &TlsProtocol,
     verification: ServerVerification,
     identity: Option<Identity>,
-) -> Result<Arc<ClientConfig>, String> {
+) -> Result<Arc<ClientConfig>, ConfigError> {
     let verify_name = matches!(verification, ServerVerification::Name(_));
     let builder = ClientConfig::builder_with_provider(provider_with(&block.tls_cipher_suites))
         .with_protocol_versions(versions(block.tls_min_version))
-        .map_err(|error| go_errors::error_message(&error, ""))?;
+        .map_err(ProtocolError::from)?;
     let builder = match verification {
         ServerVerification::Name(roots) => builder.with_root_certificates(roots),
         ServerVerification::Chain(roots) => {

@@ -1,6 +1,6 @@
 //! TLS settings, and the names of protocol versions and cipher suites.
 
-use super::provider;
+use super::{ProtocolError, provider};
 use rustls::crypto::CryptoProvider;
 use rustls::{CipherSuite, ProtocolVersion, SupportedProtocolVersion};
 use std::sync::Arc;
@@ -148,12 +148,12 @@ static ONLY_1_2: &[&SupportedProtocolVersion] = &[&rustls::version::TLS12];
 pub fn versions_between(
     oldest: &str,
     newest: &str,
-) -> Result<&'static [&'static SupportedProtocolVersion], &'static str> {
+) -> Result<&'static [&'static SupportedProtocolVersion], ProtocolError> {
     let min_version = MinVersion::parse(oldest).unwrap_or_default();
     match (min_version, newest) {
-        (_, "TLSv1_0" | "TLSv1_1") => Err("TLS versions before 1.2 are not supported"),
+        (_, "TLSv1_0" | "TLSv1_1") => Err(ProtocolError::VersionTooOld),
         (MinVersion::Tls12, "TLSv1_2") => Ok(ONLY_1_2),
-        (MinVersion::Tls13, "TLSv1_2") => Err("the minimum TLS version is greater than the maximum"),
+        (MinVersion::Tls13, "TLSv1_2") => Err(ProtocolError::EmptyVersionRange),
         _ => Ok(versions(min_version)),
     }
 }

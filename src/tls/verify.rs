@@ -1,8 +1,7 @@
 //! Certificate verification: relaxed verifiers for servers, and role checks for client
 //! certificates.
 
-use super::go_errors;
-use super::{Certificate, provider};
+use super::{Certificate, VerifyError, provider};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::CryptoProvider;
@@ -91,24 +90,16 @@ pub fn verify_client_chain<'a>(
     chain: &'a [Certificate],
     roots: &Arc<RootCertStore>,
     name: &str,
-) -> Result<&'a Certificate, String> {
-    let Some((cert, intermediates)) = chain.split_first() else {
-        return Err("tls: client didn't provide a certificate".into());
-    };
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build();
-    let verifier = verifier.map_err(|error| error.to_string())?;
-    verifier
-        .verify_client_cert(cert, intermediates, UnixTime::now())
-        .map_err(|error| format_verify_error(error, name))?;
+) -> Result<&'a Certificate, VerifyError> {
+    let (cert, intermediates) = chain.split_first().ok_or(VerifyError::NoCertificate)?;
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build()?;
+    verifier.verify_client_cert(cert, intermediates, UnixTime::now()).map_err(rejected(name))?;
     Ok(cert)
 }
 
-/// Formats a verification error as Go does. `name` is the peer's expected name.
-fn format_verify_error(error: Error, name: &str) -> String {
-    match error {
-        Error::InvalidCertificate(reason) => go_errors::certificate_message(&reason, name),
-        other => go_errors::error_message(&other, name),
-    }
+/// Returns a function that adds the peer's expected name to a verification error.
+fn rejected(name: &str) -> impl FnOnce(Error) -> VerifyError {
+    move |source| VerifyError::Rejected { name: name.to_owned(), source }
 }
 
 /// Verifies a client's chain against `roots` for client authentication, and that the leaf is valid
@@ -116,24 +107,22 @@ fn format_verify_error(error: Error, name: &str) -> String {
 ///
 /// # Errors
 /// Returns Go's error message if the chain is invalid or the name does not match.
-pub fn verify_role(chain: &[Certificate], roots: &Arc<RootCertStore>, name: &str) -> Result<(), String> {
-    let format_error = |error: Error| format_verify_error(error, name);
+pub fn verify_role(chain: &[Certificate], roots: &Arc<RootCertStore>, name: &str) -> Result<(), VerifyError> {
     let cert = verify_client_chain(chain, roots, name)?;
-    let expected = ServerName::try_from(name.to_owned()).map_err(|_| format!("x509: invalid name {name:?}"))?;
-    let cert = ParsedCertificate::try_from(cert).map_err(format_error)?;
-    verify_server_name(&cert, &expected).map_err(format_error)
+    let expected = ServerName::try_from(name.to_owned()).map_err(|_| VerifyError::InvalidName(name.to_owned()))?;
+    let cert = ParsedCertificate::try_from(cert).map_err(rejected(name))?;
+    verify_server_name(&cert, &expected).map_err(rejected(name))
 }
 
 /// Verifies that a server certificate is signed by one of `roots` and is valid for `name`.
 ///
 /// # Errors
 /// Returns Go's error message if the certificate is invalid or the name does not match.
-pub fn verify_server_cert(cert: &Certificate, roots: &RootCertStore, name: &str) -> Result<(), String> {
-    let format_error = |error: Error| format_verify_error(error, name);
-    let parsed = ParsedCertificate::try_from(cert).map_err(format_error)?;
+pub fn verify_server_cert(cert: &Certificate, roots: &RootCertStore, name: &str) -> Result<(), VerifyError> {
+    let parsed = ParsedCertificate::try_from(cert).map_err(rejected(name))?;
     let algorithms = provider().signature_verification_algorithms.all;
     verify_server_cert_signed_by_trust_anchor(&parsed, roots, &[], UnixTime::now(), algorithms)
-        .map_err(format_error)?;
-    let expected = ServerName::try_from(name.to_owned()).map_err(|_| format!("x509: invalid name {name:?}"))?;
-    verify_server_name(&parsed, &expected).map_err(format_error)
+        .map_err(rejected(name))?;
+    let expected = ServerName::try_from(name.to_owned()).map_err(|_| VerifyError::InvalidName(name.to_owned()))?;
+    verify_server_name(&parsed, &expected).map_err(rejected(name))
 }

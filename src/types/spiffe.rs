@@ -24,6 +24,23 @@ pub const UNKNOWN_DOMAIN: &str = "unknown";
 /// The only namespace and partition.
 const DEFAULT: &str = "default";
 
+/// Why a URI is not a SPIFFE ID.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SpiffeError {
+    /// The scheme is not `spiffe`.
+    #[error("SPIFFE ID must have 'spiffe' scheme")]
+    Scheme,
+    /// The path of this URI names no service, agent, server or mesh gateway.
+    #[error("SPIFFE ID is not in the expected format: {0}")]
+    Format(String),
+}
+
+impl From<SpiffeError> for crate::Error {
+    fn from(error: SpiffeError) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
 /// The entity that a certificate identifies.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Subject {
@@ -52,11 +69,10 @@ impl SpiffeId {
     /// Parses a SPIFFE URI.
     ///
     /// # Errors
-    /// Returns `SPIFFE ID must have 'spiffe' scheme` or `SPIFFE ID is not in the expected format:
-    /// <uri>`.
-    pub fn parse(uri: &str) -> Result<SpiffeId, String> {
-        let rest = uri.strip_prefix("spiffe://").ok_or("SPIFFE ID must have 'spiffe' scheme")?;
-        SpiffeId::read(rest).ok_or_else(|| format!("SPIFFE ID is not in the expected format: {uri}"))
+    /// Returns an error if the scheme or the path is not that of a mesh identity.
+    pub fn parse(uri: &str) -> Result<SpiffeId, SpiffeError> {
+        let rest = uri.strip_prefix("spiffe://").ok_or(SpiffeError::Scheme)?;
+        SpiffeId::read(rest).ok_or_else(|| SpiffeError::Format(uri.to_owned()))
     }
 
     fn read(rest: &str) -> Option<SpiffeId> {
@@ -135,7 +151,7 @@ mod tests {
 
     #[test]
     fn malformed_uris_are_rejected() {
-        assert_eq!(SpiffeId::parse("https://a"), Err("SPIFFE ID must have 'spiffe' scheme".into()));
+        assert_eq!(SpiffeId::parse("https://a"), Err(SpiffeError::Scheme));
         for uri in [
             "spiffe://a",
             "spiffe://a/ns/other/dc/dc1/svc/web",
@@ -147,7 +163,7 @@ mod tests {
             "spiffe://a/agent/server/dc/",
             "spiffe://a/agent/client/dc/dc1/id/%ff",
         ] {
-            assert_eq!(SpiffeId::parse(uri), Err(format!("SPIFFE ID is not in the expected format: {uri}")));
+            assert_eq!(SpiffeId::parse(uri), Err(SpiffeError::Format(uri.to_owned())));
         }
     }
 }

@@ -42,7 +42,7 @@ impl AgentIdentity {
 
     /// Generates a key and returns the CSR and the private key, both PEM-encoded.
     pub fn csr(&self, trust_domain: &str) -> Result<(String, String)> {
-        let (key, key_pem) = Key::generate().map_err(Error::new)?;
+        let (key, key_pem) = Key::generate()?;
         let (host, datacenter) = (trust_domain.to_owned(), self.datacenter.clone());
         let id = SpiffeId { host, datacenter, subject: Subject::Agent(self.node.clone()) };
         let names = Request {
@@ -51,7 +51,7 @@ impl AgentIdentity {
             uris: vec![id.uri()],
             ..Request::new(Usage::Mesh, 0, 0)
         };
-        Ok((Csr::make(&key, &names).map_err(Error::new)?, key_pem))
+        Ok((Csr::make(&key, &names)?, key_pem))
     }
 }
 
@@ -88,8 +88,7 @@ impl ActiveCertificate {
             auto.connect_roots = connect;
             auto.manual_roots = manual;
             auto.verify_server_hostname = verify_server_hostname.unwrap_or(auto.verify_server_hostname);
-        })
-        .map_err(Error::new)?;
+        })?;
         tracing::info!(
             target: "agent.auto_config", valid_before = %cert.valid_before, serial = cert.serial_number, "installed a new certificate"
         );

@@ -46,7 +46,7 @@ impl Enrolled {
             return;
         }
         if let Err(error) = self.tls.update_auto(|auto| auto.connect_roots = found) {
-            tracing::error!(target: "agent.auto_config", error, "failed to update the CA roots");
+            tracing::error!(target: "agent.auto_config", %error, "failed to update the CA roots");
         }
         let rotated = roots.active_root_id != self.certificate.active_root;
         self.certificate.trust_domain.clone_from(&roots.trust_domain);

@@ -4,7 +4,6 @@ mod absence;
 pub(crate) mod auto_reload;
 pub(crate) mod banner;
 pub(crate) mod data_dir;
-pub mod memory;
 pub(crate) mod notify;
 pub mod preflight;
 pub(crate) mod reload;
@@ -60,7 +59,7 @@ const SYSLOG_TRIES: (u32, Duration) = (12, Duration::from_secs(5));
 
 /// Runs an agent in the foreground and returns the exit code.
 pub fn run(load: Load, frontends: &'static [Frontend]) -> i32 {
-    memory::refuse_huge_pages();
+    tribune_allocator::disable_huge_pages();
     let loaded = match config::load(&load) {
         Ok(loaded) => loaded,
         Err(error) => return startup_error(&error.to_string()),
@@ -71,7 +70,7 @@ pub fn run(load: Load, frontends: &'static [Frontend]) -> i32 {
     }
     let tls = match Configurator::new(crate::security::tls::settings(&config)) {
         Ok(tls) => Arc::new(tls),
-        Err(error) => return startup_error(&error),
+        Err(error) => return startup_error(&error.to_string()),
     };
     if let Err(error) = start_log(&config) {
         return startup_error(&error);
@@ -211,7 +210,7 @@ async fn run_until_exit(
     };
     tracing::info!(target: "agent", "Consul agent running!");
     crate::spawn(notify::report_status(process.agent.clone()));
-    crate::spawn(memory::keep_small());
+    crate::spawn(tribune_allocator::collect_periodically());
     if process.agent.config().join.retry_join.is_empty() {
         notify::ready();
     }

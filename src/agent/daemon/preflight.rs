@@ -9,7 +9,7 @@ use crate::{auto, watches};
 use std::path::Path;
 use tribune_checks::{self as checks, CheckKind, CheckSource};
 use tribune_config::RuntimeConfig;
-use tribune_tls::Configurator;
+use tribune_tls::{ConfigError, Configurator};
 use tribune_types::{CheckType, Error, Result};
 
 /// A configuration problem and the setting that causes it.
@@ -51,7 +51,7 @@ pub fn errors(config: &RuntimeConfig) -> Vec<ConfigProblem> {
         Ok(tls) => note(auto::check(config, &tls), "auto_config", ""),
         Err(error) => {
             let (key, value) = file_in(config, &error);
-            note(Err(Error::new(error)), key, value);
+            note(Err(error.into()), key, value);
         }
     }
     if !config.node_id.is_empty() {
@@ -112,8 +112,8 @@ fn longest_arg(check: &CheckType) -> &str {
     check.script_args.iter().flatten().max_by_key(|value| value.len()).map_or("", String::as_str)
 }
 
-/// Returns the key and path of the TLS file that an error message mentions.
-fn file_in<'a>(config: &'a RuntimeConfig, error: &str) -> (&'static str, &'a str) {
+/// Returns the key and path of the TLS file or directory that caused an error.
+fn file_in<'a>(config: &'a RuntimeConfig, error: &ConfigError) -> (&'static str, &'a str) {
     let blocks = [&config.tls.internal_rpc, &config.tls.https, &config.tls.grpc];
     let files = blocks.into_iter().flat_map(|block| {
         [
@@ -123,6 +123,8 @@ fn file_in<'a>(config: &'a RuntimeConfig, error: &str) -> (&'static str, &'a str
             ("key_file", &block.key_file),
         ]
     });
-    let named = |(_, file): &(&str, &String)| !file.is_empty() && error.contains(file.as_str());
+    let named = |(_, file): &(&str, &String)| {
+        !file.is_empty() && error.path().is_some_and(|path| Path::new(path).starts_with(file))
+    };
     files.filter(named).max_by_key(|(_, file)| file.len()).map_or(("tls", ""), |(key, file)| (key, file.as_str()))
 }

@@ -65,7 +65,7 @@ impl RenewalState {
     fn of(cert: &IssuedCert, now: i64) -> Result<RenewalState> {
         let unusable = || Error::new("unusable certificate from the servers");
         let chain = pem::certificates(cert.cert_pem.as_bytes()).map_err(|_| unusable())?;
-        let leaf = ParsedCert::from_der(chain.first().ok_or_else(unusable)?).map_err(Error::new)?;
+        let leaf = ParsedCert::from_der(chain.first().ok_or_else(unusable)?)?;
         let left = (leaf.not_after - now).max(0);
         let part = rand::rng().random_range(RENEWAL_WINDOW_PERCENT.0..RENEWAL_WINDOW_PERCENT.1);
         Ok(RenewalState {
@@ -176,10 +176,10 @@ impl Agent {
         }
         let subject = Subject::Service(leaf_request.service.clone());
         let id = SpiffeId { host, datacenter: self.config().datacenter.clone(), subject };
-        let (key, private_key_pem) = Key::generate().map_err(Error::new)?;
+        let (key, private_key_pem) = Key::generate()?;
         let names =
             Request { uris: vec![id.uri()], dns: leaf_request.hosts.clone(), ..Request::new(Usage::Mesh, 0, 0) };
-        let csr = Csr::make(&key, &names).map_err(Error::new)?;
+        let csr = Csr::make(&key, &names)?;
         let request = CaSignRequest { csr, token: leaf_request.token.clone(), ..CaSignRequest::default() };
         let start = Instant::now();
         loop {

@@ -4,13 +4,14 @@
 use super::parts::*;
 use super::routing::count;
 use super::{Validate, entries};
+use crate::ErrorList;
 use crate::shape::{Nanos, records};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use tribune_codec::go_quote;
 use tribune_tls::pem;
-use tribune_tls::x509::ParsedCert;
+use tribune_tls::x509::{MalformedCertificate, ParsedCert};
 use tribune_types::Blob;
 use tribune_types::secret::hidden;
 
@@ -188,55 +189,59 @@ const DEFAULT_CLOCK_SKEW_SECS: i64 = 30;
 const MIN_RSA_BITS: i64 = 2048;
 
 impl Validate for FileSystemCertificate {
-    fn check(&self) -> Result<(), String> {
+    type Error = ErrorList<MetaError>;
+
+    fn check(&self) -> Result<(), ErrorList<MetaError>> {
         check_meta(&self.meta)
     }
 }
 
 impl Validate for InlineCertificate {
-    fn check(&self) -> Result<(), String> {
+    type Error = CertificateError;
+
+    fn check(&self) -> Result<(), CertificateError> {
         check_meta(&self.meta)?;
         if !self.private_key.contains("-----BEGIN ") {
-            return reject("failed to parse private key PEM");
+            return Err(CertificateError::KeyPem);
         }
         let chain = pem::certificates(self.certificate.as_bytes());
-        let chain = chain.map_err(|_| "failed to parse certificate PEM".to_owned())?;
-        let parsed =
-            ParsedCert::from_der(&chain[0]).map_err(|reason| format!("failed to parse certificate: {reason}"))?;
+        let chain = chain.map_err(|_| CertificateError::CertificatePem)?;
+        let parsed = ParsedCert::from_der(&chain[0]).map_err(CertificateError::Malformed)?;
         if parsed.key_kind().is_some_and(|(kind, bits)| kind == "rsa" && bits < MIN_RSA_BITS) {
-            return reject(format!("key length must be at least {MIN_RSA_BITS} bits"));
+            return Err(CertificateError::KeyTooShort);
         }
-        pem::identity_of(self.certificate.as_bytes(), self.private_key.as_bytes())?;
+        pem::identity_of(self.certificate.as_bytes(), self.private_key.as_bytes())
+            .map_err(|error| CertificateError::KeyPair(error.to_string()))?;
         match parsed.dns().into_iter().find(|name| !is_domain_name(name)) {
-            Some(name) => reject(format!("host {} must be a valid DNS hostname", go_quote(name))),
+            Some(name) => Err(CertificateError::InvalidHost(name.to_string())),
             None => Ok(()),
         }
     }
 }
 
 impl KeySet {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), JwtProviderError> {
         match (&self.local, &self.remote) {
             (Some(local), None) => local.check(),
             (None, Some(remote)) => remote.check(),
-            _ => reject("must specify exactly one of Local or Remote JSON Web key set"),
+            _ => Err(JwtProviderError::NotOneKeySet),
         }
     }
 }
 
 impl LocalKeys {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), JwtProviderError> {
         if self.jwks.is_empty() == self.filename.is_empty() {
-            return reject("must specify exactly one of String or filename for local keyset");
+            return Err(JwtProviderError::NotOneLocalSource);
         }
         let Ok(keys) = STANDARD.decode(&self.jwks) else {
-            return reject("JWKS must be valid base64 encoded string");
+            return Err(JwtProviderError::InvalidBase64);
         };
         // Envoy rejects the whole listener if it cannot parse the keys.
         let keys = serde_json::from_slice::<Value>(&keys).unwrap_or_default();
         match self.jwks.is_empty() || keys["keys"].is_array() {
             true => Ok(()),
-            false => reject("JWKS must hold JSON with a list of keys"),
+            false => Err(JwtProviderError::InvalidKeySet),
         }
     }
 }
@@ -271,21 +276,20 @@ impl RemoteKeys {
         (is_known && is_plain && !host.is_empty()).then_some(KeyServer { is_tls, host, port: port? })
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), JwtProviderError> {
         let uri = &self.uri;
         if uri.is_empty() {
-            return reject("Remote JWKS URI is required");
+            return Err(JwtProviderError::MissingUri);
         }
         if self.server().is_none() {
-            let quoted = go_quote(uri);
-            return reject(format!("Remote JWKS URI is invalid: {quoted} is not a valid http or https URL"));
+            return Err(JwtProviderError::InvalidUri(uri.to_owned()));
         }
         let policy = self.retry_policy.as_ref();
         let backoff = policy.and_then(|policy| policy.retry_policy_back_off.as_ref());
         if backoff
             .is_some_and(|backoff| !backoff.max_interval.0.is_zero() && backoff.base_interval > backoff.max_interval)
         {
-            return reject("retry policy backoff's MaxInterval should be greater or equal to BaseInterval");
+            return Err(JwtProviderError::InvalidBackoff);
         }
         let connect = self.jwks_cluster.as_ref().map(|cluster| cluster.connect_timeout.0.0);
         for (name, number) in [
@@ -295,7 +299,7 @@ impl RemoteKeys {
             ("BaseInterval", backoff.map_or(0, |backoff| backoff.base_interval.0.0)),
         ] {
             if number < 0 {
-                return reject(format!("{name} cannot be negative"));
+                return Err(JwtProviderError::Negative(name));
             }
         }
         check_count("NumRetries", policy.map_or(0, |policy| policy.num_retries))?;
@@ -304,80 +308,173 @@ impl RemoteKeys {
 }
 
 /// Rejects a count that does not fit the `u32` that proxies use.
-fn check_count(name: &str, count: i64) -> Result<(), String> {
+fn check_count(name: &'static str, count: i64) -> Result<(), JwtProviderError> {
     match u32::try_from(count) {
         Ok(_) => Ok(()),
-        Err(_) => reject(format!("{name} must be between 0 and {}", u32::MAX)),
+        Err(_) => Err(JwtProviderError::OutOfRange(name)),
     }
 }
 
 impl KeyCluster {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), JwtProviderError> {
         match self.discovery_type.as_str() {
             "" | "STRICT_DNS" | "STATIC" | "LOGICAL_DNS" | "EDS" | "ORIGINAL_DST" => {}
-            other => return reject(format!("unsupported jwks cluster discovery type: {}", go_quote(other))),
+            other => return Err(JwtProviderError::UnknownDiscoveryType(other.to_owned())),
         }
         let Some(certificates) = &self.tls_certificates else { return Ok(()) };
         match (&certificates.ca_certificate_provider_instance, &certificates.trusted_ca) {
             (Some(_), None) => Ok(()),
             (None, Some(trusted)) => trusted.check(),
-            _ => reject(
-                "must specify exactly one of: CaCertificateProviderInstance or TrustedCA for JKWS' TLSCertificates",
-            ),
+            _ => Err(JwtProviderError::NotOneCaSource),
         }
     }
 }
 
 impl TrustedCa {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), JwtProviderError> {
         let texts = [&self.filename, &self.environment_variable, &self.inline_string].map(|text| !text.is_empty());
         match count(texts) + usize::from(!self.inline_bytes.is_empty()) {
             1 => Ok(()),
-            _ => reject(
-                "must specify exactly one of: Filename, EnvironmentVariable, InlineString or InlineBytes for JWKS' \
-                 TrustedCA",
-            ),
+            _ => Err(JwtProviderError::NotOneTrustedCa),
         }
     }
 }
 
 impl TokenLocation {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), LocationError> {
         let (what, name) = match (&self.header, &self.query_param, &self.cookie) {
             (Some(header), None, None) => ("header", &header.name),
             (None, Some(param), None) => ("query param", &param.name),
             (None, None, Some(cookie)) => ("cookie", &cookie.name),
-            _ => return reject("must set exactly one of: JWT location header, query param or cookie"),
+            _ => return Err(LocationError::NotOneLocation),
         };
         match name.as_str() {
-            "" => reject(format!("JWT location {what} name must be specified")),
-            name if what == "header" => check_header_name("JWT location header name", name),
+            "" => Err(LocationError::MissingName(what)),
+            name if what == "header" => Ok(check_header_name("JWT location header name", name)?),
             _ => Ok(()),
         }
     }
 }
 
 impl Validate for JwtProvider {
+    type Error = JwtProviderError;
+
     fn normalize(&mut self) {
         if self.clock_skew_seconds == 0 {
             self.clock_skew_seconds = DEFAULT_CLOCK_SKEW_SECS;
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), JwtProviderError> {
         check_meta(&self.meta)?;
-        let Some(keys) = &self.json_web_key_set else { return reject("JSONWebKeySet is required") };
+        let Some(keys) = &self.json_web_key_set else { return Err(JwtProviderError::MissingKeySet) };
         keys.check()?;
-        let errors: Vec<String> = self.locations.iter().filter_map(|location| location.check().err()).collect();
-        combine_errors(&errors)?;
+        ErrorList::check(self.locations.iter().filter_map(|location| location.check().err()))?;
         check_count("ClockSkewSeconds", self.clock_skew_seconds)?;
         check_count("CacheConfig.Size", self.cache_config.as_ref().map_or(0, |cache| cache.size))?;
         match &self.forwarding {
-            Some(forwarding) if forwarding.header_name.is_empty() => {
-                reject("Header name required for forwarding config")
-            }
-            Some(forwarding) => check_header_name("Forwarding.HeaderName", &forwarding.header_name),
+            Some(forwarding) if forwarding.header_name.is_empty() => Err(JwtProviderError::MissingForwardingHeader),
+            Some(forwarding) => Ok(check_header_name("Forwarding.HeaderName", &forwarding.header_name)?),
             None => Ok(()),
         }
     }
+}
+
+/// An invalid `inline-certificate` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateError {
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// The private key is not PEM.
+    #[error("failed to parse private key PEM")]
+    KeyPem,
+    /// The certificate is not PEM.
+    #[error("failed to parse certificate PEM")]
+    CertificatePem,
+    /// The certificate does not parse.
+    #[error("failed to parse certificate: {0}")]
+    Malformed(#[source] MalformedCertificate),
+    /// The RSA key is too short.
+    #[error("key length must be at least {MIN_RSA_BITS} bits")]
+    KeyTooShort,
+    /// The key is unusable or belongs to another certificate, with the TLS library's message.
+    #[error("{0}")]
+    KeyPair(String),
+    /// This DNS SAN is not a valid hostname.
+    #[error("host {} must be a valid DNS hostname", go_quote(_0))]
+    InvalidHost(String),
+}
+
+/// An invalid `jwt-provider` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JwtProviderError {
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// The provider has no JWKS.
+    #[error("JSONWebKeySet is required")]
+    MissingKeySet,
+    /// Both a local and a remote JWKS are set, or neither.
+    #[error("must specify exactly one of Local or Remote JSON Web key set")]
+    NotOneKeySet,
+    /// Both inline keys and a file are set, or neither.
+    #[error("must specify exactly one of String or filename for local keyset")]
+    NotOneLocalSource,
+    /// The inline JWKS is not base64.
+    #[error("JWKS must be valid base64 encoded string")]
+    InvalidBase64,
+    /// The inline JWKS has no list of keys.
+    #[error("JWKS must hold JSON with a list of keys")]
+    InvalidKeySet,
+    /// The remote JWKS has no URI.
+    #[error("Remote JWKS URI is required")]
+    MissingUri,
+    /// This URI is not an HTTP or HTTPS URL.
+    #[error("Remote JWKS URI is invalid: {} is not a valid http or https URL", go_quote(_0))]
+    InvalidUri(String),
+    /// The base interval exceeds the maximum interval.
+    #[error("retry policy backoff's MaxInterval should be greater or equal to BaseInterval")]
+    InvalidBackoff,
+    /// This duration is negative.
+    #[error("{0} cannot be negative")]
+    Negative(&'static str),
+    /// This count does not fit a `u32`.
+    #[error("{0} must be between 0 and {max}", max = u32::MAX)]
+    OutOfRange(&'static str),
+    /// Envoy has no such cluster discovery type.
+    #[error("unsupported jwks cluster discovery type: {}", go_quote(_0))]
+    UnknownDiscoveryType(String),
+    /// Both a certificate provider and a trusted CA are set, or neither.
+    #[error("must specify exactly one of: CaCertificateProviderInstance or TrustedCA for JKWS' TLSCertificates")]
+    NotOneCaSource,
+    /// The trusted CA has no source, or more than one.
+    #[error(
+        "must specify exactly one of: Filename, EnvironmentVariable, InlineString or InlineBytes for JWKS' \
+         TrustedCA"
+    )]
+    NotOneTrustedCa,
+    /// Token locations are invalid.
+    #[error(transparent)]
+    Locations(#[from] ErrorList<LocationError>),
+    /// Forwarding is enabled without a header name.
+    #[error("Header name required for forwarding config")]
+    MissingForwardingHeader,
+    /// The name of the forwarding header is invalid.
+    #[error(transparent)]
+    ForwardingHeader(#[from] MatcherError),
+}
+
+/// An invalid [`TokenLocation`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LocationError {
+    /// No location is set, or more than one.
+    #[error("must set exactly one of: JWT location header, query param or cookie")]
+    NotOneLocation,
+    /// The location of this type has no name.
+    #[error("JWT location {0} name must be specified")]
+    MissingName(&'static str),
+    /// The header name is invalid.
+    #[error(transparent)]
+    Header(#[from] MatcherError),
 }

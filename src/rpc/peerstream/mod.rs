@@ -229,7 +229,9 @@ impl PeerClient {
     /// Returns an error if the connection or the certificate verification fails.
     pub async fn connect(address: &str, roots: &[String], server_name: &str) -> Result<PeerClient, PeerError> {
         let unavailable = |message: String| PeerError::new(PeerReason::Unavailable, message);
-        let tls = Clients::trusting(&pem::valid_certificates(roots)).get(false, Alpn::H2).map_err(unavailable)?;
+        let tls = Clients::trusting(&pem::valid_certificates(roots))
+            .get(false, Alpn::H2)
+            .map_err(|error| unavailable(error.to_string()))?;
         let name = ServerName::try_from(server_name.to_owned()).map_err(|error| unavailable(error.to_string()))?;
         let endpoint =
             Endpoint::from_shared(format!("http://{server_name}")).map_err(|error| unavailable(error.to_string()))?;

@@ -107,7 +107,7 @@ pub(crate) async fn ensure(server: &Server) -> Result<()> {
 async fn new_root(server: &Server, settings: &BuiltIn, config: &CaConfiguration) -> Result<RootWithKey> {
     let serial = serial(server).await?;
     let now = Timestamp::now().unix();
-    let built = build_root(settings, &config.cluster_id, serial, now).map_err(Error::new)?;
+    let built = build_root(settings, &config.cluster_id, serial, now)?;
     store_provider_state(server, built.state.clone()).await?;
     Ok(built)
 }

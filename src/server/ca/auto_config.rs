@@ -45,11 +45,12 @@ impl AutoConfig {
         })?;
         let (blank, example) = (validator.empty_identity(), variables("node", "", ""));
         for assertion in &assertions {
-            let filled = interpolate(assertion, &example).and_then(|filled| blank.fields.matches(&filled));
-            filled.map_err(|reason| {
+            let invalid = |reason: &dyn std::error::Error| {
                 let quoted = go_quote(assertion);
                 Error::new(format!("auto_config.authorization.static.claim_assertion {quoted} is invalid: {reason}"))
-            })?;
+            };
+            let filled = interpolate(assertion, &example).map_err(|error| invalid(&error))?;
+            blank.fields.matches(&filled).map_err(|error| invalid(&error))?;
         }
         Ok(AutoConfig { validator, assertions, common })
     }
@@ -64,8 +65,8 @@ impl AutoConfig {
         let identity = identity.map_err(|reason| denied(&format!("Failed JWT authorization: {reason}")))?;
         let variables = variables(&request.node, &request.segment, &request.partition);
         for assertion in &self.assertions {
-            let held = interpolate(assertion, &variables).and_then(|filled| identity.fields.matches(&filled));
-            if held != Ok(true) {
+            let filled = interpolate(assertion, &variables);
+            if !filled.is_ok_and(|filled| identity.fields.matches(&filled) == Ok(true)) {
                 return Err(denied("Failed JWT claim assertion"));
             }
         }
@@ -91,7 +92,7 @@ fn check_csr(request: &AutoConfigRequest) -> Result<()> {
     let [id] = uris[..] else {
         return Err(Error::new(format!("CSR SAN contains an invalid number of URIs: {}", uris.len())));
     };
-    let Subject::Agent(node) = SpiffeId::parse(id).map_err(Error::new)?.subject else {
+    let Subject::Agent(node) = SpiffeId::parse(id)?.subject else {
         return Err(Error::new("SPIFFE ID is not an Agent ID"));
     };
     if node != request.node {

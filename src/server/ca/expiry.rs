@@ -126,7 +126,7 @@ pub(crate) async fn rotate_if_due(server: &Server) -> Result<()> {
 
 /// Returns the configuration with a new private key, which forces a new root.
 fn with_new_key(config: &CaConfiguration) -> Result<CaConfiguration> {
-    let (_, key) = Key::generate().map_err(Error::new)?;
+    let (_, key) = Key::generate()?;
     let mut config = config.clone();
     let settings = config.config.get_or_insert_default();
     settings.insert(PRIVATE_KEY.to_owned(), key.into());

@@ -4,7 +4,10 @@ use super::expiry::Validity;
 use super::settings::BuiltIn;
 use rand::RngExt;
 use tribune_tls::pem;
-use tribune_tls::x509::{Issuer, Key, ParsedCert, Request, Usage, encode_pem, sha1_id};
+use tribune_tls::x509::{
+    EncodeError, Issuer, IssuerError, Key, KeyError, MalformedCertificate, ParsedCert, Request, Usage, encode_pem,
+    sha1_id,
+};
 use tribune_types::Timestamp;
 use tribune_types::ca::{CaConfiguration, CaProviderState, CaRoot};
 
@@ -13,6 +16,35 @@ pub(super) const BACKDATE_SECS: i64 = 60;
 
 /// Display name of a root.
 const NAME: &str = "Consul CA Primary Cert";
+
+/// Why the built-in provider could not build a root or sign a certificate.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ProviderError {
+    /// The PEM data contains no certificate.
+    #[error("no PEM-encoded data found")]
+    NoCertificate,
+    /// A certificate cannot be parsed.
+    #[error(transparent)]
+    Certificate(#[from] MalformedCertificate),
+    /// The private key could not be generated or loaded.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// The certificate and the key do not form a CA.
+    #[error(transparent)]
+    Issuer(#[from] IssuerError),
+    /// A certificate could not be created.
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
+    /// The signing certificate has expired. `kind` is `root` or `intermediate`.
+    #[error("{kind} expired: certificate expired, expiration date: {end}")]
+    Expired { kind: &'static str, end: Timestamp },
+}
+
+impl From<ProviderError> for tribune_types::Error {
+    fn from(error: ProviderError) -> Self {
+        Self::new(error.to_string())
+    }
+}
 
 /// A root with its private key.
 pub(super) struct RootWithKey {
@@ -46,8 +78,8 @@ pub(super) fn seconds(ttl: tribune_types::GoDuration) -> i64 {
 }
 
 /// Returns the first certificate in a PEM string, as DER.
-fn certificate(source: &str) -> Result<Vec<u8>, String> {
-    let mut found = pem::certificates(source.as_bytes()).map_err(|_| "no PEM-encoded data found".to_owned())?;
+fn certificate(source: &str) -> Result<Vec<u8>, ProviderError> {
+    let mut found = pem::certificates(source.as_bytes()).map_err(|_| ProviderError::NoCertificate)?;
     Ok(found.swap_remove(0).to_vec())
 }
 
@@ -59,7 +91,7 @@ pub(super) fn validity_of(source: &str) -> Option<Validity> {
 }
 
 /// Returns the subject key identifier of a PEM certificate.
-pub(super) fn key_id(source: &str) -> Result<String, String> {
+pub(super) fn key_id(source: &str) -> Result<String, ProviderError> {
     Ok(ParsedCert::from_der(&certificate(source)?)?.key_id_hex())
 }
 
@@ -67,7 +99,12 @@ pub(super) fn key_id(source: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// Returns an error if the key or certificate is invalid, or if they do not match.
-pub(super) fn build_root(settings: &BuiltIn, cluster_id: &str, serial: u64, now: i64) -> Result<RootWithKey, String> {
+pub(super) fn build_root(
+    settings: &BuiltIn,
+    cluster_id: &str,
+    serial: u64,
+    now: i64,
+) -> Result<RootWithKey, ProviderError> {
     let (key, key_pem) = match settings.private_key.as_str() {
         "" => Key::generate()?,
         source => (Key::from_pem(source.as_bytes())?, source.to_owned()),
@@ -96,7 +133,7 @@ pub(super) fn build_root(settings: &BuiltIn, cluster_id: &str, serial: u64, now:
 }
 
 /// Builds the active `CaRoot` for a root certificate.
-fn row(root_cert: &str, cluster_id: &str) -> Result<CaRoot, String> {
+fn row(root_cert: &str, cluster_id: &str) -> Result<CaRoot, ProviderError> {
     let der = certificate(root_cert)?;
     let parsed = ParsedCert::from_der(&der)?;
     let (private_key_type, private_key_bits) = parsed.key_kind().unwrap_or_default();
@@ -131,8 +168,8 @@ impl Signer {
     /// # Errors
     /// Returns an error if the stored key or certificate is invalid, or the certificate has
     /// expired.
-    pub fn of(state: &CaProviderState, now: i64) -> Result<Signer, String> {
-        let (what, source) = match state.intermediate_cert.as_str() {
+    pub fn of(state: &CaProviderState, now: i64) -> Result<Signer, ProviderError> {
+        let (kind, source) = match state.intermediate_cert.as_str() {
             "" => ("root", &state.root_cert),
             _ => ("intermediate", &state.intermediate_cert),
         };
@@ -140,8 +177,7 @@ impl Signer {
         let parsed = ParsedCert::from_der(&der)?;
         let (not_before, not_after) = (parsed.not_before, parsed.not_after);
         if not_after <= now {
-            let end = Timestamp::from_unix(not_after);
-            return Err(format!("{what} expired: certificate expired, expiration date: {end}"));
+            return Err(ProviderError::Expired { kind, end: Timestamp::from_unix(not_after) });
         }
         let issuer = Issuer::new(&der, Key::from_pem(state.private_key.as_bytes())?)?;
         Ok(Signer { issuer, not_before, not_after })
@@ -156,7 +192,7 @@ impl Signer {
     ///
     /// # Errors
     /// Returns an error if signing fails.
-    pub fn sign(&self, request: &mut Request, public: &[u8]) -> Result<String, String> {
+    pub fn sign(&self, request: &mut Request, public: &[u8]) -> Result<String, ProviderError> {
         request.not_after = request.not_after.min(self.not_after);
         Ok(encode_pem("CERTIFICATE", &self.issuer.issue(request, public)?))
     }
@@ -167,7 +203,7 @@ impl Signer {
     ///
     /// # Errors
     /// Returns an error if the new root cannot be parsed.
-    pub fn cross_sign(&self, root: &CaRoot, serial: u64, now: i64) -> Result<String, String> {
+    pub fn cross_sign(&self, root: &CaRoot, serial: u64, now: i64) -> Result<String, ProviderError> {
         let der = certificate(&root.root_cert)?;
         let parsed = ParsedCert::from_der(&der)?;
         let mut request = Request {
@@ -192,7 +228,7 @@ impl Signer {
         public: &[u8],
         serial: u64,
         now: i64,
-    ) -> Result<String, String> {
+    ) -> Result<String, ProviderError> {
         let mut request = Request {
             common_name: common_name("sec", &config.cluster_id),
             serial: serial.to_be_bytes().to_vec(),
@@ -259,8 +295,8 @@ mod tests {
         let trusting = |built: &RootWithKey| {
             Arc::new(pem::store(&pem::certificates(built.root.root_cert.as_bytes()).expect("a certificate")))
         };
-        assert_eq!(verify_role(&chain, &trusting(&old), "web"), Ok(()));
-        assert_eq!(verify_role(&chain[..1], &trusting(&new), "web"), Ok(()));
+        verify_role(&chain, &trusting(&old), "web").expect("a valid chain");
+        verify_role(&chain[..1], &trusting(&new), "web").expect("a valid chain");
         assert!(verify_role(&chain[..1], &trusting(&old), "web").is_err());
     }
 
@@ -299,7 +335,7 @@ mod tests {
         };
         let built = build_root(&bring(&one, &one), CLUSTER, 3, now()).expect("its own");
         assert_eq!(built.root.id, one.root.id);
-        let wrong = build_root(&bring(&one, &other), CLUSTER, 3, now()).err();
+        let wrong = build_root(&bring(&one, &other), CLUSTER, 3, now()).err().map(|error| error.to_string());
         assert_eq!(wrong.as_deref(), Some("x509: provided PrivateKey doesn't match parent's PublicKey"));
     }
 
@@ -307,6 +343,6 @@ mod tests {
     fn expired_ca_cannot_sign() {
         let built = build_root(&settings(), CLUSTER, 1, 1_000_000_000).expect("a root");
         let error = Signer::of(&built.state, now()).err().expect("rejected");
-        assert_eq!(error, "root expired: certificate expired, expiration date: 2011-09-07T01:46:40Z");
+        assert_eq!(error.to_string(), "root expired: certificate expired, expiration date: 2011-09-07T01:46:40Z");
     }
 }

@@ -30,7 +30,7 @@ impl Endpoint for ConnectCaSignIntermediate {
                 return Err(Error::new("not the primary datacenter"));
             }
             server.resolve(&args.token).await?.check(Resource::Operator, Access::Write, "")?;
-            let csr = Csr::from_pem(&args.csr).map_err(Error::new)?;
+            let csr = Csr::from_pem(&args.csr)?;
             let authority = active(server)?;
             let domain = trust_domain(&authority.config.cluster_id);
             if csr.names().uris() != [format!("spiffe://{domain}")] {
@@ -40,9 +40,9 @@ impl Endpoint for ConnectCaSignIntermediate {
             }
             let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
             let now = Timestamp::now().unix();
-            let signer = Signer::of(&authority.state, now).map_err(Error::new)?;
+            let signer = Signer::of(&authority.state, now)?;
             let number = serial(server).await?;
-            signer.sign_intermediate(&settings, &authority.config, csr.public(), number, now).map_err(Error::new)
+            Ok(signer.sign_intermediate(&settings, &authority.config, csr.public(), number, now)?)
         })
     }
 }
@@ -108,12 +108,12 @@ async fn ensure(server: &Server, primary: &IndexedCaRoots) -> Result<()> {
 /// Requests a new intermediate certificate from the primary.
 async fn renew(server: &Server, config: &CaConfiguration, root: &CaRoot) -> Result<()> {
     let settings = BuiltIn::read(config).map_err(Error::new)?;
-    let (key, key_pem) = Key::generate().map_err(Error::new)?;
+    let (key, key_pem) = Key::generate()?;
     let names = Request {
         uris: vec![format!("spiffe://{}", trust_domain(&config.cluster_id))],
         ..Request::new(Usage::Authority(Some(0)), 0, 0)
     };
-    let csr = Csr::make(&key, &names).map_err(Error::new)?;
+    let csr = Csr::make(&key, &names)?;
     let token = server.acl().tokens.replication();
     let request = CaSignRequest { csr, token, ..CaSignRequest::default() };
     let intermediate_cert = server.call_primary::<ConnectCaSignIntermediate>(request).await?;
@@ -125,7 +125,7 @@ async fn renew(server: &Server, config: &CaConfiguration, root: &CaRoot) -> Resu
         ..CaProviderState::default()
     };
     // Fail early if the certificate does not match the key.
-    Signer::of(&state, Timestamp::now().unix()).map_err(Error::new)?;
+    Signer::of(&state, Timestamp::now().unix())?;
     store_provider_state(server, state).await?;
     tracing::info!(target: "agent.server.connect", "received new intermediate certificate from primary datacenter");
     Ok(())

@@ -52,7 +52,7 @@ fn identity(names: &Names) -> Result<SpiffeId> {
     if !names.emails().is_empty() {
         return Err(Error::new("CSR SAN does not allow specifying email addresses"));
     }
-    SpiffeId::parse(uri).map_err(Error::new)
+    Ok(SpiffeId::parse(uri)?)
 }
 
 /// Checks that the caller has write permission on the subject of the SPIFFE ID.
@@ -110,7 +110,7 @@ impl Endpoint for ConnectCaSign {
     fn serve(server: &Server, args: CaSignRequest) -> BoxFuture<'_, Result<IssuedCert>> {
         Box::pin(async move {
             server.ca_settings()?;
-            let csr = Csr::from_pem(&args.csr).map_err(Error::new)?;
+            let csr = Csr::from_pem(&args.csr)?;
             // Authorize first, so that unauthorized callers learn nothing about the CA.
             permit(&server.resolve(&args.token).await?, &identity(csr.names())?.subject)?;
             let authority = active(server)?;
@@ -128,7 +128,7 @@ async fn issue(server: &Server, csr: &Csr, sans: ValidatedSans, authority: &Acti
         return Err(Error::signing_busy());
     };
     let now = Timestamp::now().unix();
-    let signer = Signer::of(&authority.state, now).map_err(Error::new)?;
+    let signer = Signer::of(&authority.state, now)?;
     let serial = match server.apply(Command::CaLeaf(CaLeafRequest::default()), "").await? {
         Outcome::Number(serial) => serial,
         other => return Err(Error::new(format!("unexpected response to a signing request: {other:?}"))),
@@ -140,7 +140,7 @@ async fn issue(server: &Server, csr: &Csr, sans: ValidatedSans, authority: &Acti
         uris: vec![sans.id.uri()],
         ..Request::new(Usage::Mesh, now - BACKDATE_SECS, now - BACKDATE_SECS + seconds(settings.leaf_ttl))
     };
-    let mut cert_pem = signer.sign(&mut request, csr.public()).map_err(Error::new)?;
+    let mut cert_pem = signer.sign(&mut request, csr.public())?;
     for intermediate in authority.root.intermediate_certs.iter().flatten() {
         cert_pem.push_str(intermediate);
     }
@@ -165,9 +165,9 @@ pub fn server_certificate(server: &Server, name: &str) -> Result<(String, String
     let authority = active(server)?;
     let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
     let now = Timestamp::now().unix();
-    let signer = Signer::of(&authority.state, now).map_err(Error::new)?;
+    let signer = Signer::of(&authority.state, now)?;
     let (host, datacenter) = (trust_domain(&authority.config.cluster_id), server.config().datacenter.clone());
-    let (key, key_pem) = Key::generate().map_err(Error::new)?;
+    let (key, key_pem) = Key::generate()?;
     let mut request = Request {
         // Only the leader advances the serial counter. A random serial of this length does not
         // collide.
@@ -176,7 +176,7 @@ pub fn server_certificate(server: &Server, name: &str) -> Result<(String, String
         uris: vec![SpiffeId { host, datacenter, subject: Subject::Server }.uri()],
         ..Request::new(Usage::Mesh, now - BACKDATE_SECS, now - BACKDATE_SECS + seconds(settings.leaf_ttl))
     };
-    let mut chain = signer.sign(&mut request, key.public()).map_err(Error::new)?;
+    let mut chain = signer.sign(&mut request, key.public())?;
     for intermediate in authority.root.intermediate_certs.iter().flatten() {
         chain.push_str(intermediate);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tribune_tls::x509::ParsedCert;
 use tribune_tls::{Identity, pem};
-use tribune_types::{Error, Timestamp};
+use tribune_types::Timestamp;
 
 /// Delay before retrying after a failure, such as an uninitialized CA.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -23,10 +23,10 @@ pub async fn keep(server: Server) {
         });
         let installed = server_name.and_then(|name| {
             let (chain, key) = ca::server_certificate(&server, &name)?;
-            let identity = pem::identity_of(chain.as_bytes(), key.as_bytes()).map_err(Error::new)?;
+            let identity = pem::identity_of(chain.as_bytes(), key.as_bytes())?;
             let ttl = remaining_lifetime(&identity);
             let tls = &server.config().tls;
-            tls.serve_peers(&name, identity).map_err(Error::new)?;
+            tls.serve_peers(&name, identity)?;
             Ok(ttl)
         });
         match installed {

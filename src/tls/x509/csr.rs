@@ -1,6 +1,6 @@
 //! Certificate signing requests (PKCS #10, RFC 2986).
 
-use super::error::EncodeError;
+use super::error::{CsrError, EncodeError};
 use super::issue::Request;
 use super::key::{Key, encode_pem};
 use super::names::Names;
@@ -31,23 +31,23 @@ impl Csr {
     ///
     /// # Errors
     /// Returns an error if a name cannot be encoded or signing fails.
-    pub fn make(key: &Key, names: &Request) -> Result<String, String> {
-        let request = names.names().and_then(|params| params.serialize_request(key).map_err(EncodeError::from));
-        Ok(encode_pem("CERTIFICATE REQUEST", request.map_err(|error| error.to_string())?.der()))
+    pub fn make(key: &Key, names: &Request) -> Result<String, EncodeError> {
+        let request = names.names()?.serialize_request(key)?;
+        Ok(encode_pem("CERTIFICATE REQUEST", request.der()))
     }
 
     /// Parses a PEM-encoded CSR and verifies its signature.
     ///
     /// # Errors
     /// Returns an error if the CSR is missing, too large, malformed or not signed by its own key.
-    pub fn from_pem(text: &str) -> Result<Csr, String> {
+    pub fn from_pem(text: &str) -> Result<Csr, CsrError> {
         if text.len() > MAX_CSR {
-            return Err(format!("CSR is longer than {MAX_CSR} bytes"));
+            return Err(CsrError::TooLong);
         }
         match pem::from_buf(&mut text.as_bytes()) {
             Ok(Some((SectionKind::Csr, bytes))) => Csr::from_der(&bytes),
-            Ok(Some(_)) => Err("first PEM-block should be CERTIFICATE REQUEST type".into()),
-            _ => Err("no PEM-encoded data found".into()),
+            Ok(Some(_)) => Err(CsrError::WrongBlockType),
+            _ => Err(CsrError::NoPem),
         }
     }
 
@@ -55,13 +55,12 @@ impl Csr {
     ///
     /// # Errors
     /// Returns an error if the CSR is malformed or not signed by its own key.
-    pub fn from_der(bytes: &[u8]) -> Result<Csr, String> {
-        const MALFORMED: &str = "x509: malformed certificate request";
-        let [_, algorithm, _] = sequence::split(bytes).map_err(|_| MALFORMED)?;
-        let (_, request) = X509CertificationRequest::from_der(bytes).map_err(|_| MALFORMED)?;
-        let names = requested_names(&request).ok_or(MALFORMED)?;
+    pub fn from_der(bytes: &[u8]) -> Result<Csr, CsrError> {
+        let [_, algorithm, _] = sequence::split(bytes).map_err(|_| CsrError::Malformed)?;
+        let (_, request) = X509CertificationRequest::from_der(bytes).map_err(|_| CsrError::Malformed)?;
+        let names = requested_names(&request).ok_or(CsrError::Malformed)?;
         if !is_signed(&request, &algorithm) {
-            return Err("x509: the certificate request is not signed by its key".into());
+            return Err(CsrError::BadSignature);
         }
         Ok(Csr { public: request.certification_request_info.subject_pki.raw.to_vec(), names })
     }
@@ -141,7 +140,7 @@ mod tests {
         let csr = Csr::from_pem(include_str!("testdata/rsa-sha256.csr")).expect("a valid request");
         assert_eq!(csr.names().uris(), ["spiffe://a/b"]);
         let error = Csr::from_pem(include_str!("testdata/rsa-sha1.csr")).expect_err("SHA-1");
-        assert_eq!(error, "x509: the certificate request is not signed by its key");
+        assert_eq!(error, CsrError::BadSignature);
     }
 
     #[test]
@@ -153,7 +152,7 @@ mod tests {
         };
         assert_eq!(parse(&[uri_names(&[b"spiffe://a/web"])]), Ok(()));
         for extensions in ambiguous_names() {
-            assert_eq!(parse(&extensions), Err("x509: malformed certificate request".to_owned()), "{extensions:?}");
+            assert_eq!(parse(&extensions), Err(CsrError::Malformed), "{extensions:?}");
         }
     }
 
@@ -168,12 +167,9 @@ mod tests {
             changed[end] ^= 1;
             assert!(Csr::from_der(&changed).is_err(), "changed at {end}");
         }
-        assert_eq!(Csr::from_pem("x").map(drop), Err("no PEM-encoded data found".into()));
+        assert_eq!(Csr::from_pem("x").map(drop), Err(CsrError::NoPem));
         let other = encode_pem("CERTIFICATE", &bytes);
-        assert_eq!(
-            Csr::from_pem(&other).map(drop),
-            Err("first PEM-block should be CERTIFICATE REQUEST type".to_owned())
-        );
+        assert_eq!(Csr::from_pem(&other).map(drop), Err(CsrError::WrongBlockType));
         assert!(Csr::from_pem(&"x".repeat(MAX_CSR + 1)).is_err());
     }
 }

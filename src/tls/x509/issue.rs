@@ -1,6 +1,6 @@
 //! Certificate templates and signing.
 
-use super::error::EncodeError;
+use super::error::{EncodeError, IssuerError};
 use super::key::{Key, key_id};
 use super::parse::ParsedCert;
 use super::sequence;
@@ -159,8 +159,8 @@ impl Request {
     ///
     /// # Errors
     /// Returns an error if a name or date cannot be encoded, or signing fails.
-    pub fn self_signed(&self, key: &Key) -> Result<Vec<u8>, String> {
-        self.sign(key.public(), None, &self.subject_key_id(key.public()), key).map_err(|error| error.to_string())
+    pub fn self_signed(&self, key: &Key) -> Result<Vec<u8>, EncodeError> {
+        self.sign(key.public(), None, &self.subject_key_id(key.public()), key)
     }
 
     /// Encodes and signs the certificate. Without `issuer_name` the issuer is the subject.
@@ -244,10 +244,10 @@ impl Issuer {
     ///
     /// # Errors
     /// Returns an error if the certificate is malformed or the key does not match it.
-    pub fn new(certificate: &[u8], key: Key) -> Result<Issuer, String> {
+    pub fn new(certificate: &[u8], key: Key) -> Result<Issuer, IssuerError> {
         let parsed = ParsedCert::from_der(certificate)?;
         if parsed.public != key.public() {
-            return Err("x509: provided PrivateKey doesn't match parent's PublicKey".into());
+            return Err(IssuerError::KeyMismatch);
         }
         Ok(Issuer { name: parsed.subject.to_vec(), key_id: parsed.key_id.unwrap_or_default().to_vec(), key })
     }
@@ -257,7 +257,7 @@ impl Issuer {
     /// # Errors
     /// Returns an error if the public key is unsupported, a name or date cannot be encoded, or
     /// signing fails.
-    pub fn issue(&self, request: &Request, public: &[u8]) -> Result<Vec<u8>, String> {
-        request.sign(public, Some(&self.name), &self.key_id, &self.key).map_err(|error| error.to_string())
+    pub fn issue(&self, request: &Request, public: &[u8]) -> Result<Vec<u8>, EncodeError> {
+        request.sign(public, Some(&self.name), &self.key_id, &self.key)
     }
 }

@@ -1,5 +1,6 @@
 //! Private keys. New keys are ECDSA P-256; any key that rustls can load can sign.
 
+use super::error::KeyError;
 use super::sequence;
 use crate::provider;
 use base64::Engine;
@@ -59,10 +60,9 @@ impl Key {
     ///
     /// # Errors
     /// Returns an error if the system's random number generator fails.
-    pub fn generate() -> Result<(Key, String), String> {
-        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
-            .map_err(|error| format!("failed to generate a key: {error}"))?;
-        let sec1 = sec1_of(pair.serialized_der()).map_err(|error| format!("failed to encode the key: {error}"))?;
+    pub fn generate() -> Result<(Key, String), KeyError> {
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(KeyError::Generate)?;
+        let sec1 = sec1_of(pair.serialized_der()).map_err(KeyError::Encode)?;
         let key = Key::from_der(&PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pair.serialized_der())))?;
         Ok((key, encode_pem("EC PRIVATE KEY", &sec1)))
     }
@@ -71,29 +71,25 @@ impl Key {
     ///
     /// # Errors
     /// Returns an error if there is no key or its type is unsupported.
-    pub fn from_pem(pem: &[u8]) -> Result<Key, String> {
+    pub fn from_pem(pem: &[u8]) -> Result<Key, KeyError> {
         let section = rustls::pki_types::pem::from_buf(&mut &pem[..]);
         match section {
-            Ok(Some((SectionKind::Certificate, _))) => {
-                return Err("unknown PEM block type for signing key: CERTIFICATE".into());
-            }
+            Ok(Some((SectionKind::Certificate, _))) => return Err(KeyError::IsCertificate),
             Ok(Some(_)) => {}
-            _ => return Err("no PEM-encoded data found".into()),
+            _ => return Err(KeyError::NoPem),
         }
-        let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| "no PEM-encoded data found".to_owned())?;
+        let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| KeyError::NoPem)?;
         Key::from_der(&key)
     }
 
-    fn from_der(key: &PrivateKeyDer<'_>) -> Result<Key, String> {
-        const UNSUPPORTED: &str = "unsupported signing key";
-        let key = provider().key_provider.load_private_key(key.clone_key());
-        let key = key.map_err(|error| format!("{UNSUPPORTED}: {error}"))?;
+    fn from_der(key: &PrivateKeyDer<'_>) -> Result<Key, KeyError> {
+        let key = provider().key_provider.load_private_key(key.clone_key()).map_err(KeyError::Load)?;
         let (signer, algorithm) = SCHEMES
             .iter()
             .find_map(|(scheme, algorithm)| Some((key.choose_scheme(&[*scheme])?, *algorithm)))
-            .ok_or(UNSUPPORTED)?;
-        let public = key.public_key().ok_or(UNSUPPORTED)?.to_vec();
-        let info = SubjectPublicKeyInfo::from_der(&public).map_err(|error| format!("{UNSUPPORTED}: {error}"))?;
+            .ok_or(KeyError::Unsupported)?;
+        let public = key.public_key().ok_or(KeyError::Unsupported)?.to_vec();
+        let info = SubjectPublicKeyInfo::from_der(&public).map_err(KeyError::PublicKey)?;
         Ok(Key { signer: signer.into(), algorithm, public, public_bits: info.der_bytes().to_vec() })
     }
 

@@ -13,6 +13,7 @@ mod sequence;
 mod tests;
 
 pub use csr::Csr;
+pub use error::{CsrError, EncodeError, IssuerError, KeyError, MalformedCertificate};
 pub use issue::{Issuer, Request, Usage};
 pub use key::{Key, encode_pem, sha1_id};
 pub use names::Names;

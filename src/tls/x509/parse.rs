@@ -1,5 +1,6 @@
 //! X.509 certificate parsing.
 
+use super::error::MalformedCertificate;
 use super::names::Names;
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
@@ -67,8 +68,8 @@ impl<'a> ParsedCert<'a> {
     ///
     /// # Errors
     /// Returns an error if the certificate is malformed.
-    pub fn from_der(certificate: &'a [u8]) -> Result<ParsedCert<'a>, String> {
-        ParsedCert::read(certificate).ok_or_else(|| "x509: malformed certificate".to_owned())
+    pub fn from_der(certificate: &'a [u8]) -> Result<ParsedCert<'a>, MalformedCertificate> {
+        ParsedCert::read(certificate).ok_or(MalformedCertificate)
     }
 
     fn read(certificate: &'a [u8]) -> Option<ParsedCert<'a>> {

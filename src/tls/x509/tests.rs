@@ -57,8 +57,8 @@ fn chains_verify_and_roles_are_distinguished() {
     let roots = Arc::new(pem::store(&[Certificate::from(ca)]));
     let server_name = "server.dc1.consul";
     let later = now() + 3600;
-    assert_eq!(verify_role(&leaf(server_name, Usage::Server, later), &roots, server_name), Ok(()));
-    assert_eq!(verify_role(&leaf(server_name, Usage::Unspecified, later), &roots, server_name), Ok(()));
+    verify_role(&leaf(server_name, Usage::Server, later), &roots, server_name).expect("a valid chain");
+    verify_role(&leaf(server_name, Usage::Unspecified, later), &roots, server_name).expect("a valid chain");
     let failures = [
         (
             leaf("client.dc1.consul", Usage::Client, later),
@@ -72,13 +72,25 @@ fn chains_verify_and_roles_are_distinguished() {
         (Vec::new(), "tls: client didn't provide a certificate"),
     ];
     for (chain, text) in failures {
-        assert_eq!(verify_role(&chain, &roots, server_name), Err(text.to_owned()));
+        assert_eq!(verify_role(&chain, &roots, server_name).expect_err(text).to_string(), text);
     }
     let untrusted_roots = Arc::new(pem::store(&[Certificate::from(new_ca().0)]));
-    assert_eq!(
-        verify_role(&leaf(server_name, Usage::Server, later), &untrusted_roots, server_name),
-        Err("x509: certificate signed by unknown authority".to_owned())
-    );
+    let error = verify_role(&leaf(server_name, Usage::Server, later), &untrusted_roots, server_name);
+    assert_eq!(error.expect_err("another CA").to_string(), "x509: certificate signed by unknown authority");
+}
+
+#[test]
+fn name_constraint_violation_has_go_message() {
+    let (key, _) = Key::generate().expect("a key");
+    let base = |usage| Request::new(usage, now() - 60, now() + 3600);
+    let request =
+        Request { common_name: "CA".into(), permitted: vec!["a.test".into()], ..base(Usage::Authority(None)) };
+    let ca = request.self_signed(&key).expect("a certificate");
+    let request = Request { dns: vec!["b.test".into()], ..base(Usage::Server) };
+    let leaf = Issuer::new(&ca, key.clone()).expect("a CA").issue(&request, key.public()).expect("a certificate");
+    let roots = Arc::new(pem::store(&[ca.into()]));
+    let error = verify_role(&[leaf.into()], &roots, "b.test").expect_err("outside the constraint").to_string();
+    assert!(error.contains("is not authorized to sign for this name"), "{error}");
 }
 
 #[test]
@@ -88,11 +100,11 @@ fn keys_round_trip_and_must_match_certificate() {
     assert!(text.starts_with("-----BEGIN EC PRIVATE KEY-----\n"));
     assert_eq!(Key::from_pem(text.as_bytes()).expect("a key").public(), other.public());
     let error = Issuer::new(&ca, other).map(drop).expect_err("another key");
-    assert_eq!(error, "x509: provided PrivateKey doesn't match parent's PublicKey");
+    assert_eq!(error.to_string(), "x509: provided PrivateKey doesn't match parent's PublicKey");
     assert!(Issuer::new(&ca, key).is_ok());
     let certificate = encode_pem("CERTIFICATE", &ca);
     let error = Key::from_pem(certificate.as_bytes()).map(drop).expect_err("no key");
-    assert_eq!(error, "unknown PEM block type for signing key: CERTIFICATE");
+    assert_eq!(error.to_string(), "unknown PEM block type for signing key: CERTIFICATE");
 }
 
 #[test]
@@ -187,8 +199,8 @@ fn existing_cas_sign_and_are_cross_signed_with_byte_identical_names() {
         assert_eq!((parsed.subject, parsed.public), (parent.subject, parent.public));
 
         let chain = [Certificate::from(leaf), Certificate::from(cross)];
-        assert_eq!(verify_role(&chain[..1], &trusting(&root), "web"), Ok(()));
-        assert_eq!(verify_role(&chain, &trusting(&old_root), "web"), Ok(()));
+        verify_role(&chain[..1], &trusting(&root), "web").expect("a valid chain");
+        verify_role(&chain, &trusting(&old_root), "web").expect("a valid chain");
     }
 }
 

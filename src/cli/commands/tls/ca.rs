@@ -96,8 +96,8 @@ impl Run for Flags {
         if !self.cluster_id.is_empty() {
             request.uris = vec![format!("spiffe://{}.{domain}", self.cluster_id.as_str())];
         }
-        let (key, key_pem) = Key::generate().map_err(Exit::error)?;
-        let certificate = request.self_signed(&key).map_err(Exit::error)?;
+        let (key, key_pem) = Key::generate().map_err(Exit::failure)?;
+        let certificate = request.self_signed(&key).map_err(Exit::failure)?;
         save(cx, &cert_file, &encode_pem("CERTIFICATE", &certificate), 0o644)?;
         save(cx, &key_file, &key_pem, 0o600)
     }

@@ -162,12 +162,12 @@ impl Run for Flags {
         }
         cx.output(format!("==> Using {ca_file} and {ca_key_file}"));
         let ca = first_certificate(&ca).map_err(Exit::error)?;
-        let issuer = Issuer::new(&ca, Key::from_pem(&ca_key).map_err(Exit::error)?).map_err(Exit::error)?;
-        let (key, key_pem) = Key::generate().map_err(Exit::error)?;
-        let certificate = issuer.issue(&request, key.public()).map_err(Exit::error)?;
+        let issuer = Issuer::new(&ca, Key::from_pem(&ca_key).map_err(Exit::failure)?).map_err(Exit::failure)?;
+        let (key, key_pem) = Key::generate().map_err(Exit::failure)?;
+        let certificate = issuer.issue(&request, key.public()).map_err(Exit::failure)?;
         let roots = pem::store(std::slice::from_ref(&ca));
         verify::verify_server_cert(&Certificate::from(certificate.clone()), &roots, &request.common_name)
-            .map_err(Exit::error)?;
+            .map_err(Exit::failure)?;
         save(cx, &cert_file, &encode_pem("CERTIFICATE", &certificate), 0o644)?;
         save(cx, &key_file, &key_pem, 0o600)
     }
