@@ -1,10 +1,79 @@
 //! Binding rules, which map a login identity to roles, policies and identities
 //! (`spec/acl-and-tls.md` 10.5).
 
-use super::{Identity, interpolate};
+use super::{Identity, InterpolateError, interpolate};
+use tribune_filter::ExpressionError;
 use tribune_types::acl::{
     BindingRule, TemplateVariables, TemplatedPolicy, is_identity_name, is_role_name, policy_name_error,
 };
+
+/// Why a binding rule is invalid. `T` is the error of checking a templated policy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RuleError<T> {
+    /// The selector is malformed or names a field that the auth method does not have.
+    #[error("invalid Binding Rule: Selector is invalid: {0}")]
+    Selector(#[source] ExpressionError),
+    /// This required field is empty.
+    #[error("Invalid Binding Rule: no {0} is set")]
+    MissingField(&'static str),
+    /// `BindVars` is set on a rule that binds no templated policy.
+    #[error("invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy.")]
+    UnexpectedVariables,
+    /// This bind type does not exist.
+    #[error("{INVALID_TARGET}: invalid Binding Rule: unknown BindType {0:?}")]
+    UnknownBindType(String),
+    /// `BindName` or `BindVars` is invalid.
+    #[error("{INVALID_TARGET}: failed to validate bindType {bind_type:?}: {source}")]
+    Target {
+        /// The rule's bind type.
+        bind_type: String,
+        /// The cause.
+        source: TargetError<T>,
+    },
+}
+
+const INVALID_TARGET: &str = "Invalid Binding Rule: invalid BindName or BindVars";
+
+/// Why a rule's `BindName` or `BindVars` is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TargetError<T> {
+    /// A placeholder is invalid.
+    #[error(transparent)]
+    Interpolate(InterpolateError),
+    /// This bind name cannot yield a valid name.
+    #[error("invalid bind name: {0:?}")]
+    InvalidName(String),
+    /// The templated policy does not exist or rejects its variables.
+    #[error(transparent)]
+    Template(T),
+}
+
+/// Why a matching rule could not be applied to an identity.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BindError {
+    /// The bind name or the variables cannot be interpolated.
+    #[error("cannot compute {bind_type:?} bind name for bind target: {source}")]
+    Interpolate {
+        /// The rule's bind type.
+        bind_type: String,
+        /// The cause.
+        source: InterpolateError,
+    },
+    /// The identity's values make the name invalid.
+    #[error("computed {bind_type:?} bind name for bind target is invalid: {name:?}")]
+    InvalidName {
+        /// The rule's bind type.
+        bind_type: String,
+        /// The interpolated name.
+        name: String,
+    },
+}
+
+impl From<BindError> for tribune_types::Error {
+    fn from(error: BindError) -> Self {
+        Self::new(error.to_string())
+    }
+}
 
 /// The combined result of all matching rules. The named roles and policies may not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,42 +113,44 @@ fn is_valid_name(bind_type: &str, name: &str) -> Option<bool> {
 ///
 /// # Errors
 /// Returns Consul's `Invalid Binding Rule` message if the rule is invalid.
-pub fn check(
+pub fn check<T>(
     rule: &BindingRule,
     empty_identity: &Identity,
-    check_template: impl Fn(&str, Option<&str>) -> Result<(), String>,
-) -> Result<(), String> {
-    const INVALID: &str = "Invalid Binding Rule: ";
-    if let Err(reason) = empty_identity.fields.matches(&rule.selector) {
-        return Err(format!("invalid Binding Rule: Selector is invalid: {reason}"));
-    }
-    for (what, value) in [("BindType", &rule.bind_type), ("BindName", &rule.bind_name)] {
+    check_template: impl Fn(&str, Option<&str>) -> Result<(), T>,
+) -> Result<(), RuleError<T>> {
+    empty_identity.fields.matches(&rule.selector).map_err(RuleError::Selector)?;
+    for (field, value) in [("BindType", &rule.bind_type), ("BindName", &rule.bind_name)] {
         if value.is_empty() {
-            return Err(format!("{INVALID}no {what} is set"));
+            return Err(RuleError::MissingField(field));
         }
     }
     if rule.bind_vars.is_some() && rule.bind_type != "templated-policy" {
-        return Err("invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy.".to_owned());
+        return Err(RuleError::UnexpectedVariables);
     }
-    let invalid = |reason: String| Err(format!("{INVALID}invalid BindName or BindVars: {reason}"));
-    let failed = |reason: String| invalid(format!("failed to validate bindType {:?}: {reason}", rule.bind_type));
     if is_valid_name(&rule.bind_type, "x").is_none() {
-        return invalid(format!("invalid Binding Rule: unknown BindType {:?}", rule.bind_type));
+        return Err(RuleError::UnknownBindType(rule.bind_type.clone()));
     }
+    check_target(rule, empty_identity, check_template)
+        .map_err(|source| RuleError::Target { bind_type: rule.bind_type.clone(), source })
+}
+
+/// Validates a rule's `BindName` and `BindVars`.
+fn check_target<T>(
+    rule: &BindingRule,
+    empty_identity: &Identity,
+    check_template: impl Fn(&str, Option<&str>) -> Result<(), T>,
+) -> Result<(), TargetError<T>> {
     // Substitute a value that is valid in any name, so that only the rule's literal text is
     // checked.
     let sample = empty_identity.variables.keys().map(|name| (name.clone(), "fake".to_owned())).collect();
+    let fill = |text: &str| interpolate(text, &sample).map_err(TargetError::Interpolate);
     if rule.bind_type == "templated-policy" {
-        let variable = rule.bind_vars.as_ref().map(|variables| interpolate(&variables.name, &sample)).transpose();
-        return match variable {
-            Ok(variable) => check_template(&rule.bind_name, variable.as_deref()).or_else(failed),
-            Err(reason) => failed(reason),
-        };
+        let variable = rule.bind_vars.as_ref().map(|variables| fill(&variables.name)).transpose()?;
+        return check_template(&rule.bind_name, variable.as_deref()).map_err(TargetError::Template);
     }
-    match interpolate(&rule.bind_name, &sample) {
-        Ok(name) if is_valid_name(&rule.bind_type, &name) == Some(true) => Ok(()),
-        Ok(_) => failed(format!("invalid bind name: {:?}", rule.bind_name)),
-        Err(reason) => failed(reason),
+    match is_valid_name(&rule.bind_type, &fill(&rule.bind_name)?) {
+        Some(true) => Ok(()),
+        _ => Err(TargetError::InvalidName(rule.bind_name.clone())),
     }
 }
 
@@ -87,11 +158,10 @@ pub fn check(
 ///
 /// # Errors
 /// Returns an error if a bind name cannot be interpolated or is invalid.
-pub fn evaluate<'a>(rules: impl Iterator<Item = &'a BindingRule>, identity: &Identity) -> Result<Bindings, String> {
+pub fn evaluate<'a>(rules: impl Iterator<Item = &'a BindingRule>, identity: &Identity) -> Result<Bindings, BindError> {
     let mut bindings = Bindings::default();
     for rule in rules.filter(|rule| identity.fields.matches(&rule.selector) == Ok(true)) {
-        let bind_error =
-            |reason: String| format!("cannot compute {:?} bind name for bind target: {reason}", rule.bind_type);
+        let bind_error = |source| BindError::Interpolate { bind_type: rule.bind_type.clone(), source };
         if rule.bind_type == "templated-policy" {
             let variables = rule.bind_vars.as_ref().map(|variables| {
                 interpolate(&variables.name, &identity.variables).map(|name| TemplateVariables { name })
@@ -105,7 +175,7 @@ pub fn evaluate<'a>(rules: impl Iterator<Item = &'a BindingRule>, identity: &Ide
         }
         let name = interpolate(&rule.bind_name, &identity.variables).map_err(bind_error)?;
         if is_valid_name(&rule.bind_type, &name) != Some(true) {
-            return Err(format!("computed {:?} bind name for bind target is invalid: {name:?}", rule.bind_type));
+            return Err(BindError::InvalidName { bind_type: rule.bind_type.clone(), name });
         }
         let names = match rule.bind_type.as_str() {
             "service" => &mut bindings.services,
@@ -147,7 +217,7 @@ mod tests {
     fn invalid_rules_are_rejected_with_consul_messages() {
         let template = |name: &str, _: Option<&str>| match name {
             "builtin/service" => Ok(()),
-            other => Err(format!("templated policy not found: {other}")),
+            other => Err(tribune_types::Error::new(format!("templated policy not found: {other}"))),
         };
         let with_vars = |bind_type: &str, name: &str| BindingRule {
             bind_vars: Some(TemplateVariables { name: name.into() }),
@@ -186,7 +256,8 @@ mod tests {
             ),
         ];
         for (rule, expected) in cases {
-            assert_eq!(check(&rule, &kubernetes::empty_identity(), template).err(), expected, "{rule:?}");
+            let error = check(&rule, &kubernetes::empty_identity(), template).err();
+            assert_eq!(error.map(|error| error.to_string()), expected, "{rule:?}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::{ClientConfig, RootCertStore};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -13,18 +13,52 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a response body.
 pub const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
+/// Why an HTTP client could not be built.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// The CA certificates are not valid PEM.
+    #[error(transparent)]
+    Pem(#[from] pem::Error),
+    /// The PEM data contains no certificate.
+    #[error("no CERTIFICATE block in the PEM text")]
+    NoCertificate,
+    /// A CA certificate is malformed.
+    #[error("failed to parse a certificate in the PEM data")]
+    MalformedCertificate,
+    /// rustls rejects the configuration.
+    #[error(transparent)]
+    Tls(#[from] rustls::Error),
+    /// reqwest rejects the configuration.
+    #[error(transparent)]
+    Http(#[from] reqwest::Error),
+}
+
+/// Why a request produced no usable response.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    /// The shared client could not be built.
+    #[error(transparent)]
+    Client(Arc<ClientError>),
+    /// The request failed or timed out.
+    #[error("{}", format_error_chain(.0))]
+    Request(#[from] reqwest::Error),
+    /// The body exceeds [`MAX_RESPONSE_BYTES`].
+    #[error("the response is larger than {MAX_RESPONSE_BYTES} bytes")]
+    TooLarge,
+}
+
 /// Parses PEM certificates into a root store.
 ///
 /// # Errors
 /// Returns an error if there are no certificates or one is malformed.
-pub(super) fn roots(pem: &str) -> Result<RootCertStore, String> {
+pub(super) fn roots(pem: &str) -> Result<RootCertStore, ClientError> {
     let mut roots = RootCertStore::empty();
     let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let (added, ignored) = roots.add_parsable_certificates(certificates.map_err(|error| error.to_string())?);
+    let (added, ignored) = roots.add_parsable_certificates(certificates?);
     match (added, ignored) {
-        (0, 0) => Err("no CERTIFICATE block in the PEM text".to_owned()),
+        (0, 0) => Err(ClientError::NoCertificate),
         (_, 0) => Ok(roots),
-        _ => Err("failed to parse a certificate in the PEM data".to_owned()),
+        _ => Err(ClientError::MalformedCertificate),
     }
 }
 
@@ -32,7 +66,7 @@ pub(super) fn roots(pem: &str) -> Result<RootCertStore, String> {
 ///
 /// # Errors
 /// Returns an error if the certificates cannot be parsed.
-pub(super) fn client(ca_pem: &str) -> Result<reqwest::Client, String> {
+pub(super) fn client(ca_pem: &str) -> Result<reqwest::Client, ClientError> {
     client_with_timeouts(ca_pem, REQUEST_TIMEOUT, REQUEST_TIMEOUT)
 }
 
@@ -44,7 +78,7 @@ pub(super) fn client_with_timeouts(
     ca_pem: &str,
     connect: Duration,
     timeout: Duration,
-) -> Result<reqwest::Client, String> {
+) -> Result<reqwest::Client, ClientError> {
     let roots = if ca_pem.is_empty() {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -53,30 +87,28 @@ pub(super) fn client_with_timeouts(
         roots(ca_pem)?
     };
     let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
+        .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
-    reqwest::Client::builder()
+    Ok(reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
         .redirect(reqwest::redirect::Policy::none())
         .timeout(timeout)
         .connect_timeout(connect)
-        .build()
-        .map_err(|error| error.to_string())
+        .build()?)
 }
 
 /// Sends a request and returns the status and body.
 ///
 /// # Errors
 /// Returns an error if the request fails or the response is too large.
-pub(super) async fn send(request: reqwest::RequestBuilder) -> Result<(u16, Vec<u8>), String> {
-    let mut response = request.send().await.map_err(|error| format_error_chain(&error))?;
+pub(super) async fn send(request: reqwest::RequestBuilder) -> Result<(u16, Vec<u8>), FetchError> {
+    let mut response = request.send().await?;
     let status = response.status().as_u16();
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| format_error_chain(&error))? {
+    while let Some(chunk) = response.chunk().await? {
         if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-            return Err(format!("the response is larger than {MAX_RESPONSE_BYTES} bytes"));
+            return Err(FetchError::TooLarge);
         }
         body.extend_from_slice(&chunk);
     }
@@ -84,14 +116,15 @@ pub(super) async fn send(request: reqwest::RequestBuilder) -> Result<(u16, Vec<u
 }
 
 /// Shared client that trusts the system roots.
-static SYSTEM_ROOTS_CLIENT: LazyLock<Result<reqwest::Client, String>> = LazyLock::new(|| client(""));
+static SYSTEM_ROOTS_CLIENT: LazyLock<Result<reqwest::Client, Arc<ClientError>>> =
+    LazyLock::new(|| client("").map_err(Arc::new));
 
 /// Sends a GET request and returns the status and body. Redirects are not followed.
 ///
 /// # Errors
 /// Returns an error if the request fails or the response is too large.
-pub async fn get(url: &str, headers: &[(String, String)]) -> Result<(u16, Vec<u8>), String> {
-    let client = SYSTEM_ROOTS_CLIENT.as_ref().map_err(Clone::clone)?;
+pub async fn get(url: &str, headers: &[(String, String)]) -> Result<(u16, Vec<u8>), FetchError> {
+    let client = SYSTEM_ROOTS_CLIENT.as_ref().map_err(|error| FetchError::Client(error.clone()))?;
     send(headers.iter().fold(client.get(url), |request, (name, value)| request.header(name, value))).await
 }
 
@@ -160,9 +193,9 @@ mod tests {
         let (ca, certificate, key) = certificates();
         let url = serve(certificate, key, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n".into(), 1).await;
         let request_with_ca = async |ca: &str| send(client(ca).expect("a client").get(&url)).await;
-        assert_eq!(request_with_ca(&ca).await, Ok((200, b"x".to_vec())));
+        assert_eq!(request_with_ca(&ca).await.expect("a response"), (200, b"x".to_vec()));
         let error = request_with_ca(&certificates().0).await.expect_err("untrusted CA");
-        assert!(error.contains("invalid peer certificate"), "{error}");
+        assert!(error.to_string().contains("invalid peer certificate"), "{error}");
     }
 
     #[tokio::test]
@@ -172,11 +205,11 @@ mod tests {
             serve(certificate, key, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n".into(), MAX_RESPONSE_BYTES + 1)
                 .await;
         let error = send(client(&ca).expect("a client").get(big)).await.expect_err("too large");
-        assert_eq!(error, format!("the response is larger than {MAX_RESPONSE_BYTES} bytes"));
+        assert_eq!(error.to_string(), format!("the response is larger than {MAX_RESPONSE_BYTES} bytes"));
         let (ca, certificate, key) = certificates();
         let head = "HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n".to_owned();
         let moved = serve(certificate, key, head, 0).await;
-        assert_eq!(send(client(&ca).expect("a client").get(moved)).await, Ok((302, Vec::new())));
+        assert_eq!(send(client(&ca).expect("a client").get(moved)).await.expect("a response"), (302, Vec::new()));
     }
 
     #[test]

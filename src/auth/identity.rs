@@ -1,7 +1,7 @@
 //! The identity of an authenticated caller: fields for selectors and variables for bind names.
 
 use std::collections::BTreeMap;
-use tribune_filter::{Field, Filter, Filterable, Typed, kind_of};
+use tribune_filter::{ExpressionError, Field, Filter, Filterable, Typed, kind_of};
 
 /// A caller's identity, as verified by an auth method.
 #[derive(Clone, Debug, PartialEq)]
@@ -107,7 +107,7 @@ impl Fields {
     ///
     /// # Errors
     /// Returns an error if the selector is invalid.
-    pub fn matches(&self, selector: &str) -> Result<bool, String> {
+    pub fn matches(&self, selector: &str) -> Result<bool, ExpressionError> {
         match self {
             Fields::Jwt(row) => matches(row, selector),
             Fields::Kubernetes(row) => matches(row, selector),
@@ -116,12 +116,8 @@ impl Fields {
     }
 }
 
-fn matches<T: Filterable>(row: &T, selector: &str) -> Result<bool, String> {
-    const PREFIX: &str = "Failed to create boolean expression evaluator: ";
-    match Filter::<T>::parse(selector) {
-        Ok(filter) => Ok(filter.matches_strict(row)),
-        Err(error) => Err(error.message.strip_prefix(PREFIX).unwrap_or(&error.message).to_owned()),
-    }
+fn matches<T: Filterable>(row: &T, selector: &str) -> Result<bool, ExpressionError> {
+    Ok(Filter::<T>::compile(selector)?.matches_strict(row))
 }
 
 #[cfg(test)]

@@ -2,11 +2,36 @@
 
 use std::collections::BTreeMap;
 
+/// Why a string cannot be interpolated. Columns are byte offsets that start at 1.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InterpolateError {
+    /// A placeholder has no closing brace.
+    #[error("1:{column}: expected '}}' to end the interpolation")]
+    Unterminated {
+        /// The start of the placeholder.
+        column: usize,
+    },
+    /// A placeholder is empty.
+    #[error("1:{column}: expected expression but found \"}}\"")]
+    Empty {
+        /// The start of the placeholder.
+        column: usize,
+    },
+    /// A placeholder names a variable that does not exist.
+    #[error("1:{column}: unknown variable accessed: {name}")]
+    UnknownVariable {
+        /// The position after `$` and the opening brace.
+        column: usize,
+        /// The variable.
+        name: String,
+    },
+}
+
 /// Replaces each `${name}` with the variable's lowercased value. `$${` is an escaped `${`.
 ///
 /// # Errors
 /// Returns an error if a placeholder is unterminated or refers to an unknown variable.
-pub fn interpolate(text: &str, variables: &BTreeMap<String, String>) -> Result<String, String> {
+pub fn interpolate(text: &str, variables: &BTreeMap<String, String>) -> Result<String, InterpolateError> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find("${") {
@@ -19,13 +44,13 @@ pub fn interpolate(text: &str, variables: &BTreeMap<String, String>) -> Result<S
         }
         filled.push_str(&rest[..at]);
         let inner = &rest[at + 2..];
-        let end = inner.find('}').ok_or_else(|| format!("1:{column}: expected '}}' to end the interpolation"))?;
+        let end = inner.find('}').ok_or(InterpolateError::Unterminated { column })?;
         let name = inner[..end].trim();
         let value = variables.get(name).ok_or_else(|| {
             if name.is_empty() {
-                format!("1:{column}: expected expression but found \"}}\"")
+                InterpolateError::Empty { column }
             } else {
-                format!("1:{}: unknown variable accessed: {name}", column + 2)
+                InterpolateError::UnknownVariable { column: column + 2, name: name.to_owned() }
             }
         })?;
         filled.push_str(&value.to_lowercase());
@@ -53,7 +78,8 @@ mod tests {
             ("${}", Err("1:1: expected expression but found \"}\"")),
         ];
         for (text, expected) in cases {
-            assert_eq!(interpolate(text, &variables).as_deref().map_err(String::as_str), expected, "{text}");
+            let filled = interpolate(text, &variables).map_err(|error| error.to_string());
+            assert_eq!(filled.as_deref().map_err(String::as_str), expected, "{text}");
         }
     }
 }

@@ -1,15 +1,84 @@
 //! The Kubernetes auth method, which validates service account tokens with the TokenReview API
 //! (`spec/acl-and-tls.md` 10.2).
 
+use super::fetch::{self, ClientError, FetchError};
 use super::identity::{KubernetesFields, ServiceAccount};
 use super::settings::Settings;
-use super::{Fields, Identity, fetch, jwt};
+use super::{DecodeError, Fields, Identity, jwt};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Service account annotation that overrides its name.
 const NAME_ANNOTATION: &str = "consul.hashicorp.com/service-name";
+
+/// Why the configuration of a Kubernetes auth method is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    /// A key is unknown or has the wrong type.
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    /// This key requires Consul Enterprise.
+    #[error("Config.{0} is a Consul Enterprise feature")]
+    Enterprise(&'static str),
+    /// This required key is empty.
+    #[error("Config.{0} is required")]
+    Missing(&'static str),
+    /// `CACert` is invalid.
+    #[error("error parsing kubernetes ca cert: {0}")]
+    CaCert(#[source] ClientError),
+    /// `ServiceAccountJWT` is malformed.
+    #[error("Config.ServiceAccountJWT is not a valid JWT: {0}")]
+    ReviewerToken(#[source] jwt::ParseError),
+}
+
+/// Why a service account token was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum TokenError {
+    /// The token is not a JWT.
+    #[error("failed to parse and validate JWT: {0}")]
+    Malformed(#[source] jwt::ParseError),
+    /// The TokenReview failed or rejected the token.
+    #[error("lookup failed: {0}")]
+    Review(#[source] LookupError),
+    /// The authenticated user name does not have four parts.
+    #[error("lookup failed: unexpected username format")]
+    UsernameFormat,
+    /// The authenticated user is not a service account.
+    #[error("lookup failed: username returned is not a service account")]
+    NotServiceAccount,
+    /// The service account's annotations could not be read.
+    #[error("annotation lookup failed: {0}")]
+    Annotation(#[source] LookupError),
+}
+
+/// Why a request to the API server did not succeed.
+#[derive(Debug, thiserror::Error)]
+pub enum LookupError {
+    /// There is no usable response.
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    /// The response has an error status.
+    #[error("the API server returned {status}: {}", .message.as_deref().unwrap_or("no message"))]
+    Status {
+        /// The HTTP status.
+        status: u16,
+        /// The message in the body, if any.
+        message: Option<String>,
+    },
+    /// The body is not the expected JSON.
+    #[error("failed to decode the API server's response: {0}")]
+    Decode(#[source] serde_json::Error),
+    /// The TokenReview reports an error.
+    #[error("{message}")]
+    ReviewFailed {
+        /// The API server's `status.error`.
+        message: String,
+    },
+    /// The TokenReview did not authenticate the token.
+    #[error("service account jwt not valid")]
+    Unauthenticated,
+}
 
 /// Validates tokens against one Kubernetes API server.
 pub struct Validator {
@@ -54,10 +123,10 @@ struct Metadata {
 
 impl Review {
     /// Returns the authenticated user.
-    fn user(self) -> Result<User, String> {
+    fn user(self) -> Result<User, LookupError> {
         match self.status {
-            ReviewStatus { error, .. } if !error.is_empty() => Err(error),
-            ReviewStatus { authenticated: false, .. } => Err("service account jwt not valid".to_owned()),
+            ReviewStatus { error, .. } if !error.is_empty() => Err(LookupError::ReviewFailed { message: error }),
+            ReviewStatus { authenticated: false, .. } => Err(LookupError::Unauthenticated),
             ReviewStatus { user, .. } => Ok(user),
         }
     }
@@ -65,14 +134,14 @@ impl Review {
 
 impl User {
     /// Returns the namespace and name of the service account.
-    fn service_account(&self) -> Result<(&str, &str), String> {
+    fn service_account(&self) -> Result<(&str, &str), TokenError> {
         let parts: Vec<&str> = self.username.split(':').collect();
         let &[system, kind, namespace, name] = parts.as_slice() else {
-            return Err("lookup failed: unexpected username format".to_owned());
+            return Err(TokenError::UsernameFormat);
         };
         match (system, kind) {
             ("system", "serviceaccount") => Ok((namespace, name)),
-            _ => Err("lookup failed: username returned is not a service account".to_owned()),
+            _ => Err(TokenError::NotServiceAccount),
         }
     }
 }
@@ -96,25 +165,24 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the configuration is invalid.
-    pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, String> {
+    pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, ConfigError> {
         let mut settings = Settings::new(config);
         let host = settings.string("Host")?;
         let ca = settings.string("CACert")?;
         let reviewer_token = settings.string("ServiceAccountJWT")?;
         for enterprise in ["MapNamespaces", "ConsulNamespacePrefix", "ConsulNamespaceOverrides"] {
             if settings.is_set(enterprise) {
-                return Err(format!("Config.{enterprise} is a Consul Enterprise feature"));
+                return Err(ConfigError::Enterprise(enterprise));
             }
         }
         settings.finish()?;
         for (name, value) in [("Host", &host), ("CACert", &ca), ("ServiceAccountJWT", &reviewer_token)] {
             if value.is_empty() {
-                return Err(format!("Config.{name} is required"));
+                return Err(ConfigError::Missing(name));
             }
         }
-        let http = fetch::client(&ca).map_err(|reason| format!("error parsing kubernetes ca cert: {reason}"))?;
-        jwt::is_token(&reviewer_token)
-            .map_err(|reason| format!("Config.ServiceAccountJWT is not a valid JWT: {reason}"))?;
+        let http = fetch::client(&ca).map_err(ConfigError::CaCert)?;
+        jwt::is_token(&reviewer_token).map_err(ConfigError::ReviewerToken)?;
         Ok(Validator { http, host: host.trim_end_matches('/').to_owned(), reviewer_token })
     }
 
@@ -122,19 +190,16 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the token is malformed or rejected, or an API request fails.
-    pub async fn validate(&self, token: &str) -> Result<Identity, String> {
-        jwt::is_token(token).map_err(|reason| format!("failed to parse and validate JWT: {reason}"))?;
-        let user = self.review(token).await.map_err(|reason| format!("lookup failed: {reason}"))?;
+    pub async fn validate(&self, token: &str) -> Result<Identity, TokenError> {
+        jwt::is_token(token).map_err(TokenError::Malformed)?;
+        let user = self.review(token).await.map_err(TokenError::Review)?;
         let (namespace, name) = user.service_account()?;
-        let annotated = self
-            .annotated_name(namespace, name)
-            .await
-            .map_err(|reason| format!("annotation lookup failed: {reason}"))?;
+        let annotated = self.annotated_name(namespace, name).await.map_err(TokenError::Annotation)?;
         let (namespace, name) = (namespace.to_owned(), annotated.unwrap_or_else(|| name.to_owned()));
         Ok(identity(ServiceAccount { namespace, name, uid: user.uid }))
     }
 
-    async fn review(&self, token: &str) -> Result<User, String> {
+    async fn review(&self, token: &str) -> Result<User, LookupError> {
         let url = format!("{}/apis/authentication.k8s.io/v1/tokenreviews", self.host);
         let body = json!({
             "apiVersion": "authentication.k8s.io/v1",
@@ -144,7 +209,7 @@ impl Validator {
         self.send::<Review>(self.http.post(url).json(&body)).await?.user()
     }
 
-    async fn annotated_name(&self, namespace: &str, name: &str) -> Result<Option<String>, String> {
+    async fn annotated_name(&self, namespace: &str, name: &str) -> Result<Option<String>, LookupError> {
         let escape = |text: &str| percent_encoding::utf8_percent_encode(text, PATH_SEGMENT).to_string();
         let (namespace, name) = (escape(namespace), escape(name));
         let url = format!("{}/api/v1/namespaces/{namespace}/serviceaccounts/{name}", self.host);
@@ -152,20 +217,20 @@ impl Validator {
     }
 
     /// Sends a request to the API server, authenticated with `ServiceAccountJWT`.
-    async fn send<T: for<'de> Deserialize<'de>>(&self, request: reqwest::RequestBuilder) -> Result<T, String> {
+    async fn send<T: for<'de> Deserialize<'de>>(&self, request: reqwest::RequestBuilder) -> Result<T, LookupError> {
         let (status, body) = fetch::send(request.bearer_auth(&self.reviewer_token)).await?;
         read(status, &body)
     }
 }
 
 /// Decodes an API server response.
-fn read<T: for<'de> Deserialize<'de>>(status: u16, body: &[u8]) -> Result<T, String> {
+fn read<T: for<'de> Deserialize<'de>>(status: u16, body: &[u8]) -> Result<T, LookupError> {
     if !(200..300).contains(&status) {
         let api_error: ApiError = serde_json::from_slice(body).unwrap_or_default();
-        let text = if api_error.message.is_empty() { "no message".to_owned() } else { api_error.message };
-        return Err(format!("the API server returned {status}: {text}"));
+        let message = Some(api_error.message).filter(|message| !message.is_empty());
+        return Err(LookupError::Status { status, message });
     }
-    serde_json::from_slice(body).map_err(|error| format!("failed to decode the API server's response: {error}"))
+    serde_json::from_slice(body).map_err(LookupError::Decode)
 }
 
 /// Fuzz target: decodes `body` as a TokenReview, a service account and an error.
@@ -203,7 +268,7 @@ mod tests {
     const JWT: &str = "eyJhbGciOiJSUzI1NiJ9.e30.c2ln";
 
     fn config_error(config: Value) -> String {
-        Validator::new(&serde_json::from_value(config).expect("an object")).err().expect("an error")
+        Validator::new(&serde_json::from_value(config).expect("an object")).err().expect("an error").to_string()
     }
 
     #[test]

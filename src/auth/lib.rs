@@ -6,6 +6,7 @@
 
 pub mod aws;
 pub mod binding;
+mod error;
 pub mod fetch;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -15,12 +16,13 @@ pub mod jwt;
 pub mod kubernetes;
 mod settings;
 
+pub use error::{CredentialError, MethodError};
 pub use identity::{Fields, Identity};
-pub use interpolate::interpolate;
+pub use interpolate::{InterpolateError, interpolate};
+pub use settings::DecodeError;
 
 use futures::future::BoxFuture;
 use tribune_types::acl::AuthMethod;
-use tribune_types::{Error, Result};
 
 /// Maximum credential size in bytes.
 pub const MAX_CREDENTIAL: usize = 128 << 10;
@@ -43,26 +45,25 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the type is unknown or the configuration is invalid.
-    pub fn new(method: &AuthMethod) -> Result<Validator> {
+    pub fn new(method: &AuthMethod) -> Result<Validator, MethodError> {
         let empty = Default::default();
         let config = method.config.as_ref().unwrap_or(&empty);
-        let result = match method.kind.as_str() {
-            "jwt" => jwt::Validator::new(config).map(|validator| Validator::Jwt(Box::new(validator))),
-            "kubernetes" => kubernetes::Validator::new(config).map(Validator::Kubernetes),
-            "aws-iam" => aws::Validator::new(config).map(Validator::Aws),
-            _ => return Err(Error::new(format!("Type should be one of: [{}]", KINDS.join(" ")))),
-        };
-        result.map_err(Error::new)
+        Ok(match method.kind.as_str() {
+            "jwt" => Validator::Jwt(Box::new(jwt::Validator::new(config)?)),
+            "kubernetes" => Validator::Kubernetes(kubernetes::Validator::new(config)?),
+            "aws-iam" => Validator::Aws(aws::Validator::new(config)?),
+            _ => return Err(MethodError::UnknownType),
+        })
     }
 
     /// Checks that a remote JWKS is reachable. Other auth methods are not contacted.
     ///
     /// # Errors
     /// Returns an error if the JWKS cannot be fetched or parsed.
-    pub fn check_sources(&self) -> BoxFuture<'_, Result<()>> {
+    pub fn check_sources(&self) -> BoxFuture<'_, Result<(), jwt::SourceError>> {
         Box::pin(async move {
             match self {
-                Validator::Jwt(validator) => validator.check_sources().await.map_err(Error::new),
+                Validator::Jwt(validator) => validator.check_sources().await,
                 Validator::Kubernetes(_) | Validator::Aws(_) => Ok(()),
             }
         })
@@ -81,17 +82,16 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the credential is too long or the auth method rejects it.
-    pub fn validate<'a>(&'a self, credential: &'a str) -> BoxFuture<'a, Result<Identity>> {
+    pub fn validate<'a>(&'a self, credential: &'a str) -> BoxFuture<'a, Result<Identity, CredentialError>> {
         Box::pin(async move {
             if credential.len() > MAX_CREDENTIAL {
-                return Err(Error::new(format!("bearer token is longer than {MAX_CREDENTIAL} bytes")));
+                return Err(CredentialError::TooLong);
             }
-            let found = match self {
-                Validator::Jwt(validator) => validator.validate(credential).await,
-                Validator::Kubernetes(validator) => validator.validate(credential).await,
-                Validator::Aws(validator) => validator.validate(credential).await,
-            };
-            found.map_err(Error::new)
+            Ok(match self {
+                Validator::Jwt(validator) => validator.validate(credential).await?,
+                Validator::Kubernetes(validator) => validator.validate(credential).await?,
+                Validator::Aws(validator) => validator.validate(credential).await?,
+            })
         })
     }
 }
@@ -105,7 +105,7 @@ mod tests {
         for kind in ["oidc", "", "JWT"] {
             let method = AuthMethod { kind: kind.into(), ..AuthMethod::default() };
             let error = Validator::new(&method).err().expect("an error");
-            assert_eq!(error.message, "Type should be one of: [aws-iam jwt kubernetes]");
+            assert_eq!(error.to_string(), "Type should be one of: [aws-iam jwt kubernetes]");
         }
     }
 }

@@ -10,8 +10,46 @@ pub(super) struct Settings<'a> {
     remaining: BTreeMap<String, (&'a str, &'a Value)>,
 }
 
+const PREFIX: &str = "error decoding config: 1 error(s) decoding:\n\n* ";
+
+/// Why a configuration does not decode. The messages match those of Go's `mapstructure`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DecodeError {
+    /// A value cannot be converted to the type of its key.
+    #[error("{PREFIX}'{key}' expected type '{expected}', got unconvertible type '{found}'")]
+    WrongType {
+        /// The key.
+        key: String,
+        /// The Go type of the key.
+        expected: &'static str,
+        /// The Go type of the value.
+        found: &'static str,
+    },
+    /// A string or number is not a valid boolean or integer.
+    #[error("{PREFIX}cannot parse '{key}' as {expected}: {value:?}")]
+    Unparsable {
+        /// The key.
+        key: String,
+        /// The Go type of the key.
+        expected: &'static str,
+        /// The value.
+        value: String,
+    },
+    /// A string is not a valid duration.
+    #[error("{PREFIX}'{key}': {reason}")]
+    Duration {
+        /// The key.
+        key: String,
+        /// The message of the duration parser.
+        reason: String,
+    },
+    /// These keys are unknown.
+    #[error("{PREFIX}'' has invalid keys: {}", .0.join(", "))]
+    UnknownKeys(Vec<String>),
+}
+
 /// Result of decoding one key.
-type DecodeResult<T> = Result<T, String>;
+type DecodeResult<T> = Result<T, DecodeError>;
 
 impl<'a> Settings<'a> {
     pub(super) fn new(config: &'a BTreeMap<String, Value>) -> Settings<'a> {
@@ -23,7 +61,7 @@ impl<'a> Settings<'a> {
         self.remaining.remove(&key.to_ascii_lowercase()).map(|(_, value)| value).filter(|value| !value.is_null())
     }
 
-    fn type_error<T>(key: &str, expected: &str, value: &Value) -> DecodeResult<T> {
+    fn type_error<T>(key: &str, expected: &'static str, value: &Value) -> DecodeResult<T> {
         let found = match value {
             Value::Null => "nil",
             Value::Bool(_) => "bool",
@@ -32,7 +70,7 @@ impl<'a> Settings<'a> {
             Value::Array(_) => "[]interface {}",
             Value::Object(_) => "map[string]interface {}",
         };
-        Err(decode_error(&format!("'{key}' expected type '{expected}', got unconvertible type '{found}'")))
+        Err(DecodeError::WrongType { key: key.to_owned(), expected, found })
     }
 
     fn scalar(key: &str, value: &Value) -> DecodeResult<String> {
@@ -79,7 +117,9 @@ impl<'a> Settings<'a> {
             Some(Value::String(text)) => match text.as_str() {
                 "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
                 "" | "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-                other => Err(decode_error(&format!("cannot parse '{key}' as bool: {other:?}"))),
+                other => {
+                    Err(DecodeError::Unparsable { key: key.to_owned(), expected: "bool", value: other.to_owned() })
+                }
             },
             Some(value) => Self::type_error(key, "bool", value),
         }
@@ -90,7 +130,7 @@ impl<'a> Settings<'a> {
         let Some(value) = self.take(key) else { return Ok(0) };
         let text = Self::scalar(key, value)?;
         let whole = text.parse::<f64>().ok().filter(|number| number.fract() == 0.0).map(|number| number as i64);
-        whole.ok_or_else(|| decode_error(&format!("cannot parse '{key}' as int: {text:?}")))
+        whole.ok_or_else(|| DecodeError::Unparsable { key: key.to_owned(), expected: "int", value: text })
     }
 
     /// Takes a duration, given as a string or as nanoseconds.
@@ -99,7 +139,7 @@ impl<'a> Settings<'a> {
             None => Ok(GoDuration::ZERO),
             Some(Value::String(text)) if text.is_empty() => Ok(GoDuration::ZERO),
             Some(Value::String(text)) => {
-                text.parse().map_err(|reason: String| decode_error(&format!("'{key}': {reason}")))
+                text.parse().map_err(|reason| DecodeError::Duration { key: key.to_owned(), reason })
             }
             Some(Value::Number(number)) => Ok(GoDuration(number.as_f64().unwrap_or(0.0) as i64)),
             Some(value) => Self::type_error(key, "time.Duration", value),
@@ -121,13 +161,8 @@ impl<'a> Settings<'a> {
         if self.remaining.is_empty() {
             return Ok(());
         }
-        let keys: Vec<&str> = self.remaining.values().map(|(key, _)| *key).collect();
-        Err(decode_error(&format!("'' has invalid keys: {}", keys.join(", "))))
+        Err(DecodeError::UnknownKeys(self.remaining.values().map(|(key, _)| (*key).to_owned()).collect()))
     }
-}
-
-fn decode_error(what: &str) -> String {
-    format!("error decoding config: 1 error(s) decoding:\n\n* {what}")
 }
 
 #[cfg(test)]
@@ -157,11 +192,11 @@ mod tests {
     fn unknown_keys_and_wrong_types_are_errors() {
         let config = config(r#"{"Nope":1,"host":[1]}"#);
         let mut settings = Settings::new(&config);
-        let error = settings.string("Host").expect_err("a list");
+        let error = settings.string("Host").expect_err("a list").to_string();
         assert!(error.ends_with("* 'Host' expected type 'string', got unconvertible type '[]interface {}'"), "{error}");
         assert_eq!(
-            settings.finish(),
-            Err("error decoding config: 1 error(s) decoding:\n\n* '' has invalid keys: Nope".into())
+            settings.finish().expect_err("an unknown key").to_string(),
+            "error decoding config: 1 error(s) decoding:\n\n* '' has invalid keys: Nope"
         );
     }
 }

@@ -1,5 +1,7 @@
 //! ARNs of IAM roles, users and sessions, such as `arn:aws:sts::1234:assumed-role/name/session`.
 
+use super::UnrecognizedArn;
+
 /// A parsed ARN.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Arn {
@@ -19,8 +21,8 @@ impl Arn {
     ///
     /// # Errors
     /// Returns an error unless it identifies a role, a user or an assumed-role session.
-    pub(super) fn parse(text: &str) -> Result<Arn, String> {
-        let unrecognized = || format!("unrecognized ARN: {text:?}");
+    pub(super) fn parse(text: &str) -> Result<Arn, UnrecognizedArn> {
+        let unrecognized = || UnrecognizedArn { arn: text.to_owned() };
         let parts: Vec<&str> = text.splitn(6, ':').collect();
         let &["arn", partition, service, "", account, resource] = parts.as_slice() else {
             return Err(unrecognized());

@@ -1,7 +1,7 @@
 //! The AWS IAM bearer token, which holds one or two signed requests. They are untrusted, so they
 //! are fully validated before being sent.
 
-use super::Config;
+use super::{BearerError, Config, FormError, HeaderError, UrlError};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::Url;
@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 /// Header that names the server for which a request was signed.
 const SERVER_ID: &str = "x-consul-iam-serverid";
 /// Headers that carry the request for the IAM entity.
-const ENTITY_METHOD: &str = "x-consul-iam-getentity-method";
-const ENTITY_URL: &str = "x-consul-iam-getentity-url";
-const ENTITY_HEADERS: &str = "x-consul-iam-getentity-headers";
-const ENTITY_BODY: &str = "x-consul-iam-getentity-body";
+pub(super) const ENTITY_METHOD: &str = "x-consul-iam-getentity-method";
+pub(super) const ENTITY_URL: &str = "x-consul-iam-getentity-url";
+pub(super) const ENTITY_HEADERS: &str = "x-consul-iam-getentity-headers";
+pub(super) const ENTITY_BODY: &str = "x-consul-iam-getentity-body";
 
 /// AWS headers that are allowed without being listed in the configuration.
 const DEFAULT_ALLOWED_HEADERS: [&str; 8] = [
@@ -74,20 +74,19 @@ impl Bearer {
     ///
     /// # Errors
     /// Returns an error if the token is malformed or contains a disallowed URL, body or header.
-    pub(super) fn parse(token: &str, config: &Config) -> Result<Bearer, String> {
-        let raw: RawBearer = serde_json::from_str(token).map_err(|error| error.to_string())?;
-        let decode = |name: &str, text: &str| {
+    pub(super) fn parse(token: &str, config: &Config) -> Result<Bearer, BearerError> {
+        let raw: RawBearer = serde_json::from_str(token).map_err(BearerError::Json)?;
+        let decode = |name: &'static str, text: &str| {
             let bytes = STANDARD.decode(text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            bytes.ok_or_else(|| format!("{name} is not base64-encoded UTF-8"))
+            bytes.ok_or(BearerError::Encoding(name))
         };
         if raw.method != "POST" {
-            return Err("iam_http_request_method must be POST".to_owned());
+            return Err(BearerError::Method);
         }
         let url = decode("iam_request_url", &raw.url)?;
-        let url = service_url(&url, "sts", !config.sts_endpoint.is_empty())
-            .map_err(|reason| format!("iam_request_url is invalid: {reason}"))?;
+        let url = service_url(&url, "sts", !config.sts_endpoint.is_empty()).map_err(BearerError::Url)?;
         let body = decode("iam_request_body", &raw.body)?;
-        check_form(&body, &[CALLER_IDENTITY]).map_err(|reason| format!("iam_request_body is invalid: {reason}"))?;
+        check_form(&body, &[CALLER_IDENTITY]).map_err(BearerError::Body)?;
         let headers = headers(&decode("iam_request_headers", &raw.headers)?)?;
         check_headers(&headers, config)?;
         let entity = if config.entity_details { Some(entity(&headers, config)?) } else { None };
@@ -101,7 +100,7 @@ impl SignedRequest {
     ///
     /// # Errors
     /// Returns an error if the endpoint is not a valid URL.
-    pub(super) fn request(&self, http: &reqwest::Client, endpoint: &str) -> Result<reqwest::RequestBuilder, String> {
+    pub(super) fn request(&self, http: &reqwest::Client, endpoint: &str) -> Result<reqwest::RequestBuilder, UrlError> {
         let target = if endpoint.is_empty() { self.url.clone() } else { self::endpoint(endpoint)? };
         let mut request = http.post(target).headers(self.headers.clone()).body(self.body.clone());
         if let Some(host) = self.url.host_str() {
@@ -116,23 +115,23 @@ impl SignedRequest {
 ///
 /// # Errors
 /// Returns an error unless it is an HTTP or HTTPS URL.
-pub(super) fn endpoint(text: &str) -> Result<Url, String> {
-    let url = Url::parse(text).map_err(|error| error.to_string())?;
+pub(super) fn endpoint(text: &str) -> Result<Url, UrlError> {
+    let url = Url::parse(text).map_err(UrlError::Parse)?;
     match (url.scheme(), url.host_str()) {
         ("http" | "https", Some(_)) => Ok(url),
-        _ => Err(format!("{text:?} is not an http or https URL")),
+        _ => Err(UrlError::NotHttp(text.to_owned())),
     }
 }
 
 /// Validates the URL of a signed request. Unless the endpoint is overridden, it must be an AWS
 /// host, because the response determines the caller's identity.
-fn service_url(text: &str, service: &str, overridden: bool) -> Result<Url, String> {
+fn service_url(text: &str, service: &str, overridden: bool) -> Result<Url, UrlError> {
     let url = endpoint(text)?;
     if !matches!(url.path(), "" | "/") || url.query().is_some() || url.fragment().is_some() {
-        return Err("URL must not have a path or query".to_owned());
+        return Err(UrlError::PathOrQuery);
     }
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("URL must not contain credentials".to_owned());
+        return Err(UrlError::Credentials);
     }
     if overridden {
         return Ok(url);
@@ -147,7 +146,7 @@ fn service_url(text: &str, service: &str, overridden: bool) -> Result<Url, Strin
     if is_aws_host && url.scheme() == "https" && url.port().is_none() {
         Ok(url)
     } else {
-        Err(format!("{host:?} is not an AWS endpoint"))
+        Err(UrlError::NotAws(host.to_owned()))
     }
 }
 
@@ -160,26 +159,24 @@ fn decode_form_part(part: &str) -> Option<String> {
 }
 
 /// Checks that the whole body is one of these forms.
-fn check_form(body: &str, forms: &[Form]) -> Result<(), String> {
+fn check_form(body: &str, forms: &[Form]) -> Result<(), FormError> {
     let pair = |pair: &str| {
         let (key, value) = pair.split_once('=')?;
         Some((decode_form_part(key)?, decode_form_part(value)?))
     };
-    let pairs: Vec<(String, String)> =
-        body.split('&').map(pair).collect::<Option<_>>().ok_or("body is not form-encoded")?;
+    let pairs: Vec<(String, String)> = body.split('&').map(pair).collect::<Option<_>>().ok_or(FormError::Encoding)?;
     let is = |form: &Form| {
         form.len() == pairs.len()
             && form.iter().all(|(key, expected)| {
                 pairs.iter().any(|(name, value)| name == key && (value == expected || expected.is_empty()))
             })
     };
-    if forms.iter().any(is) { Ok(()) } else { Err("unexpected action or parameters".to_owned()) }
+    if forms.iter().any(is) { Ok(()) } else { Err(FormError::UnexpectedAction) }
 }
 
 /// Parses JSON headers whose values are lists (as Go encodes them) or single strings.
-fn headers(text: &str) -> Result<HeaderMap, String> {
-    let raw: BTreeMap<String, Value> =
-        serde_json::from_str(text).map_err(|error| format!("iam_request_headers is invalid: {error}"))?;
+fn headers(text: &str) -> Result<HeaderMap, HeaderError> {
+    let raw: BTreeMap<String, Value> = serde_json::from_str(text).map_err(HeaderError::Json)?;
     let mut headers = HeaderMap::new();
     for (name, value) in &raw {
         let values: Vec<&str> = match value {
@@ -189,7 +186,7 @@ fn headers(text: &str) -> Result<HeaderMap, String> {
         };
         for value in values {
             let parsed = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value));
-            let (Ok(name), Ok(value)) = parsed else { return Err(format!("invalid request header: {name}")) };
+            let (Ok(name), Ok(value)) = parsed else { return Err(HeaderError::Invalid(name.to_owned())) };
             headers.append(name, value);
         }
     }
@@ -198,7 +195,7 @@ fn headers(text: &str) -> Result<HeaderMap, String> {
     {
         headers.remove(managed);
     }
-    if headers.len() > MAX_HEADERS { Err("too many request headers".to_owned()) } else { Ok(headers) }
+    if headers.len() > MAX_HEADERS { Err(HeaderError::TooMany) } else { Ok(headers) }
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -206,21 +203,21 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 /// Rejects unknown AWS headers, and checks the server ID header if one is configured.
-fn check_headers(headers: &HeaderMap, config: &Config) -> Result<(), String> {
+fn check_headers(headers: &HeaderMap, config: &Config) -> Result<(), HeaderError> {
     for name in headers.keys().map(HeaderName::as_str).filter(|name| name.starts_with("x-amz-")) {
         let listed = config.allowed_headers.iter().any(|allowed| allowed.eq_ignore_ascii_case(name));
         if !listed && !DEFAULT_ALLOWED_HEADERS.contains(&name) {
-            return Err(format!("invalid request header: {name}"));
+            return Err(HeaderError::Invalid(name.to_owned()));
         }
     }
     if config.server_id.is_empty() {
         return Ok(());
     }
-    let found = header(headers, SERVER_ID).ok_or_else(|| format!("missing header {SERVER_ID:?}"))?;
+    let found = header(headers, SERVER_ID).ok_or(HeaderError::Missing(SERVER_ID))?;
     if found != config.server_id {
-        return Err(format!("expected {:?} but got {found:?}", config.server_id));
+        return Err(HeaderError::WrongServerId { expected: config.server_id.clone(), found: found.to_owned() });
     }
-    if signed_headers(headers).any(|name| name == SERVER_ID) { Ok(()) } else { Err("header wasn't signed".to_owned()) }
+    if signed_headers(headers).any(|name| name == SERVER_ID) { Ok(()) } else { Err(HeaderError::UnsignedServerId) }
 }
 
 /// Returns the names of the headers covered by the signature.
@@ -232,20 +229,19 @@ fn signed_headers(headers: &HeaderMap) -> impl Iterator<Item = String> {
 }
 
 /// Extracts the `GetRole` or `GetUser` request from its headers, which must all be signed.
-fn entity(headers: &HeaderMap, config: &Config) -> Result<SignedRequest, String> {
+fn entity(headers: &HeaderMap, config: &Config) -> Result<SignedRequest, BearerError> {
     let signed: Vec<String> = signed_headers(headers).collect();
-    let part = |name: &str| {
-        let value = header(headers, name).ok_or_else(|| format!("missing header {name:?}"))?;
-        if signed.iter().any(|one| one == name) { Ok(value) } else { Err(format!("header {name:?} wasn't signed")) }
+    let part = |name: &'static str| {
+        let value = header(headers, name).ok_or(HeaderError::Missing(name))?;
+        if signed.iter().any(|one| one == name) { Ok(value) } else { Err(HeaderError::Unsigned(name)) }
     };
     if part(ENTITY_METHOD)? != "POST" {
-        return Err(format!("header {ENTITY_METHOD:?} must be POST"));
+        return Err(BearerError::EntityMethod);
     }
-    let url = service_url(part(ENTITY_URL)?, "iam", !config.iam_endpoint.is_empty())
-        .map_err(|reason| format!("header {ENTITY_URL:?} is invalid: {reason}"))?;
+    let url = service_url(part(ENTITY_URL)?, "iam", !config.iam_endpoint.is_empty()).map_err(BearerError::EntityUrl)?;
     let body = part(ENTITY_BODY)?.to_owned();
-    check_form(&body, &ENTITIES).map_err(|reason| format!("header {ENTITY_BODY:?} is invalid: {reason}"))?;
+    check_form(&body, &ENTITIES).map_err(BearerError::EntityBody)?;
     let headers = self::headers(part(ENTITY_HEADERS)?)?;
-    check_headers(&headers, config).map_err(|reason| format!("header {ENTITY_HEADERS:?} is invalid: {reason}"))?;
+    check_headers(&headers, config).map_err(BearerError::EntityHeaders)?;
     Ok(SignedRequest { url, headers, body })
 }

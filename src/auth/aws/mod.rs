@@ -3,7 +3,12 @@
 
 mod arn;
 mod bearer;
+mod error;
 mod responses;
+
+pub use error::{
+    BearerError, ConfigError, FormError, HeaderError, ResponseError, TokenError, UnrecognizedArn, UrlError,
+};
 
 use super::identity::AwsFields;
 use super::settings::Settings;
@@ -28,7 +33,7 @@ struct Config {
 }
 
 impl Config {
-    fn read(config: &BTreeMap<String, Value>) -> Result<Config, String> {
+    fn read(config: &BTreeMap<String, Value>) -> Result<Config, ConfigError> {
         let mut settings = Settings::new(config);
         let read = Config {
             bound_principals: settings.strings("BoundIAMPrincipalARNs")?,
@@ -45,32 +50,28 @@ impl Config {
         Ok(read)
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ConfigError> {
         if self.bound_principals.is_empty() {
-            return Err("BoundIAMPrincipalARNs is required and must have at least 1 entry".to_owned());
+            return Err(ConfigError::NoPrincipals);
         }
         for text in &self.bound_principals {
             match text.matches('*').count() {
                 0 => {}
-                _ if !self.entity_details => {
-                    return Err("Must set EnableIAMEntityDetails=true to use wildcards in BoundIAMPrincipalARNs".into());
-                }
+                _ if !self.entity_details => return Err(ConfigError::WildcardWithoutDetails),
                 1 if text.ends_with('*') => {}
-                _ => return Err("Only one wildcard is allowed at the end of the bound IAM principal ARN".into()),
+                _ => return Err(ConfigError::MisplacedWildcard),
             }
-            let arn = Arn::parse(text).map_err(|_| format!("Invalid principal ARN: {text:?}"))?;
+            let arn = Arn::parse(text).map_err(|_| ConfigError::InvalidPrincipal(text.clone()))?;
             if !arn.path.is_empty() && !self.entity_details {
-                return Err(format!(
-                    "invalid bound principal ARN {text:?}: must set EnableIAMEntityDetails=true to use a path"
-                ));
+                return Err(ConfigError::PathWithoutDetails(text.clone()));
             }
         }
         if !self.entity_tags.is_empty() && !self.entity_details {
-            return Err("Must set EnableIAMEntityDetails=true to use IAMEntityTags".to_owned());
+            return Err(ConfigError::TagsWithoutDetails);
         }
-        for (name, url) in [("STSEndpoint", &self.sts_endpoint), ("IAMEndpoint", &self.iam_endpoint)] {
+        for (key, url) in [("STSEndpoint", &self.sts_endpoint), ("IAMEndpoint", &self.iam_endpoint)] {
             if !url.is_empty() {
-                bearer::endpoint(url).map_err(|reason| format!("{name} is invalid: {reason}"))?;
+                bearer::endpoint(url).map_err(|source| ConfigError::Endpoint { key, source })?;
             }
         }
         Ok(())
@@ -96,7 +97,7 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the configuration is invalid.
-    pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, String> {
+    pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, ConfigError> {
         Ok(Validator { config: Config::read(config)?, http: fetch::client("")? })
     }
 
@@ -110,22 +111,20 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the token is invalid, a request fails, or the principal is not trusted.
-    pub async fn validate(&self, token: &str) -> Result<Identity, String> {
-        let bearer =
-            Bearer::parse(token, &self.config).map_err(|reason| format!("failed to parse bearer token: {reason}"))?;
+    pub async fn validate(&self, token: &str) -> Result<Identity, TokenError> {
+        let bearer = Bearer::parse(token, &self.config)?;
         let body = self.send(&bearer.caller_identity, &self.config.sts_endpoint, "STS").await?;
-        let caller = CallerIdentity::parse(&body)
-            .map_err(|reason| format!("failed to parse the response of sts:GetCallerIdentity: {reason}"))?;
+        let caller = CallerIdentity::parse(&body).map_err(TokenError::CallerResponse)?;
         let arn = Arn::parse(&caller.arn)?;
         let canonical = arn.canonical();
         let fields = if self.config.entity_details {
-            let request = bearer.entity.as_ref().ok_or("the bearer token does not contain an IAM entity request")?;
+            let request = bearer.entity.as_ref().ok_or(TokenError::NoEntityRequest)?;
             let body = self.send(request, &self.config.iam_endpoint, "IAM").await?;
-            let entity = Entity::parse(&body).map_err(|reason| format!("failed to parse the IAM entity: {reason}"))?;
+            let entity = Entity::parse(&body).map_err(TokenError::EntityResponse)?;
             self.with_entity(&arn, &caller, entity)?
         } else {
             if !self.config.trusts(&canonical) {
-                return Err(format!("IAM principal {canonical} is not trusted"));
+                return Err(TokenError::Untrusted(canonical));
             }
             AwsFields {
                 entity_name: arn.name.clone(),
@@ -139,13 +138,13 @@ impl Validator {
 
     /// Checks that the entity is the signer and that its full ARN is trusted, then returns its
     /// fields.
-    fn with_entity(&self, arn: &Arn, caller: &CallerIdentity, entity: Entity) -> Result<AwsFields, String> {
+    fn with_entity(&self, arn: &Arn, caller: &CallerIdentity, entity: Entity) -> Result<AwsFields, TokenError> {
         let described = Arn::parse(&entity.arn)?;
         if described.canonical() != arn.canonical() || entity.id != caller.entity_id() {
-            return Err(format!("the IAM entity {} is not the caller {}", entity.arn, caller.arn));
+            return Err(TokenError::EntityMismatch { entity: entity.arn, caller: caller.arn.clone() });
         }
         if !self.config.trusts(&entity.arn) {
-            return Err(format!("IAM principal {} is not trusted", entity.arn));
+            return Err(TokenError::Untrusted(entity.arn));
         }
         let tag = |name: &String| (name.clone(), entity.tags.get(name).cloned().unwrap_or_default());
         Ok(AwsFields {
@@ -173,18 +172,20 @@ impl Validator {
 
     /// Sends a signed request, to `endpoint` if set. Retries on connection errors and 5xx
     /// responses.
-    async fn send(&self, signed: &SignedRequest, endpoint: &str, service: &str) -> Result<Vec<u8>, String> {
-        let attempts = 1 + self.config.max_retries.clamp(0, 10);
-        let mut failure = String::new();
-        for _ in 0..attempts {
-            match fetch::send(signed.request(&self.http, endpoint)?).await {
+    async fn send(&self, signed: &SignedRequest, endpoint: &str, service: &'static str) -> Result<Vec<u8>, TokenError> {
+        let mut retries = self.config.max_retries.clamp(0, 10);
+        loop {
+            let failure = match fetch::send(signed.request(&self.http, endpoint)?).await {
                 Ok((200, body)) => return Ok(body),
-                Ok((status, _)) if status < 500 => return Err(format!("received error code {status} from {service}")),
-                Ok((status, _)) => failure = format!("received error code {status} from {service}"),
-                Err(reason) => failure = format!("request to {service} failed: {reason}"),
+                Ok((status, _)) if status < 500 => return Err(TokenError::Status { service, status }),
+                Ok((status, _)) => TokenError::Status { service, status },
+                Err(source) => TokenError::Request { service, source },
+            };
+            if retries == 0 {
+                return Err(failure);
             }
+            retries -= 1;
         }
-        Err(failure)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Parsers for the XML responses of STS and IAM.
 
+use super::ResponseError;
 use roxmltree::{Document, Node};
 use std::collections::BTreeMap;
 
@@ -30,9 +31,9 @@ fn text(node: Node<'_, '_>, name: &str) -> Option<String> {
 }
 
 /// Parses an XML document.
-fn document(bytes: &[u8]) -> Result<Document<'_>, String> {
-    let text = std::str::from_utf8(bytes).map_err(|_| "response is not valid UTF-8".to_owned())?;
-    Document::parse(text).map_err(|error| error.to_string())
+fn document(bytes: &[u8]) -> Result<Document<'_>, ResponseError> {
+    let text = std::str::from_utf8(bytes).map_err(|_| ResponseError::Encoding)?;
+    Ok(Document::parse(text)?)
 }
 
 impl CallerIdentity {
@@ -40,7 +41,7 @@ impl CallerIdentity {
     ///
     /// # Errors
     /// Returns an error unless it is a complete `GetCallerIdentityResponse`.
-    pub(super) fn parse(bytes: &[u8]) -> Result<CallerIdentity, String> {
+    pub(super) fn parse(bytes: &[u8]) -> Result<CallerIdentity, ResponseError> {
         let document = document(bytes)?;
         let root = document.root_element();
         let result = Some(root)
@@ -53,7 +54,7 @@ impl CallerIdentity {
                 account: text(result, "Account")?,
             })
         });
-        found.ok_or_else(|| "expected a GetCallerIdentityResponse".to_owned())
+        found.ok_or(ResponseError::NotCallerIdentity)
     }
 
     /// Returns the unique ID of the role or user, without any session name suffix.
@@ -67,7 +68,7 @@ impl Entity {
     ///
     /// # Errors
     /// Returns an error unless it is a complete `GetRoleResponse` or `GetUserResponse`.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Entity, String> {
+    pub(super) fn parse(bytes: &[u8]) -> Result<Entity, ResponseError> {
         let document = document(bytes)?;
         let root = document.root_element();
         let found = ["Role", "User"].into_iter().find_map(|kind| {
@@ -83,7 +84,7 @@ impl Entity {
                 tags: tags.collect(),
             })
         });
-        found.ok_or_else(|| "expected a GetRoleResponse or a GetUserResponse".to_owned())
+        found.ok_or(ResponseError::NotEntity)
     }
 }
 

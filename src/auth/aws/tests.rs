@@ -11,7 +11,7 @@ const STS_BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 const IAM_BODY: &str = "Action=GetRole&RoleName=my-role&Version=2010-05-08";
 const ROLE: &str = "arn:aws:iam::1234:role/my-role";
 
-fn config(value: Value) -> Result<Config, String> {
+fn config(value: Value) -> Result<Config, ConfigError> {
     Config::read(&serde_json::from_value(value).expect("an object"))
 }
 
@@ -49,7 +49,7 @@ fn invalid_configs_are_rejected() {
         ),
     ];
     for (value, text) in cases {
-        assert_eq!(config(value).err().as_deref(), Some(text));
+        assert_eq!(config(value).expect_err(text).to_string(), text);
     }
     assert!(config(json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::1:role/a/b"]})).is_err());
     let wide = config(json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::1:role/a/*"], "EnableIAMEntityDetails": true}));
@@ -61,7 +61,7 @@ fn invalid_configs_are_rejected() {
 fn requests_with_unexpected_url_body_or_headers_are_rejected() {
     let config = config(json!({"BoundIAMPrincipalARNs": [ROLE]})).expect("valid");
     let parse = |url: &str, headers: Value, body: &str| {
-        Bearer::parse(&token(url, &headers, body), &config).err().unwrap_or_default()
+        Bearer::parse(&token(url, &headers, body), &config).err().map(|error| error.to_string()).unwrap_or_default()
     };
     for valid in [
         "https://sts.amazonaws.com",
@@ -105,7 +105,10 @@ fn requests_with_unexpected_url_body_or_headers_are_rejected() {
 fn server_id_header_must_be_present_and_signed() {
     let config = config(json!({"BoundIAMPrincipalARNs": [ROLE], "ServerIDHeaderValue": "srv"})).expect("valid");
     let parse = |headers: Value| {
-        Bearer::parse(&token("https://sts.amazonaws.com/", &headers, STS_BODY), &config).err().unwrap_or_default()
+        Bearer::parse(&token("https://sts.amazonaws.com/", &headers, STS_BODY), &config)
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default()
     };
     let signed = |names: &str| format!("AWS4-HMAC-SHA256 Credential=a/b, SignedHeaders={names}, Signature=c");
     let id = "X-Consul-IAM-ServerID";
@@ -140,7 +143,9 @@ fn entity_request_must_also_have_server_id() {
             "X-Consul-IAM-GetEntity-Body": [IAM_BODY],
             "Authorization": [signed(all)],
         });
-        let error = Bearer::parse(&token("https://sts.amazonaws.com/", &headers, STS_BODY), &config).err();
+        let error = Bearer::parse(&token("https://sts.amazonaws.com/", &headers, STS_BODY), &config)
+            .err()
+            .map(|error| error.to_string());
         let expected =
             (!reason.is_empty()).then(|| format!("header \"x-consul-iam-getentity-headers\" is invalid: {reason}"));
         assert_eq!(error, expected);
@@ -200,9 +205,15 @@ async fn signed_request_identifies_caller() {
     assert_eq!(identity.variables["entity_name"], "my-role");
     assert_eq!(identity.fields.matches("entity_id == AROA and account_id == 1234"), Ok(true));
     let other = validator(json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::1234:role/x"], "STSEndpoint": sts}));
-    assert_eq!(other.validate(&bearer).await, Err(format!("IAM principal {ROLE} is not trusted")));
+    assert_eq!(
+        other.validate(&bearer).await.expect_err("not bound").to_string(),
+        format!("IAM principal {ROLE} is not trusted")
+    );
     let elsewhere = token("https://sts.eu-west-1.amazonaws.com/", &json!({}), STS_BODY);
-    assert_eq!(trusting.validate(&elsewhere).await, Err("received error code 403 from STS".to_owned()));
+    assert_eq!(
+        trusting.validate(&elsewhere).await.expect_err("rejected").to_string(),
+        "received error code 403 from STS"
+    );
 }
 
 #[tokio::test]
@@ -225,7 +236,7 @@ async fn entity_details_add_path_and_tags_and_must_match_caller() {
     assert_eq!(identity.fields.matches("entity_path == \"/team/\" and entity_tags.env == Prod"), Ok(true));
     assert!(aws.empty_identity().variables.contains_key("entity_tags.none"));
     let mismatched = validator(config(&fake_aws("AIDA").await));
-    assert!(mismatched.validate(&bearer).await.expect_err("another entity").contains("is not the caller"));
+    assert!(matches!(mismatched.validate(&bearer).await, Err(TokenError::EntityMismatch { .. })));
     let unsigned = token("https://sts.amazonaws.com/", &json!({}), STS_BODY);
-    assert!(aws.validate(&unsigned).await.expect_err("no entity").contains("missing header"));
+    assert!(aws.validate(&unsigned).await.expect_err("no entity").to_string().contains("missing header"));
 }

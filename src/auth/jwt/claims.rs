@@ -1,6 +1,6 @@
 //! JWT claims: validation of times and audience, and claim mappings.
 
-use super::Leeways;
+use super::{ClaimError, Leeways};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use tribune_types::GoDuration;
@@ -26,14 +26,14 @@ impl Times {
     ///
     /// # Errors
     /// Returns an error if one is not a valid timestamp.
-    pub fn from_claims(claims: &Map<String, Value>) -> Result<Times, String> {
-        let time = |name: &str| match claims.get(name) {
+    pub fn from_claims(claims: &Map<String, Value>) -> Result<Times, ClaimError> {
+        let time = |name: &'static str| match claims.get(name) {
             None | Some(Value::Null) => Ok(0),
             Some(value) => value
                 .as_f64()
                 .filter(|seconds| seconds.abs() < 1e15)
                 .map(|seconds| seconds as i64)
-                .ok_or_else(|| format!("error validating claims: claim {name:?} is not a time")),
+                .ok_or(ClaimError::InvalidTime(name)),
         };
         Ok(Times { expiry: time("exp")?, not_before: time("nbf")?, issued_at: time("iat")? })
     }
@@ -43,16 +43,15 @@ impl Times {
     ///
     /// # Errors
     /// Returns an error if the token is expired, not yet valid, or issued in the future.
-    pub fn check_present(self, skew: i64, now: i64) -> Result<(), String> {
-        let reject = |reason: &str| Err(format!("error validating claims: {reason}"));
+    pub fn check_present(self, skew: i64, now: i64) -> Result<(), ClaimError> {
         if self.not_before != 0 && now + skew < self.not_before {
-            return reject("token not valid yet (nbf)");
+            return Err(ClaimError::NotYetValid);
         }
         if self.expiry != 0 && now - skew > self.expiry {
-            return reject("token is expired (exp)");
+            return Err(ClaimError::Expired);
         }
         if self.issued_at != 0 && now + skew < self.issued_at {
-            return reject("token issued in the future (iat)");
+            return Err(ClaimError::IssuedInFuture);
         }
         Ok(())
     }
@@ -62,9 +61,9 @@ impl Times {
     /// # Errors
     /// Returns an error if the token has no time claims, is expired, is not yet valid, or was
     /// issued in the future.
-    pub fn check(mut self, leeways: Leeways, now: i64) -> Result<(), String> {
+    pub fn check(mut self, leeways: Leeways, now: i64) -> Result<(), ClaimError> {
         if self == Times::default() {
-            return Err("no issue time, notBefore, or expiration time encoded in token".to_owned());
+            return Err(ClaimError::NoTimes);
         }
         let seconds = |given: GoDuration, default: i64| match given.0 {
             0 => default,
@@ -93,7 +92,7 @@ pub(super) fn has_audience(claims: &Map<String, Value>) -> bool {
 ///
 /// # Errors
 /// Returns an error if no audience matches.
-pub(super) fn check_audience(claims: &Map<String, Value>, bound: &[String]) -> Result<(), String> {
+pub(super) fn check_audience(claims: &Map<String, Value>, bound: &[String]) -> Result<(), ClaimError> {
     if bound.is_empty() {
         return Ok(());
     }
@@ -103,7 +102,7 @@ pub(super) fn check_audience(claims: &Map<String, Value>, bound: &[String]) -> R
         Some(value) => is_bound(value),
         None => false,
     };
-    if found { Ok(()) } else { Err("error validating claims: aud claim does not match any bound audience".to_owned()) }
+    if found { Ok(()) } else { Err(ClaimError::AudienceMismatch) }
 }
 
 /// Looks up a claim by name, or by JSON pointer if `path` starts with a slash.
@@ -123,7 +122,7 @@ fn claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
 }
 
 /// Converts a scalar claim to a string.
-fn claim_to_string(path: &str, value: &Value) -> Result<String, String> {
+fn claim_to_string(path: &str, value: &Value) -> Result<String, ClaimError> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Bool(flag) => Ok(flag.to_string()),
@@ -131,7 +130,7 @@ fn claim_to_string(path: &str, value: &Value) -> Result<String, String> {
             Some(whole) if whole.fract() == 0.0 && whole.abs() < 9e15 => (whole as i64).to_string(),
             _ => number.to_string(),
         }),
-        _ => Err(format!("error converting claim '{path}' to string from unknown type")),
+        _ => Err(ClaimError::NotScalar(path.to_owned())),
     }
 }
 
@@ -152,7 +151,7 @@ fn present<'a>(
 pub(super) fn values(
     claims: &Map<String, Value>,
     mappings: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<BTreeMap<String, String>, ClaimError> {
     present(claims, mappings).map(|(path, name, value)| Ok((name.clone(), claim_to_string(path, value)?))).collect()
 }
 
@@ -164,11 +163,11 @@ pub(super) fn values(
 pub(super) fn lists(
     claims: &Map<String, Value>,
     mappings: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, Vec<String>>, String> {
+) -> Result<BTreeMap<String, Vec<String>>, ClaimError> {
     let list = |path: &str, value: &Value| match value {
         Value::Array(items) => items.iter().map(|item| claim_to_string(path, item)).collect(),
         Value::String(text) => Ok(vec![text.clone()]),
-        _ => Err(format!("{path:?} list claim could not be converted to string list")),
+        _ => Err(ClaimError::NotList(path.to_owned())),
     };
     present(claims, mappings).map(|(path, name, value)| Ok((name.clone(), list(path, value)?))).collect()
 }

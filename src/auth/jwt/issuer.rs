@@ -3,6 +3,7 @@
 
 use super::super::fetch;
 use super::claims::{Times, check_audience};
+use super::error::{ClaimError, JwksError, TokenError};
 use super::keys;
 use super::sources::{DEFAULT_CACHE_TTL, KeySet, Keys, RemoteJwks, Retries};
 use super::token::Token;
@@ -52,10 +53,10 @@ impl Issuer {
         audiences: &[String],
         skew: Duration,
         cache_size: usize,
-    ) -> Result<Issuer, String> {
+    ) -> Result<Issuer, JwksError> {
         let keys = match keys {
             KeySource::Inline(text) => match keys::from_set(text)? {
-                keys if keys.is_empty() => return Err("the key set has no RSA, P-256 or P-384 key".to_owned()),
+                keys if keys.is_empty() => return Err(JwksError::NoUsableKey),
                 keys => Keys::Fixed(KeySet::new(keys, cache_size)),
             },
             KeySource::Url { url, ca, connect, timeout, cache_ttl, retries } => {
@@ -73,7 +74,7 @@ impl Issuer {
     ///
     /// # Errors
     /// Returns an error if the JWKS cannot be fetched or parsed.
-    pub async fn refresh(&self) -> Result<(), String> {
+    pub async fn refresh(&self) -> Result<(), JwksError> {
         self.keys.refresh().await
     }
 
@@ -82,18 +83,18 @@ impl Issuer {
     /// # Errors
     /// Returns an error if the token is malformed, or its issuer, signature, times or audience are
     /// invalid.
-    pub async fn claims(&self, token: &str) -> Result<Map<String, Value>, String> {
+    pub async fn claims(&self, token: &str) -> Result<Map<String, Value>, TokenError> {
         self.claims_at(token, chrono::Utc::now().timestamp()).await
     }
 
-    pub(super) async fn claims_at(&self, token: &str, now: i64) -> Result<Map<String, Value>, String> {
+    pub(super) async fn claims_at(&self, token: &str, now: i64) -> Result<Map<String, Value>, TokenError> {
         let token = Token::parse(token)?;
         let found = token.claims.get("iss").and_then(Value::as_str).unwrap_or_default();
         // Check the issuer first, so that another issuer's token does not trigger a JWKS fetch.
         if !self.name.is_empty() && self.name != found {
-            return Err(format!("error validating claims: invalid issuer (iss) claim {found:?}"));
+            return Err(ClaimError::Issuer(found.to_owned()).into());
         }
-        self.keys.verify(&token).await.map_err(|reason| format!("error verifying token: {reason}"))?;
+        self.keys.verify(&token).await?;
         Times::from_claims(&token.claims)?.check_present(self.skew, now)?;
         check_audience(&token.claims, &self.audiences)?;
         Ok(token.claims)

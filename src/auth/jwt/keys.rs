@@ -1,5 +1,6 @@
 //! Public keys and JWS signature verification (RFC 7518, section 3.1).
 
+use super::error::{ConfigError, JwksError};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature as sig;
@@ -95,11 +96,9 @@ impl Key {
     ///
     /// # Errors
     /// Returns an error if the PEM data is neither, or the key type is unsupported.
-    pub(super) fn from_pem(text: &str) -> Result<Key, String> {
-        let unsupported =
-            || "error parsing public key: the PEM text holds no RSA, P-256 or P-384 public key".to_owned();
+    pub(super) fn from_pem(text: &str) -> Result<Key, ConfigError> {
         let section = <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes()).next();
-        let (section, bytes) = section.and_then(Result::ok).ok_or_else(unsupported)?;
+        let (section, bytes) = section.and_then(Result::ok).ok_or(ConfigError::PublicKey)?;
         let info = match section {
             SectionKind::PublicKey => SubjectPublicKeyInfo::from_der(&bytes).ok().map(|(_, info)| info),
             SectionKind::Certificate => {
@@ -107,7 +106,10 @@ impl Key {
             }
             _ => None,
         };
-        Ok(Key { id: String::new(), material: info.as_ref().and_then(KeyMaterial::from_spki).ok_or_else(unsupported)? })
+        Ok(Key {
+            id: String::new(),
+            material: info.as_ref().and_then(KeyMaterial::from_spki).ok_or(ConfigError::PublicKey)?,
+        })
     }
 
     /// Returns whether `signature` is valid for `signed` under this key.
@@ -175,8 +177,8 @@ impl Jwk {
 ///
 /// # Errors
 /// Returns an error if the input is not a JWKS.
-pub(super) fn from_set(text: &[u8]) -> Result<Vec<Key>, String> {
-    let set: JwkSet = serde_json::from_slice(text).map_err(|error| format!("failed to decode keys: {error}"))?;
+pub(super) fn from_set(text: &[u8]) -> Result<Vec<Key>, JwksError> {
+    let set: JwkSet = serde_json::from_slice(text).map_err(JwksError::Decode)?;
     let keys = set.keys.into_iter().take(MAX_KEYS).filter_map(|key| serde_json::from_value::<Jwk>(key).ok()?.key());
     Ok(keys.collect())
 }

@@ -3,6 +3,7 @@
 //! [`Validator`].
 
 mod claims;
+mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod issuer;
@@ -11,6 +12,7 @@ mod sources;
 mod token;
 
 pub use claims::Times;
+pub use error::{ClaimError, ConfigError, JwksError, ParseError, SignatureError, SourceError, TokenError};
 pub use issuer::{Issuer, KeySource};
 pub use sources::Retries;
 pub use token::is_token;
@@ -72,7 +74,7 @@ impl JwtConfig {
     ///
     /// # Errors
     /// Returns an error for an unknown key or a value of the wrong type.
-    fn read(config: &BTreeMap<String, Value>) -> Result<JwtConfig, String> {
+    fn read(config: &BTreeMap<String, Value>) -> Result<JwtConfig, ConfigError> {
         let mut settings = Settings::new(config);
         let read = JwtConfig {
             validation_pub_keys: settings.strings("JWTValidationPubKeys")?,
@@ -94,42 +96,38 @@ impl JwtConfig {
         let oidc_key = OIDC_ONLY.into_iter().find(|key| settings.is_set(key));
         settings.finish()?;
         match oidc_key {
-            Some(key) => Err(format!("'{key}' must not be set for type \"jwt\"")),
+            Some(key) => Err(ConfigError::OidcOnly(key)),
             None => Ok(read),
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ConfigError> {
         let sources =
             [!self.validation_pub_keys.is_empty(), !self.jwks_url.is_empty(), !self.oidc_discovery_url.is_empty()];
         if sources.iter().filter(|set| **set).count() != 1 {
-            return Err(
-                "exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type \
-                        \"jwt\""
-                    .to_owned(),
-            );
+            return Err(ConfigError::KeySourceCount);
         }
-        for (cert, cert_name, url, url_name) in [
+        for (cert, cert_key, url, url_key) in [
             (&self.jwks_ca_cert, "JWKSCACert", &self.jwks_url, "JWKSURL"),
             (&self.oidc_discovery_ca_cert, "OIDCDiscoveryCACert", &self.oidc_discovery_url, "OIDCDiscoveryURL"),
         ] {
             if !cert.is_empty() && url.is_empty() {
-                return Err(format!("'{cert_name}' should not be set unless '{url_name}' is set"));
+                return Err(ConfigError::CaCertWithoutUrl { cert_key, url_key });
             }
         }
         if let Some(bad) = self.supported_algs.iter().find(|alg| !keys::is_algorithm(alg)) {
-            return Err(format!("Invalid supported algorithm: {bad}"));
+            return Err(ConfigError::UnknownAlgorithm(bad.clone()));
         }
         if !self.algorithms().iter().any(|alg| keys::can_verify(alg)) {
-            return Err("JWTSupportedAlgs contains only ES512, but P-521 signatures are not supported".to_owned());
+            return Err(ConfigError::NoUsableAlgorithm);
         }
-        for (mappings, name) in
+        for (mappings, key) in
             [(&self.claim_mappings, "ClaimMappings"), (&self.list_claim_mappings, "ListClaimMappings")]
         {
             let mut targets: Vec<&String> = mappings.values().collect();
             targets.sort();
             if let Some(pair) = targets.windows(2).find(|pair| pair[0] == pair[1]) {
-                return Err(format!("{name} contains multiple mappings for key {:?}", pair[0]));
+                return Err(ConfigError::DuplicateMapping { key, name: pair[0].clone() });
             }
         }
         Ok(())
@@ -152,7 +150,7 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the configuration is invalid.
-    pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, String> {
+    pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, ConfigError> {
         Validator::from_config(JwtConfig::read(config)?)
     }
 
@@ -160,7 +158,7 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the configuration is invalid.
-    pub fn from_config(config: JwtConfig) -> Result<Validator, String> {
+    pub fn from_config(config: JwtConfig) -> Result<Validator, ConfigError> {
         config.check()?;
         let keys = Keys::from_config(&config)?;
         Ok(Validator { algorithms: config.algorithms(), keys, config })
@@ -170,11 +168,9 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the JWKS cannot be fetched or parsed.
-    pub async fn check_sources(&self) -> Result<(), String> {
-        self.keys.refresh().await.map_err(|reason| match self.config.jwks_url.is_empty() {
-            true => format!("error checking OIDCDiscoveryURL: {reason}"),
-            false => format!("error checking JWKSURL: {reason}"),
-        })
+    pub async fn check_sources(&self) -> Result<(), SourceError> {
+        let key = if self.config.jwks_url.is_empty() { "OIDCDiscoveryURL" } else { "JWKSURL" };
+        self.keys.refresh().await.map_err(|source| SourceError { key, source })
     }
 
     /// Returns an identity with every mapped name set to an empty value.
@@ -190,27 +186,24 @@ impl Validator {
     ///
     /// # Errors
     /// Returns an error if the token is malformed, or its signature or claims are invalid.
-    pub async fn validate(&self, token: &str) -> Result<Identity, String> {
+    pub async fn validate(&self, token: &str) -> Result<Identity, TokenError> {
         let now = chrono::Utc::now().timestamp();
         self.validate_at(token, now).await
     }
 
     /// Validates a token as of the Unix timestamp `now`.
-    async fn validate_at(&self, token: &str, now: i64) -> Result<Identity, String> {
+    async fn validate_at(&self, token: &str, now: i64) -> Result<Identity, TokenError> {
         let token = Token::parse(token)?;
         if !self.algorithms.contains(&token.algorithm) {
-            return Err(format!(
-                "error verifying token: token signed with unsupported algorithm, expected {:?} got {:?}",
-                self.algorithms, token.algorithm
-            ));
+            return Err(SignatureError::Algorithm { expected: self.algorithms.clone(), found: token.algorithm }.into());
         }
-        let issuer = self.keys.verify(&token).await.map_err(|reason| format!("error verifying token: {reason}"))?;
+        let issuer = self.keys.verify(&token).await?;
         let claims = token.claims;
         Times::from_claims(&claims)?.check(self.config.leeways, now)?;
         let found = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
         let bound = [Some(self.config.bound_issuer.as_str()).filter(|issuer| !issuer.is_empty()), issuer.as_deref()];
         if bound.into_iter().flatten().any(|expected| expected != found) {
-            return Err(format!("error validating claims: invalid issuer (iss) claim {found:?}"));
+            return Err(ClaimError::Issuer(found.to_owned()).into());
         }
         // A token with an audience was issued for another application unless that audience is bound. Consul makes an exception
         // for OIDC discovery, since every ID token has one.
@@ -218,7 +211,7 @@ impl Validator {
             && self.config.oidc_discovery_url.is_empty()
             && claims::has_audience(&claims)
         {
-            return Err("error validating claims: audience claim found in JWT but no audiences are bound".to_owned());
+            return Err(ClaimError::UnboundAudience.into());
         }
         claims::check_audience(&claims, &self.config.bound_audiences)?;
         let value = claims::values(&claims, &self.config.claim_mappings)?;

@@ -52,7 +52,7 @@ impl Signer {
     }
 }
 
-fn validator(config: Value) -> Result<Validator, String> {
+fn validator(config: Value) -> Result<Validator, ConfigError> {
     Validator::new(&serde_json::from_value(config).expect("an object"))
 }
 
@@ -165,7 +165,7 @@ async fn invalid_tokens_are_rejected_with_reason() {
     ];
     for (token, reason) in cases {
         let error = validator.validate_at(&token, NOW).await.expect_err(reason);
-        assert!(error.contains(reason), "{error}");
+        assert!(error.to_string().contains(reason), "{error}");
     }
 }
 
@@ -208,7 +208,7 @@ fn invalid_configs_are_rejected_with_consul_messages() {
         ),
     ];
     for (config, text) in cases {
-        assert_eq!(validator(config).err().as_deref(), Some(text));
+        assert_eq!(validator(config).err().expect(text).to_string(), text);
     }
 }
 
@@ -271,7 +271,7 @@ async fn oidc_discovery_locates_jwks_and_binds_issuer() {
     let token = |issuer: &str| signer.token(&json!({"iss": issuer, "exp": NOW + 60}));
     validator.validate_at(&token(&base), NOW).await.expect("accepted");
     let error = validator.validate_at(&token("else"), NOW).await.expect_err("another issuer");
-    assert!(error.contains("invalid issuer"), "{error}");
+    assert!(error.to_string().contains("invalid issuer"), "{error}");
 }
 
 #[tokio::test]
@@ -283,7 +283,7 @@ async fn unreadable_key_source_is_reported_at_config_time() {
         (json!({"OIDCDiscoveryURL": base}), "error checking OIDCDiscoveryURL: GET"),
     ] {
         let error = validator(config).expect("valid").check_sources().await.expect_err(text);
-        assert!(error.starts_with(text), "{error}");
+        assert!(error.to_string().starts_with(text), "{error}");
     }
 }
 
@@ -303,11 +303,13 @@ async fn issuer_checks_times_audience_and_signature() {
     ] {
         match issuer.claims_at(&signer.token(&claims), NOW).await {
             Ok(found) => assert!(expected_error.is_empty() && Value::Object(found) == claims, "{claims}"),
-            Err(reason) => assert!(!expected_error.is_empty() && reason.contains(expected_error), "{claims}: {reason}"),
+            Err(reason) => {
+                assert!(!expected_error.is_empty() && reason.to_string().contains(expected_error), "{claims}: {reason}")
+            }
         }
     }
     let forged = issuer.claims_at(&Signer::new().token(&json!({"iss": "me", "aud": "a"})), NOW).await;
-    assert!(forged.expect_err("another key").contains("no known key"));
+    assert!(matches!(forged, Err(TokenError::Signature(SignatureError::NoStaticKey))));
     let unsigned = signer.sign(json!({"alg": "none"}), &json!({"iss": "me", "aud": "a"}));
     assert!(issuer.claims_at(&unsigned, NOW).await.is_err());
     assert!(Issuer::new(&KeySource::Inline(b"{\"keys\":[]}".to_vec()), "", &[], Duration::ZERO, 0).is_err());

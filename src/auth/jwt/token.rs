@@ -1,5 +1,6 @@
 //! Parser for the JWS compact serialization (RFC 7515, section 7.1).
 
+use super::ParseError;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value};
@@ -31,23 +32,22 @@ impl Token<'_> {
     ///
     /// # Errors
     /// Returns an error if the token is malformed.
-    pub(super) fn parse(text: &str) -> Result<Token<'_>, String> {
-        let malformed = |what: &str| format!("error parsing token: {what}");
-        let (signed, signature) = text.rsplit_once('.').ok_or_else(|| malformed("token must have three parts"))?;
-        let (header, payload) = signed.split_once('.').ok_or_else(|| malformed("token must have three parts"))?;
+    pub(super) fn parse(text: &str) -> Result<Token<'_>, ParseError> {
+        let (signed, signature) = text.rsplit_once('.').ok_or(ParseError::PartCount)?;
+        let (header, payload) = signed.split_once('.').ok_or(ParseError::PartCount)?;
         if payload.contains('.') {
-            return Err(malformed("token must have three parts"));
+            return Err(ParseError::PartCount);
         }
-        let object = |part: &str, what: &str| -> Result<Map<String, Value>, String> {
-            let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| malformed(&format!("{what} is not base64url")))?;
-            serde_json::from_slice(&bytes).map_err(|_| malformed(&format!("{what} is not a JSON object")))
+        let object = |part: &str, what: &'static str| -> Result<Map<String, Value>, ParseError> {
+            let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| ParseError::Base64(what))?;
+            serde_json::from_slice(&bytes).map_err(|_| ParseError::Json(what))
         };
         let header = object(header, "header")?;
         let claims = object(payload, "payload")?;
-        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| malformed("signature is not base64url"))?;
+        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| ParseError::Base64("signature"))?;
         let text_of = |name: &str| header.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
         if header.contains_key("crit") {
-            return Err(malformed("critical header parameters are not supported"));
+            return Err(ParseError::CriticalHeader);
         }
         Ok(Token { algorithm: text_of("alg"), key_id: text_of("kid"), claims, signed, signature })
     }
@@ -57,6 +57,6 @@ impl Token<'_> {
 ///
 /// # Errors
 /// Returns an error if the token is malformed.
-pub fn is_token(text: &str) -> Result<(), String> {
+pub fn is_token(text: &str) -> Result<(), ParseError> {
     Token::parse(text).map(drop)
 }

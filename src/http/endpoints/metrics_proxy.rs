@@ -2,6 +2,7 @@
 //! (`spec/http-api.md` 3.15, `docs/ui.md`).
 
 use crate::call::Call;
+use crate::openapi::operation::{Operation, Param};
 use crate::response::ApiResponse;
 use crate::routes::{VERBATIM, routes};
 use hyper::StatusCode;
@@ -18,6 +19,23 @@ use tribune_types::{Error, Result};
 routes! {
     "/v1/internal/ui/metrics-proxy/" "GET" forward, VERBATIM;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] =
+    &[Operation::get("/v1/internal/ui/metrics-proxy/{path}", "Query the metrics provider")
+        .about("Forwards all query parameters except `token`, `dc`, `ns` and `partition`.")
+        .acls("`node:read` on all nodes and `service:read` on all services")
+        .params(&[Param::path("path", "The path below `ui_config.metrics_proxy.base_url`, such as `api/v1/query`.")])
+        .returns("The provider's response, with the provider's status code.")
+        .statuses(&[
+            (
+                403,
+                "The path is not in `ui_config.metrics_proxy.path_allowlist`, or the caller lacks \
+                 permission.",
+            ),
+            (404, "The UI or the metrics proxy is not enabled."),
+            (502, "The provider is unreachable or responded with a redirect."),
+        ])];
 
 /// The built-in provider, which needs no script files.
 const PROMETHEUS: &str = "prometheus";
@@ -96,7 +114,7 @@ async fn forward(call: &mut Call<'_>) -> Result<ApiResponse> {
     let (status, body) = match fetch::get(&url, &proxy.add_headers).await {
         Ok((status @ 300..400, _)) => return Err(bad_gateway(&format!("provider responded with status {status}"))),
         Ok(response) => response,
-        Err(reason) => return Err(bad_gateway(&reason)),
+        Err(error) => return Err(bad_gateway(&error.to_string())),
     };
     // Keep browsers from treating the body as a page of the agent's origin.
     call.headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

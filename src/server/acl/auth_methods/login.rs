@@ -43,7 +43,7 @@ impl Endpoint for AclLogin {
             // Take a new snapshot, because validation may have been slow.
             let state = server.store().snapshot();
             let rules = state.acl_binding_rules(&mut WatchSet::none(), &method.name).1;
-            let bindings = binding::evaluate(rules.iter().map(AsRef::as_ref), &identity).map_err(Error::new)?;
+            let bindings = binding::evaluate(rules.iter().map(AsRef::as_ref), &identity)?;
             if bindings.is_empty() {
                 return Err(Error::denied(""));
             }

@@ -44,8 +44,8 @@ impl Validators {
 /// # Errors
 /// Returns `Invalid Auth Method: ...` if the configuration is unusable.
 pub(super) async fn check_config(method: &AuthMethod) -> Result<()> {
-    let invalid = |error: Error| error.prefixed("Invalid Auth Method: ");
-    Validator::new(method).map_err(invalid)?.check_sources().await.map_err(invalid)
+    let invalid = |error: &dyn std::error::Error| Error::new(format!("Invalid Auth Method: {error}"));
+    Validator::new(method).map_err(|error| invalid(&error))?.check_sources().await.map_err(|error| invalid(&error))
 }
 
 /// Validates a binding rule against its auth method.
@@ -54,13 +54,13 @@ pub(super) async fn check_config(method: &AuthMethod) -> Result<()> {
 /// Returns an error if the selector, bind type or bind name is invalid.
 pub(super) fn check_content(server: &Server, method: &AuthMethod, rule: &BindingRule) -> Result<()> {
     let blank = server.inner.validators.of(method)?.empty_identity();
-    binding::check(rule, &blank, check_template).map_err(Error::new)
+    binding::check(rule, &blank, check_template).map_err(|error| Error::new(error.to_string()))
 }
 
 /// Validates a templated policy's name and variable.
-fn check_template(name: &str, variable: Option<&str>) -> Result<(), String> {
-    let template = Template::named(name).ok_or_else(|| format!("templated policy not found: {name:?}"))?;
-    template.check(variable).map_err(|error| error.message)
+fn check_template(name: &str, variable: Option<&str>) -> Result<()> {
+    let template = Template::named(name).ok_or_else(|| Error::new(format!("templated policy not found: {name:?}")))?;
+    template.check(variable)
 }
 
 #[cfg(test)]
