@@ -4,6 +4,7 @@
 use crate::connection_limit::ConnectionLimiter;
 use crate::credentials::{Caller, Credentials};
 use crate::dial;
+use crate::error::{AcceptError, HandshakeError};
 use crate::http;
 use crate::policy::{ListenerState, Phase};
 use crate::proxy::Shared;
@@ -93,29 +94,27 @@ fn is_same_ip_or_loopback(from: IpAddr, to: IpAddr) -> bool {
 }
 
 /// Performs the access check or TLS handshake that the listener requires.
-async fn open(downstream: &mut Downstream, mut raw: Raw, limiter: &ConnectionLimiter) -> Result<Stream, String> {
+async fn open(downstream: &mut Downstream, mut raw: Raw, limiter: &ConnectionLimiter) -> Result<Stream, AcceptError> {
     let policy = downstream.state.borrow().policy.clone();
     match &policy.config.accept {
         Accept::Plain => Ok(Stream::plain(raw)),
         Accept::SameHost if is_same_host(&raw) => Ok(Stream::plain(raw)),
-        Accept::SameHost => Err("this listener accepts connections from its own host only".into()),
+        Accept::SameHost => Err(AcceptError::OtherHost),
         Accept::Mesh(_) => accept_mtls(downstream, raw, policy.config.protocol, limiter).await,
         Accept::Tls(_) => {
-            let Some(Ok(terminator)) = &policy.terminator else { return Err("this listener has no TLS".into()) };
+            let Some(Ok(terminator)) = &policy.terminator else { return Err(AcceptError::NoTls) };
             with_handshake_limits(&policy.config, limiter, terminator.accept(raw)).await
         }
         Accept::BySni => {
             let name = with_handshake_limits(&policy.config, limiter, raw.server_name()).await?;
             let found = downstream.shared.virtual_listeners.load().by_name.find(&name).cloned().flatten();
-            downstream.state = found.ok_or_else(|| format!("no listener matches SNI {name:?}"))?;
+            downstream.state = found.ok_or(AcceptError::UnknownSni(name))?;
             let policy = downstream.state.borrow().policy.clone();
             downstream.listener = policy.config.name.as_str().into();
             match &policy.config.accept {
                 Accept::Mesh(_) => accept_mtls(downstream, raw, policy.config.protocol, limiter).await,
                 Accept::Plain => Ok(Stream::plain(raw)),
-                Accept::SameHost | Accept::Tls(_) | Accept::BySni => {
-                    Err("an SNI listener must use mTLS or pass the connection through".into())
-                }
+                Accept::SameHost | Accept::Tls(_) | Accept::BySni => Err(AcceptError::UnsupportedSniListener),
             }
         }
     }
@@ -123,20 +122,21 @@ async fn open(downstream: &mut Downstream, mut raw: Raw, limiter: &ConnectionLim
 
 /// Runs a handshake step. Fails on timeout, or if the handshake is evicted because too many are
 /// pending.
-async fn with_handshake_limits<T>(
+async fn with_handshake_limits<T, E: Into<AcceptError>>(
     config: &Listener,
     limiter: &ConnectionLimiter,
-    part: impl Future<Output = Result<T, String>>,
-) -> Result<T, String> {
+    part: impl Future<Output = Result<T, E>>,
+) -> Result<T, AcceptError> {
     let (limit, mut slot) = (config.handshake_timeout, limiter.begin_handshake());
     let done = tokio::select! {
         done = timeout(limit, part) => done,
-        () = slot.evicted() => return Err("evicted because too many handshakes are pending".into()),
+        () = slot.evicted() => return Err(AcceptError::Evicted),
     };
-    done.unwrap_or_else(|_| {
+    let Ok(result) = done else {
         limits::PROXY_HANDSHAKE_TIME.exceeded();
-        Err(format!("timed out after {limit:?}"))
-    })
+        return Err(AcceptError::Timeout(limit));
+    };
+    result.map_err(Into::into)
 }
 
 async fn accept_mtls(
@@ -144,8 +144,8 @@ async fn accept_mtls(
     raw: Raw,
     protocol: Protocol,
     limiter: &ConnectionLimiter,
-) -> Result<Stream, String> {
-    let credentials = downstream.credentials().ok_or("this proxy has no certificate yet")?;
+) -> Result<Stream, AcceptError> {
+    let credentials = downstream.credentials().ok_or(HandshakeError::NoCredentials)?;
     let config = downstream.state.borrow().policy.config.clone();
     let (stream, caller) = with_handshake_limits(&config, limiter, credentials.accept(raw, protocol)).await?;
     downstream.name = match &caller.id.subject {
@@ -175,7 +175,7 @@ async fn proxy_tcp(mut downstream: Downstream, mut stream: Stream) {
     let hash = downstream.address.map(|address| crate::cluster::hash_of(address.to_string().as_bytes()));
     let connected = match dial::connect(&cluster, &view, credentials.as_deref(), hash, &mut Vec::new()).await {
         Ok(connected) => connected,
-        Err(error) => return failed(&error),
+        Err(error) => return failed(&error.to_string()),
     };
     let access_log = policy.access_log;
     drop((policy, view, credentials));

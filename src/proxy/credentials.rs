@@ -3,8 +3,9 @@
 //! Session resumption is disabled, so an expired certificate or one whose root was removed cannot
 //! be used to reconnect.
 
+use crate::error::HandshakeError;
 use crate::stream::{Raw, Stream};
-use crate::verifier::{MeshVerifier, id_of};
+use crate::verifier::{MeshVerifier, RootsError, UntrustedPeer, id_of};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::server::NoServerSessionStorage;
@@ -17,7 +18,7 @@ use tribune_mesh::entries::mesh::MeshTls;
 use tribune_mesh::entries::parts::TlsBounds;
 use tribune_mesh::proxy_state::{Identity, Protocol};
 use tribune_tls::settings::{provider_with, versions_between};
-use tribune_tls::{go_errors, pem};
+use tribune_tls::{PemError, ProtocolError, pem};
 use tribune_types::name;
 use tribune_types::spiffe::{SpiffeId, Subject};
 
@@ -28,6 +29,32 @@ pub const HTTP1: &[u8] = b"http/1.1";
 pub const HTTP2: &[u8] = b"h2";
 
 static GENERATIONS: AtomicU64 = AtomicU64::new(1);
+
+/// Why an identity is unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum CredentialsError {
+    /// The certificate or the key cannot be loaded.
+    #[error(transparent)]
+    Pem(#[from] PemError),
+    /// The certificate chain is empty.
+    #[error("no certificate")]
+    NoCertificate,
+    /// The certificate has no usable SPIFFE ID.
+    #[error(transparent)]
+    SpiffeId(#[from] UntrustedPeer),
+    /// The roots are unusable.
+    #[error(transparent)]
+    Roots(#[from] RootsError),
+}
+
+/// The TLS settings of the `mesh` entry allow no connection in one direction.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("TLS.{direction} of the mesh entry: {source}")]
+pub struct MeshTlsError {
+    /// `Incoming` or `Outgoing`.
+    direction: &'static str,
+    source: ProtocolError,
+}
 
 /// The mTLS configurations for one identity.
 pub struct Credentials {
@@ -41,8 +68,8 @@ pub struct Credentials {
     pub tls: MeshTls,
     /// Server configurations for TCP, HTTP/1.1 and HTTP/2, or an error if the TLS settings allow no
     /// connection.
-    servers: Result<[Arc<ServerConfig>; 3], String>,
-    client: Result<TlsConnector, String>,
+    servers: Result<[Arc<ServerConfig>; 3], MeshTlsError>,
+    client: Result<TlsConnector, MeshTlsError>,
 }
 
 /// The authenticated client of an mTLS connection.
@@ -59,9 +86,9 @@ impl Credentials {
     ///
     /// # Errors
     /// Returns an error if the certificate or key cannot be parsed, or if there is no trusted root.
-    pub fn new(identity: &Identity, tls: MeshTls) -> Result<Credentials, String> {
+    pub fn new(identity: &Identity, tls: MeshTls) -> Result<Credentials, CredentialsError> {
         let own = pem::identity_of(identity.chain.as_bytes(), identity.key.as_bytes())?;
-        let id = own.cert.first().map(id_of).ok_or("no certificate")??;
+        let id = own.cert.first().map(id_of).ok_or(CredentialsError::NoCertificate)??;
         let trust = Arc::new(MeshVerifier::new(&identity.roots)?);
         let resolver = Arc::new(SingleCertAndKey::from(own.clone()));
         let key = &*own.key;
@@ -100,17 +127,16 @@ impl Credentials {
     /// # Errors
     /// Returns an error if the handshake fails, or if the client's certificate is missing or
     /// untrusted.
-    pub async fn accept(&self, stream: Raw, protocol: Protocol) -> Result<(Stream, Caller), String> {
-        let servers = self.servers.as_ref().map_err(String::clone)?;
+    pub async fn accept(&self, stream: Raw, protocol: Protocol) -> Result<(Stream, Caller), HandshakeError> {
+        let servers = self.servers.as_ref().map_err(MeshTlsError::clone)?;
         let config = match protocol {
             Protocol::Tcp => &servers[0],
             Protocol::Http => &servers[1],
             Protocol::Http2 | Protocol::Grpc => &servers[2],
         };
-        let stream =
-            TlsAcceptor::from(config.clone()).accept(stream).await.map_err(|error| describe_handshake_error(&error))?;
+        let stream = TlsAcceptor::from(config.clone()).accept(stream).await.map_err(HandshakeError::failed)?;
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let leaf = leaf.ok_or("tls: client didn't provide a certificate")?;
+        let leaf = leaf.ok_or(HandshakeError::NoClientCertificate)?;
         let caller = Caller { id: id_of(leaf)?, fingerprint: sha256(leaf) };
         Ok((Stream::tls(stream.into()), caller))
     }
@@ -126,18 +152,18 @@ impl Credentials {
         sni: ServerName<'static>,
         expected: &[SpiffeId],
         protocol: Protocol,
-    ) -> Result<Stream, String> {
-        let client = self.client.as_ref().map_err(String::clone)?;
+    ) -> Result<Stream, HandshakeError> {
+        let client = self.client.as_ref().map_err(MeshTlsError::clone)?;
         let connecting = match protocol {
             Protocol::Tcp => client.connect(sni, stream),
             Protocol::Http => client.with_alpn(vec![HTTP1.to_vec()]).connect(sni, stream),
             Protocol::Http2 | Protocol::Grpc => client.with_alpn(vec![HTTP2.to_vec()]).connect(sni, stream),
         };
-        let stream = connecting.await.map_err(|error| describe_handshake_error(&error))?;
-        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).ok_or("tls: no certificate")?;
-        let id = id_of(leaf)?;
+        let stream = connecting.await.map_err(HandshakeError::failed)?;
+        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let id = id_of(leaf.ok_or(HandshakeError::NoServerCertificate)?)?;
         if !expected.iter().any(|expected| is_same(expected, &id)) {
-            return Err(format!("unexpected peer identity {}", id.uri()));
+            return Err(HandshakeError::UnexpectedIdentity(id.uri()));
         }
         Ok(Stream::tls(stream.into()))
     }
@@ -160,23 +186,23 @@ fn provider_for_key(suites: &[String], key: &dyn SigningKey) -> Arc<CryptoProvid
 /// Versions before 1.2 and insecure cipher suites are never enabled. If that leaves nothing, it
 /// logs and returns an error.
 fn build_tls_config<T>(
-    direction: &str,
+    direction: &'static str,
     bounds: Option<&TlsBounds>,
     key: &dyn SigningKey,
     make: impl FnOnce(Arc<CryptoProvider>, &[&'static SupportedProtocolVersion]) -> Result<T, Error>,
-) -> Result<T, String> {
+) -> Result<T, MeshTlsError> {
     let unbound = TlsBounds::default();
     let TlsBounds { tls_min_version: min_version, tls_max_version: max_version, cipher_suites } =
         bounds.unwrap_or(&unbound);
     if ["TLSv1_0", "TLSv1_1"].contains(&min_version.as_str()) {
         tracing::warn!(target: "proxy", direction, min_version, "the mesh entry allows TLS versions that this proxy does not support; its minimum is 1.2");
     }
-    let made = versions_between(min_version, max_version).map_err(str::to_owned).and_then(|versions| {
-        make(provider_for_key(cipher_suites, key), versions).map_err(|error| go_errors::error_message(&error, ""))
-    });
-    made.map_err(|error| {
+    let made = versions_between(min_version, max_version)
+        .and_then(|versions| Ok(make(provider_for_key(cipher_suites, key), versions)?));
+    made.map_err(|source| {
+        let error = source.to_string();
         tracing::error!(target: "proxy", direction, error, "the TLS settings of the mesh entry allow no connection");
-        format!("TLS.{direction} of the mesh entry: {error}")
+        MeshTlsError { direction, source }
     })
 }
 
@@ -192,11 +218,6 @@ fn is_same(one: &SpiffeId, other: &SpiffeId) -> bool {
         (one, other) => one == other,
     };
     one.host.eq_ignore_ascii_case(&other.host) && one.datacenter == other.datacenter && same_subject
-}
-
-/// Returns a readable message for a handshake error.
-pub fn describe_handshake_error(error: &std::io::Error) -> String {
-    go_errors::tls_error(error).map_or_else(|| error.to_string(), |error| go_errors::error_message(error, "this proxy"))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Connects to upstream instances: opens the socket and performs the TLS handshake.
 
-use crate::cluster::{Choice, Cluster, DisplayAddress, View};
+use crate::cluster::{Choice, Cluster, View};
 use crate::credentials::Credentials;
+use crate::error::{ConnectError, DialError, HandshakeError};
 use crate::instance::Instance;
 use crate::stream::{Raw, Stream};
 use socket2::{SockRef, TcpKeepalive};
@@ -36,7 +37,7 @@ pub async fn connect(
     credentials: Option<&Credentials>,
     hash: Option<u64>,
     tried: &mut Vec<Arc<Instance>>,
-) -> Result<Connected, String> {
+) -> Result<Connected, ConnectError> {
     let mut failure = None;
     for _ in 0..MAX_CONNECT_ATTEMPTS {
         let Some(choice) = cluster.choose(view, hash, tried) else { break };
@@ -48,7 +49,7 @@ pub async fn connect(
             }
         }
     }
-    Err(failure.unwrap_or_else(|| format!("{} has no healthy instance", cluster.name)))
+    Err(failure.unwrap_or_else(|| ConnectError::NoHealthyInstance { cluster: cluster.name.clone() }))
 }
 
 /// Connects to the chosen instance.
@@ -61,22 +62,22 @@ pub async fn connect_instance(
     credentials: Option<&Credentials>,
     choice: &Choice,
     protocol: Protocol,
-) -> Result<Stream, String> {
+) -> Result<Stream, ConnectError> {
     let labels = cluster.labels();
     let (started, address) = (Instant::now(), &choice.busy.instance().address);
     let connecting = async {
-        let raw = open(address).await.map_err(|error| error.to_string())?;
+        let raw = open(address).await?;
         let Some(peer) = &choice.tier.peer else {
             return match &choice.tier.external_tls {
-                Some(exit) => exit.connect(raw, address, protocol).await,
+                Some(exit) => Ok(exit.connect(raw, address, protocol).await?),
                 None => Ok(Stream::plain(raw)),
             };
         };
-        let credentials = credentials.ok_or("this proxy has no certificate yet")?;
-        credentials.connect(raw, peer.sni.clone(), &peer.ids, protocol).await
+        let credentials = credentials.ok_or(HandshakeError::NoCredentials)?;
+        Ok(credentials.connect(raw, peer.sni.clone(), &peer.ids, protocol).await?)
     };
     let limit = view.config.connect_timeout;
-    let made = timeout(limit, connecting).await.unwrap_or_else(|_| Err(format!("connect timed out after {limit:?}")));
+    let made = timeout(limit, connecting).await.unwrap_or(Err(DialError::Timeout(limit)));
     match made {
         Ok(stream) => {
             metrics::measure_since_labels("proxy.upstream.connect_time", started, &labels);
@@ -85,7 +86,7 @@ pub async fn connect_instance(
         Err(error) => {
             metrics::counter_labels("proxy.upstream.connect_failed", 1, &labels);
             cluster.record_result(view, choice, false);
-            let error = format!("{}: {error}", DisplayAddress(address));
+            let error = ConnectError::Instance { address: address.clone(), source: Box::new(error) };
             tracing::debug!(target: "proxy", upstream = %cluster.name, %error, "failed to connect to upstream instance");
             Err(error)
         }

@@ -1,8 +1,9 @@
 //! TLS with clients and services outside the mesh: termination at gateways, and origination to
 //! external services. Certificate files are reloaded when they change.
 
-use crate::credentials::{Credentials, HTTP1, HTTP2, describe_handshake_error, sha256};
-use crate::file;
+use crate::credentials::{Credentials, HTTP1, HTTP2, sha256};
+use crate::error::HandshakeError;
+use crate::file::{self, FileError};
 use crate::stream::{Raw, Stream};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tribune_mesh::proxy_state::{Address, Certificate, ClientTls, KeyPair, Pem, Protocol, ServerTls};
 use tribune_tls::settings::{provider_with, versions_between};
-use tribune_tls::{Alpn, Clients, Identity, Roots, go_errors, pem};
+use tribune_tls::{Alpn, Clients, Identity, PemError, ProtocolError, Roots, pem};
 
 /// The proxy's current credentials, which are swapped on rotation.
 pub type SharedCredentials = Arc<ArcSwapOption<Credentials>>;
@@ -35,19 +36,39 @@ impl Owner {
     }
 }
 
+/// Why the certificates of a listener or an external service are unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum CertificateError {
+    /// The sources have not been read yet.
+    #[error("not loaded yet")]
+    NotLoaded,
+    /// A file could not be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// A certificate or key is invalid.
+    #[error(transparent)]
+    Pem(#[from] PemError),
+    /// The sources are not one certificate chain and one key.
+    #[error("expected a certificate and a key")]
+    NotKeyPair,
+    /// There is no CA to verify the server with.
+    #[error("no CA certificate is configured")]
+    NoCa,
+}
+
 /// A value built from PEM sources and rebuilt when one of their files changes.
 struct Reloadable<T> {
     owner: Owner,
     sources: Vec<Pem>,
-    make: fn(&[Vec<u8>]) -> Result<T, String>,
+    make: fn(&[Vec<u8>]) -> Result<T, CertificateError>,
     /// Digest of the sources at the last reload.
     seen: Mutex<String>,
-    value: ArcSwap<Result<T, String>>,
+    value: ArcSwap<Result<T, Arc<CertificateError>>>,
 }
 
 impl<T> Reloadable<T> {
-    fn new(owner: Owner, sources: Vec<Pem>, make: fn(&[Vec<u8>]) -> Result<T, String>) -> Reloadable<T> {
-        let value = ArcSwap::from_pointee(Err("not loaded yet".to_owned()));
+    fn new(owner: Owner, sources: Vec<Pem>, make: fn(&[Vec<u8>]) -> Result<T, CertificateError>) -> Reloadable<T> {
+        let value = ArcSwap::from_pointee(Err(Arc::new(CertificateError::NotLoaded)));
         let reloadable = Reloadable { owner, sources, make, seen: Mutex::default(), value };
         reloadable.refresh();
         reloadable
@@ -59,12 +80,12 @@ impl<T> Reloadable<T> {
             Pem::Text(text) => Ok(text.clone().into_bytes()),
             Pem::File(path) => file::read(&path.to_string_lossy()),
         };
-        let pems: Result<Vec<_>, String> = self.sources.iter().map(load).collect();
-        let digest = sha256(&pems.as_ref().map_or_else(|error| error.clone().into_bytes(), |pems| pems.concat()));
+        let pems: Result<Vec<_>, FileError> = self.sources.iter().map(load).collect();
+        let digest = sha256(&pems.as_ref().map_or_else(|error| error.to_string().into_bytes(), |pems| pems.concat()));
         if std::mem::replace(&mut *self.seen.lock(), digest.clone()) == digest {
             return;
         }
-        let new = pems.and_then(|pems| (self.make)(&pems));
+        let new = pems.map_err(CertificateError::from).and_then(|pems| (self.make)(&pems)).map_err(Arc::new);
         if let Err(error) = &new {
             let Owner { proxy, name } = &self.owner;
             let remedy = match self.sources.iter().any(|source| matches!(source, Pem::File(_))) {
@@ -80,9 +101,9 @@ impl<T> Reloadable<T> {
     }
 }
 
-fn pair(pems: &[Vec<u8>]) -> Result<Identity, String> {
-    let [chain, key] = pems else { return Err("expected a certificate and a key".into()) };
-    pem::identity_of(chain, key)
+fn pair(pems: &[Vec<u8>]) -> Result<Identity, CertificateError> {
+    let [chain, key] = pems else { return Err(CertificateError::NotKeyPair) };
+    Ok(pem::identity_of(chain, key)?)
 }
 
 /// One of the certificates of a listener.
@@ -138,7 +159,7 @@ impl TlsTerminator {
         protocol: Protocol,
         own: &SharedCredentials,
         owner: &Owner,
-    ) -> Result<TlsTerminator, String> {
+    ) -> Result<TlsTerminator, ProtocolError> {
         let source = |certificate: &Certificate| match certificate {
             Certificate::Own => Some(CertSource::Own),
             Certificate::Pem(KeyPair { chain, key }) => {
@@ -152,8 +173,7 @@ impl TlsTerminator {
         let certificates = settings.certificates.iter().filter_map(source).collect();
         let resolver = Arc::new(SniResolver { own: own.clone(), certificates });
         let mut config = ServerConfig::builder_with_provider(provider_with(&settings.ciphers))
-            .with_protocol_versions(versions_between(&settings.min_version, &settings.max_version)?)
-            .map_err(|error| go_errors::error_message(&error, ""))?
+            .with_protocol_versions(versions_between(&settings.min_version, &settings.max_version)?)?
             .with_no_client_auth()
             .with_cert_resolver(resolver.clone());
         let alpn: &[&[u8]] = match protocol {
@@ -178,9 +198,9 @@ impl TlsTerminator {
     ///
     /// # Errors
     /// Returns an error if the handshake fails.
-    pub async fn accept(&self, stream: Raw) -> Result<Stream, String> {
+    pub async fn accept(&self, stream: Raw) -> Result<Stream, HandshakeError> {
         let handshake = TlsAcceptor::from(self.config.clone()).accept(stream).await;
-        handshake.map(|stream| Stream::tls(stream.into())).map_err(|error| describe_handshake_error(&error))
+        handshake.map(|stream| Stream::tls(stream.into())).map_err(HandshakeError::failed)
     }
 }
 
@@ -202,7 +222,7 @@ impl TlsOriginator {
         let own = settings.certificate.iter().flat_map(|pair| [&pair.chain, &pair.key]);
         let sources = std::iter::once(&settings.ca_certs).chain(own).cloned().collect();
         let clients = |pems: &[Vec<u8>]| {
-            let (ca_certs, own) = pems.split_first().ok_or("no CA certificate is configured")?;
+            let (ca_certs, own) = pems.split_first().ok_or(CertificateError::NoCa)?;
             let roots = Roots::Given(Arc::new(pem::store(&pem::certificates(ca_certs)?)));
             Ok(Clients::new(roots, if own.is_empty() { None } else { Some(pair(own)?) }))
         };
@@ -218,26 +238,26 @@ impl TlsOriginator {
     ///
     /// # Errors
     /// Returns an error if the handshake fails or the certificate files are invalid.
-    pub async fn connect(&self, stream: Raw, address: &Address, protocol: Protocol) -> Result<Stream, String> {
+    pub async fn connect(&self, stream: Raw, address: &Address, protocol: Protocol) -> Result<Stream, HandshakeError> {
         let alpn = match protocol {
             Protocol::Tcp => Alpn::Nothing,
             Protocol::Http => Alpn::Http1,
             Protocol::Http2 | Protocol::Grpc => Alpn::H2,
         };
-        let config = self.clients.value.load().as_ref().as_ref().map_err(String::clone)?.get(false, alpn)?;
+        let config = match &**self.clients.value.load() {
+            Ok(clients) => clients.get(false, alpn)?,
+            Err(error) => return Err(HandshakeError::Certificates(error.clone())),
+        };
         let name = match address {
             _ if !self.name.is_empty() => ServerName::try_from(self.name.clone()),
             Address::Tcp(address) => Ok(ServerName::IpAddress(address.ip().into())),
             Address::Host(host, _) => ServerName::try_from(host.clone()),
-            Address::Unix(_) => return Err("a Unix socket has no host name to verify: set SNI".into()),
+            Address::Unix(_) => return Err(HandshakeError::NoServerName),
         };
-        let name = name.map_err(|_| "invalid TLS server name: set SNI".to_owned())?;
+        let name = name.map_err(|_| HandshakeError::InvalidServerName)?;
         let server_name = name.to_str().into_owned();
         let handshake = TlsConnector::from(config).connect(name, stream).await;
-        let failed = |error: std::io::Error| {
-            go_errors::tls_error(&error)
-                .map_or_else(|| error.to_string(), |error| go_errors::error_message(error, &server_name))
-        };
+        let failed = |source| HandshakeError::Failed { name: server_name.into(), source };
         handshake.map(|stream| Stream::tls(stream.into())).map_err(failed)
     }
 }

@@ -1,7 +1,7 @@
 //! JWT authentication for inbound requests. Verified claims are passed to the intention rules
 //! (`spec/mesh.md` 2.12).
 
-use crate::file;
+use crate::file::{self, FileError};
 use crate::http::heads::remove_with_aliases;
 use crate::matching::parameter;
 use base64::Engine;
@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tribune_auth::jwt::{Issuer, KeySource, Retries};
+use tribune_auth::jwt::{Issuer, JwksError, KeySource, Retries, TokenError};
 use tribune_mesh::entries::JwtProvider;
 use tribune_mesh::entries::certificates::{KeyRetries, KeySet, RemoteKeys, TokenLocation};
 use tribune_mesh::entries::intentions::{Claim, JwtRequirement};
@@ -31,10 +31,54 @@ const MAX_TOKENS: usize = 8;
 /// The `Authorization` prefix and the query parameter used when a provider has no locations.
 const DEFAULT_LOCATIONS: (&str, &str) = ("Bearer ", "access_token");
 
+/// Why a provider's keys are unavailable.
+#[derive(Debug, thiserror::Error)]
+enum ProviderError {
+    /// The provider has neither a local nor a remote JWKS.
+    #[error("no JWKS is configured")]
+    NoJwks,
+    /// The JWKS file or the CA file could not be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The inline JWKS cannot be decoded.
+    #[error("the JWKS is not valid base64: {0}")]
+    Base64(#[from] base64::DecodeError),
+    /// The environment variable that holds the CA certificates could not be read.
+    #[error("{name}: {source}")]
+    Environment {
+        name: String,
+        /// The cause.
+        source: std::env::VarError,
+    },
+    /// The CA certificates are not UTF-8.
+    #[error("the CA certificates of the JWKS server are not valid PEM")]
+    CaEncoding,
+    /// The keys or the CA certificates are invalid.
+    #[error(transparent)]
+    Jwks(#[from] JwksError),
+}
+
+/// Why a request has no valid token for a provider.
+#[derive(Debug, thiserror::Error)]
+pub enum JwtError {
+    /// The provider's keys are unavailable.
+    #[error("no keys are available to verify it")]
+    NoKeys,
+    /// None of the provider's locations holds a token.
+    #[error("the request has no token")]
+    NoToken,
+    /// The last token exceeds the size limit.
+    #[error("the token is longer than {MAX_TOKEN_BYTES} bytes")]
+    TooLong,
+    /// The last token failed verification.
+    #[error(transparent)]
+    Invalid(TokenError),
+}
+
 /// A JWT provider with its keys.
 pub struct Provider {
     config: Arc<JwtProvider>,
-    issuer: Result<Issuer, String>,
+    issuer: Result<Issuer, ProviderError>,
 }
 
 /// The providers in use by any listener. Sharing them keeps fetched keys across rule changes.
@@ -56,7 +100,7 @@ struct VerifiedJwt {
 
 /// The verification result of a request for each provider.
 #[derive(Default)]
-pub struct JwtResults(Vec<(Arc<Provider>, Result<VerifiedJwt, String>)>);
+pub struct JwtResults(Vec<(Arc<Provider>, Result<VerifiedJwt, JwtError>)>);
 
 /// Whether a request's tokens satisfy a requirement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +142,7 @@ impl Providers {
 
 /// Returns the PEM-encoded CAs that verify the JWKS server, or an empty string to use the system
 /// roots.
-fn trusted_cas(keys: &RemoteKeys) -> Result<String, String> {
+fn trusted_cas(keys: &RemoteKeys) -> Result<String, ProviderError> {
     let certificates = keys.jwks_cluster.as_ref().and_then(|cluster| cluster.tls_certificates.as_ref());
     let Some(trusted) = certificates.and_then(|certificates| certificates.trusted_ca.as_ref()) else {
         return Ok(String::new());
@@ -106,10 +150,12 @@ fn trusted_cas(keys: &RemoteKeys) -> Result<String, String> {
     let bytes = match (trusted.filename.as_str(), trusted.environment_variable.as_str()) {
         ("", "") if trusted.inline_bytes.is_empty() => return Ok(trusted.inline_string.clone()),
         ("", "") => trusted.inline_bytes.0.to_vec(),
-        ("", name) => return std::env::var(name).map_err(|error| format!("{name}: {error}")),
+        ("", name) => {
+            return std::env::var(name).map_err(|source| ProviderError::Environment { name: name.to_owned(), source });
+        }
         (path, _) => file::read(path)?,
     };
-    String::from_utf8(bytes).map_err(|_| "the CA certificates of the JWKS server are not valid PEM".to_owned())
+    String::from_utf8(bytes).map_err(|_| ProviderError::CaEncoding)
 }
 
 /// Converts a duration from a config entry. Negative values become zero.
@@ -130,15 +176,12 @@ fn retries(policy: &KeyRetries) -> Retries {
     }
 }
 
-fn source(keys: Option<&KeySet>) -> Result<KeySource, String> {
+fn source(keys: Option<&KeySet>) -> Result<KeySource, ProviderError> {
     match keys {
         Some(KeySet { local: Some(local), .. }) if !local.filename.is_empty() => {
-            file::read(&local.filename).map(KeySource::Inline)
+            Ok(KeySource::Inline(file::read(&local.filename)?))
         }
-        Some(KeySet { local: Some(local), .. }) => STANDARD
-            .decode(&local.jwks)
-            .map(KeySource::Inline)
-            .map_err(|error| format!("the JWKS is not valid base64: {error}")),
+        Some(KeySet { local: Some(local), .. }) => Ok(KeySource::Inline(STANDARD.decode(&local.jwks)?)),
         Some(KeySet { remote: Some(remote), .. }) => Ok(KeySource::Url {
             url: remote.uri.clone(),
             ca: trusted_cas(remote)?,
@@ -147,7 +190,7 @@ fn source(keys: Option<&KeySet>) -> Result<KeySource, String> {
             cache_ttl: time(remote.cache_duration),
             retries: remote.retry_policy.as_ref().map(retries).unwrap_or_default(),
         }),
-        _ => Err("no JWKS is configured".to_owned()),
+        _ => Err(ProviderError::NoJwks),
     }
 }
 
@@ -156,17 +199,17 @@ impl Provider {
         let skew = Duration::from_secs(u64::try_from(config.clock_skew_seconds).unwrap_or(0));
         let cache_size = config.cache_config.as_ref().and_then(|cache| usize::try_from(cache.size).ok()).unwrap_or(0);
         let issuer = source(config.json_web_key_set.as_ref())
-            .and_then(|keys| Issuer::new(&keys, &config.issuer, &config.audiences, skew, cache_size));
+            .and_then(|keys| Ok(Issuer::new(&keys, &config.issuer, &config.audiences, skew, cache_size)?));
         let provider = Arc::new(Provider { config: config.clone(), issuer });
         let early = provider.clone();
         tokio::spawn(async move {
-            let read = match &early.issuer {
-                Ok(issuer) => issuer.refresh().await,
-                Err(error) => Err(error.clone()),
-            };
-            if let Err(error) = read {
+            let report = |error: &dyn std::error::Error| {
                 let provider = early.config.name.as_str();
                 tracing::error!(target: "proxy", provider, %error, "failed to load JWKS, rejecting the provider's tokens");
+            };
+            match &early.issuer {
+                Ok(issuer) => issuer.refresh().await.unwrap_or_else(|error| report(&error)),
+                Err(error) => report(error),
             }
         });
         provider
@@ -204,13 +247,13 @@ impl Provider {
     }
 
     /// Returns the first valid token of a request.
-    async fn verify(&self, head: &Parts) -> Result<VerifiedJwt, String> {
-        let issuer = self.issuer.as_ref().map_err(|_| "no keys are available to verify it".to_owned())?;
-        let mut reason = "the request has no token".to_owned();
+    async fn verify(&self, head: &Parts) -> Result<VerifiedJwt, JwtError> {
+        let issuer = self.issuer.as_ref().map_err(|_| JwtError::NoKeys)?;
+        let mut reason = JwtError::NoToken;
         for (token, strip_header) in self.candidates(head) {
             if token.len() > MAX_TOKEN_BYTES {
                 limits::PROXY_HEADERS.exceeded();
-                reason = format!("the token is longer than {MAX_TOKEN_BYTES} bytes");
+                reason = JwtError::TooLong;
                 continue;
             }
             match issuer.claims(&token).await {
@@ -218,7 +261,7 @@ impl Provider {
                     let payload = token.split('.').nth(1).unwrap_or_default().to_owned();
                     return Ok(VerifiedJwt { claims, payload, strip_header });
                 }
-                Err(error) => reason = error,
+                Err(error) => reason = JwtError::Invalid(error),
             }
         }
         Err(reason)
@@ -269,11 +312,11 @@ impl JwtResults {
     }
 
     /// Returns the reason why there is no valid token.
-    pub fn failure_reason(&self) -> &str {
-        self.0.iter().find_map(|(_, result)| result.as_ref().err()).map_or("the request has no token", String::as_str)
+    pub fn failure_reason(&self) -> &JwtError {
+        self.0.iter().find_map(|(_, result)| result.as_ref().err()).unwrap_or(&JwtError::NoToken)
     }
 
-    /// Returns `head` with the headers that the application receives after [`Shown::apply`].
+    /// Returns `head` with the headers that the application receives after [`JwtResults::apply`].
     pub fn applied_to<'a>(&self, head: &'a Parts) -> Cow<'a, Parts> {
         let mut head = Cow::Borrowed(head);
         if !self.0.is_empty() {

@@ -16,12 +16,14 @@
 //! | `cluster`, `instance`, `rng` | load balancing, circuit breaking, outlier ejection |
 //! | `dial`, `stream`, `tunnel` | upstream connections and TCP proxying |
 //! | `http/` | HTTP proxying: headers, bodies, retries, responses, connection pools |
+//! | `error` | why a handshake, an upstream connection or a request failed |
 
 mod cluster;
 mod connection;
 mod connection_limit;
 mod credentials;
 mod dial;
+mod error;
 mod external_tls;
 mod file;
 mod http;

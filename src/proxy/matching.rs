@@ -7,11 +7,25 @@ use hyper::{Method, Uri};
 use percent_encoding::percent_decode_str;
 use regex::Regex;
 use std::borrow::Cow;
-use tribune_filter::go_regex::compile_whole;
+use tribune_filter::go_regex::{RegexError, compile_whole};
 use tribune_mesh::proxy_state::{Action, FieldMatch, PathMatch, Permission, RequestMatch, ValueMatch};
 
 /// The ways in which applications interpret a path. Intentions must allow a request under each.
 pub const INTERPRETATIONS: [fn(&str) -> Cow<'_, str>; 3] = [loose, envoy_normalized, decoded];
+
+/// Why match criteria do not compile.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MatchError {
+    /// A regular expression is invalid.
+    #[error(transparent)]
+    Regex(#[from] RegexError),
+    /// This is not a valid header name.
+    #[error("invalid header name {0:?}")]
+    HeaderName(String),
+    /// This is not a valid method.
+    #[error("invalid method {0:?}")]
+    Method(String),
+}
 
 /// A compiled [`RequestMatch`].
 #[derive(Debug)]
@@ -62,8 +76,8 @@ enum RepeatMode {
 const AUTHORITY: &str = ":authority";
 
 impl StringMatcher {
-    fn regex(expression: &str, ignore_case: bool) -> Result<StringMatcher, String> {
-        compile_whole(expression, ignore_case).map(|regex| StringMatcher::Regex(Box::new(regex)))
+    fn regex(expression: &str, ignore_case: bool) -> Result<StringMatcher, MatchError> {
+        Ok(StringMatcher::Regex(Box::new(compile_whole(expression, ignore_case)?)))
     }
 
     fn folded(self, ignore_case: bool) -> StringMatcher {
@@ -82,7 +96,11 @@ impl StringMatcher {
 
     /// Compiles a path condition. `read` is applied to its literal value, as it is to request
     /// paths.
-    fn of_path(path: &PathMatch, ignore_case: bool, read: fn(&str) -> Cow<'_, str>) -> Result<StringMatcher, String> {
+    fn of_path(
+        path: &PathMatch,
+        ignore_case: bool,
+        read: fn(&str) -> Cow<'_, str>,
+    ) -> Result<StringMatcher, MatchError> {
         Ok(match path {
             PathMatch::Any => StringMatcher::Any,
             PathMatch::Exact(text) => StringMatcher::Exact(read(text).into_owned()).folded(ignore_case),
@@ -91,7 +109,7 @@ impl StringMatcher {
         })
     }
 
-    fn of_value(value: &ValueMatch, ignore_case: bool) -> Result<StringMatcher, String> {
+    fn of_value(value: &ValueMatch, ignore_case: bool) -> Result<StringMatcher, MatchError> {
         Ok(match value {
             ValueMatch::Present => StringMatcher::Any,
             ValueMatch::Exact(text) => StringMatcher::Exact(text.clone()).folded(ignore_case),
@@ -126,7 +144,7 @@ impl StringMatcher {
 }
 
 impl<N> Field<N> {
-    fn new(name: N, field: &FieldMatch) -> Result<Field<N>, String> {
+    fn new(name: N, field: &FieldMatch) -> Result<Field<N>, MatchError> {
         let value = StringMatcher::of_value(&field.value, field.ignore_case)?;
         Ok(Field { name, value, invert: field.invert, repeat_mode: RepeatMode::Joined })
     }
@@ -187,7 +205,7 @@ impl Matcher {
     ///
     /// # Errors
     /// Returns the errors of [`Matcher::new`].
-    pub fn of(permission: &Permission) -> Result<Matcher, String> {
+    pub fn of(permission: &Permission) -> Result<Matcher, MatchError> {
         let mut matcher = Matcher::new(&permission.matches)?;
         let RequestMatch { path, ignore_case, .. } = &permission.matches;
         let is_encoded = matches!(path, PathMatch::Exact(text) | PathMatch::Prefix(text) if text.contains('%'));
@@ -207,14 +225,14 @@ impl Matcher {
     ///
     /// # Errors
     /// Returns an error if a regular expression, header name or method is invalid.
-    pub fn new(criteria: &RequestMatch) -> Result<Matcher, String> {
+    pub fn new(criteria: &RequestMatch) -> Result<Matcher, MatchError> {
         let header = |field: &FieldMatch| {
             let name = if field.name.eq_ignore_ascii_case(AUTHORITY) { "host" } else { &field.name };
-            let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("invalid header name {name:?}"))?;
+            let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| MatchError::HeaderName(name.to_owned()))?;
             Field::new(name, field)
         };
         let method = |name: &String| {
-            Method::from_bytes(name.to_ascii_uppercase().as_bytes()).map_err(|_| format!("invalid method {name:?}"))
+            Method::from_bytes(name.to_ascii_uppercase().as_bytes()).map_err(|_| MatchError::Method(name.clone()))
         };
         let path = StringMatcher::of_path(&criteria.path, criteria.ignore_case, |text| text.into())?;
         let interpreted = |interpret| match &path {
@@ -505,6 +523,6 @@ mod tests {
         let path = RequestMatch { path: PathMatch::Regex("(".into()), ..RequestMatch::default() };
         assert!(Matcher::new(&path).is_err());
         let header = RequestMatch { headers: vec![field("a b", ValueMatch::Present)], ..RequestMatch::default() };
-        assert_eq!(Matcher::new(&header).map(drop), Err("invalid header name \"a b\"".into()));
+        assert_eq!(Matcher::new(&header).map(drop), Err(MatchError::HeaderName("a b".into())));
     }
 }

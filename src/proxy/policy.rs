@@ -5,7 +5,7 @@ use crate::credentials::Credentials;
 use crate::external_tls::{Owner, TlsTerminator};
 use crate::http::heads::Changes;
 use crate::jwt_authn::JwtAuthenticator;
-use crate::matching::{self, Matcher};
+use crate::matching::{self, MatchError, Matcher};
 use crate::names::{ANY, HostMap, normalize_host};
 use crate::normalize::Normalizer;
 use crate::proxy::Shared;
@@ -16,6 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tribune_mesh::entries::mesh::MeshTls;
 use tribune_mesh::proxy_state::{self as model, Accept};
+use tribune_tls::ProtocolError;
 
 /// Clusters by name.
 pub type Clusters = HashMap<String, Arc<Cluster>>;
@@ -44,7 +45,7 @@ pub struct Policy {
     /// Listener-specific credentials, if any.
     pub credentials: Option<Arc<Credentials>>,
     /// TLS termination for clients outside the mesh, or the error that prevents it.
-    pub terminator: Option<Result<TlsTerminator, String>>,
+    pub terminator: Option<Result<TlsTerminator, ProtocolError>>,
     /// Routes in match order.
     pub routes: Vec<Route>,
     /// Route indexes by host; `None` if no route has hosts.
@@ -101,7 +102,7 @@ impl Headers {
 }
 
 impl Route {
-    fn new(config: &model::Route, clusters: &Clusters, seed: u64) -> Result<Route, String> {
+    fn new(config: &model::Route, clusters: &Clusters, seed: u64) -> Result<Route, MatchError> {
         let mut cumulative_weight = 0;
         let split = |split: &model::Split| {
             cumulative_weight += u64::from(split.weight);
@@ -164,6 +165,7 @@ impl Policy {
             _ => None,
         };
         if let Some(Err(error)) = &terminator {
+            let error = error.to_string();
             tracing::error!(target: "proxy", listener = config.name, error, "invalid TLS settings, the listener rejects all connections");
         }
         let routes: Vec<Route> = config.routes.iter().filter_map(route).collect();

@@ -2,7 +2,7 @@
 //! 13.3).
 
 use crate::jwt_authn::{JwtMatch, JwtResults};
-use crate::matching::{INTERPRETATIONS, Matcher};
+use crate::matching::{INTERPRETATIONS, MatchError, Matcher};
 use hyper::http::request::Parts;
 use std::borrow::Cow;
 use tribune_mesh::entries::intentions::JwtRequirement;
@@ -48,7 +48,7 @@ struct CompiledPermission {
 }
 
 impl CompiledPermission {
-    fn new(permission: &Permission, requirement: Option<&JwtRequirement>) -> Result<CompiledPermission, String> {
+    fn new(permission: &Permission, requirement: Option<&JwtRequirement>) -> Result<CompiledPermission, MatchError> {
         let action = permission.action;
         let as_deny = || Matcher::of(&Permission { action: Action::Deny, ..permission.clone() });
         let guarded = (action == Action::Allow && requirement.is_some()).then(as_deny).transpose()?;
@@ -189,19 +189,19 @@ impl Authorizer {
 }
 
 impl CompiledVerdict {
-    fn of(verdict: &Verdict) -> Result<CompiledVerdict, String> {
+    fn of(verdict: &Verdict) -> Result<CompiledVerdict, MatchError> {
         Ok(match verdict {
             Verdict::Always(action) => CompiledVerdict::Always(*action),
             Verdict::Requests(permissions) => {
                 let compiled = permissions.iter().map(|permission| CompiledPermission::new(permission, None));
-                CompiledVerdict::Requests(compiled.collect::<Result<_, String>>()?)
+                CompiledVerdict::Requests(compiled.collect::<Result<_, _>>()?)
             }
             Verdict::Jwt(rules) => {
                 let compiled = rules
                     .permissions
                     .iter()
                     .map(|(permission, requirement)| CompiledPermission::new(permission, requirement.as_ref()));
-                CompiledVerdict::Jwt(rules.required.clone(), compiled.collect::<Result<_, String>>()?, rules.fallback)
+                CompiledVerdict::Jwt(rules.required.clone(), compiled.collect::<Result<_, _>>()?, rules.fallback)
             }
         })
     }

@@ -4,10 +4,10 @@
 //! An idle connection has no read buffer. It borrows one from a thread-local pool only while it has
 //! unread bytes. TLS streams expose their decrypted data in place.
 
+use crate::error::AcceptError;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use rustls::server::Acceptor;
-use socket2::SockRef;
 use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -16,7 +16,6 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
-use tribune_tls::go_errors;
 
 /// Size of a pooled buffer.
 const BUFFER_BYTES: usize = 32 << 10;
@@ -56,12 +55,19 @@ pub enum Raw {
 impl Raw {
     /// Returns the original destination (`SO_ORIGINAL_DST`), or `None` if the connection was not
     /// redirected.
+    #[cfg(target_os = "linux")]
     pub fn original_dst(&self) -> Option<SocketAddr> {
         let Raw::Tcp(stream, _) = self else { return None };
         let here = stream.local_addr().ok()?;
-        let socket = SockRef::from(stream);
+        let socket = socket2::SockRef::from(stream);
         let original = if here.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
         original.ok()?.as_socket().filter(|original| *original != here)
+    }
+
+    /// Returns `None`, because transparent proxying needs Linux's netfilter.
+    #[cfg(not(target_os = "linux"))]
+    pub fn original_dst(&self) -> Option<SocketAddr> {
+        None
     }
 
     /// Reads the TLS ClientHello and returns its SNI in lowercase, or an empty string if it has
@@ -69,25 +75,25 @@ impl Raw {
     ///
     /// # Errors
     /// Returns an error if the stream does not start with a complete ClientHello.
-    pub async fn server_name(&mut self) -> Result<String, String> {
-        let Raw::Tcp(stream, ahead) = self else { return Err("SNI routing is not supported on Unix sockets".into()) };
+    pub async fn server_name(&mut self) -> Result<String, AcceptError> {
+        let Raw::Tcp(stream, ahead) = self else { return Err(AcceptError::SniOnUnixSocket) };
         let mut hello = Acceptor::default();
         loop {
             let known = ahead.len();
             ahead.reserve(CLIENT_HELLO_READ_BYTES);
-            if stream.read_buf(ahead).await.map_err(|error| error.to_string())? == 0 {
-                return Err("closed before the TLS handshake".into());
+            if stream.read_buf(ahead).await? == 0 {
+                return Err(AcceptError::Closed);
             }
             let mut new = &ahead[known..];
             while !new.is_empty() {
-                hello.read_tls(&mut new).map_err(|error| error.to_string())?;
+                hello.read_tls(&mut new)?;
             }
             match hello.accept() {
                 Ok(Some(whole)) => {
                     return Ok(whole.client_hello().server_name().unwrap_or_default().to_ascii_lowercase());
                 }
                 Ok(None) => {}
-                Err((error, _)) => return Err(go_errors::error_message(&error, "")),
+                Err((error, _)) => return Err(AcceptError::ClientHello(error)),
             }
         }
     }

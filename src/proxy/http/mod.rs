@@ -12,6 +12,7 @@ pub mod reply;
 mod upgrade;
 
 use crate::connection::{Downstream, report_denied};
+use crate::error::ForwardError;
 use crate::http::attempt::UpstreamRequest;
 use crate::http::body::Source;
 use crate::http::exchange::{Exchange, ResponseLog};
@@ -226,7 +227,7 @@ async fn handle_request(client: &Arc<Client>, mut request: Request<Incoming>) ->
     };
     match exchange.cancellation.guard(forward(client, route, &exchange, body, upgrade)).await {
         Some(Ok(response)) => response,
-        Some(Err((status, reason))) => reject(status, &reason),
+        Some(Err(error)) => reject(error.status(), &error.to_string()),
         None => reject(StatusCode::FORBIDDEN, "Denied by intention"),
     }
 }
@@ -245,15 +246,13 @@ async fn forward(
     exchange: &Arc<Exchange>,
     body: Incoming,
     upgrade: Option<OnUpgrade>,
-) -> Result<Response<ResponseBody>, (StatusCode, String)> {
+) -> Result<Response<ResponseBody>, ForwardError> {
     let head = &exchange.head;
-    let (Split { headers: split, .. }, cluster) = route
-        .split()
-        .and_then(|split| Some((split, split.cluster.as_ref()?)))
-        .ok_or((StatusCode::SERVICE_UNAVAILABLE, "The route has no upstream".to_owned()))?;
+    let (Split { headers: split, .. }, cluster) =
+        route.split().and_then(|split| Some((split, split.cluster.as_ref()?))).ok_or(ForwardError::NoUpstream)?;
     let view = cluster.view();
     let permit = cluster.try_acquire(|cluster| &cluster.requests, view.config.limits.requests);
-    let permit = permit.ok_or((StatusCode::SERVICE_UNAVAILABLE, format!("{} has too many requests", cluster.name)))?;
+    let permit = permit.ok_or_else(|| ForwardError::TooManyRequests { cluster: cluster.name.clone() })?;
     let mut headers = head.headers.clone();
     exchange.jwts.get().into_iter().for_each(|jwts| jwts.apply(&mut headers));
     split.request.apply(&mut headers);
@@ -282,22 +281,14 @@ async fn forward(
         None => sending.await?,
         Some(at) => match timeout_at(at, sending).await {
             Ok(result) => result?,
-            Err(_) => {
-                return Err((
-                    StatusCode::GATEWAY_TIMEOUT,
-                    format!("Timed out waiting for a response from {}", cluster.name),
-                ));
-            }
+            Err(_) => return Err(ForwardError::Timeout { cluster: cluster.name.clone() }),
         },
     };
     let held = held.with_permit(permit);
     let status = response.status();
     let is_switching = status == StatusCode::SWITCHING_PROTOCOLS;
     if is_switching && !(is_upgrade && heads::upgrades_to(response.headers(), heads::WEBSOCKET)) {
-        return Err((
-            StatusCode::BAD_GATEWAY,
-            format!("{} switched to a protocol that was not requested", cluster.name),
-        ));
+        return Err(ForwardError::UnexpectedUpgrade { cluster: cluster.name.clone() });
     }
     let log = ResponseLog::new(exchange.clone(), cluster.clone(), status);
     if is_switching && let Some(upgrade) = upgrade {

@@ -1,6 +1,7 @@
 //! The HTTP connection pool of one upstream instance.
 
 use crate::cluster::Permit;
+use crate::error::ConnectError;
 use crate::http::body::Outgoing;
 use crate::stream::Stream;
 use hyper::body::Incoming;
@@ -92,8 +93,8 @@ impl Connection {
         http2: bool,
         generation: u64,
         permit: Option<Permit>,
-    ) -> Result<Connection, String> {
-        let (io, describe) = (TokioIo::new(stream), |error: hyper::Error| error.to_string());
+    ) -> Result<Connection, ConnectError> {
+        let io = TokioIo::new(stream);
         let sender = if http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder
@@ -103,7 +104,7 @@ impl Connection {
                 .max_header_list_size(MAX_HEAD_BYTES as u32)
                 .keep_alive_interval(Duration::from_secs(30))
                 .keep_alive_timeout(Duration::from_secs(10));
-            let (sender, connection) = builder.handshake(io).await.map_err(describe)?;
+            let (sender, connection) = builder.handshake(io).await?;
             tokio::spawn(async move {
                 let _permit = permit;
                 let _ = connection.await;
@@ -111,7 +112,7 @@ impl Connection {
             Sender::Http2(sender)
         } else {
             let mut builder = http1::Builder::new();
-            let (sender, connection) = builder.max_buf_size(MAX_HEAD_BYTES).handshake(io).await.map_err(describe)?;
+            let (sender, connection) = builder.max_buf_size(MAX_HEAD_BYTES).handshake(io).await?;
             tokio::spawn(async move {
                 let _permit = permit;
                 let _ = connection.with_upgrades().await;

@@ -204,14 +204,13 @@ async fn gateway_selects_certificate_by_sni() {
     let reaches = async |host: &'static str| {
         let stream = TcpStream::connect(address).await.expect("a connection");
         let name = host.try_into().expect("a name");
-        let mut stream =
-            TlsConnector::from(config.clone()).connect(name, stream).await.map_err(|error| error.to_string())?;
+        let mut stream = TlsConnector::from(config.clone()).connect(name, stream).await?;
         let mut greeting = [0; 2];
-        stream.read_exact(&mut greeting).await.map_err(|error| error.to_string())?;
-        Ok::<_, String>(greeting)
+        stream.read_exact(&mut greeting).await?;
+        std::io::Result::Ok(greeting)
     };
-    assert_eq!(reaches("web.ingress.consul").await, Ok(*b"db"));
-    assert_eq!(reaches("shop.example").await, Ok(*b"db"));
+    assert_eq!(reaches("web.ingress.consul").await.expect("a greeting"), *b"db");
+    assert_eq!(reaches("shop.example").await.expect("a greeting"), *b"db");
     assert!(reaches("bank.example").await.is_err(), "no certificate has this name");
     assert!(!send_request(address, "GET / HTTP/1.1", "").await.contains("db"), "plaintext is rejected");
 }

@@ -6,16 +6,22 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 /// Sends requests on one connection until `stop` is set, and counts the responses. Returns the
 /// first error.
-async fn send_until_stopped(address: SocketAddr, stop: Arc<AtomicBool>, count: Arc<AtomicUsize>) -> Result<(), String> {
-    let mut stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+async fn send_until_stopped(
+    address: SocketAddr,
+    stop: Arc<AtomicBool>,
+    count: Arc<AtomicUsize>,
+) -> std::io::Result<()> {
+    let mut stream = TcpStream::connect(address).await?;
     while !stop.load(Relaxed) {
-        stream.write_all(b"GET /status/204 HTTP/1.1\r\nhost: db\r\n\r\n").await.map_err(|error| error.to_string())?;
+        stream.write_all(b"GET /status/204 HTTP/1.1\r\nhost: db\r\n\r\n").await?;
         let mut response = Vec::new();
         while !response.ends_with(b"\r\n\r\n") {
-            response.push(stream.read_u8().await.map_err(|error| format!("{error} after {response:?}"))?);
+            response.push(
+                stream.read_u8().await.map_err(|error| std::io::Error::other(format!("{error} after {response:?}")))?,
+            );
         }
         if !response.starts_with(b"HTTP/1.1 204") {
-            return Err(String::from_utf8_lossy(&response).into_owned());
+            return Err(std::io::Error::other(String::from_utf8_lossy(&response)));
         }
         count.fetch_add(1, Relaxed);
     }
@@ -65,7 +71,7 @@ async fn rotate(protocol: Protocol) {
     }
     stop.store(true, Relaxed);
     for task in clients {
-        assert_eq!(timeout(TEST_TIMEOUT, task).await.expect("in time").expect("no panic"), Ok(()));
+        timeout(TEST_TIMEOUT, task).await.expect("in time").expect("no panic").expect("no request fails");
     }
 }
 
