@@ -22,6 +22,79 @@ const DEFAULT_HOST: &str = "unix:///var/run/docker.sock";
 /// Maximum size of a JSON response from the Docker daemon.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
+/// `DOCKER_HOST` names neither a Unix socket nor a TCP address.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unable to parse docker host `{host}`")]
+pub struct InvalidHost {
+    host: String,
+}
+
+/// Why a command could not be run. `step` is `create`, `start` or `inspect`.
+#[derive(Debug, thiserror::Error)]
+enum DockerError {
+    /// A call to the daemon failed.
+    #[error("{step} exec failed for container {container}: {source}")]
+    Api {
+        step: &'static str,
+        container: String,
+        /// The cause.
+        source: ApiError,
+    },
+    /// The container does not exist.
+    #[error("create exec failed for unknown container {container}")]
+    UnknownContainer { container: String },
+    /// The container is not running.
+    #[error("{step} exec failed since container {container} is paused or stopped")]
+    NotRunning { step: &'static str, container: String },
+    /// The daemon responded with an unexpected status.
+    #[error("{step} exec failed for container {container} with status {}: {body}", .status.as_u16())]
+    Status { step: &'static str, container: String, status: StatusCode, body: String },
+}
+
+/// Why a call to the Docker daemon failed.
+#[derive(Debug, thiserror::Error)]
+enum ApiError {
+    /// There is no response.
+    #[error("{verb} {url:?}: {source}")]
+    Request {
+        verb: &'static str,
+        url: String,
+        /// The cause.
+        source: Box<RequestError>,
+    },
+    /// The body broke off or exceeds the size limit.
+    #[error(transparent)]
+    Body(Box<dyn std::error::Error + Send + Sync>),
+    /// The body is not JSON.
+    #[error(transparent)]
+    Json(serde_json::Error),
+    /// The body lacks this field.
+    #[error("the response has no {0}")]
+    MissingField(&'static str),
+    /// The daemon does not know this exec instance.
+    #[error("invalid exec id {0}")]
+    UnknownExec(String),
+}
+
+/// Why a request to the Docker daemon got no response.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    /// The path or the host is not valid in a request.
+    #[error(transparent)]
+    Build(#[from] hyper::http::Error),
+    /// The daemon is unreachable.
+    #[error("dial {network} {address}: connect: {}", errno_message(.source))]
+    Dial {
+        network: &'static str,
+        address: String,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The HTTP exchange failed.
+    #[error(transparent)]
+    Exchange(#[from] hyper::Error),
+}
+
 /// A command in a container.
 pub struct Docker {
     /// Container id or name.
@@ -41,7 +114,7 @@ impl Probe for Docker {
         Box::pin(async move {
             report(match tokio::time::timeout(self.timeout, self.check()).await {
                 Ok(Ok(outcome)) => outcome,
-                Ok(Err(error)) => Outcome::critical(error),
+                Ok(Err(error)) => Outcome::critical(error.to_string()),
                 Err(_) => Outcome::critical(format!("Timed out ({}) running check", GoDuration::from(self.timeout))),
             });
         })
@@ -49,7 +122,7 @@ impl Probe for Docker {
 }
 
 impl Docker {
-    async fn check(&self) -> Result<Outcome, String> {
+    async fn check(&self) -> Result<Outcome, DockerError> {
         let exec = self.create().await?;
         let output = self.start(&exec).await?;
         Ok(match self.inspect(&exec).await? {
@@ -59,31 +132,34 @@ impl Docker {
         })
     }
 
-    async fn create(&self) -> Result<String, String> {
-        let container = &self.container;
-        let failed = |error: String| format!("create exec failed for container {container}: {error}");
+    async fn create(&self) -> Result<String, DockerError> {
+        let (step, container) = ("create", || self.container.clone());
+        let failed = |source| DockerError::Api { step, container: container(), source };
         let body = json!({
             "AttachStdin": false, "AttachStdout": true, "AttachStderr": true, "Tty": false, "Cmd": self.args,
         });
-        let response =
-            self.engine.call("POST", &format!("/containers/{container}/exec"), Some(&body)).await.map_err(failed)?;
+        let response = self
+            .engine
+            .call("POST", &format!("/containers/{}/exec", self.container), Some(&body))
+            .await
+            .map_err(failed)?;
         let status = response.status();
         let text = read_text(response).await.map_err(failed)?;
         match status {
             StatusCode::CREATED => {
-                let value: Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
+                let value: Value = serde_json::from_str(&text).map_err(|error| failed(ApiError::Json(error)))?;
                 let id = value.get("Id").and_then(Value::as_str);
-                id.map(str::to_owned).ok_or_else(|| failed("the response has no Id".to_owned()))
+                id.map(str::to_owned).ok_or_else(|| failed(ApiError::MissingField("Id")))
             }
-            StatusCode::NOT_FOUND => Err(format!("create exec failed for unknown container {container}")),
-            StatusCode::CONFLICT => Err(format!("create exec failed since container {container} is paused or stopped")),
-            code => Err(format!("create exec failed for container {container} with status {}: {text}", code.as_u16())),
+            StatusCode::NOT_FOUND => Err(DockerError::UnknownContainer { container: container() }),
+            StatusCode::CONFLICT => Err(DockerError::NotRunning { step, container: container() }),
+            status => Err(DockerError::Status { step, container: container(), status, body: text }),
         }
     }
 
-    async fn start(&self, exec: &str) -> Result<String, String> {
-        let container = &self.container;
-        let failed = |error: String| format!("start exec failed for container {container}: {error}");
+    async fn start(&self, exec: &str) -> Result<String, DockerError> {
+        let (step, container) = ("start", || self.container.clone());
+        let failed = |source| DockerError::Api { step, container: container(), source };
         let body = json!({"Detach": false, "Tty": false});
         let response = self.engine.call("POST", &format!("/exec/{exec}/start"), Some(&body)).await.map_err(failed)?;
         match response.status() {
@@ -92,38 +168,35 @@ impl Docker {
                     Output { tail: Tail::new(self.output_max_size), pending: BytesMut::new(), framed: None };
                 let mut body = response.into_body();
                 while let Some(frame) = body.frame().await {
-                    let frame = frame.map_err(|error| failed(error.to_string()))?;
+                    let frame = frame.map_err(|error| failed(ApiError::Body(error.into())))?;
                     if let Ok(data) = frame.into_data() {
                         output.write(&data);
                     }
                 }
                 Ok(output.finish())
             }
-            StatusCode::NOT_FOUND => Err(failed(format!("invalid exec id {exec}"))),
-            StatusCode::CONFLICT => Err(format!("start exec failed since container {container} is paused or stopped")),
-            code => {
+            StatusCode::NOT_FOUND => Err(failed(ApiError::UnknownExec(exec.to_owned()))),
+            StatusCode::CONFLICT => Err(DockerError::NotRunning { step, container: container() }),
+            status => {
                 let text = read_text(response).await.map_err(failed)?;
-                Err(format!("start exec failed for container {container} with status {}: {text}", code.as_u16()))
+                Err(DockerError::Status { step, container: container(), status, body: text })
             }
         }
     }
 
-    async fn inspect(&self, exec: &str) -> Result<i64, String> {
-        let container = &self.container;
-        let failed = |error: String| format!("inspect exec failed for container {container}: {error}");
+    async fn inspect(&self, exec: &str) -> Result<i64, DockerError> {
+        let (step, container) = ("inspect", || self.container.clone());
+        let failed = |source| DockerError::Api { step, container: container(), source };
         let response = self.engine.call("GET", &format!("/exec/{exec}/json"), None).await.map_err(failed)?;
         let status = response.status();
         let text = read_text(response).await.map_err(failed)?;
         match status {
             StatusCode::OK => {
-                let value: Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
-                value
-                    .get("ExitCode")
-                    .and_then(Value::as_i64)
-                    .ok_or_else(|| failed("the response has no ExitCode".to_owned()))
+                let value: Value = serde_json::from_str(&text).map_err(|error| failed(ApiError::Json(error)))?;
+                value.get("ExitCode").and_then(Value::as_i64).ok_or_else(|| failed(ApiError::MissingField("ExitCode")))
             }
-            StatusCode::NOT_FOUND => Err(failed(format!("invalid exec id {exec}"))),
-            code => Err(format!("inspect exec failed for container {container} with status {}: {text}", code.as_u16())),
+            StatusCode::NOT_FOUND => Err(failed(ApiError::UnknownExec(exec.to_owned()))),
+            status => Err(DockerError::Status { step, container: container(), status, body: text }),
         }
     }
 }
@@ -199,14 +272,14 @@ pub enum Engine {
 
 impl Engine {
     /// Parses `DOCKER_HOST`, or returns the default socket for `None`.
-    pub fn parse(host: Option<&str>) -> Result<Engine, String> {
+    pub fn parse(host: Option<&str>) -> Result<Engine, InvalidHost> {
         let host = host.unwrap_or(DEFAULT_HOST);
         match host.split_once("://") {
             Some(("unix", path)) if !path.is_empty() => Ok(Engine::Unix(path.to_owned())),
             Some(("tcp" | "http", address)) if !address.is_empty() => {
                 Ok(Engine::Tcp(address.trim_end_matches('/').to_owned()))
             }
-            _ => Err(format!("unable to parse docker host `{host}`")),
+            _ => Err(InvalidHost { host: host.to_owned() }),
         }
     }
 
@@ -218,9 +291,18 @@ impl Engine {
         }
     }
 
-    async fn call(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Response<Incoming>, String> {
+    async fn call(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Response<Incoming>, ApiError> {
         let verb = if method == "GET" { "Get" } else { "Post" };
-        let failed = |error: String| format!("{verb} {:?}: {error}", self.display_url(path));
+        let failed = |source| ApiError::Request { verb, url: self.display_url(path), source: Box::new(source) };
+        self.request(method, path, body).await.map_err(failed)
+    }
+
+    async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Response<Incoming>, RequestError> {
         let host = match self {
             Engine::Unix(_) => "docker",
             Engine::Tcp(address) => address,
@@ -230,23 +312,19 @@ impl Engine {
             .uri(path)
             .header("host", host)
             .header("content-type", "application/json")
-            .body(Full::new(body.map_or_else(Bytes::new, |body| Bytes::from(body.to_string()))))
-            .map_err(|error| failed(error.to_string()))?;
-        let sent = match self {
+            .body(Full::new(body.map_or_else(Bytes::new, |body| Bytes::from(body.to_string()))))?;
+        let unreachable =
+            |network, address: &str, source| RequestError::Dial { network, address: address.to_owned(), source };
+        Ok(match self {
             Engine::Unix(socket) => {
-                let stream = UnixStream::connect(socket)
-                    .await
-                    .map_err(|error| failed(format!("dial unix {socket}: connect: {}", errno_message(&error))))?;
-                send(stream, request).await
+                let stream = UnixStream::connect(socket).await.map_err(|error| unreachable("unix", socket, error))?;
+                send(stream, request).await?
             }
             Engine::Tcp(address) => {
-                let stream = TcpStream::connect(address)
-                    .await
-                    .map_err(|error| failed(format!("dial tcp {address}: connect: {}", errno_message(&error))))?;
-                send(stream, request).await
+                let stream = TcpStream::connect(address).await.map_err(|error| unreachable("tcp", address, error))?;
+                send(stream, request).await?
             }
-        };
-        sent.map_err(|error| failed(error.to_string()))
+        })
     }
 }
 
@@ -260,9 +338,9 @@ where
     sender.send_request(request).await
 }
 
-async fn read_text(response: Response<Incoming>) -> Result<String, String> {
+async fn read_text(response: Response<Incoming>) -> Result<String, ApiError> {
     let body = http_body_util::Limited::new(response.into_body(), MAX_RESPONSE_BYTES);
-    let bytes = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
+    let bytes = body.collect().await.map_err(ApiError::Body)?.to_bytes();
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -292,6 +370,6 @@ mod tests {
         assert_eq!(Engine::parse(None), Ok(Engine::Unix("/var/run/docker.sock".into())));
         assert_eq!(Engine::parse(Some("unix:///x.sock")), Ok(Engine::Unix("/x.sock".into())));
         assert_eq!(Engine::parse(Some("tcp://h:2375")), Ok(Engine::Tcp("h:2375".into())));
-        assert_eq!(Engine::parse(Some("h:2375")), Err("unable to parse docker host `h:2375`".into()));
+        assert_eq!(Engine::parse(Some("h:2375")), Err(InvalidHost { host: "h:2375".into() }));
     }
 }

@@ -106,7 +106,7 @@ impl Grpc {
         let Some((options, tls)) = &self.tls else {
             return timeout_at(deadline, call(stream, "http", address, service)).await.map_err(late)?;
         };
-        let host = dial::split_host_port(address).map_or("", |(host, _)| host);
+        let host = dial::host_of(address);
         let stream = dial::handshake(stream, host, options, Alpn::H2, tls, deadline)
             .await
             .map_err(|error| Failure::unavailable(&format!("transport: authentication handshake failed: {error}")))?;

@@ -1,6 +1,6 @@
 //! h2ping checks: an HTTP/2 PING and its acknowledgement (`spec/services-and-checks.md` 4, h2ping).
 
-use super::dial::{self, TlsOptions};
+use super::dial::{self, ConnectError, TlsOptions};
 use super::grpc::h2_message;
 use super::runner::{Outcome, Probe};
 use super::tls::{Alpn, CheckTls};
@@ -11,6 +11,27 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 use tribune_types::CheckStatus;
+
+/// Why an h2ping check failed.
+#[derive(Debug, thiserror::Error)]
+enum PingError {
+    /// The server is unreachable.
+    #[error("Failed to dial to {address}: {source}")]
+    Connect {
+        address: String,
+        /// The cause.
+        source: ConnectError,
+    },
+    /// The HTTP/2 handshake failed.
+    #[error("Failed to create client connection {}", h2_message(.0))]
+    Preface(#[source] h2::Error),
+    /// The connection ended before the acknowledgement.
+    #[error("HTTP2 ping failed: {}", h2_message(.0))]
+    Ping(#[source] h2::Error),
+    /// No acknowledgement arrived before the deadline.
+    #[error("HTTP2 ping failed: context deadline exceeded")]
+    Timeout,
+}
 
 /// A server to ping.
 pub struct H2Ping {
@@ -27,37 +48,38 @@ impl Probe for H2Ping {
         Box::pin(async move {
             report(match self.check().await {
                 Ok(()) => Outcome::new(CheckStatus::Passing, "HTTP2 ping was successful"),
-                Err(error) => Outcome::critical(error),
+                Err(error) => Outcome::critical(error.to_string()),
             });
         })
     }
 }
 
 impl H2Ping {
-    async fn check(&self) -> Result<(), String> {
+    async fn check(&self) -> Result<(), PingError> {
         let deadline = Instant::now() + self.timeout;
-        let undialed = |error: String| format!("Failed to dial to {}: {error}", self.address);
-        let stream = dial::tcp(&self.address, deadline).await.map_err(undialed)?;
-        let late = |_| "HTTP2 ping failed: context deadline exceeded".to_owned();
+        let undialed = |source: ConnectError| PingError::Connect { address: self.address.clone(), source };
+        let stream = dial::tcp(&self.address, deadline).await.map_err(|error| undialed(error.into()))?;
+        let late = |_| PingError::Timeout;
         let Some((options, tls)) = &self.tls else {
             return timeout_at(deadline, ping(stream)).await.map_err(late)?;
         };
-        let (host, _) = dial::split_host_port(&self.address).map_err(undialed)?;
-        let stream = dial::handshake(stream, host, options, Alpn::H2, tls, deadline).await.map_err(undialed)?;
+        let host = dial::host_of(&self.address);
+        let stream = dial::handshake(stream, host, options, Alpn::H2, tls, deadline)
+            .await
+            .map_err(|error| undialed(error.into()))?;
         timeout_at(deadline, ping(stream)).await.map_err(late)?
     }
 }
 
-async fn ping<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> Result<(), String> {
+async fn ping<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> Result<(), PingError> {
     let (_sender, mut connection) = h2::client::handshake::<S>(stream)
         .await
         .map(|(sender, connection): (h2::client::SendRequest<Bytes>, _)| (sender, connection))
-        .map_err(|error| format!("Failed to create client connection {}", h2_message(&error)))?;
+        .map_err(PingError::Preface)?;
     let mut pings = connection.ping_pong().expect("first call of ping_pong on this connection");
-    let failed = |error: h2::Error| format!("HTTP2 ping failed: {}", h2_message(&error));
     tokio::select! {
         biased;
-        acknowledged = pings.ping(h2::Ping::opaque()) => acknowledged.map(|_| ()).map_err(failed),
-        ended = connection => Err(failed(ended.err().unwrap_or_else(|| h2::Reason::NO_ERROR.into()))),
+        acknowledged = pings.ping(h2::Ping::opaque()) => acknowledged.map(|_| ()).map_err(PingError::Ping),
+        ended = connection => Err(PingError::Ping(ended.err().unwrap_or_else(|| h2::Reason::NO_ERROR.into()))),
     }
 }

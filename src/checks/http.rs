@@ -1,11 +1,11 @@
 //! HTTP checks: one request per run on a new connection (`spec/services-and-checks.md` 4, http).
 
-use super::dial::{self, TlsOptions, errno_message};
+use super::dial::{self, DialError, HandshakeError, TlsOptions, errno_message};
 use super::output::Tail;
-use super::proxy;
+use super::proxy::{self, TunnelError};
 use super::runner::{Outcome, Probe};
 use super::tls::{Alpn, CheckTls};
-use super::url::Url;
+use super::url::{Url, UrlError};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
@@ -54,10 +54,80 @@ impl Probe for Http {
         Box::pin(async move {
             report(match self.check().await {
                 Ok(outcome) => outcome,
-                Err(error) => Outcome::critical(error),
+                Err(error) => Outcome::critical(error.to_string()),
             });
         })
     }
+}
+
+/// Why an HTTP check has no response to evaluate.
+#[derive(Debug, thiserror::Error)]
+enum HttpError {
+    /// This method is not a valid token.
+    #[error("net/http: invalid method \"{0}\"")]
+    Method(String),
+    /// The URL is malformed.
+    #[error(transparent)]
+    Url(#[from] UrlError),
+    /// This header name is invalid.
+    #[error("net/http: invalid header field name {0:?}")]
+    HeaderName(String),
+    /// A value of this header is invalid.
+    #[error("net/http: invalid header field value for {0:?}")]
+    HeaderValue(String),
+    /// A request in the redirect chain failed.
+    #[error("{} \"{url}\": {source}", verb(.method.as_str()))]
+    Request {
+        method: Method,
+        url: String,
+        /// The cause.
+        source: Box<RequestError>,
+    },
+}
+
+/// Why one request in a redirect chain failed.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    /// This scheme is neither `http` nor `https`.
+    #[error("unsupported protocol scheme \"{0}\"")]
+    Scheme(String),
+    /// The URL has no host.
+    #[error("http: no Host in request URL")]
+    NoHost,
+    /// The server is unreachable.
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    /// The proxy is unreachable.
+    #[error("proxyconnect tcp: {0}")]
+    ProxyDial(#[source] DialError),
+    /// The proxy did not open a tunnel.
+    #[error(transparent)]
+    Tunnel(#[from] TunnelError),
+    /// The TLS handshake failed.
+    #[error(transparent)]
+    Handshake(#[from] HandshakeError),
+    /// The target or the host is not valid in a request.
+    #[error("net/http: {0}")]
+    Build(#[from] hyper::http::Error),
+    /// The HTTP exchange failed.
+    #[error("{}", error_message(.0))]
+    Exchange(#[from] hyper::Error),
+    /// No response arrived before the deadline.
+    #[error("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")]
+    Timeout,
+    /// A redirect with this status has no target.
+    #[error("{0} response missing Location header")]
+    NoLocation(u16),
+    /// The target of a redirect is malformed.
+    #[error("failed to parse Location header {location:?}: {source}")]
+    Location {
+        location: String,
+        /// The cause.
+        source: UrlError,
+    },
+    /// The redirect limit is reached.
+    #[error("stopped after {MAX_REDIRECTS} redirects")]
+    TooManyRedirects,
 }
 
 /// One request in a redirect chain.
@@ -71,6 +141,12 @@ struct Hop {
     body: Bytes,
 }
 
+impl Hop {
+    fn failed(&self, source: RequestError) -> HttpError {
+        HttpError::Request { method: self.method.clone(), url: self.display_url.clone(), source: Box::new(source) }
+    }
+}
+
 type Incoming = Response<hyper::body::Incoming>;
 
 impl Http {
@@ -78,30 +154,22 @@ impl Http {
         if self.method.is_empty() { "GET" } else { &self.method }
     }
 
-    async fn check(&self) -> Result<Outcome, String> {
+    async fn check(&self) -> Result<Outcome, HttpError> {
         let deadline = Instant::now() + self.timeout;
         let mut hop = self.first_hop()?;
         let mut redirects = 0;
         let response = loop {
-            let failed =
-                |hop: &Hop, error: String| format!("{} \"{}\": {error}", verb(hop.method.as_str()), hop.display_url);
             // Give the dial a later deadline so that the error names the client timeout.
-            let response = match timeout_at(deadline, self.send(&hop, deadline + self.timeout)).await {
-                Ok(sent) => sent.map_err(|error| failed(&hop, error))?,
-                Err(_) => {
-                    let reason = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)";
-                    return Err(failed(&hop, reason.to_owned()));
-                }
-            };
+            let sent = timeout_at(deadline, self.send(&hop, deadline + self.timeout)).await;
+            let response = sent.unwrap_or(Err(RequestError::Timeout)).map_err(|error| hop.failed(error))?;
             if self.disable_redirects {
                 break response;
             }
             let Some(next) = redirect(&hop, &response) else { break response };
-            hop = next
-                .map_err(|(display_url, error)| format!("{} \"{display_url}\": {error}", verb(hop.method.as_str())))?;
+            hop = next.map_err(|error| hop.failed(error))?;
             redirects += 1;
             if redirects >= MAX_REDIRECTS {
-                return Err(failed(&hop, format!("stopped after {MAX_REDIRECTS} redirects")));
+                return Err(hop.failed(RequestError::TooManyRedirects));
             }
         };
         Ok(self.evaluate(response, deadline).await)
@@ -142,22 +210,20 @@ impl Http {
         Outcome::new(status, format!("HTTP {method} {url}: {code} {reason} Output: {body}"))
     }
 
-    fn first_hop(&self) -> Result<Hop, String> {
-        let method = Method::from_bytes(self.method().as_bytes())
-            .map_err(|_| format!("net/http: invalid method \"{}\"", self.method()))?;
+    fn first_hop(&self) -> Result<Hop, HttpError> {
+        let method =
+            Method::from_bytes(self.method().as_bytes()).map_err(|_| HttpError::Method(self.method().to_owned()))?;
         let url = Url::parse(&self.url)?;
         let mut headers = HeaderMap::new();
         let mut host = None;
         for (name, values) in self.headers.iter().flatten() {
             for value in values {
-                let value = HeaderValue::from_str(value)
-                    .map_err(|_| format!("net/http: invalid header field value for {name:?}"))?;
+                let value = HeaderValue::from_str(value).map_err(|_| HttpError::HeaderValue(name.clone()))?;
                 if name.eq_ignore_ascii_case("host") {
                     host.get_or_insert(value);
                     continue;
                 }
-                let name = HeaderName::from_bytes(name.as_bytes())
-                    .map_err(|_| format!("net/http: invalid header field name {name:?}"))?;
+                let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| HttpError::HeaderName(name.clone()))?;
                 headers.append(name, value);
             }
         }
@@ -178,20 +244,18 @@ impl Http {
         Ok(Hop { url, display_url, method, headers, host, body: Bytes::from(self.body.clone()) })
     }
 
-    async fn send(&self, hop: &Hop, deadline: Instant) -> Result<Incoming, String> {
+    async fn send(&self, hop: &Hop, deadline: Instant) -> Result<Incoming, RequestError> {
         let url = &hop.url;
         if !matches!(url.scheme.as_str(), "http" | "https") {
-            return Err(format!("unsupported protocol scheme \"{}\"", url.scheme));
+            return Err(RequestError::Scheme(url.scheme.clone()));
         }
         if url.host.is_empty() {
-            return Err("http: no Host in request URL".to_owned());
+            return Err(RequestError::NoHost);
         }
         let through = proxy::for_url(url);
         let address = url.address();
         let (mut stream, absolute) = match &through {
-            Some(proxy) => {
-                (dial::tcp(&proxy.address(), deadline).await.map_err(|e| format!("proxyconnect tcp: {e}"))?, true)
-            }
+            Some(proxy) => (dial::tcp(&proxy.address(), deadline).await.map_err(RequestError::ProxyDial)?, true),
             None => (dial::tcp(&address, deadline).await?, false),
         };
         if url.scheme == "https" {
@@ -204,16 +268,12 @@ impl Http {
         exchange(TokioIo::new(stream), self.request(hop, absolute)?).await
     }
 
-    fn request(&self, hop: &Hop, absolute: bool) -> Result<Request<Full<Bytes>>, String> {
+    fn request(&self, hop: &Hop, absolute: bool) -> Result<Request<Full<Bytes>>, RequestError> {
         let target = if absolute { hop.url.absolute() } else { hop.url.target.clone() };
-        let mut request = Request::builder()
-            .method(&hop.method)
-            .uri(target)
-            .body(Full::new(hop.body.clone()))
-            .map_err(|error| format!("net/http: {error}"))?;
+        let mut request = Request::builder().method(&hop.method).uri(target).body(Full::new(hop.body.clone()))?;
         let host = match &hop.host {
             Some(host) => host.clone(),
-            None => HeaderValue::from_str(&hop.url.authority()).map_err(|error| format!("net/http: {error}"))?,
+            None => HeaderValue::from_str(&hop.url.authority()).map_err(hyper::http::Error::from)?,
         };
         request.headers_mut().insert(header::HOST, host);
         for (name, value) in &hop.headers {
@@ -224,7 +284,7 @@ impl Http {
 }
 
 /// Sends one request on a new connection, which is driven until the body is read or dropped.
-async fn exchange<S>(stream: TokioIo<S>, request: Request<Full<Bytes>>) -> Result<Incoming, String>
+async fn exchange<S>(stream: TokioIo<S>, request: Request<Full<Bytes>>) -> Result<Incoming, RequestError>
 where
     TokioIo<S>: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
@@ -232,11 +292,10 @@ where
         .max_headers(MAX_HEADERS)
         .title_case_headers(true)
         .handshake(stream)
-        .await
-        .map_err(|error| error_message(&error))?;
+        .await?;
     // The task ends once both the sender and the response body are dropped.
     tokio::spawn(connection);
-    sender.send_request(request).await.map_err(|error| error_message(&error))
+    Ok(sender.send_request(request).await?)
 }
 
 fn error_message(error: &hyper::Error) -> String {
@@ -259,8 +318,8 @@ fn verb(method: &str) -> String {
     format!("{first}{}", rest.to_ascii_lowercase())
 }
 
-/// Returns the next hop if the response is a redirect. An error includes the URL it refers to.
-fn redirect(hop: &Hop, response: &Incoming) -> Option<Result<Hop, (String, String)>> {
+/// Returns the next hop if the response is a redirect.
+fn redirect(hop: &Hop, response: &Incoming) -> Option<Result<Hop, RequestError>> {
     let code = response.status().as_u16();
     let keeps_method = match code {
         301..=303 => false,
@@ -271,14 +330,11 @@ fn redirect(hop: &Hop, response: &Incoming) -> Option<Result<Hop, (String, Strin
         Some(location) => String::from_utf8_lossy(location.as_bytes()).into_owned(),
         // A 307 or 308 without a location is treated as the final response.
         None if keeps_method => return None,
-        None => return Some(Err((hop.display_url.clone(), format!("{code} response missing Location header")))),
+        None => return Some(Err(RequestError::NoLocation(code))),
     };
     let url = match hop.url.join(&location) {
         Ok(url) => url,
-        Err(error) => {
-            let error = format!("failed to parse Location header {location:?}: {error}");
-            return Some(Err((hop.display_url.clone(), error)));
-        }
+        Err(source) => return Some(Err(RequestError::Location { location, source })),
     };
     let same_host = url.host == hop.url.host;
     let mut headers = hop.headers.clone();

@@ -358,7 +358,7 @@ fn probe(kind: CheckKind, def: &CheckType, env: &CheckEnv, output_max_size: usiz
         CheckKind::Docker => Box::new(docker::Docker {
             container: def.docker_container_id.clone(),
             args: args(),
-            engine: docker::Engine::parse(env.docker_host.as_deref()).map_err(Error::new)?,
+            engine: docker::Engine::parse(env.docker_host.as_deref()).map_err(|error| Error::new(error.to_string()))?,
             timeout: timeout(DOCKER_TIMEOUT),
             output_max_size,
         }),

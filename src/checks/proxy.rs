@@ -77,22 +77,33 @@ fn in_network(ip: IpAddr, net: &str, bits: &str) -> bool {
     }
 }
 
+/// Why a proxy did not open a tunnel.
+#[derive(Debug, thiserror::Error)]
+pub enum TunnelError {
+    /// The connection to the proxy failed.
+    #[error("proxyconnect tcp: {}", super::dial::errno_message(.0))]
+    Io(#[from] std::io::Error),
+    /// The proxy responded with a status other than 200.
+    #[error("{reason_phrase}")]
+    Rejected { reason_phrase: String },
+}
+
 /// Opens a tunnel to `address` with an HTTP `CONNECT` request.
-pub async fn tunnel(stream: &mut TcpStream, address: &str, proxy: &Url) -> Result<(), String> {
+pub async fn tunnel(stream: &mut TcpStream, address: &str, proxy: &Url) -> Result<(), TunnelError> {
     let auth = proxy.basic_auth().map_or_else(String::new, |basic| format!("Proxy-Authorization: {basic}\r\n"));
     let request = format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n{auth}\r\n");
-    let failed = |error: std::io::Error| format!("proxyconnect tcp: {}", super::dial::errno_message(&error));
-    stream.write_all(request.as_bytes()).await.map_err(failed)?;
+    stream.write_all(request.as_bytes()).await?;
     let mut response = Vec::new();
     while !response.ends_with(b"\r\n\r\n") && response.len() < MAX_RESPONSE_BYTES {
-        response.push(stream.read_u8().await.map_err(failed)?);
+        response.push(stream.read_u8().await?);
     }
     let first = String::from_utf8_lossy(response.split(|b| *b == b'\r').next().unwrap_or_default()).into_owned();
     let status = first.split_once(' ').map_or("", |(_, status)| status);
     if status.starts_with("200") {
         Ok(())
     } else {
-        Err(status.split_once(' ').map_or(status, |(_, reason)| reason).to_owned())
+        let reason_phrase = status.split_once(' ').map_or(status, |(_, reason)| reason).to_owned();
+        Err(TunnelError::Rejected { reason_phrase })
     }
 }
 

@@ -30,7 +30,7 @@ impl Probe for Script {
         Box::pin(async move {
             let mut group = match start(&self.args) {
                 Ok(running) => ProcessGroup(running),
-                Err(error) => return report(aborted(error)),
+                Err(error) => return report(aborted(error.to_string())),
             };
             let mut output = Tail::new(self.output_max_size);
             let finished = tokio::time::timeout(self.timeout, group.0.finish(|bytes| output.write(bytes))).await;
@@ -69,18 +69,36 @@ fn status_of(exit: ExitStatus) -> CheckStatus {
     }
 }
 
+/// Why a command could not be started.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    /// The program name is empty.
+    #[error("exec: no command")]
+    NoCommand,
+    /// This program is not in `PATH`.
+    #[error("exec: {0:?}: executable file not found in $PATH")]
+    NotFound(String),
+    /// The operating system reported an error.
+    #[error("fork/exec {program}: {}", errno_message(.source))]
+    Spawn {
+        program: String,
+        /// The cause.
+        source: io::Error,
+    },
+}
+
 /// Starts a command in a new process group.
-fn start(args: &[String]) -> Result<Running, String> {
+fn start(args: &[String]) -> Result<Running, StartError> {
     let program = args[0].as_str();
     if program.is_empty() {
-        return Err("exec: no command".to_owned());
+        return Err(StartError::NoCommand);
     }
     if !program.contains('/') && !in_path(program) {
-        return Err(format!("exec: {program:?}: executable file not found in $PATH"));
+        return Err(StartError::NotFound(program.to_owned()));
     }
     let mut command = Command::new(program);
     command.args(&args[1..]).stdin(Stdio::null()).process_group(0);
-    Running::start(&mut command).map_err(|error| format!("fork/exec {program}: {}", errno_message(&error)))
+    Running::start(&mut command).map_err(|source| StartError::Spawn { program: program.to_owned(), source })
 }
 
 /// A command's process group. Dropping it kills the group, unless the command has already exited:

@@ -1,6 +1,6 @@
 //! TCP checks, with an optional TLS handshake (`spec/services-and-checks.md` 4, tcp).
 
-use super::dial::{self, TlsOptions};
+use super::dial::{self, ConnectError, TlsOptions};
 use super::runner::{Outcome, Probe};
 use super::tls::{Alpn, CheckTls};
 use futures::future::BoxFuture;
@@ -25,18 +25,18 @@ impl Probe for Tcp {
             let what = if self.tls.is_some() { "TCP+TLS" } else { "TCP" };
             report(match self.connect().await {
                 Ok(()) => Outcome::new(CheckStatus::Passing, format!("{what} connect {}: Success", self.address)),
-                Err(error) => Outcome::critical(error),
+                Err(error) => Outcome::critical(error.to_string()),
             });
         })
     }
 }
 
 impl Tcp {
-    async fn connect(&self) -> Result<(), String> {
+    async fn connect(&self) -> Result<(), ConnectError> {
         let deadline = Instant::now() + self.timeout;
         let stream = dial::tcp(&self.address, deadline).await?;
         if let Some((options, tls)) = &self.tls {
-            let (host, _) = dial::split_host_port(&self.address)?;
+            let host = dial::host_of(&self.address);
             dial::handshake(stream, host, options, Alpn::Nothing, tls, deadline).await?;
         }
         Ok(())

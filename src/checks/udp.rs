@@ -1,7 +1,7 @@
 //! UDP checks, which send an empty datagram. A reply or a timeout passes, and a socket error such
 //! as connection refused fails (`spec/services-and-checks.md` 4, udp).
 
-use super::dial::{errno_message, resolve, split_host_port};
+use super::dial::{DialError, errno_message, resolve};
 use super::runner::{Outcome, Probe};
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
@@ -9,6 +9,23 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout_at};
 use tribune_types::CheckStatus;
+
+/// Why a UDP check failed.
+#[derive(Debug, thiserror::Error)]
+enum UdpError {
+    /// The socket could not be connected.
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    /// The `read` or `write` call failed.
+    #[error("{call} udp {local}->{remote}: {call}: {}", errno_message(.source))]
+    Io {
+        call: &'static str,
+        local: String,
+        remote: SocketAddr,
+        /// The cause.
+        source: std::io::Error,
+    },
+}
 
 /// An address to send to.
 pub struct Udp {
@@ -23,31 +40,23 @@ impl Probe for Udp {
         Box::pin(async move {
             report(match self.exchange().await {
                 Ok(()) => Outcome::new(CheckStatus::Passing, format!("UDP connect {}: Success", self.address)),
-                Err(error) => Outcome::critical(error),
+                Err(error) => Outcome::critical(error.to_string()),
             });
         })
     }
 }
 
 impl Udp {
-    async fn exchange(&self) -> Result<(), String> {
+    async fn exchange(&self) -> Result<(), UdpError> {
         let deadline = Instant::now() + self.timeout;
-        let (host, port) = split_host_port(&self.address)
-            .map_err(|error| format!("dial udp: {}", error.replacen("address tcp/", "address udp/", 1)))?;
-        let addresses = match timeout_at(deadline, resolve(host, port)).await {
-            Ok(found) => found.map_err(|error| format!("dial udp: {error}"))?,
-            Err(_) => return Err(format!("dial udp: lookup {host}: i/o timeout")),
-        };
-        let remote = addresses[0];
+        let remote = resolve("udp", &self.address, deadline).await?[0];
         let socket =
-            connect(remote).await.map_err(|error| format!("dial udp {remote}: connect: {}", errno_message(&error)))?;
+            connect(remote).await.map_err(|source| DialError::Connect { network: "udp", address: remote, source })?;
         let local = socket.local_addr().map_or_else(|_| String::new(), |address| address.to_string());
-        let failed = |call: &str, error: &std::io::Error| {
-            format!("{call} udp {local}->{remote}: {call}: {}", errno_message(error))
-        };
-        socket.send(&[]).await.map_err(|error| failed("write", &error))?;
+        let failed = |call, source| UdpError::Io { call, local: local.clone(), remote, source };
+        socket.send(&[]).await.map_err(|error| failed("write", error))?;
         match timeout_at(deadline, socket.recv(&mut [0])).await {
-            Ok(received) => received.map(|_| ()).map_err(|error| failed("read", &error)),
+            Ok(received) => received.map(|_| ()).map_err(|error| failed("read", error)),
             Err(_) => Ok(()),
         }
     }

@@ -4,6 +4,37 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::percent_decode_str;
 
+/// A URL is malformed.
+#[derive(Debug, thiserror::Error)]
+#[error("parse {url:?}: {source}")]
+pub struct UrlError {
+    url: String,
+    source: Malformation,
+}
+
+/// The defect of a malformed URL.
+#[derive(Debug, thiserror::Error)]
+enum Malformation {
+    /// The URL contains a control character.
+    #[error("net/url: invalid control character in URL")]
+    ControlCharacter,
+    /// The URL starts with a colon.
+    #[error("missing protocol scheme")]
+    MissingScheme,
+    /// The part before the first colon is not a scheme.
+    #[error("first path segment in URL cannot contain colon")]
+    ColonInPath,
+    /// The host contains this character.
+    #[error("invalid character {:?} in host name", .0.to_string())]
+    HostCharacter(char),
+    /// An opening bracket is not closed.
+    #[error("missing ']' in host")]
+    MissingBracket,
+    /// This follows the host, and is not a colon and digits.
+    #[error("invalid port {0:?} after host")]
+    Port(String),
+}
+
 /// The parts of a URL that a request needs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Url {
@@ -20,22 +51,20 @@ pub struct Url {
 }
 
 impl Url {
-    /// Parses an absolute URL; the error is complete (`parse "http://a b/": invalid character " " in host name`).
-    pub fn parse(text: &str) -> Result<Url, String> {
-        Self::read(text).map_err(|reason| format!("parse {text:?}: {reason}"))
+    /// Parses an absolute URL.
+    pub fn parse(text: &str) -> Result<Url, UrlError> {
+        Self::read(text).map_err(|source| UrlError { url: text.to_owned(), source })
     }
 
-    fn read(text: &str) -> Result<Url, String> {
+    fn read(text: &str) -> Result<Url, Malformation> {
         if text.chars().any(|c| c.is_control()) {
-            return Err("net/url: invalid control character in URL".to_owned());
+            return Err(Malformation::ControlCharacter);
         }
         let text = text.split('#').next().unwrap_or_default();
         let (scheme, rest) = match text.split_once(':') {
-            Some(("", _)) => return Err("missing protocol scheme".to_owned()),
+            Some(("", _)) => return Err(Malformation::MissingScheme),
             Some((scheme, rest)) if is_scheme(scheme) => (scheme.to_ascii_lowercase(), rest),
-            Some((before, _)) if !before.contains('/') => {
-                return Err("first path segment in URL cannot contain colon".to_owned());
-            }
+            Some((before, _)) if !before.contains('/') => return Err(Malformation::ColonInPath),
             _ => (String::new(), text),
         };
         let Some(rest) = rest.strip_prefix("//") else {
@@ -51,13 +80,13 @@ impl Url {
         if let Some(bad) =
             host.chars().find(|c| matches!(c, ' ' | '<' | '>' | '"' | '\\' | '^' | '`' | '{' | '|' | '}'))
         {
-            return Err(format!("invalid character {:?} in host name", bad.to_string()));
+            return Err(Malformation::HostCharacter(bad));
         }
         Ok(Url { scheme, host: host.to_owned(), port: port.to_owned(), userinfo, target: rooted(target) })
     }
 
     /// Resolves a `Location` header against this URL.
-    pub fn join(&self, location: &str) -> Result<Url, String> {
+    pub fn join(&self, location: &str) -> Result<Url, UrlError> {
         if location.contains("://") {
             return Self::parse(location);
         }
@@ -140,15 +169,15 @@ fn rooted(target: &str) -> String {
     format!("{slash}{}", percent_encoding::utf8_percent_encode(target, &UNSAFE))
 }
 
-fn split_authority(text: &str) -> Result<(&str, &str), String> {
+fn split_authority(text: &str) -> Result<(&str, &str), Malformation> {
     let (host, after) = match text.strip_prefix('[') {
-        Some(rest) => rest.split_once(']').ok_or("missing ']' in host")?,
+        Some(rest) => rest.split_once(']').ok_or(Malformation::MissingBracket)?,
         None => text.find(':').map_or((text, ""), |colon| text.split_at(colon)),
     };
     match after.strip_prefix(':') {
         Some(port) if port.bytes().all(|b| b.is_ascii_digit()) => Ok((host, port)),
         None if after.is_empty() => Ok((host, "")),
-        _ => Err(format!("invalid port {after:?} after host")),
+        _ => Err(Malformation::Port(after.to_owned())),
     }
 }
 
@@ -197,7 +226,7 @@ mod tests {
             ("127.0.0.1:80/x", "parse \"127.0.0.1:80/x\": first path segment in URL cannot contain colon"),
             ("://x", "parse \"://x\": missing protocol scheme"),
         ] {
-            assert_eq!(Url::parse(text), Err(error.to_owned()), "{text}");
+            assert_eq!(Url::parse(text).expect_err(text).to_string(), error, "{text}");
         }
     }
 
