@@ -5,9 +5,11 @@
 //! protobuf field numbers because they appear in its snapshots. This crate contains no storage or
 //! networking code.
 
+mod error;
 pub mod requests;
 mod token;
 
+pub use error::{InvalidAddress, InvalidName, TokenError};
 pub use token::{PeeringToken, Remote};
 
 use derive_more::Debug;
@@ -220,16 +222,13 @@ pub fn server_name(datacenter: &str, trust_domain: &str) -> String {
 ///
 /// # Errors
 /// Returns `<name> is not a valid peer name: ...` otherwise.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), InvalidName> {
     let inside = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let ends = [name.bytes().next(), name.bytes().last()];
     let fits = name.len() <= MAX_NAME_BYTES && name.bytes().all(|byte| inside(byte) || byte == b'-');
     match fits && ends.iter().all(|end| end.is_some_and(inside)) {
         true => Ok(()),
-        false => Err(format!(
-            "{name} is not a valid peer name: a valid peering name must consist of lower case alphanumeric characters or \
-             '-', and must start and end with an alphanumeric character"
-        )),
+        false => Err(InvalidName { name: name.to_owned() }),
     }
 }
 

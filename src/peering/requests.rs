@@ -1,6 +1,6 @@
 //! RPC requests, responses and Raft commands for cluster peering.
 
-use super::{Peering, TrustBundle};
+use super::{InvalidAddress, Peering, TrustBundle};
 use derive_more::Debug;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,10 +14,10 @@ use tribune_types::{CheckServiceNode, QueryMeta, QueryOptions, Timestamp};
 ///
 /// # Errors
 /// Returns `<address> is not a valid peering server address` otherwise.
-pub fn check_address(address: &str) -> Result<(), String> {
+pub fn check_address(address: &str) -> Result<(), InvalidAddress> {
     match is_host_port(address) {
         true => Ok(()),
-        false => Err(format!("{address} is not a valid peering server address")),
+        false => Err(InvalidAddress { address: address.to_owned() }),
     }
 }
 

@@ -1,18 +1,19 @@
 //! Encoding and validation of peering tokens.
 
+use crate::TokenError;
+use crate::requests::check_address;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use derive_more::Debug;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use tribune_types::secret::hidden;
-use tribune_types::validate::is_host_port;
 
 /// Maximum number of addresses, and of certificates, in a token.
-const MAX_ENTRIES: usize = 64;
+pub(crate) const MAX_ENTRIES: usize = 64;
 
 /// Maximum length of an encoded token.
-const MAX_TOKEN_BYTES: usize = 256 << 10;
+pub(crate) const MAX_TOKEN_BYTES: usize = 256 << 10;
 
 /// The partition and datacenter that a peer reports.
 #[derive(Clone, PartialEq, Eq, Hash, Message, Serialize, Deserialize)]
@@ -60,18 +61,18 @@ impl PeeringToken {
     /// # Errors
     /// Returns an error if the token is malformed, too large or incomplete. The message is Consul's
     /// where Consul has one.
-    pub fn decode(text: &str) -> Result<PeeringToken, String> {
+    pub fn decode(text: &str) -> Result<PeeringToken, TokenError> {
         if text.len() > MAX_TOKEN_BYTES {
-            return Err(format!("peering token is longer than {MAX_TOKEN_BYTES} bytes"));
+            return Err(TokenError::TooLong);
         }
         let json = STANDARD.decode(text).map_err(|error| {
-            let at = match error {
+            let offset = match error {
                 base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => at,
                 _ => text.len(),
             };
-            format!("failed to decode token: illegal base64 data at input byte {at}")
+            TokenError::Base64 { offset }
         })?;
-        let token: PeeringToken = serde_json::from_slice(&json).map_err(|error| error.to_string())?;
+        let token: PeeringToken = serde_json::from_slice(&json)?;
         token.check().map(|()| token)
     }
 
@@ -80,21 +81,19 @@ impl PeeringToken {
         self.manual_server_addresses.iter().chain(&self.server_addresses).flatten()
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), TokenError> {
         if self.addresses().count().max(self.ca.iter().flatten().count()) > MAX_ENTRIES {
-            return Err(format!("peering token has more than {MAX_ENTRIES} addresses or certificates"));
+            return Err(TokenError::TooManyEntries);
         }
         if self.addresses().next().is_none() {
-            return Err("peering token server addresses value is empty".into());
+            return Err(TokenError::NoAddresses);
         }
-        if let Some(bad) = self.addresses().find(|address| !is_host_port(address)) {
-            return Err(format!("{bad} is not a valid peering server address"));
-        }
+        self.addresses().try_for_each(|address| check_address(address))?;
         if self.server_name.is_empty() {
-            return Err("peering token server name value is empty".into());
+            return Err(TokenError::NoServerName);
         }
         if self.peer_id.is_empty() {
-            return Err("peering token peer ID value is empty".into());
+            return Err(TokenError::NoPeerId);
         }
         Ok(())
     }
@@ -117,7 +116,7 @@ mod tests {
 
     #[test]
     fn token_round_trips_and_debug_hides_the_secret() {
-        assert_eq!(PeeringToken::decode(&token().encode()), Ok(token()));
+        assert_eq!(PeeringToken::decode(&token().encode()).expect("a valid token"), token());
         assert!(!format!("{:?}", token()).contains("s3cret"));
     }
 
@@ -140,7 +139,7 @@ mod tests {
             ),
         ];
         for (text, reason) in cases {
-            assert_eq!(PeeringToken::decode(&text).expect_err(reason), reason);
+            assert_eq!(PeeringToken::decode(&text).expect_err(reason).to_string(), reason);
         }
     }
 }

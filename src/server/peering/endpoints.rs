@@ -38,7 +38,7 @@ impl Server {
         if !matches!(partition, "" | "default") {
             return Err(Error::new("Partitions are a Consul Enterprise feature"));
         }
-        check_name(name).map_err(Error::new)?;
+        check_name(name)?;
         if let Some(reason) = meta.and_then(|meta| meta_error(meta, false, "")) {
             return Err(Error::new(format!("meta tags failed validation: {reason}")));
         }
@@ -82,7 +82,7 @@ impl Endpoint for PeeringGenerateToken {
             if manual.as_ref().is_some_and(|addresses| addresses.len() > MAX_ADDRESSES) {
                 return Err(Error::new(format!("more than {MAX_ADDRESSES} external addresses")));
             }
-            manual.iter().flatten().try_for_each(|address| check_address(address)).map_err(Error::new)?;
+            manual.iter().flatten().try_for_each(|address| check_address(address))?;
             if !server.config().grpc_tls {
                 return Err(Error::new("TLS for gRPC must be enabled when generating peering tokens"));
             }
@@ -135,7 +135,7 @@ impl Endpoint for PeeringEstablish {
     fn serve(server: &Server, args: EstablishRequest) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             server.admit_peering(&args.token, &args.peer_name, &args.partition, args.meta.as_ref()).await?;
-            let token = PeeringToken::decode(&args.peering_token).map_err(Error::new)?;
+            let token = PeeringToken::decode(&args.peering_token)?;
             if server.peering_server_name(&server.store().snapshot())? == token.server_name {
                 return Err(Error::new(format!(
                     "cannot create a peering within the same cluster {:?}. Refer to the `exported-services` documentation if \

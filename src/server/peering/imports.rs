@@ -236,7 +236,7 @@ impl Imports {
 
     async fn addresses(&mut self, addresses: Vec<String>) -> Result<(), String> {
         check_limit("addresses", addresses.len(), MAX_ENTRIES)?;
-        addresses.iter().try_for_each(|address| check_address(address))?;
+        addresses.iter().try_for_each(|address| check_address(address)).map_err(|error| error.to_string())?;
         if !self.peering.dials() || addresses.is_empty() {
             return Ok(());
         }
