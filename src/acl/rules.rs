@@ -82,17 +82,16 @@ impl Rules {
     /// Returns Consul's error for invalid syntax (`Failed to parse ACL rules: ...`) or an invalid
     /// level (`Invalid key policy: ...`).
     pub fn parse(text: &str) -> Result<Rules> {
-        let failed = |reason: String| Error::new(format!("Failed to parse ACL rules: {reason}"));
-        let entries = tree::parse(text.as_bytes()).map_err(|error| failed(error.to_string()))?;
-        let acl = scalar(&entries, "root.acl", Resource::Acl.name()).map_err(failed)?;
+        let entries = tree::parse(text.as_bytes()).map_err(parse_error)?;
+        let acl = scalar(&entries, "root.acl", Resource::Acl.name()).map_err(parse_error)?;
         let mut raw = Vec::new();
         for row in &LABELLED {
-            raw.push(labelled(&entries, row).map_err(failed)?);
+            raw.push(labelled(&entries, row).map_err(parse_error)?);
         }
         let mut levels = Vec::new();
         for resource in LAST {
             let path = format!("root.{}", resource.name());
-            levels.push(scalar(&entries, &path, resource.name()).map_err(failed)?);
+            levels.push(scalar(&entries, &path, resource.name()).map_err(parse_error)?);
         }
         let mut rules = Rules::default();
         rules.scalars[Resource::Acl as usize] = unnamed(Resource::Acl, &acl)?;
@@ -161,8 +160,22 @@ fn unnamed(resource: Resource, word: &str) -> Result<Option<Level>> {
     }
 }
 
-fn at(position: SourcePosition, reason: impl std::fmt::Display) -> String {
-    format!("At {position}: {reason}")
+fn parse_error(reason: impl std::error::Error) -> Error {
+    Error::new(format!("Failed to parse ACL rules: {reason}"))
+}
+
+/// A value in a well-formed document does not have the shape of a rule. `path` is its path in
+/// Consul's Go structure, and `found` is its [`go_type`].
+#[derive(Debug, thiserror::Error)]
+enum ShapeError {
+    #[error("At {position}: {path}: unknown type for string {found}")]
+    NotString { position: SourcePosition, path: String, found: &'static str },
+    #[error("At {position}: unknown slice type: {found}")]
+    NotList { position: SourcePosition, found: &'static str },
+    #[error("At {position}: {path}: not an object type for struct ({found})")]
+    NotObject { position: SourcePosition, path: String, found: &'static str },
+    #[error("At {position}: {path}: {label_field} asked for 'key', impossible")]
+    NoLabel { position: SourcePosition, path: String, label_field: &'static str },
 }
 
 /// Returns the Go type name that Consul's error messages use for a value.
@@ -175,11 +188,11 @@ fn go_type(kind: &TreeKind) -> &'static str {
 }
 
 /// Returns an argument's value. The last occurrence wins, and a missing argument is empty.
-fn scalar(entries: &[Entry], path: &str, word: &str) -> Result<String, String> {
+fn scalar(entries: &[Entry], path: &str, word: &str) -> Result<String, ShapeError> {
     let mut found = String::new();
     for entry in entries.iter().filter(|entry| entry.keys[0].eq_ignore_ascii_case(word)) {
         let unknown =
-            |position, kind: &TreeKind| at(position, format!("{path}: unknown type for string {}", go_type(kind)));
+            |position, kind: &TreeKind| ShapeError::NotString { position, path: path.to_owned(), found: go_type(kind) };
         match &entry.value.kind {
             _ if entry.keys.len() > 1 => return Err(unknown(entry.value.position, &TreeKind::Object(Vec::new()))),
             TreeKind::Text(text) => found.clone_from(text),
@@ -194,7 +207,7 @@ fn scalar(entries: &[Entry], path: &str, word: &str) -> Result<String, String> {
 }
 
 /// Collects all rules of one kind, in source order.
-fn labelled(entries: &[Entry], row: &Labelled) -> Result<Vec<Raw>, String> {
+fn labelled(entries: &[Entry], row: &Labelled) -> Result<Vec<Raw>, ShapeError> {
     let mut rules = Vec::new();
     for entry in entries.iter().filter(|entry| entry.keys[0].eq_ignore_ascii_case(row.keyword)) {
         if let [_, label, more @ ..] = entry.keys.as_slice() {
@@ -213,27 +226,27 @@ fn labelled(entries: &[Entry], row: &Labelled) -> Result<Vec<Raw>, String> {
                     list_item(object, row, &mut rules)?;
                 }
             }
-            kind => return Err(at(entry.value.position, format!("unknown slice type: {}", go_type(kind)))),
+            kind => return Err(ShapeError::NotList { position: entry.value.position, found: go_type(kind) }),
         }
     }
     Ok(rules)
 }
 
 /// Parses an object in a list of rules. In JSON the keys are the labels; HCL cannot label them.
-fn list_item(object: &Tree, row: &Labelled, rules: &mut Vec<Raw>) -> Result<(), String> {
+fn list_item(object: &Tree, row: &Labelled, rules: &mut Vec<Raw>) -> Result<(), ShapeError> {
     let path = format!("root.{}[{}]", row.keyword, rules.len());
     match &object.kind {
         TreeKind::Object(inner) if object.position.0.is_none() => unlabelled(inner, row, rules),
         TreeKind::Object(inner) => {
             let position = inner.first().map_or(object.position, |first| first.position);
-            Err(at(position, format!("{path}: {} asked for 'key', impossible", row.go.1)))
+            Err(ShapeError::NoLabel { position, path, label_field: row.go.1 })
         }
-        kind => Err(at(object.position, format!("{path}: not an object type for struct ({})", go_type(kind)))),
+        kind => Err(ShapeError::NotObject { position: object.position, path, found: go_type(kind) }),
     }
 }
 
 /// Rules in an object whose keys are their labels.
-fn unlabelled(entries: &[Entry], row: &Labelled, rules: &mut Vec<Raw>) -> Result<(), String> {
+fn unlabelled(entries: &[Entry], row: &Labelled, rules: &mut Vec<Raw>) -> Result<(), ShapeError> {
     for entry in entries {
         let label = &entry.keys[0];
         match &entry.value.kind {
@@ -243,11 +256,8 @@ fn unlabelled(entries: &[Entry], row: &Labelled, rules: &mut Vec<Raw>) -> Result
                 for body in bodies {
                     let TreeKind::Object(body) = &body.kind else {
                         let path = format!("root.{}[{}]", row.keyword, rules.len());
-                        let kind = go_type(&body.kind);
-                        return Err(at(
-                            entry.value.position,
-                            format!("{path}: not an object type for struct ({kind})"),
-                        ));
+                        let found = go_type(&body.kind);
+                        return Err(ShapeError::NotObject { position: entry.value.position, path, found });
                     };
                     rules.push(rule(label, body, row, rules.len())?);
                 }
@@ -260,7 +270,7 @@ fn unlabelled(entries: &[Entry], row: &Labelled, rules: &mut Vec<Raw>) -> Result
 }
 
 /// Parses one rule. `number` is its index among the rules of its kind.
-fn rule(label: &str, body: &[Entry], row: &Labelled, number: usize) -> Result<Raw, String> {
+fn rule(label: &str, body: &[Entry], row: &Labelled, number: usize) -> Result<Raw, ShapeError> {
     let path = |field: &str| format!("root.{}[{number}].{field}", row.keyword);
     let intentions = match row.resource {
         Resource::Service => scalar(body, &path("Intentions"), "intentions")?,
