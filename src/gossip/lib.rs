@@ -18,6 +18,7 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
 pub mod coordinate;
+mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod keyring;
@@ -26,6 +27,7 @@ pub mod serf;
 pub mod swim;
 pub mod wire;
 
+pub use error::{AddressError, AdmissionError, EncodeError, ExchangeError, MergeError, ReadError};
 pub use pool::{
     AnyStream, GatewayTransport, JoinAddress, KeyReply, Pool, PoolConfig, PoolState, QueryResponses, TrafficKind,
 };

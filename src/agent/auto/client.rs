@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 use tribune_config::RuntimeConfig;
-use tribune_gossip::JoinAddress;
+use tribune_gossip::{AddressError, JoinAddress};
 use tribune_pacing::{Backoff, jitter};
 use tribune_rpc::{BootstrapClient, Method};
 use tribune_tls::Configurator;
@@ -22,7 +22,7 @@ pub(super) const RETRY_JITTER: Range<f64> = 1.0..1.25;
 pub(super) struct EnrollmentClient {
     joining: BootstrapClient,
     /// Configured server addresses. Parse errors are logged on every attempt.
-    hosts: Vec<(String, Result<JoinAddress, String>)>,
+    hosts: Vec<(String, Result<JoinAddress, AddressError>)>,
     /// The name of the request, for log messages.
     request_name: &'static str,
 }
@@ -70,6 +70,7 @@ impl EnrollmentClient {
             let addresses = match found {
                 Ok(addresses) => addresses,
                 Err(error) => {
+                    let error = error.to_string();
                     tracing::warn!(target: "agent.auto_config", host, error, "{} host resolution failed", self.request_name);
                     continue;
                 }

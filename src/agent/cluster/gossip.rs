@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tribune_config::{GossipConfig, RuntimeConfig};
-use tribune_gossip::{GatewayTransport, Logger, Member, MergeCheck, Pool, PoolConfig, Timing};
+use tribune_gossip::{AdmissionError, GatewayTransport, Logger, Member, MergeCheck, Pool, PoolConfig, Timing};
 use tribune_rpc::{Gateways, ServerAddress};
 use tribune_server::{ServerDetails, ThroughGateways};
 use tribune_types::{Error, Result, version};
@@ -147,21 +147,16 @@ fn lan_check(config: &RuntimeConfig) -> MergeCheck {
     let datacenter = config.datacenter.clone();
     Arc::new(move |members: &[Member]| {
         for member in members {
-            let name = member.name.as_str();
-            let member_dc = member.tag("dc");
+            let (name, member_dc) = (|| member.name.clone(), member.tag("dc"));
             if is_agent(member) && member_dc != datacenter {
-                return Err(format!("Member '{name}' part of wrong datacenter '{member_dc}'"));
+                return Err(AdmissionError::WrongDatacenter { member: name(), datacenter: member_dc.to_owned() });
             }
-            let foreign = [
-                ("segment", "Network Segments are", member.tag("segment")),
-                ("partition", "Admin Partitions are", member.tag("ap")),
-            ];
-            for (kind, feature, value) in foreign {
-                if !value.is_empty() && value != "default" {
-                    return Err(format!(
-                        "Member '{name}' part of {kind} '{value}'; {feature} a Consul Enterprise feature"
-                    ));
-                }
+            let non_default = |tag| Some(member.tag(tag)).filter(|value| !matches!(*value, "" | "default"));
+            if let Some(segment) = non_default("segment") {
+                return Err(AdmissionError::Segment { member: name(), segment: segment.to_owned() });
+            }
+            if let Some(partition) = non_default("ap") {
+                return Err(AdmissionError::Partition { member: name(), partition: partition.to_owned() });
             }
         }
         Ok(())
@@ -169,9 +164,9 @@ fn lan_check(config: &RuntimeConfig) -> MergeCheck {
 }
 
 /// The WAN merge check, which admits only servers (`spec/gossip.md` 6.4).
-fn wan_check(members: &[Member]) -> Result<(), String> {
+fn wan_check(members: &[Member]) -> Result<(), AdmissionError> {
     match members.iter().find(|member| ServerDetails::from_gossip(member).is_none()) {
-        Some(member) => Err(format!("Member '{}' is not a server", member.name)),
+        Some(member) => Err(AdmissionError::NotAServer { member: member.name.clone() }),
         None => Ok(()),
     }
 }

@@ -74,7 +74,7 @@ impl Client {
     }
 
     /// Replaces the local coordinate.
-    pub fn set_coordinate(&mut self, coordinate: Coordinate) -> Result<(), String> {
+    pub fn set_coordinate(&mut self, coordinate: Coordinate) -> Result<(), CoordinateError> {
         check(&coordinate)?;
         self.coordinate = coordinate;
         Ok(())
@@ -82,12 +82,10 @@ impl Client {
 
     /// Updates the local coordinate from an RTT to `node`, whose coordinate is `other`, and returns
     /// it. Invalid input returns an error and changes nothing.
-    pub fn update(&mut self, node: &str, other: &Coordinate, rtt: Duration) -> Result<&Coordinate, String> {
+    pub fn update(&mut self, node: &str, other: &Coordinate, rtt: Duration) -> Result<&Coordinate, CoordinateError> {
         check(other)?;
         if rtt > MAX_RTT {
-            return Err(format!(
-                "round trip time not in valid range, duration {rtt:?} is not a positive value less than {MAX_RTT:?}"
-            ));
+            return Err(CoordinateError::RttTooLong(rtt));
         }
         let rtt = self.median(node, rtt.as_secs_f64());
         self.vivaldi(other, rtt);
@@ -219,12 +217,26 @@ fn direction(to: &[f64], from: &[f64], rng: &mut StdRng) -> (Vec<f64>, f64) {
     (axis, 0.0)
 }
 
-fn check(coordinate: &Coordinate) -> Result<(), String> {
+/// Why a coordinate or a measurement was rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CoordinateError {
+    /// The vector has the wrong number of dimensions.
+    #[error("dimensions aren't compatible")]
+    Dimensions,
+    /// A component is NaN or infinite.
+    #[error("coordinate is invalid")]
+    NotFinite,
+    /// This round-trip time is implausibly long.
+    #[error("round trip time not in valid range, duration {0:?} is not a positive value less than {MAX_RTT:?}")]
+    RttTooLong(Duration),
+}
+
+fn check(coordinate: &Coordinate) -> Result<(), CoordinateError> {
     if coordinate.vec.len() != DIMENSIONS {
-        return Err("dimensions aren't compatible".into());
+        return Err(CoordinateError::Dimensions);
     }
     if !coordinate.is_valid() {
-        return Err("coordinate is invalid".into());
+        return Err(CoordinateError::NotFinite);
     }
     Ok(())
 }

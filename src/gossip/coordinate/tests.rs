@@ -69,7 +69,9 @@ fn the_recorded_trace_is_reproduced_bit_for_bit() {
         let rtt = Duration::from_nanos(number(step["RTTns"]) as u64);
         match client.update(step["Node"].get(), &coordinate(step["Other"]), rtt) {
             Ok(after) => assert_eq!(bits(after), bits(&coordinate(step["After"])), "step {position}"),
-            Err(error) => assert_eq!(error, step["Err"].get().trim_matches('"').trim_end(), "step {position}"),
+            Err(error) => {
+                assert_eq!(error.to_string(), step["Err"].get().trim_matches('"').trim_end(), "step {position}")
+            }
         }
     }
     assert_eq!(trace.steps.len(), 34);

@@ -1,6 +1,7 @@
 //! Parsing and resolution of join addresses: `host`, `host:port` or `name/host:port`
 //! (`spec/gossip.md` 3.11).
 
+use crate::AddressError;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
 use rand::RngExt;
@@ -30,9 +31,9 @@ impl JoinAddress {
     ///
     /// # Errors
     /// Returns an error if the address is malformed.
-    pub fn parse(text: &str, default_port: u16) -> Result<JoinAddress, String> {
+    pub fn parse(text: &str, default_port: u16) -> Result<JoinAddress, AddressError> {
         let (name, rest) = match text.split_once('/') {
-            Some(("", _)) => return Err("empty node name provided".into()),
+            Some(("", _)) => return Err(AddressError::EmptyName),
             Some((name, rest)) => (Some(name.to_owned()), rest),
             None => (None, text),
         };
@@ -45,12 +46,11 @@ impl JoinAddress {
             return of(bare, default_port);
         }
         if bare.matches(':').count() > 1 {
-            return Err(format!("address {rest}: too many colons in address"));
+            return Err(AddressError::TooManyColons(rest.to_owned()));
         }
         match rest.split_once(':') {
             Some((host, port)) => {
-                let port =
-                    port.parse().map_err(|_| format!("strconv.ParseUint: parsing \"{port}\": invalid syntax"))?;
+                let port = port.parse().map_err(|_| AddressError::InvalidPort(port.to_owned()))?;
                 of(host, port)
             }
             None => of(rest, default_port),
@@ -61,7 +61,7 @@ impl JoinAddress {
     ///
     /// # Errors
     /// Returns an error if the host has no addresses.
-    pub async fn resolve(&self) -> Result<Vec<SocketAddr>, String> {
+    pub async fn resolve(&self) -> Result<Vec<SocketAddr>, AddressError> {
         if let Ok(ip) = self.host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(ip.to_canonical(), self.port)]);
         }
@@ -70,7 +70,7 @@ impl JoinAddress {
         {
             return Ok(found.into_iter().map(|ip| SocketAddr::new(ip, self.port)).collect());
         }
-        let unknown = || format!("lookup {}: no such host", self.host);
+        let unknown = || AddressError::NoSuchHost(self.host.clone());
         let found = lookup_host(&format!("{}:{}", self.host, self.port)).await.map_err(|_| unknown())?;
         let mut addresses: Vec<SocketAddr> = Vec::new();
         for address in found {
@@ -156,7 +156,7 @@ mod tests {
             ("host:port", Err("strconv.ParseUint: parsing \"port\": invalid syntax".to_owned())),
             ("a:b:c", Err("address a:b:c: too many colons in address".to_owned())),
         ] {
-            assert_eq!(JoinAddress::parse(text, 8301), expected, "{text}");
+            assert_eq!(JoinAddress::parse(text, 8301).map_err(|error| error.to_string()), expected, "{text}");
         }
     }
 
@@ -209,7 +209,7 @@ mod tests {
     #[tokio::test]
     async fn names_without_addresses_are_an_error() {
         let address = JoinAddress::parse("missing.invalid", 8301).unwrap();
-        assert_eq!(address.resolve().await, Err("lookup missing.invalid: no such host".into()));
+        assert_eq!(address.resolve().await.unwrap_err().to_string(), "lookup missing.invalid: no such host");
         let address = JoinAddress::parse("localhost:9", 8301).unwrap();
         assert!(address.resolve().await.unwrap().contains(&"127.0.0.1:9".parse().unwrap()));
     }

@@ -6,6 +6,7 @@ use super::gateway_transport::PacketConnections;
 use super::snapshot::Record;
 use super::stream::Streams;
 use super::{PoolState, Shared};
+use crate::ExchangeError;
 use crate::serf::message::QueryKey;
 use crate::serf::{self, Event, IncomingQuery, Layer, QueryReply, ReceivedQuery, Serf, Ticket};
 use crate::swim::{self, BroadcastId, Destination, Dial, Exchange, Swim, Time};
@@ -309,7 +310,7 @@ impl Driver {
         let (responded, link) = (AtomicBool::new(false), self.streams.link.clone());
         let ReceivedQuery { key: (ltime, id), name, payload, source, to, timeout, .. } = query.clone();
         let responder = move |payload: Bytes| {
-            let encoded = query.encode(payload).map_err(Error::new)?;
+            let encoded = query.encode(payload)?;
             if Instant::now() > deadline {
                 return Err(Error::new("response is past the deadline"));
             }
@@ -413,8 +414,8 @@ impl Driver {
         &mut self,
         to: SocketAddr,
         exchange: &Exchange,
-        reply: std::result::Result<StreamMessage, String>,
-    ) -> std::result::Result<(), String> {
+        reply: Result<StreamMessage, ExchangeError>,
+    ) -> Result<(), ExchangeError> {
         let now = self.now();
         self.swim.stream_reply(now, to, exchange, reply, &mut self.serf)
     }

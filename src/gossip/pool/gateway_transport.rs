@@ -49,7 +49,7 @@ pub trait GatewayTransport: Send + Sync + 'static {
     fn leads_to(&self, member: &str) -> bool;
 
     /// Opens a connection to `member` for the given kind of traffic.
-    fn connect<'a>(&'a self, member: &'a str, traffic: TrafficKind) -> BoxFuture<'a, Result<AnyStream, String>>;
+    fn connect<'a>(&'a self, member: &'a str, traffic: TrafficKind) -> BoxFuture<'a, io::Result<AnyStream>>;
 }
 
 /// Outgoing packet connections through the gateway transport, by member name.
@@ -87,14 +87,29 @@ impl PacketConnections {
     }
 }
 
+/// Why packets could not be forwarded to a member.
+#[derive(Debug, thiserror::Error)]
+enum ForwardError {
+    /// The transport could not open a connection.
+    #[error(transparent)]
+    Connect(io::Error),
+    /// The connection was not opened in time.
+    #[error("i/o timeout")]
+    ConnectTimeout,
+    /// A packet could not be written.
+    #[error("{}", os_message(.0))]
+    Write(#[source] io::Error),
+}
+
 /// Forwards packets to a member until the connection is idle or closed.
 async fn forward_packets(
     transport: &dyn GatewayTransport,
     member: &str,
     mut packets: mpsc::Receiver<Bytes>,
-) -> Result<(), String> {
+) -> Result<(), ForwardError> {
     let connected = timeout(IO_TIMEOUT, transport.connect(member, TrafficKind::Packets)).await;
-    let (mut reader, mut writer) = split(connected.map_err(|_| "i/o timeout".to_owned())??);
+    let (mut reader, mut writer) =
+        split(connected.map_err(|_| ForwardError::ConnectTimeout)?.map_err(ForwardError::Connect)?);
     loop {
         let packet = tokio::select! {
             packet = timeout(IDLE_TIMEOUT, packets.recv()) => packet,
@@ -108,7 +123,7 @@ async fn forward_packets(
             writer.flush().await
         };
         let written = timeout(IO_TIMEOUT, written).await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
-        written.map_err(|error| os_message(&error))?;
+        written.map_err(ForwardError::Write)?;
     }
 }
 

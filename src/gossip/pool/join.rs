@@ -3,13 +3,14 @@
 
 use super::address::{JoinAddress, display};
 use super::stream::Streams;
+use crate::AddressError;
 use crate::serf::Layer;
 use crate::swim::{Dial, Exchange};
 
 /// Joins every IP address that `target` resolves to. Returns the number of successes and the
 /// errors.
 pub(super) async fn join_one(streams: &Streams, target: &str, default_port: u16) -> (usize, Vec<String>) {
-    let unresolved = |error: String| {
+    let unresolved = |error: AddressError| {
         let message = format!("Failed to resolve {target}: {error}");
         streams.log.warn(Layer::Memberlist, format_args!("{message}"));
         (0, vec![message])

@@ -288,7 +288,7 @@ impl Pool {
     /// Returns an error if the encoded tags exceed 512 bytes or the broadcast times out.
     pub fn set_tags(&self, tags: Tags) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let sent = self.with_driver(move |driver| driver.set_tags(tags)).await?.map_err(Error::new)?;
+            let sent = self.with_driver(move |driver| driver.set_tags(tags)).await??;
             self.wait_for_broadcast(sent, "timeout waiting for update broadcast").await
         })
     }
@@ -311,7 +311,7 @@ impl Pool {
     pub fn user_event<'a>(&'a self, name: &'a str, payload: Bytes, coalesce: bool) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let name = name.to_owned();
-            self.with_driver(move |driver| driver.serf.user_event(&name, payload, coalesce)).await?.map_err(Error::new)
+            self.with_driver(move |driver| driver.serf.user_event(&name, payload, coalesce)).await?.map_err(Error::from)
         })
     }
 
@@ -320,7 +320,7 @@ impl Pool {
     /// # Errors
     /// Returns an error if the query is too large.
     pub fn query(&self, request: QueryRequest) -> BoxFuture<'_, Result<QueryResponses>> {
-        Box::pin(async move { self.with_driver(move |driver| driver.query(request)).await?.map_err(Error::new) })
+        Box::pin(async move { self.with_driver(move |driver| driver.query(request)).await? })
     }
 
     /// Waits until a broadcast has been sent. Returns `error` on timeout.
@@ -410,7 +410,7 @@ impl Driver {
         Some(self.wait_for(ticket))
     }
 
-    fn set_tags(&mut self, tags: Tags) -> std::result::Result<Option<oneshot::Receiver<()>>, String> {
+    fn set_tags(&mut self, tags: Tags) -> Result<Option<oneshot::Receiver<()>>> {
         self.serf.set_tags(tags)?;
         let now = self.now();
         let broadcast = self.swim.update_meta(now, &mut self.serf);
@@ -422,7 +422,7 @@ impl Driver {
         Ok(Some(waiting))
     }
 
-    fn query(&mut self, request: QueryRequest) -> std::result::Result<QueryResponses, String> {
+    fn query(&mut self, request: QueryRequest) -> Result<QueryResponses> {
         let now = self.now();
         let (key, time) = self.serf.query(now, request)?;
         let capacity = MIN_REPLIES.max(REPLIES_PER_MEMBER * self.swim.member_count());

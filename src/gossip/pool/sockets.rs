@@ -8,28 +8,47 @@ use tribune_types::error::os_message;
 /// Number of attempts to find a port that is free for both UDP and TCP.
 const MAX_BIND_ATTEMPTS: usize = 10;
 
+/// Why a pool has no usable address.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SocketError {
+    /// The `tcp` or `udp` socket could not be bound.
+    #[error("Failed to create memberlist: Could not set up network transport: failed to obtain an address: \
+         Failed to start {} listener on \"{}\" port {}: listen {protocol} {bind}: bind: {}",
+         .protocol.to_uppercase(), .bind.ip(), .bind.port(), os_message(.source))]
+    Bind {
+        protocol: &'static str,
+        bind: SocketAddr,
+        /// The cause.
+        source: io::Error,
+    },
+    /// Both the advertise and the bind address are unspecified.
+    #[error("Failed to get final advertise address: No private IP address found, and explicit IP not provided")]
+    NoAdvertiseAddress,
+}
+
+impl From<SocketError> for tribune_types::Error {
+    fn from(error: SocketError) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
 /// Opens both sockets on one port.
 ///
 /// # Errors
 /// Returns an error if the address cannot be bound.
-pub(super) fn open(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), String> {
+pub(super) fn open(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), SocketError> {
     let mut tries = if bind.port() == 0 { MAX_BIND_ATTEMPTS } else { 1 };
     loop {
         tries -= 1;
         match open_once(bind) {
             Err(_) if tries > 0 => {}
-            Err(cause) => return Err(format!("failed to obtain an address: {cause}")),
-            Ok(opened) => return Ok(opened),
+            result => return result,
         }
     }
 }
 
-fn open_once(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), String> {
-    let failed = |protocol: &str, error: io::Error| {
-        let (upper, ip, port) = (protocol.to_uppercase(), bind.ip(), bind.port());
-        let cause = os_message(&error);
-        format!("Failed to start {upper} listener on \"{ip}\" port {port}: listen {protocol} {bind}: bind: {cause}")
-    };
+fn open_once(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), SocketError> {
+    let failed = |protocol, source| SocketError::Bind { protocol, bind, source };
     let listener = TcpListener::bind(bind).map_err(|error| failed("tcp", error))?;
     let bound = listener.local_addr().map_err(|error| failed("tcp", error))?;
     let packets = UdpSocket::bind(bound).map_err(|error| failed("udp", error))?;
@@ -40,13 +59,11 @@ fn open_once(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), S
 ///
 /// # Errors
 /// Returns an error if both IPs are unspecified.
-pub(super) fn advertised(advertise: SocketAddr, bound: SocketAddr) -> Result<SocketAddr, String> {
+pub(super) fn advertised(advertise: SocketAddr, bound: SocketAddr) -> Result<SocketAddr, SocketError> {
     let port = if advertise.port() == 0 { bound.port() } else { advertise.port() };
     let ip = if advertise.ip().is_unspecified() { bound.ip() } else { advertise.ip() };
     if ip.is_unspecified() {
-        return Err(
-            "Failed to get final advertise address: No private IP address found, and explicit IP not provided".into()
-        );
+        return Err(SocketError::NoAdvertiseAddress);
     }
     Ok(SocketAddr::new(ip.to_canonical(), port))
 }

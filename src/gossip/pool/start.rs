@@ -43,14 +43,12 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
     };
     let snapshot = open_snapshot(&config).await?;
     let last = snapshot.as_ref().map(|snapshot| snapshot.state().clone()).unwrap_or_default();
-    let transport_error = |message: String| {
-        Error::new(format!("Failed to create memberlist: Could not set up network transport: {message}"))
-    };
-    let (listener, socket, bound) = sockets::open(config.bind).map_err(transport_error)?;
-    let address = sockets::advertised(config.advertise, bound).map_err(Error::new)?;
+
+    let (listener, socket, bound) = sockets::open(config.bind)?;
+    let address = sockets::advertised(config.advertise, bound)?;
     let start = Instant::now();
     let settings = serf_settings(&config, address);
-    let mut serf = Serf::new(settings, last.clocks, Duration::ZERO, tribune_env::rng().random()).map_err(Error::new)?;
+    let mut serf = Serf::new(settings, last.clocks, Duration::ZERO, tribune_env::rng().random())?;
     let swim_config = swim_config(&config, address, keyring.clone());
     let swim = Swim::new(swim_config, Duration::ZERO, tribune_env::rng().random(), &mut serf);
 

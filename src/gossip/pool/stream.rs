@@ -4,7 +4,8 @@ use super::driver::DriverHandle;
 use super::gateway_transport::{AnyStream, GatewayTransport, TrafficKind};
 use crate::serf::{Layer, Logger};
 use crate::swim::{Dial, Exchange, MAX_PUSH_PULLS};
-use crate::wire::{Error as WireError, Layers, StreamMessage};
+use crate::wire::{Layers, StreamMessage};
+use crate::{ExchangeError, ReadError};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -106,8 +107,8 @@ impl Streams {
         let message = match read(&mut stream, &self.layers, Some(reservation)).await {
             Ok(message) => Ok(message),
             Err(ReadError::Message(error)) => Err(error),
-            Err(ReadError::Stream(message)) => {
-                let message = format_args!("failed to receive: {message} from={from}");
+            Err(error) => {
+                let message = format_args!("failed to receive: {error} from={from}");
                 return self.log.debug(Layer::Memberlist, message);
             }
         };
@@ -143,24 +144,24 @@ impl Streams {
 
     /// Opens a stream, runs the exchange and passes the result to the SWIM layer. The error is
     /// suitable for users.
-    pub async fn dial(&self, dial: Dial) -> Result<(), String> {
+    pub async fn dial(&self, dial: Dial) -> Result<(), ExchangeError> {
         let Dial { to, name, exchange, .. } = dial;
         let deadline = Instant::now() + self.deadline;
         let reply = match timeout_at(deadline, self.connect_to_member(to, name.as_deref())).await {
             Ok(Ok(stream)) => match timeout_at(deadline, self.exchange(stream, to, &exchange)).await {
                 Ok(reply) => reply,
-                Err(_) => Err(format!("read tcp {to}: i/o timeout")),
+                Err(_) => Err(ExchangeError::ReadTimeout(to)),
             },
-            Ok(Err(message)) => Err(message),
-            Err(_) => Err(format!("dial tcp {to}: i/o timeout")),
+            Ok(Err(error)) => Err(error),
+            Err(_) => Err(ExchangeError::ConnectTimeout(to)),
         };
         let reply = match reply {
             Ok(Some(message)) => Ok(message),
             Ok(None) => return Ok(()),
-            Err(message) if exchange.has_reply() => Err(message),
-            Err(message) => return Err(message),
+            Err(error) if exchange.has_reply() => Err(error),
+            Err(error) => return Err(error),
         };
-        self.link.run(move |driver| driver.stream_reply(to, &exchange, reply)).await.map_err(|error| error.message)?
+        self.link.run(move |driver| driver.stream_reply(to, &exchange, reply)).await.map_err(ExchangeError::Stopped)?
     }
 
     /// Returns whether the host at `at` refuses connections, which proves that no member listens
@@ -171,15 +172,15 @@ impl Streams {
     }
 
     /// Connects to a member, directly or through the gateway transport.
-    async fn connect_to_member(&self, to: SocketAddr, name: Option<&str>) -> Result<AnyStream, String> {
+    async fn connect_to_member(&self, to: SocketAddr, name: Option<&str>) -> Result<AnyStream, ExchangeError> {
         if let (Some(transport), Some(name)) = (&self.gateway_transport, name)
             && transport.leads_to(name)
         {
-            return transport.connect(name, TrafficKind::Stream).await;
+            return transport.connect(name, TrafficKind::Stream).await.map_err(ExchangeError::Gateway);
         }
         match self.connect(to).await {
             Ok(stream) => Ok(Box::new(stream)),
-            Err(error) => Err(format!("dial tcp {to}: connect: {}", os_message(&error))),
+            Err(source) => Err(ExchangeError::Connect { to, source }),
         }
     }
 
@@ -196,32 +197,23 @@ impl Streams {
         mut stream: AnyStream,
         to: SocketAddr,
         exchange: &Exchange,
-    ) -> Result<Option<StreamMessage>, String> {
+    ) -> Result<Option<StreamMessage>, ExchangeError> {
         let request = {
             let exchange = exchange.clone();
-            self.link.run(move |driver| driver.stream_request(&exchange)).await.map_err(|error| error.message)?
+            self.link.run(move |driver| driver.stream_request(&exchange)).await.map_err(ExchangeError::Stopped)?
         };
         let sealed = self.layers.seal_stream(&request, true);
         let written = async {
             stream.write_all(&sealed).await?;
             stream.flush().await
         };
-        written.await.map_err(|error| format!("write tcp {to}: {}", os_message(&error)))?;
+        written.await.map_err(|source| ExchangeError::Write { to, source })?;
         if !exchange.has_reply() {
-            stream.shutdown().await.map_err(|error| format!("write tcp {to}: {}", os_message(&error)))?;
+            stream.shutdown().await.map_err(|source| ExchangeError::Write { to, source })?;
             return Ok(None);
         }
-        match read(&mut stream, &self.layers, None).await {
-            Ok(message) => Ok(Some(message)),
-            Err(ReadError::Message(error)) => Err(error.to_string()),
-            Err(ReadError::Stream(message)) => Err(message),
-        }
+        Ok(Some(read(&mut stream, &self.layers, None).await?))
     }
-}
-
-enum ReadError {
-    Message(WireError),
-    Stream(String),
 }
 
 /// An incoming stream's share of the memory budget, released on drop.
@@ -235,7 +227,7 @@ impl ByteReservation {
         self.bytes += more;
         if self.total.fetch_add(more, Relaxed) + more > MAX_BYTES {
             limits::GOSSIP_STREAM_BYTES.exceeded();
-            return Err(ReadError::Stream("memory budget for incoming streams exceeded".into()));
+            return Err(ReadError::OverBudget);
         }
         Ok(())
     }
@@ -256,14 +248,14 @@ async fn read(
     let mut reader = layers.stream_reader(accepted.is_none());
     let mut chunk = vec![0; CHUNK_BYTES];
     loop {
-        let len = stream.read(&mut chunk).await.map_err(|error| ReadError::Stream(os_message(&error)))?;
+        let len = stream.read(&mut chunk).await?;
         if len == 0 {
-            return Err(ReadError::Stream("EOF".into()));
+            return Err(ReadError::Closed);
         }
         if let Some(reservation) = &mut accepted {
             reservation.reserve(len)?;
         }
-        if let Some(message) = reader.read(&chunk[..len]).map_err(ReadError::Message)? {
+        if let Some(message) = reader.read(&chunk[..len])? {
             if let (Some(reservation), StreamMessage::PushPull(state)) = (accepted, &message) {
                 // A compressed message takes more memory than the bytes received.
                 reservation.reserve((state.rows_len() + state.user.len()).saturating_sub(reservation.bytes))?;

@@ -3,8 +3,8 @@
 
 use super::message::{self, MAX_MESSAGE, MessageKind, QueryResponse, RelayHeader};
 use super::{Layer, Output, Serf, identity, members};
-use crate::coordinate;
 use crate::swim::{self, Delegate, Destination, Node, Rejection, Time};
+use crate::{AdmissionError, coordinate};
 use bytes::Bytes;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -147,14 +147,14 @@ impl Delegate for Serf {
         identity::is_same(existing, other)
     }
 
-    fn admit(&self, node: &Node) -> Result<(), String> {
+    fn admit(&self, node: &Node) -> Result<(), AdmissionError> {
         let candidate = members::candidate(node);
-        self.check_cluster(&candidate).map_err(|rejection| rejection.reason)?;
+        self.check_cluster(&candidate)?;
         self.reject_local_id(&candidate)?;
         self.settings.merge_check.as_ref().map_or(Ok(()), |check| check(&[candidate]))
     }
 
-    fn admit_merge(&self, nodes: &[Node]) -> Result<(), String> {
+    fn admit_merge(&self, nodes: &[Node]) -> Result<(), AdmissionError> {
         let candidates: Vec<_> = nodes.iter().map(members::candidate).collect();
         if let Some(check) = &self.settings.merge_check {
             check(&candidates)?;

@@ -16,6 +16,30 @@ const TAG: u8 = 1;
 /// Memory limit in bytes for compiling an untrusted regular expression.
 const REGEX_SIZE: usize = 1 << 20;
 
+/// Why a query's filter cannot be evaluated.
+#[derive(Debug, thiserror::Error)]
+pub enum FilterError {
+    /// The filter has no type byte.
+    #[error("query has an empty filter")]
+    Empty,
+    /// This type byte is unknown.
+    #[error("query has unrecognized filter type: {0}")]
+    UnknownType(u8),
+    /// A node filter is malformed.
+    #[error("failed to decode filterNodeType: {0}")]
+    Nodes(#[source] msgpack::Error),
+    /// A tag filter is malformed.
+    #[error("failed to decode filterTagType: {0}")]
+    Tag(#[source] msgpack::Error),
+    /// The pattern of a tag filter is invalid or too large.
+    #[error("failed to compile filter regex ({pattern}): {source}")]
+    Regex {
+        pattern: String,
+        /// The cause.
+        source: regex::Error,
+    },
+}
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct TagFilter {
@@ -42,7 +66,7 @@ fn with_kind<T: Serialize + ?Sized>(kind: u8, filter: &T) -> Bytes {
 }
 
 /// Returns whether a node's name and tags match all filters, or an error if a filter is malformed.
-pub fn matches(filters: &[Bytes], name: &str, tags: &Tags) -> Result<bool, String> {
+pub fn matches(filters: &[Bytes], name: &str, tags: &Tags) -> Result<bool, FilterError> {
     for filter in filters {
         if !matches_one(filter, name, tags)? {
             return Ok(false);
@@ -51,24 +75,22 @@ pub fn matches(filters: &[Bytes], name: &str, tags: &Tags) -> Result<bool, Strin
     Ok(true)
 }
 
-fn matches_one(filter: &[u8], name: &str, tags: &Tags) -> Result<bool, String> {
-    let (kind, body) = filter.split_first().ok_or("query has an empty filter")?;
+fn matches_one(filter: &[u8], name: &str, tags: &Tags) -> Result<bool, FilterError> {
+    let (kind, body) = filter.split_first().ok_or(FilterError::Empty)?;
     match *kind {
         NODES => {
-            let names: Vec<String> =
-                message::decode(body).map_err(|error| format!("failed to decode filterNodeType: {error}"))?;
+            let names: Vec<String> = message::decode(body).map_err(FilterError::Nodes)?;
             Ok(names.iter().any(|listed| listed == name))
         }
         TAG => {
-            let tag_filter: TagFilter =
-                message::decode(body).map_err(|error| format!("failed to decode filterTagType: {error}"))?;
+            let tag_filter: TagFilter = message::decode(body).map_err(FilterError::Tag)?;
             let regex = RegexBuilder::new(&tag_filter.expr)
                 .size_limit(REGEX_SIZE)
                 .build()
-                .map_err(|error| format!("failed to compile filter regex ({}): {error}", tag_filter.expr))?;
+                .map_err(|source| FilterError::Regex { pattern: tag_filter.expr.clone(), source })?;
             Ok(regex.is_match(tags.get(&tag_filter.tag).map_or("", String::as_str)))
         }
-        other => Err(format!("query has unrecognized filter type: {other}")),
+        other => Err(FilterError::UnknownType(other)),
     }
 }
 

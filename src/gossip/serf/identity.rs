@@ -3,6 +3,7 @@
 //! stay.
 
 use super::{Layer, Member, MemberStatus, Serf, members};
+use crate::AdmissionError;
 use crate::swim::Node;
 use std::collections::HashMap;
 
@@ -10,9 +11,6 @@ use std::collections::HashMap;
 const ID_TAG: &str = "id";
 /// Tag that holds the datacenter. Node IDs are unique per datacenter.
 const DATACENTER_TAG: &str = "dc";
-
-/// Hint appended to conflict errors.
-const ADVICE: &str = "a copied data directory needs an id of its own: remove the file node-id from the copy";
 
 /// Returns the member's datacenter and node ID, if it has an ID.
 fn identity(member: &Member) -> Option<(&str, &str)> {
@@ -31,22 +29,21 @@ fn is_renamed(one: &Member, other: &Member) -> bool {
     one.name.eq_ignore_ascii_case(&other.name) || one.socket() == other.socket()
 }
 
-fn conflict(member: &Member, with: &str) -> String {
-    format!("Member '{}' has conflicting node ID '{}' with {with}; {ADVICE}", member.name, member.tag(ID_TAG))
-}
-
 impl Serf {
     /// Rejects a member that announces the local node's ID.
-    pub(super) fn reject_local_id(&self, member: &Member) -> Result<(), String> {
+    pub(super) fn reject_local_id(&self, member: &Member) -> Result<(), AdmissionError> {
         let Some(own) = self.member(&self.settings.name) else { return Ok(()) };
         let copy = identity(own).is_some() && identity(own) == identity(member) && !is_renamed(own, member);
-        if copy { Err(conflict(member, "this agent's ID")) } else { Ok(()) }
+        if copy {
+            return Err(AdmissionError::LocalId { member: member.name.clone(), id: member.tag(ID_TAG).to_owned() });
+        }
+        Ok(())
     }
 
     /// Rejects a joining push/pull from a single new node whose ID belongs to a live member. In a
     /// larger member list a duplicate ID is only logged, so that the other members can still be
     /// merged.
-    pub(super) fn reject_duplicate_ids(&self, candidates: &[Member]) -> Result<(), String> {
+    pub(super) fn reject_duplicate_ids(&self, candidates: &[Member]) -> Result<(), AdmissionError> {
         let gone = |member: &&Member| matches!(member.status, MemberStatus::Left | MemberStatus::Failed);
         let living: Vec<&Member> = candidates.iter().filter(|member| !gone(member)).collect();
         living.iter().try_for_each(|member| self.reject_local_id(member))?;
@@ -59,11 +56,15 @@ impl Serf {
             if is_renamed(owner, member) {
                 continue;
             }
-            let message = conflict(member, &format!("member '{}'", owner.name));
+            let conflict = AdmissionError::DuplicateId {
+                member: member.name.clone(),
+                id: member.tag(ID_TAG).to_owned(),
+                owner: owner.name.clone(),
+            };
             if living.len() == 1 {
-                return Err(message);
+                return Err(conflict);
             }
-            self.settings.log.warn(Layer::Serf, format_args!("{message}"));
+            self.settings.log.warn(Layer::Serf, format_args!("{conflict}"));
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 
 use super::message::{self, KeyRequest, KeyResponse, MessageKind};
 use super::queries::{INTERNAL_PREFIX, ReceivedQuery};
+use crate::EncodeError;
 use crate::keyring::Keyring;
 use bytes::Bytes;
 use std::path::Path;
@@ -88,7 +89,7 @@ impl KeyOperation {
 ///
 /// # Errors
 /// Returns an error if the response is too large even without keys.
-pub fn encode_response(query: &ReceivedQuery, mut response: KeyResponse) -> Result<Bytes, String> {
+pub fn encode_response(query: &ReceivedQuery, mut response: KeyResponse) -> Result<Bytes, EncodeError> {
     let total = response.keys.as_ref().map_or(0, Vec::len);
     loop {
         let encoded = query.encode(message::encode(MessageKind::KeyResponse, &response));

@@ -33,6 +33,7 @@ pub use member::{Member, MemberStatus, Tags};
 pub use queries::{QueryReply, QueryRequest, ReceivedQuery};
 pub use settings::{MergeCheck, Settings};
 
+use crate::EncodeError;
 use crate::coordinate;
 use crate::swim::{BroadcastId, Broadcasts, Destination, Time};
 use buffer::{EventBuffer, QueryBuffer};
@@ -156,7 +157,7 @@ impl Serf {
     ///
     /// # Errors
     /// Returns an error if the encoded tags are too large.
-    pub fn new(settings: Settings, clocks: Clocks, now: Time, seed: u64) -> Result<Serf, String> {
+    pub fn new(settings: Settings, clocks: Clocks, now: Time, seed: u64) -> Result<Serf, EncodeError> {
         let mut rng = SmallRng::seed_from_u64(seed);
         let meta = tags::encode(&settings.tags)?;
         let start = |newest: u64| if newest > 0 { newest.saturating_add(1) } else { 0 };
@@ -240,7 +241,7 @@ impl Serf {
     ///
     /// # Errors
     /// Returns an error if the encoded tags are too large.
-    pub fn set_tags(&mut self, mut tags: Tags) -> Result<(), String> {
+    pub fn set_tags(&mut self, mut tags: Tags) -> Result<(), EncodeError> {
         self.keep_cluster_tags(&mut tags);
         self.meta = tags::encode(&tags)?;
         self.settings.tags = tags;

@@ -4,6 +4,7 @@
 use super::keys::KeyOperation;
 use super::message::{self, MemberRecord, MessageKind, Query, QueryKey, QueryResponse, flags};
 use super::{Layer, Member, Output, Serf, filter};
+use crate::EncodeError;
 use crate::swim::{Destination, Node, Time};
 use bytes::Bytes;
 use rand::RngExt;
@@ -103,12 +104,12 @@ impl ReceivedQuery {
     ///
     /// # Errors
     /// Returns an error if the response is too large.
-    pub fn encode(&self, payload: Bytes) -> Result<Bytes, String> {
+    pub fn encode(&self, payload: Bytes) -> Result<Bytes, EncodeError> {
         let (ltime, id) = self.key;
         let response = QueryResponse { ltime, id, from: self.from.clone(), flags: 0, payload };
         let encoded = message::encode(MessageKind::QueryResponse, &response);
         if encoded.len() > MAX_RESPONSE {
-            return Err(format!("response exceeds limit of {MAX_RESPONSE} bytes"));
+            return Err(EncodeError::ResponseTooLarge(MAX_RESPONSE));
         }
         Ok(encoded)
     }
@@ -127,7 +128,7 @@ impl Serf {
     ///
     /// # Errors
     /// Returns an error if the query is too large.
-    pub fn query(&mut self, now: Time, request: QueryRequest) -> Result<(QueryKey, Duration), String> {
+    pub fn query(&mut self, now: Time, request: QueryRequest) -> Result<(QueryKey, Duration), EncodeError> {
         self.start_query(now, request, None)
     }
 
@@ -141,7 +142,7 @@ impl Serf {
         now: Time,
         request: QueryRequest,
         conflict: Option<(usize, usize)>,
-    ) -> Result<(QueryKey, Duration), String> {
+    ) -> Result<(QueryKey, Duration), EncodeError> {
         let timeout = if request.timeout.is_zero() { self.default_query_timeout() } else { request.timeout };
         let query = Query {
             ltime: self.query_clock.time(),
@@ -158,7 +159,7 @@ impl Serf {
         };
         let encoded = message::encode(MessageKind::Query, &query);
         if encoded.len() > MAX_QUERY {
-            return Err(format!("query exceeds limit of {MAX_QUERY} bytes"));
+            return Err(EncodeError::QueryTooLarge(MAX_QUERY));
         }
         let key = (query.ltime, query.id);
         let (acked, responded) = (HashSet::new(), HashSet::new());

@@ -2,6 +2,7 @@
 
 use super::log::Logger;
 use super::member::{Member, Tags};
+use crate::AdmissionError;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 /// Admission callback that rejects members by returning the reason (`spec/gossip.md` 6.4). Called
 /// for every new or updated member, and with all members of a joining push/pull.
-pub type MergeCheck = Arc<dyn Fn(&[Member]) -> Result<(), String> + Send + Sync>;
+pub type MergeCheck = Arc<dyn Fn(&[Member]) -> Result<(), AdmissionError> + Send + Sync>;
 
 /// Settings of one node.
 #[derive(Clone)]

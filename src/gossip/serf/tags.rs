@@ -1,6 +1,7 @@
 //! Encoding of tags as SWIM node metadata (`spec/gossip.md` 4.1).
 
 use super::member::Tags;
+use crate::EncodeError;
 use bytes::Bytes;
 use tribune_codec::msgpack;
 
@@ -14,11 +15,11 @@ const MAGIC: u8 = 0xff;
 ///
 /// # Errors
 /// Returns an error if the result exceeds [`MAX_ENCODED`] bytes.
-pub fn encode(tags: &Tags) -> Result<Bytes, String> {
+pub fn encode(tags: &Tags) -> Result<Bytes, EncodeError> {
     let mut out = vec![MAGIC];
-    msgpack::append(&mut out, tags).map_err(|error| error.to_string())?;
+    msgpack::append(&mut out, tags)?;
     if out.len() > MAX_ENCODED {
-        return Err(format!("Encoded length of tags exceeds limit of {MAX_ENCODED} bytes"));
+        return Err(EncodeError::TagsTooLarge(MAX_ENCODED));
     }
     Ok(out.into())
 }
@@ -63,6 +64,6 @@ mod tests {
     fn tags_over_512_bytes_are_rejected() {
         let tags = |len| Tags::from([("t".to_owned(), "x".repeat(len))]);
         assert_eq!(encode(&tags(505)).unwrap().len(), 512);
-        assert_eq!(encode(&tags(506)).unwrap_err(), "Encoded length of tags exceeds limit of 512 bytes");
+        assert_eq!(encode(&tags(506)).unwrap_err().to_string(), "Encoded length of tags exceeds limit of 512 bytes");
     }
 }

@@ -2,6 +2,7 @@
 
 use super::message::{self, MessageKind, SlotEvent, UserEventMessage};
 use super::{Event, Serf, UserEvent};
+use crate::EncodeError;
 use bytes::Bytes;
 
 /// Hard limit on the size of a user event in bytes, regardless of configuration.
@@ -12,22 +13,22 @@ impl Serf {
     ///
     /// # Errors
     /// Returns an error if the event is too large.
-    pub fn user_event(&mut self, name: &str, payload: Bytes, coalesce: bool) -> Result<(), String> {
+    pub fn user_event(&mut self, name: &str, payload: Bytes, coalesce: bool) -> Result<(), EncodeError> {
         let limit = self.settings.event_size_limit;
         let size = name.len() + payload.len();
         if size > limit {
-            return Err(format!("user event exceeds configured limit of {limit} bytes before encoding"));
+            return Err(EncodeError::EventOverConfiguredLimit(limit));
         }
         if size > MAX_SIZE {
-            return Err(format!("user event exceeds sane limit of {MAX_SIZE} bytes before encoding"));
+            return Err(EncodeError::EventOverHardLimit(MAX_SIZE));
         }
         let event = UserEventMessage { ltime: self.event_clock.time(), name: name.to_owned(), payload, coalesce };
         let encoded = message::encode(MessageKind::UserEvent, &event);
         if encoded.len() > limit {
-            return Err(format!("encoded user event exceeds configured limit of {limit} bytes after encoding"));
+            return Err(EncodeError::EncodedEventOverConfiguredLimit(limit));
         }
         if encoded.len() > MAX_SIZE {
-            return Err(format!("encoded user event exceeds sane limit of {MAX_SIZE} bytes after encoding"));
+            return Err(EncodeError::EncodedEventOverHardLimit(MAX_SIZE));
         }
         self.event_clock.take();
         self.handle_user_event(event);

@@ -1,13 +1,14 @@
 //! The callbacks through which SWIM calls the Serf layer.
 
 use super::{Node, Time};
+use crate::AdmissionError;
 use bytes::Bytes;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Why a remote member list must not be merged.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Rejection {
     /// Name of the member that caused it.
@@ -61,10 +62,10 @@ pub trait Delegate {
     }
 
     /// Checks whether a node may be a member. Called for every `alive` message.
-    fn admit(&self, node: &Node) -> Result<(), String>;
+    fn admit(&self, node: &Node) -> Result<(), AdmissionError>;
 
     /// Checks the nodes of a joining push/pull. An error rejects the whole exchange.
-    fn admit_merge(&self, nodes: &[Node]) -> Result<(), String>;
+    fn admit_merge(&self, nodes: &[Node]) -> Result<(), AdmissionError>;
 
     /// Checks the live members of every remote push/pull state. On an error nothing is merged, and our state is not sent in response.
     fn review(&mut self, now: Time, live: &mut dyn Iterator<Item = Node>) -> Result<(), Rejection> {

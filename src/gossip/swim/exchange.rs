@@ -5,6 +5,7 @@ use super::{
     Config, Delegate, Dial, Exchange, Node, Output, Rejection, State, StreamOutcome, Swim, Time, Versions, metrics,
 };
 use crate::wire::{self, AddressBytes, Alive, Dead, Failure, Member, Message, Ping, PushPull, StreamMessage, Suspect};
+use crate::{ExchangeError, MergeError};
 use bytes::Bytes;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -52,27 +53,28 @@ impl Swim {
         now: Time,
         to: SocketAddr,
         exchange: &Exchange,
-        reply: Result<StreamMessage, String>,
+        reply: Result<StreamMessage, ExchangeError>,
         d: &mut dyn Delegate,
-    ) -> Result<(), String> {
+    ) -> Result<(), ExchangeError> {
         let result = match (exchange, reply) {
             (_, Err(error)) => Err(error),
-            (_, Ok(StreamMessage::Failure(error))) => Err(format!("remote error: {error}")),
-            (Exchange::PushPull { join }, Ok(StreamMessage::PushPull(state))) => {
-                let reviewed = self.review(now, &state, d).map_err(|rejection| rejection.reason);
-                reviewed.and_then(|()| self.merge_state(now, &state, *join, d))
-            }
-            (Exchange::Preflight, Ok(StreamMessage::PushPull(state))) => {
-                self.review(now, &state, d).map_err(|rejection| self.notify_rejected(now, rejection))
-            }
+            (_, Ok(StreamMessage::Failure(message))) => Err(ExchangeError::Remote { message }),
+            (Exchange::PushPull { join }, Ok(StreamMessage::PushPull(state))) => match self.review(now, &state, d) {
+                Ok(()) => self.merge_state(now, &state, *join, d).map_err(ExchangeError::Merge),
+                Err(rejection) => Err(ExchangeError::Rejected(rejection)),
+            },
+            (Exchange::Preflight, Ok(StreamMessage::PushPull(state))) => self
+                .review(now, &state, d)
+                .inspect_err(|rejection| self.notify_rejected(now, rejection))
+                .map_err(ExchangeError::Rejected),
             (Exchange::Ping { seq, .. }, Ok(StreamMessage::Ack { seq: acked })) if *seq == acked => {
                 self.stream_ack(*seq);
                 Ok(())
             }
             (Exchange::Ping { seq, .. }, Ok(StreamMessage::Ack { seq: acked })) => {
-                Err(format!("sequence number from ack ({acked}) doesn't match ping ({seq})"))
+                Err(ExchangeError::WrongAck { sent: *seq, acked })
             }
-            (_, Ok(_)) => Err("reply type does not match the request".into()),
+            (_, Ok(_)) => Err(ExchangeError::WrongReply),
         };
         if let Err(error) = &result {
             let (level, message) = match exchange {
@@ -169,15 +171,14 @@ impl Swim {
         d.review(now, &mut nodes.filter(|node| !node.state.is_gone()))
     }
 
-    /// Sends a join to the member that failed a preflight, and returns the reason of the failure.
+    /// Sends a join to the member that failed a preflight.
     ///
     /// That member rejects the join for the same reason, so its side learns of the attempt too.
-    fn notify_rejected(&mut self, now: Time, Rejection { name, address, reason }: Rejection) -> String {
+    fn notify_rejected(&mut self, now: Time, Rejection { name, address, .. }: &Rejection) {
         if self.config.allows(address.ip()) {
             let (exchange, deadline) = (Exchange::PushPull { join: true }, now + self.config.timing.stream_timeout);
-            self.outputs.push(Output::Dial(Dial { to: address, name: Some(name), exchange, deadline }));
+            self.outputs.push(Output::Dial(Dial { to: *address, name: Some(name.clone()), exchange, deadline }));
         }
-        reason
     }
 
     fn full_state(&mut self, join: bool, d: &mut dyn Delegate) -> Vec<u8> {
@@ -188,7 +189,13 @@ impl Swim {
     }
 
     /// Merges the remote state of a push/pull. A rejection is logged and returned.
-    pub fn merge(&mut self, now: Time, from: SocketAddr, state: PushPull, d: &mut dyn Delegate) -> Result<(), String> {
+    pub fn merge(
+        &mut self,
+        now: Time,
+        from: SocketAddr,
+        state: PushPull,
+        d: &mut dyn Delegate,
+    ) -> Result<(), MergeError> {
         let result = self.merge_state(now, &state, state.join, d);
         if let Err(error) = &result {
             self.log_throttled(now, Level::ERROR, (Problem::Merge, from.ip()), || {
@@ -198,7 +205,7 @@ impl Swim {
         result
     }
 
-    fn merge_state(&mut self, now: Time, state: &PushPull, join: bool, d: &mut dyn Delegate) -> Result<(), String> {
+    fn merge_state(&mut self, now: Time, state: &PushPull, join: bool, d: &mut dyn Delegate) -> Result<(), MergeError> {
         let start = tokio::time::Instant::now();
         self.check_versions(state)?;
         if join {
@@ -235,7 +242,7 @@ impl Swim {
     }
 
     /// Checks that every node uses a protocol version that all alive nodes support.
-    fn check_versions(&self, state: &PushPull) -> Result<(), String> {
+    fn check_versions(&self, state: &PushPull) -> Result<(), MergeError> {
         let alive = |row: &Member| row.state == State::Alive as i64 && !row.versions.is_empty();
         let remote = state.members().filter(alive).map(|row| versions_of(row.versions));
         let local = self.members.iter().filter(|node| node.state == State::Alive).map(|node| node.versions);
@@ -245,12 +252,10 @@ impl Swim {
             (dmin, dmax) = (dmin.max(node_dmin), dmax.min(node_dmax));
         }
         let check = |name: &[u8], [_, _, protocol, _, _, delegate]: Versions| {
-            for (what, version, min, max) in [("", protocol, pmin, pmax), ("delegate ", delegate, dmin, dmax)] {
+            for (is_delegate, version, min, max) in [(false, protocol, pmin, pmax), (true, delegate, dmin, dmax)] {
                 if !(min..=max).contains(&version) {
-                    let name = String::from_utf8_lossy(name);
-                    return Err(format!(
-                        "Node '{name}' {what}protocol version ({version}) is incompatible: [{min}, {max}]"
-                    ));
+                    let node = String::from_utf8_lossy(name).into_owned();
+                    return Err(MergeError::Version { node, is_delegate, version, min, max });
                 }
             }
             Ok(())
@@ -269,9 +274,8 @@ fn versions_of(bytes: &[u8]) -> Versions {
 }
 
 /// Converts a push/pull row to a node.
-fn node_of(row: &Member, config: &Config, now: Time) -> Result<Node, String> {
-    let ip = wire::ip_of(row.address)
-        .ok_or_else(|| format!("IP byte length is invalid: {} bytes is not either 4 or 16", row.address.len()))?;
+fn node_of(row: &Member, config: &Config, now: Time) -> Result<Node, MergeError> {
+    let ip = wire::ip_of(row.address).ok_or(MergeError::AddressLength(row.address.len()))?;
     let port = if row.port == 0 { config.advertise.port() } else { row.port };
     Ok(Node {
         name: Arc::from(&*String::from_utf8_lossy(row.name)),

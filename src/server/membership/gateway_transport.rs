@@ -3,6 +3,7 @@
 
 use crate::Server;
 use futures::future::BoxFuture;
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tribune_gossip::{AnyStream, GatewayTransport, TrafficKind};
@@ -20,15 +21,17 @@ impl GatewayTransport for ThroughGateways {
         member.rsplit_once('.').is_some_and(|(_, datacenter)| self.0.routes_to(datacenter))
     }
 
-    fn connect<'a>(&'a self, member: &'a str, carried: TrafficKind) -> BoxFuture<'a, Result<AnyStream, String>> {
+    fn connect<'a>(&'a self, member: &'a str, carried: TrafficKind) -> BoxFuture<'a, io::Result<AnyStream>> {
         let kind = match carried {
             TrafficKind::Packets => GOSSIP_PACKETS,
             TrafficKind::Stream => GOSSIP_STREAM,
         };
         Box::pin(async move {
-            let (node, datacenter) =
-                member.rsplit_once('.').ok_or_else(|| format!("node name does not encode a datacenter: {member}"))?;
-            self.0.connect(datacenter, node, kind).await.map(|stream| Box::new(stream) as AnyStream)
+            let (node, datacenter) = member
+                .rsplit_once('.')
+                .ok_or_else(|| io::Error::other(format!("node name does not encode a datacenter: {member}")))?;
+            let stream = self.0.connect(datacenter, node, kind).await.map_err(io::Error::other)?;
+            Ok(Box::new(stream) as AnyStream)
         })
     }
 }

@@ -106,7 +106,7 @@ fn members_of_other_datacenters_are_rejected() {
         ),
     ];
     for (members, expected) in cases {
-        assert_eq!(check(&members), expected.map_err(str::to_owned), "{members:?}");
+        assert_eq!(check(&members).map_err(|error| error.to_string()), expected.map_err(str::to_owned), "{members:?}");
     }
 }
 
@@ -116,7 +116,7 @@ fn only_servers_are_in_the_wan_pool_whatever_their_datacenter() {
     let server = Member { tags: Arc::new(tags), status: MemberStatus::None, ..member("a.dc1", &[]) };
     assert_eq!(wan_check(&[server]), Ok(()), "new member");
     let client = member("b.dc2", &[("role", "node"), ("dc", "dc2")]);
-    assert_eq!(wan_check(&[client]), Err("Member 'b.dc2' is not a server".to_owned()));
+    assert_eq!(wan_check(&[client]).expect_err("a client").to_string(), "Member 'b.dc2' is not a server");
 }
 
 #[test]

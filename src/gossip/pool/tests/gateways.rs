@@ -16,9 +16,9 @@ impl GatewayTransport for Tunnels {
         true
     }
 
-    fn connect<'a>(&'a self, member: &'a str, traffic: TrafficKind) -> BoxFuture<'a, Result<AnyStream, String>> {
+    fn connect<'a>(&'a self, member: &'a str, traffic: TrafficKind) -> BoxFuture<'a, std::io::Result<AnyStream>> {
         Box::pin(async move {
-            let pool = self.0.lock().get(member).cloned().ok_or("unknown member")?;
+            let pool = self.0.lock().get(member).cloned().ok_or(std::io::ErrorKind::NotFound)?;
             let (near, far) = tokio::io::duplex(1 << 16);
             tokio::spawn(async move { pool.serve(Box::new(far), pool.address(), traffic).await });
             Ok(Box::new(near) as AnyStream)

@@ -1,7 +1,7 @@
 //! Tests for leaving, failure, force-leave and name conflicts.
 
 use super::*;
-use crate::{MergeCheck, PoolState};
+use crate::{AdmissionError, MergeCheck, PoolState};
 
 #[tokio::test]
 async fn graceful_leave_marks_member_left() {
@@ -74,7 +74,9 @@ async fn single_node_pool_leaves_immediately() {
 async fn merge_check_rejects_in_both_directions() {
     let merge_check: MergeCheck = Arc::new(|members| {
         let foreign = members.iter().find(|member| member.name.starts_with("foreign"));
-        foreign.map_or(Ok(()), |member| Err(format!("Member '{}' part of wrong datacenter 'dc2'", member.name)))
+        foreign.map_or(Ok(()), |member| {
+            Err(AdmissionError::WrongDatacenter { member: member.name.clone(), datacenter: "dc2".into() })
+        })
     });
     let a = start(PoolConfig { merge_check: Some(merge_check.clone()), ..config("a", "127.61.5.1") }).await;
     let foreign = start(config("foreign", "127.61.5.2")).await;

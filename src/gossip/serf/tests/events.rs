@@ -23,7 +23,7 @@ fn events_are_delivered_once_and_rebroadcast() {
 fn oversized_events_are_rejected() {
     let limit = |limit, name: usize, payload: usize| {
         let mut serf = alone(Settings { event_size_limit: limit, ..settings("own") });
-        serf.user_event(&"n".repeat(name), Bytes::from(vec![1; payload]), false)
+        serf.user_event(&"n".repeat(name), Bytes::from(vec![1; payload]), false).map_err(|error| error.to_string())
     };
     let errors = [
         "user event exceeds configured limit of 512 bytes before encoding",

@@ -2,6 +2,7 @@
 
 use super::super::message::{JoinIntent, LeaveIntent};
 use super::*;
+use crate::AdmissionError;
 
 fn leave(serf: &mut Serf, ltime: u64, name: &str) {
     deliver(serf, SECOND, MessageKind::Leave, &LeaveIntent { ltime, node: name.into(), prune: false });
@@ -198,11 +199,13 @@ fn reconnect_rate_grows_with_share_of_failed_members() {
 fn merge_check_rejects_members() {
     let check: MergeCheck = Arc::new(|members| {
         let wrong = members.iter().find(|member| member.tag("dc") == "dc2" && member.status != MemberStatus::Left);
-        wrong.map_or(Ok(()), |member| Err(format!("Member '{}' part of wrong datacenter 'dc2'", member.name)))
+        wrong.map_or(Ok(()), |member| {
+            Err(AdmissionError::WrongDatacenter { member: member.name.clone(), datacenter: "dc2".into() })
+        })
     });
     let serf = alone(Settings { merge_check: Some(check), ..settings("own") });
     let (ours, theirs) = (node("a", 1, &[("dc", "dc1")]), node("b", 2, &[("dc", "dc2")]));
-    let rejected = Err("Member 'b' part of wrong datacenter 'dc2'".to_owned());
+    let rejected = Err(AdmissionError::WrongDatacenter { member: "b".into(), datacenter: "dc2".into() });
     assert_eq!((serf.admit(&ours), serf.admit(&theirs)), (Ok(()), rejected.clone()));
     assert_eq!(serf.admit_merge(&[ours.clone(), theirs.clone()]), rejected);
     let gone = Node { state: State::Left, ..theirs };
@@ -258,7 +261,7 @@ fn an_id_belongs_to_one_living_member() {
         ("an id of another datacenter", vec![node("b", 3, &[("id", "1"), ("dc", "dc2")])], None),
         ("no ids", vec![node("b", 3, &[("id", "")]), node("c", 4, &[])], None),
     ] {
-        let rejected = serf.admit_merge(&nodes).err();
+        let rejected = serf.admit_merge(&nodes).err().map(|error| error.to_string());
         match conflict {
             Some(conflict) => {
                 assert!(rejected.as_ref().is_some_and(|text| text.contains(conflict)), "{case}: {rejected:?}")

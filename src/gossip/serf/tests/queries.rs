@@ -91,11 +91,11 @@ fn default_timeout_grows_with_pool_size() {
 fn queries_and_responses_over_1024_bytes_are_rejected() {
     let mut serf = with_members(&["a"]);
     let long = QueryRequest { payload: vec![1; 1000].into(), ..query_request("load") };
-    assert_eq!(serf.query(SECOND, long).unwrap_err(), "query exceeds limit of 1024 bytes");
+    assert_eq!(serf.query(SECOND, long).unwrap_err().to_string(), "query exceeds limit of 1024 bytes");
     deliver(&mut serf, SECOND, MessageKind::Query, &query(1, "load"));
     let Some(Output::Query(received)) = serf.outputs().next() else { panic!("no query") };
     assert!(received.encode(vec![1; 900].into()).is_ok());
-    assert_eq!(received.encode(vec![1; 1000].into()).unwrap_err(), "response exceeds limit of 1024 bytes");
+    assert_eq!(received.encode(vec![1; 1000].into()).unwrap_err().to_string(), "response exceeds limit of 1024 bytes");
 }
 
 #[test]

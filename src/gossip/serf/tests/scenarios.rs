@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::swim::{self, Dial, Swim};
+use crate::{ExchangeError, ReadError};
 use rand::RngExt;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -64,18 +65,21 @@ impl Pool {
     }
 
     /// Runs a joining push/pull.
-    fn exchange(&mut self, from: usize, to: usize) -> Result<(), String> {
+    fn exchange(&mut self, from: usize, to: usize) -> Result<(), ExchangeError> {
         let dial = swim::Exchange::PushPull { join: true };
         self.stream(from, to, &dial)
     }
 
-    fn stream(&mut self, from: usize, to: usize, exchange: &swim::Exchange) -> Result<(), String> {
+    fn stream(&mut self, from: usize, to: usize, exchange: &swim::Exchange) -> Result<(), ExchangeError> {
         let now = self.now;
         let connected = self.connected(from, to);
         let dialer = &mut self.peers[from];
         let request = dialer.swim.stream_request(exchange, &mut dialer.serf);
         let sealed = dialer.swim.layers().seal_stream(&request, true);
-        let mut reply = Err("connection refused".to_owned());
+        let mut reply = Err(ExchangeError::Connect {
+            to: address(to as u16 + 1),
+            source: std::io::ErrorKind::ConnectionRefused.into(),
+        });
         if connected {
             let peer = &mut self.peers[to];
             let message =
@@ -84,8 +88,10 @@ impl Pool {
             if let Some(bytes) = outcome.reply {
                 let sealed = peer.swim.layers().seal_stream(&bytes, false);
                 let mut reader = self.peers[from].swim.layers().stream_reader(true);
-                reply =
-                    reader.read(&sealed).map(|message| message.expect("complete")).map_err(|error| error.to_string());
+                reply = reader
+                    .read(&sealed)
+                    .map(|message| message.expect("complete"))
+                    .map_err(|error| ReadError::Message(error).into());
             }
             if let Some(state) = outcome.merge {
                 let peer = &mut self.peers[to];

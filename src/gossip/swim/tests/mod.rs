@@ -8,6 +8,7 @@ mod scenarios;
 mod streams;
 
 use super::*;
+use crate::AdmissionError;
 use crate::wire::{self, Message, kind};
 use serde_json::Value;
 use std::sync::LazyLock;
@@ -49,8 +50,12 @@ impl RecordingDelegate {
         std::mem::take(&mut self.events)
     }
 
-    fn admission(&self, node: &Node) -> Result<(), String> {
-        if self.unwanted.contains(&&*node.name) { Err(format!("no {}", node.name)) } else { Ok(()) }
+    fn admission(&self, node: &Node) -> Result<(), AdmissionError> {
+        if self.unwanted.contains(&&*node.name) {
+            Err(AdmissionError::NotAServer { member: node.name.to_string() })
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -94,10 +99,10 @@ impl Delegate for RecordingDelegate {
     fn same_identity(&self, existing: &Node, other: &Node) -> bool {
         !existing.meta.is_empty() && existing.meta == other.meta
     }
-    fn admit(&self, node: &Node) -> Result<(), String> {
+    fn admit(&self, node: &Node) -> Result<(), AdmissionError> {
         self.admission(node)
     }
-    fn admit_merge(&self, nodes: &[Node]) -> Result<(), String> {
+    fn admit_merge(&self, nodes: &[Node]) -> Result<(), AdmissionError> {
         nodes.iter().try_for_each(|node| self.admission(node))
     }
     fn ack_payload(&self) -> Bytes {

@@ -5,6 +5,7 @@
 //! file takes from `super`.
 
 use super::{Config, Delegate, Dial, Exchange, Node, Output, State, Swim, Time, Timing};
+use crate::{AdmissionError, ExchangeError, ReadError};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -50,10 +51,10 @@ impl Delegate for Witness {
     }
     fn updated(&mut self, _: Time, _: &Node) {}
     fn conflict(&mut self, _: Time, _: &Node, _: &Node) {}
-    fn admit(&self, _: &Node) -> Result<(), String> {
+    fn admit(&self, _: &Node) -> Result<(), AdmissionError> {
         Ok(())
     }
-    fn admit_merge(&self, _: &[Node]) -> Result<(), String> {
+    fn admit_merge(&self, _: &[Node]) -> Result<(), AdmissionError> {
         Ok(())
     }
     fn ack_payload(&self) -> Bytes {
@@ -293,9 +294,10 @@ impl Pool {
         if !member.up || !exchange.has_reply() {
             return;
         }
-        let reply = bytes.ok_or_else(|| "connection refused".to_owned()).and_then(|bytes| {
-            let message = member.swim.layers().stream_reader(true).read(&bytes).map_err(|error| error.to_string());
-            message.map(|message| message.expect("replies arrive whole"))
+        let refused = || ExchangeError::Connect { to: from, source: std::io::ErrorKind::ConnectionRefused.into() };
+        let reply = bytes.ok_or_else(refused).and_then(|bytes| {
+            let message = member.swim.layers().stream_reader(true).read(&bytes).map_err(ReadError::Message)?;
+            Ok(message.expect("replies arrive whole"))
         });
         let _ = member.swim.stream_reply(now, from, exchange, reply, &mut member.witness);
         self.process_outputs(by);

@@ -1,6 +1,7 @@
 //! Tests for streams, individual probe steps and untrusted packets.
 
 use super::*;
+use crate::ExchangeError;
 use crate::wire::{PushPull, StreamMessage};
 use proptest::prelude::*;
 
@@ -88,7 +89,7 @@ fn version_mismatch_or_delegate_rejects_push_pull() {
         (false, "x", State::Dead, [1, 5, 7, 2, 5, 4], "Node 'x' protocol version (7) is incompatible: [1, 5]"),
         (false, "x", State::Alive, new, "Node 'srv1' protocol version (2) is incompatible: [3, 5]"),
         (false, "x", State::Alive, delegate, "Node 'srv1' delegate protocol version (4) is incompatible: [5, 5]"),
-        (true, "y", State::Alive, VERSIONS, "no y"),
+        (true, "y", State::Alive, VERSIONS, "Member 'y' is not a server"),
         (false, "y", State::Alive, VERSIONS, ""),
         (true, "x", State::Alive, VERSIONS, ""),
     ];
@@ -97,7 +98,7 @@ fn version_mismatch_or_delegate_rejects_push_pull() {
         one.delegate.unwanted = vec!["y"];
         let state = state(*join, &[(name, 2, 1, *their_state, *versions)], b"");
         let result = one.swim.merge(one.now, at(2), state, &mut one.delegate);
-        assert_eq!(result.err().unwrap_or_default(), *error);
+        assert_eq!(result.err().map(|error| error.to_string()).unwrap_or_default(), *error);
         assert_eq!(one.swim.member_count(), 1 + usize::from(error.is_empty() && *name == "x"));
         let logs = one.logs();
         assert_eq!(
@@ -111,18 +112,15 @@ fn version_mismatch_or_delegate_rejects_push_pull() {
 fn mismatched_replies_are_errors() {
     let (join, ping) = (Exchange::PushPull { join: true }, Exchange::Ping { seq: 4, node: "m".into() });
     let cases = [
-        (
-            &join,
-            Err("dial tcp 127.0.0.2:8301: connection refused".to_owned()),
-            "dial tcp 127.0.0.2:8301: connection refused",
-        ),
+        (&join, Err(ExchangeError::ConnectTimeout(at(2))), "dial tcp 127.0.0.2:8301: i/o timeout"),
         (&join, Ok(StreamMessage::Failure("no".into())), "remote error: no"),
         (&join, Ok(StreamMessage::Ack { seq: 1 }), "reply type does not match the request"),
         (&ping, Ok(StreamMessage::Ack { seq: 5 }), "sequence number from ack (5) doesn't match ping (4)"),
     ];
     for (exchange, reply, error) in cases {
         let mut one = srv2();
-        assert_eq!(one.swim.stream_reply(one.now, at(2), exchange, reply, &mut one.delegate), Err(error.into()));
+        let result = one.swim.stream_reply(one.now, at(2), exchange, reply, &mut one.delegate);
+        assert_eq!(result.expect_err(error).to_string(), error);
         assert_eq!(one.logs().len(), usize::from(exchange != &join), "a join error is returned, not logged");
     }
 }
