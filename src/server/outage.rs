@@ -5,7 +5,7 @@
 
 use crate::Server;
 use futures::future::{BoxFuture, join_all};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tribune_acl::{Access, Resource};
 use tribune_messages::cluster::Empty;
@@ -20,30 +20,40 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const CONFLICT: u16 = 409;
 
 /// The plan for an outage recovery.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RecoveryPlan {
-    servers: Vec<PlannedServer>,
-    warnings: Vec<String>,
+    /// The servers of the current Raft configuration, sorted by name.
+    pub servers: Vec<PlannedServer>,
+    /// Risks of this choice of survivors.
+    pub warnings: Vec<String>,
     /// Path of `peers.json` on this server.
-    path: String,
+    pub path: String,
     /// Contents of `peers.json`.
-    contents: String,
+    pub contents: String,
 }
 
 /// A server of the current Raft configuration.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct PlannedServer {
+pub struct PlannedServer {
+    /// Node ID.
     #[serde(rename = "ID")]
-    id: String,
-    node: String,
-    address: String,
-    voter: bool,
-    reachable: bool,
-    last_term: u64,
-    last_index: Index,
-    survives: bool,
+    pub id: String,
+    /// Node name; empty if unknown.
+    pub node: String,
+    /// RPC address.
+    pub address: String,
+    /// Whether the server is a voter.
+    pub voter: bool,
+    /// Whether the server responded.
+    pub reachable: bool,
+    /// Term of its last log entry; 0 if it is unreachable.
+    pub last_term: u64,
+    /// Index of its last log entry; 0 if it is unreachable.
+    pub last_index: Index,
+    /// Whether the server is part of the recovered cluster.
+    pub survives: bool,
     /// Address of the leader that this server follows.
     #[serde(skip)]
     leader: String,
@@ -59,7 +69,8 @@ impl PlannedServer {
         (self.last_term, self.last_index)
     }
 
-    fn name(&self) -> &str {
+    /// Returns the node name, or the ID if the name is unknown.
+    pub fn name(&self) -> &str {
         if self.node.is_empty() { &self.id } else { &self.node }
     }
 }

@@ -5,8 +5,8 @@ use crate::flags::{Api, non_empty};
 use crate::output::columns;
 use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
-use serde::Deserialize;
 use tribune_client::{Method, Params};
+use tribune_server::{PlannedServer, RecoveryPlan};
 
 /// The `operator raft recover` command.
 pub static COMMAND: Command = Command::new::<Flags>(
@@ -47,29 +47,6 @@ pub struct Flags {
     api: Api<(), ()>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Plan {
-    servers: Vec<Server>,
-    warnings: Vec<String>,
-    path: String,
-    contents: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Server {
-    #[serde(rename = "ID")]
-    id: String,
-    node: String,
-    address: String,
-    voter: bool,
-    reachable: bool,
-    last_term: u64,
-    last_index: u64,
-    survives: bool,
-}
-
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         if self.yes && self.servers.is_none() {
@@ -79,7 +56,7 @@ impl Run for Flags {
         let names = self.servers.iter().flat_map(|names| names.split(','));
         let params = names.fold(Params::new(), |params, name| params.with("server", name.trim()));
         let method = if self.yes { Method::PUT } else { Method::GET };
-        let plan: Plan = cx
+        let plan: RecoveryPlan = cx
             .block_on(client.send(method, PATH, params, None))
             .and_then(|response| response.success()?.json())
             .or_exit("Error preparing the recovery")?;
@@ -95,15 +72,14 @@ impl Run for Flags {
             );
         } else {
             let survivors = plan.servers.iter().filter(|server| server.survives);
-            let names: Vec<&str> =
-                survivors.map(|server| if server.node.is_empty() { &*server.id } else { &*server.node }).collect();
+            let names: Vec<&str> = survivors.map(PlannedServer::name).collect();
             cx.output(format!("\nNothing was changed. To write the file, add: -servers={} -yes", names.join(",")));
         }
         Ok(())
     }
 }
 
-fn table(servers: &[Server]) -> Vec<Vec<String>> {
+fn table(servers: &[PlannedServer]) -> Vec<Vec<String>> {
     let header = row!["Node", "ID", "Address", "Voter", "Reachable", "Last Term", "Last Index", "Survives"];
     let body = servers.iter().map(|server| {
         let node = if server.node.is_empty() { "(unknown)" } else { &server.node };
