@@ -1,4 +1,5 @@
 //! The on-disk Raft log: a sled database under `raft/log`, with a write-ahead [`Journal`] in front.
+//! The `journal` module explains why sled alone is not enough.
 //!
 //! New entries are written only to the journal. A checkpoint moves them to the database in a few
 //! large records, on a background thread when the journal is nearly full, and before any other
@@ -25,7 +26,6 @@ use crate::RaftError;
 use crate::codec::{self, Reader};
 use crate::engine::{Entry, LogId, Vote};
 use bytes::{Bytes, BytesMut};
-use nix::sys::prctl::set_timerslack;
 use parking_lot::RwLock;
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -159,10 +159,6 @@ fn create_db(dir: &Path) -> io::Result<()> {
     lock.unlock()
 }
 
-/// Timer slack for sled's threads in nanoseconds. Without it, all seven wake up every second only
-/// to sleep again. Work still wakes them immediately.
-const SLED_SLACK: u64 = 60_000_000_000;
-
 fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
     let config = sled::Config::new()
         .path(dir)
@@ -171,13 +167,10 @@ fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
         .flush_every_ms(None)
         .use_compression(false)
         .mode(sled::Mode::HighThroughput);
-    // sled spawns its threads on first I/O, and they inherit the slack. Setting 0 restores this
-    // thread's default.
+    // A new database is flushed so that `create_db` can make it durable.
     let open = || config.open().and_then(|db| if db.was_recovered() { Ok(db) } else { db.flush().map(|_| db) });
-    let _ = set_timerslack(SLED_SLACK);
     // sled asserts on what it reads, but a corrupt file must produce an error instead of a panic.
     let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(open));
-    let _ = set_timerslack(0);
     match opened {
         Ok(Ok(db)) => restrict_to_owner(dir).map(|()| db).map_err(|error| RaftError::access(dir, error)),
         Ok(Err(sled::Error::Io(error))) if error.to_string().contains("could not acquire lock") => {
