@@ -126,10 +126,8 @@ mod tests {
         assert_eq!((stats.samples, stats.p1, stats.p50, stats.p99, stats.p99_9), (100, 0, 7, 7, u64::MAX));
     }
 
-    /// Checks in the lock file that openraft still depends on each patched crate and gets the
-    /// patched version.
     #[test]
-    fn openraft_uses_the_crates_that_stand_in_for_others() {
+    fn openraft_uses_this_crate_instead_of_the_original() {
         let lock = include_str!("../../../Cargo.lock");
         let package = |name: &str| {
             let start = format!("[[package]]\nname = \"{name}\"\n");
@@ -137,9 +135,7 @@ mod tests {
             assert_eq!(found.len(), 1, "packages named {name}");
             found[0]
         };
-        for name in ["base2histogram"] {
-            assert!(package("openraft").contains(&format!("\"{name}\"")), "openraft needs no {name}: remove the crate");
-            assert!(!package(name).contains("source = "), "openraft gets the original {name}: fix the patch");
-        }
+        assert!(package("openraft").contains("base2histogram"), "openraft no longer needs this crate: remove it");
+        assert!(!package("base2histogram").contains("source = "), "openraft gets the original crate: fix the patch");
     }
 }
