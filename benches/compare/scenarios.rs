@@ -141,11 +141,6 @@ pub async fn get(server: &Server, time: Duration) -> Measurements {
         let load = load::http(&server.http, 64, time, get_requests(query));
         results.extend(measured(server, &format!("KV get {mode}, 64 connections"), load).await);
     }
-    // Unique requests, so that no response can be cached.
-    let load = load::http(&server.http, 64, time, |connection, turn| {
-        get_requests(&format!("?once={}", rand::random::<u64>()))(connection, turn)
-    });
-    results.extend(measured(server, "KV get, never the same request", load).await);
     let load = load::http_over(Some(server.tls.clone()), &server.https, 64, time, get_requests(""));
     results.extend(measured(server, "KV get default over HTTPS, 64 connections", load).await);
     Ok(results)

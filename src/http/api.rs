@@ -5,7 +5,6 @@
 use crate::endpoints::pages;
 use crate::middleware::layers::{self, Counted, InfallibleService};
 use crate::middleware::{audit, csrf, upload};
-use crate::repeats::{self, Repeats};
 use crate::transport::clients::Origin;
 use crate::transport::timeouts::RequestTracker;
 use crate::{Settings, dispatch, routes};
@@ -27,17 +26,15 @@ pub fn of_connection(
         .layer_fn(|inner| layers::configured_headers(inner, origin.clone()))
         .layer_fn(|inner| pages::serve_ui(inner, origin.clone()))
         .layer_fn(|inner| layers::check_paths(inner, origin.clone()))
-        .layer_fn(|inner| repeats::repeated(inner, origin.clone()))
         .layer(Extension(origin.clone()))
         .service(router)
 }
 
 /// Builds the router, with the shared middleware around each endpoint.
-pub fn router(settings: &Settings, stored: &Arc<Repeats>) -> Router {
+pub fn router(settings: &Settings) -> Router {
     let allowed_origin = settings.response_headers.get(ACCESS_CONTROL_ALLOW_ORIGIN);
     let endpoint = |route| {
         ServiceBuilder::new()
-            .layer_fn(|inner| repeats::kept(inner, stored.clone()))
             .layer_fn(|inner| layers::measure_latency(inner, route))
             .layer_fn(|inner| layers::endpoint_headers(inner, settings))
             .layer_fn(layers::limit_unread_responses)

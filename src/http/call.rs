@@ -9,7 +9,6 @@ use crate::json::Style;
 use crate::middleware::layers::accepts_gzip;
 use crate::middleware::upload::{BODY_LIMIT, SMALL, Upload};
 use crate::params::{self, Params, unescape};
-use crate::repeats::{self, Grounds};
 use crate::response::ApiResponse;
 use crate::routes::{self, Route};
 use crate::transport::clients::Origin;
@@ -100,8 +99,6 @@ pub struct Call<'a> {
     pub style: Style,
     /// Whether the client accepts gzip.
     pub gzip: bool,
-    /// Set if the response may be cached.
-    pub(crate) grounds: Option<Arc<Grounds>>,
 }
 
 impl<'a> Call<'a> {
@@ -127,7 +124,6 @@ impl<'a> Call<'a> {
             options: QueryOptions::default(),
             style,
             gzip: accepts_gzip(&parts.headers),
-            grounds: None,
         })
     }
 
@@ -148,11 +144,6 @@ impl<'a> Call<'a> {
         if !self.settings.acl_enabled {
             return String::new();
         }
-        self.own_token().map_or_else(|| self.agent.tokens().default(), str::to_owned)
-    }
-
-    /// Returns the token that the request itself carries.
-    pub(crate) fn own_token(&self) -> Option<&str> {
         let header = |name: &HeaderName| self.parts.headers.get(name).and_then(|value| value.to_str().ok());
         let bearer = || {
             let mut fields = header(&hyper::header::AUTHORIZATION)?.split_whitespace();
@@ -160,7 +151,8 @@ impl<'a> Call<'a> {
             fields.next()
         };
         let given = self.params.get("token").filter(|token| !token.is_empty());
-        given.or_else(|| header(&TOKEN).filter(|token| !token.is_empty())).or_else(bearer)
+        let given = given.or_else(|| header(&TOKEN).filter(|token| !token.is_empty())).or_else(bearer);
+        given.map_or_else(|| self.agent.tokens().default(), str::to_owned)
     }
 
     /// Resolves the caller's token.
@@ -238,7 +230,10 @@ impl<'a> Call<'a> {
 
     /// Sets the known-leader and last-contact headers.
     pub fn set_contact(&mut self, meta: &QueryMeta) {
-        contact_headers(&mut self.headers, meta);
+        let known = HeaderValue::from_static(if meta.known_leader { "true" } else { "false" });
+        self.headers.insert(KNOWN_LEADER.clone(), known);
+        let millis = meta.last_contact.0.max(0) / 1_000_000;
+        self.headers.insert(LAST_CONTACT.clone(), HeaderValue::from(millis));
     }
 
     /// Sets the `X-Cache` and `Age` headers.
@@ -316,10 +311,6 @@ impl<'a> Call<'a> {
     }
 
     fn fetch_encoded(&mut self, read: Box<dyn AnyRead>, mode: Option<&'static str>) -> BoxFuture<'_, Result<Encoded>> {
-        if let Some((response, grounds)) = repeats::answer(self, &*read) {
-            self.grounds = Some(grounds);
-            return Box::pin(std::future::ready(self.set_result_headers(Ok(response), mode)));
-        }
         Box::pin(async move {
             let result = self.query(read).await.map(|response| response.map(Body::into_bytes));
             self.set_result_headers(result, mode)
@@ -524,16 +515,6 @@ impl<'a> Call<'a> {
         }
         Ok(())
     }
-}
-
-/// See [`Call::set_contact`].
-pub(crate) fn contact_headers(headers: &mut HeaderMap, meta: &QueryMeta) {
-    headers.insert(KNOWN_LEADER.clone(), HeaderValue::from_static(if meta.known_leader { "true" } else { "false" }));
-    let millis = match meta.last_contact.0 / 1_000_000 {
-        ..=0 => HeaderValue::from_static("0"),
-        millis => HeaderValue::from(millis),
-    };
-    headers.insert(LAST_CONTACT.clone(), millis);
 }
 
 /// Translates the addresses in a reply and encodes it.

@@ -41,11 +41,7 @@ pub fn endpoint(route: &'static Route, request: Request) -> BoxFuture<'static, R
             log_error(&call, status, &error);
             ApiResponse::text(status, error.message)
         });
-        let mut response = finish(reply, std::mem::take(&mut call.headers));
-        if let Some(grounds) = call.grounds.take() {
-            response.extensions_mut().insert(grounds);
-        }
-        Ok(response)
+        Ok(finish(reply, std::mem::take(&mut call.headers)))
     })
 }
 

@@ -59,10 +59,6 @@ pub trait ReadEndpoint: Method<Args: ReadRequest + Hash + Eq, Reply: ReadReply +
     /// HTTP honours `?cached` (`spec/semantics.md` 24.1).
     const CACHED: bool = false;
 
-    /// Whether evaluating is cheaper than a cache lookup. If so, only blocking queries share
-    /// results.
-    const CHEAP: bool = false;
-
     /// Evaluates the query once. It must depend on nothing but its arguments and what it reads through `cx`.
     ///
     /// # Errors

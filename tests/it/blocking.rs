@@ -225,3 +225,31 @@ fn connection_is_reusable_after_blocking_queries() {
     assert_eq!((last.status, last.header("connection")), (200, Some("close")));
     assert_eq!(reader.read(&mut [0]).expect("EOF"), 0);
 }
+
+#[test]
+fn read_after_a_write_is_not_served_from_the_result_cache() {
+    let agent = dev().start();
+    let write = |status: &str| {
+        let body = json!({"Node": "n", "Address": "127.0.0.1", "NodeMeta": {"is": status},
+            "Service": {"Service": "web", "Tags": [status]},
+            "Check": {"Name": "alive", "Status": status, "ServiceID": "web"}});
+        agent.put_ok("/v1/catalog/register", body.to_string());
+        agent.put_ok("/v1/kv/a/b", status);
+    };
+    for target in [
+        "/v1/kv/a/b",
+        "/v1/kv/a?recurse&stale",
+        "/v1/health/service/web?passing",
+        "/v1/health/state/critical",
+        "/v1/catalog/services",
+        "/v1/catalog/nodes?filter=Meta.is==passing",
+        "/v1/catalog/node/n",
+    ] {
+        write("passing");
+        agent.get(target);
+        let before = agent.get(target);
+        write("critical");
+        let after = agent.get(target);
+        assert!(after.body != before.body && after.index() > before.index(), "{target}: {}", after.text());
+    }
+}

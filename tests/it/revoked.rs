@@ -101,3 +101,17 @@ fn cached_responses_follow_policy_changes() {
         client.send_as(secret, "GET", target, "").json() == serde_json::json!([])
     });
 }
+
+#[test]
+fn next_read_is_denied_after_its_token_is_deleted_or_loses_its_policies() {
+    let agent = dev().acl().start();
+    agent.put_ok("/v1/kv/a", "secret");
+    let read = |token: &str| agent.send_as(token, "GET", "/v1/kv/a?raw", "");
+    for (method, body) in [("DELETE", ""), ("PUT", r#"{"Policies":[]}"#)] {
+        let (accessor, secret) = agent.token(RULES);
+        assert_eq!(read(&secret).text(), "secret");
+        assert_eq!(read("").status, 403);
+        assert_eq!(agent.send(method, &format!("/v1/acl/token/{accessor}"), body).status, 200);
+        assert_eq!(read(&secret).status, 403, "{method}");
+    }
+}

@@ -6,10 +6,10 @@ use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use tribune_rpc::{Archive, SnapshotReply, SnapshotRequest};
 use tribune_server::{
-    AnyRead, Body, Encoded, Encoding, Endpoint, ReadEndpoint, ReadResponse, Server, Shared, Standing, any_read,
+    AnyRead, Body, Encoded, Encoding, Endpoint, ReadEndpoint, ReadResponse, Server, Shared, any_read,
 };
 use tribune_telemetry::metrics;
-use tribune_types::{Error, QueryMeta, Result};
+use tribune_types::{Error, Result};
 
 static CLIENT_RPC: metrics::Counter = metrics::Counter::new("client.rpc");
 static CLIENT_RPC_FAILED: metrics::Counter = metrics::Counter::new("client.rpc.failed");
@@ -69,16 +69,6 @@ impl Agent {
             Delegate::Server(server) => Box::pin(server.call_read(read).inspect_err(count_failure)),
             Delegate::Client(client) => client.query(read),
         }
-    }
-
-    /// See [`Server::answer_standing`]. Always `None` on a client agent, which cannot revalidate.
-    pub fn query_revalidatable(&self, read: &dyn AnyRead) -> Option<(ReadResponse<Body>, Standing)> {
-        self.server()?.answer_standing(read).inspect(|_| CLIENT_RPC.add(1))
-    }
-
-    /// See [`Server::repeat`].
-    pub fn repeat(&self, standing: &Standing) -> Option<QueryMeta> {
-        self.server()?.repeat(standing).inspect(|_| CLIENT_RPC.add(1))
     }
 
     /// Calls a read method and encodes the reply. Identical reads share one evaluation and one

@@ -26,7 +26,6 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 use tower::{Service, ServiceExt, service_fn};
 use tribune_telemetry::limits;
-use tribune_telemetry::metrics::LabelledSample;
 
 pub use axum::extract::Request;
 
@@ -145,34 +144,19 @@ pub fn check_paths(
 /// Records request latency and logs each request at DEBUG.
 pub fn measure_latency(mut inner: impl Inner, route: &'static Route) -> impl Inner {
     service_fn(move |request: Request| {
-        let timing = Timing::begin(route, &request, Origin::of(request.extensions()));
-        inner.call(request).inspect_ok(move |_| timing.end())
+        let (started, times) = (Instant::now(), route.times.of(request.method()));
+        // Boxed to keep the future of a blocking query small.
+        let logged = tracing::event_enabled!(target: "agent.http", tracing::Level::DEBUG).then(|| {
+            Box::new((request.method().clone(), redact(request.uri()), Origin::of(request.extensions()).clone()))
+        });
+        inner.call(request).inspect_ok(move |_| {
+            times.since(started);
+            if let Some((method, url, from)) = logged.as_deref() {
+                let latency = started.elapsed();
+                tracing::debug!(target: "agent.http", %method, %url, %from, ?latency, "Request finished");
+            }
+        })
     })
-}
-
-/// The latency measurement of one request.
-pub struct Timing {
-    started: Instant,
-    times: &'static LabelledSample<2>,
-    logged: Option<Box<(Method, String, Arc<Origin>)>>,
-}
-
-impl Timing {
-    /// Starts the measurement.
-    pub fn begin(route: &Route, request: &Request, origin: &Arc<Origin>) -> Timing {
-        let logged = tracing::event_enabled!(target: "agent.http", tracing::Level::DEBUG)
-            .then(|| Box::new((request.method().clone(), redact(request.uri()), origin.clone())));
-        Timing { started: Instant::now(), times: route.times.of(request.method()), logged }
-    }
-
-    /// Records the latency once the response is ready.
-    pub fn end(self) {
-        self.times.since(self.started);
-        if let Some((method, url, from)) = self.logged.as_deref() {
-            let latency = self.started.elapsed();
-            tracing::debug!(target: "agent.http", %method, %url, %from, ?latency, "Request finished");
-        }
-    }
 }
 
 /// Adds the headers that every endpoint sends.

@@ -13,7 +13,7 @@ const MAX_TOTAL_BYTES: usize = 1 << 30;
 const MAX_CLIENT_BYTES: usize = 256 << 20;
 
 /// Responses up to this size are neither counted nor rejected.
-pub const SMALL: usize = 64 << 10;
+const SMALL: usize = 64 << 10;
 
 const BUDGET_EXCEEDED: &str = "Too much response data has not been read yet, please try again later";
 

@@ -4,7 +4,6 @@
 use crate::Settings;
 use crate::middleware::response_budget::ResponseBudget;
 use crate::middleware::upload;
-use crate::repeats::Repeats;
 use hyper::http::Extensions;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -90,8 +89,6 @@ pub struct Origin {
     pub agent: Agent,
     /// The API's settings.
     pub settings: Arc<Settings>,
-    /// The response cache.
-    pub repeats: Arc<Repeats>,
     /// The client's address, or `None` on a Unix socket.
     pub address: Option<SocketAddr>,
     /// The client's resource usage.

@@ -1,7 +1,6 @@
 //! Accepts connections over TCP, TLS and Unix sockets for HTTP/1.1 and HTTP/2, with per-client
 //! connection limits, slow-client timeouts and graceful shutdown (`spec/http-api.md` 1.1, 1.16).
 
-use crate::repeats::Repeats;
 use crate::transport::clients::{Client, Clients, ConnectionSlot, Origin};
 use crate::transport::connection::{Phase, Protocols, serve as serve_connection};
 use crate::transport::timeouts::{ConnectionTimeouts, RequestTracker, TimeoutStream};
@@ -56,7 +55,6 @@ struct ConnectionContext {
     settings: Arc<Settings>,
     protocols: Protocols,
     api: Router,
-    repeats: Arc<Repeats>,
     clients: Clients,
 }
 
@@ -81,9 +79,8 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Outcome<Joi
     }
     let settings = Arc::new(Settings::new(&config));
     let protocols = protocols(config.http_config.max_header_bytes);
-    let repeats = Arc::default();
-    let (api, clients) = (api::router(&settings, &repeats), Clients::new());
-    let context = Arc::new(ConnectionContext { agent, settings, protocols, api, repeats, clients });
+    let (api, clients) = (api::router(&settings), Clients::new());
+    let context = Arc::new(ConnectionContext { agent, settings, protocols, api, clients });
     let (phase, phases) = watch::channel(Phase::Open);
     let (alive, mut finished) = mpsc::channel::<()>(1);
     for listener in listeners {
@@ -101,7 +98,8 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Outcome<Joi
     }))
 }
 
-fn protocols(max_header_bytes: u32) -> Protocols {
+/// Returns hyper's settings for the given header size limit, where 0 selects the default.
+pub(super) fn protocols(max_header_bytes: u32) -> Protocols {
     let limit = if max_header_bytes == 0 { DEFAULT_HEADER_BYTES } else { max_header_bytes };
     let limit = limit.max(MIN_HEADER_BYTES);
     // hyper's header timeout is off because the stream enforces its own. See the `timeouts` module.
@@ -224,13 +222,7 @@ where
     let stream = TimeoutStream::new(stream, ConnectionTimeouts::default(), requests.clone());
     let (address, client) =
         client.map_or_else(|| (None, context.clients.local.clone()), |(address, client)| (Some(address), client));
-    let origin = Origin {
-        agent: context.agent.clone(),
-        settings: context.settings.clone(),
-        repeats: context.repeats.clone(),
-        address,
-        client,
-    };
+    let origin = Origin { agent: context.agent.clone(), settings: context.settings.clone(), address, client };
     let api = api::of_connection(context.api.clone(), &Arc::new(origin), &requests);
     serve_connection(&context.protocols, stream, api, phase).map(|ended| {
         // Other errors are caused by the client and need no action.

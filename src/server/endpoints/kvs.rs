@@ -72,8 +72,6 @@ impl Endpoint for KvsApply {
 }
 
 impl ReadEndpoint for KvsGet {
-    const CHEAP: bool = true;
-
     fn read(cx: &mut ReadContext<'_>, args: &KeyRequest) -> Result<IndexedDirEntries> {
         cx.authorizer.check(Resource::Key, Access::Read, &args.key)?;
         let (index, entry) = cx.state.kv_get(cx.watch, &args.key);
@@ -81,6 +79,11 @@ impl ReadEndpoint for KvsGet {
             cx.found = Found::Absent;
         }
         Ok(IndexedDirEntries { entries: entry.map(|entry| vec![entry]), meta: meta_at(index) })
+    }
+
+    /// Reading one key is cheaper than a cache lookup, so only blocking queries share results.
+    fn shareable(args: &KeyRequest) -> bool {
+        args.query.min_query_index > 0
     }
 
     fn is_not_found(_args: &KeyRequest, reply: &IndexedDirEntries) -> bool {

@@ -71,8 +71,6 @@ pub struct MethodInfo {
     pub served_by: ServedBy,
     /// Maximum size of a result that is cached for later requests.
     pub max_cached_bytes: usize,
-    /// See [`ReadEndpoint::CHEAP`].
-    pub cheap: bool,
 }
 
 /// A read request of any method.
@@ -200,12 +198,8 @@ pub fn encoded<M: ReadEndpoint>(args: M::Args, encoding: &Encoding<M::Reply>) ->
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
 
 impl<M: ReadEndpoint> MethodRead<M> {
-    const INFO: MethodInfo = MethodInfo {
-        name: M::NAME,
-        served_by: <M as Endpoint>::SERVED_BY,
-        max_cached_bytes: M::MAX_CACHED_BYTES,
-        cheap: M::CHEAP,
-    };
+    const INFO: MethodInfo =
+        MethodInfo { name: M::NAME, served_by: <M as Endpoint>::SERVED_BY, max_cached_bytes: M::MAX_CACHED_BYTES };
 }
 
 impl<M: ReadEndpoint> AnyRead for MethodRead<M> {

@@ -7,12 +7,10 @@ pub mod blocking;
 pub mod offload;
 mod shared;
 mod single_flight;
-mod standing;
 
 pub use any_read::{AnyRead, Body};
 pub use shared::Cache;
 pub use single_flight::SingleFlight;
-pub use standing::Standing;
 
 use crate::Server;
 use crate::endpoint::{Encoded, Encoding, Endpoint, Found, ReadEndpoint, ReadResponse, Shared};
@@ -57,7 +55,7 @@ impl Server {
 
     /// Serves a read from the shared result cache, evaluating it on a miss.
     pub(crate) async fn read_local(&self, mut read: Box<dyn AnyRead>) -> Result<ReadResponse<Body>> {
-        let shareable = read.is_shareable() && (!read.info().cheap || read.options().min_query_index > 0);
+        let shareable = read.is_shareable();
         let options = options_of(read.options_mut());
         if !shareable {
             return self.read_unshared(&*read, &options).await;

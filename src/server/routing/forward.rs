@@ -101,7 +101,7 @@ impl<'a> Addressed<'a> {
     }
 
     /// Counts a query that took the fast path. [`Server::admit`] counts the others.
-    pub(crate) fn count(&self) {
+    fn count(&self) {
         if self.consistency().is_some() {
             QUERY.add(1);
         }
@@ -209,7 +209,7 @@ impl Server {
 
     /// Returns true if this server can handle the request without waiting. This fast path needs no
     /// retry state.
-    pub(crate) fn serves_immediately(&self, request: Addressed<'_>) -> bool {
+    fn serves_immediately(&self, request: Addressed<'_>) -> bool {
         request.consistency().is_none_or(|mode| self.admits_immediately(mode))
             && matches!(self.target(request), Ok(Target::Here))
     }
