@@ -8,6 +8,9 @@
 //!
 //! To send the response, a new hyper connection is created and fed a short synthetic request. It is
 //! torn down again once the response is written, so all responses reuse the same few buffers.
+//!
+//! Clients must not be able to observe any of this. The fuzz target `http_parking` compares the
+//! responses with those of a plain hyper connection.
 
 use crate::middleware::layers::InfallibleService;
 use crate::transport::timeouts::{RequestTracker, TimeoutStream};
@@ -21,7 +24,6 @@ use hyper::service::{HttpService, service_fn};
 use hyper::{Method, Request, Response, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
-use smallvec::SmallVec;
 use std::convert::Infallible;
 use std::error::Error;
 use std::io;
@@ -58,10 +60,6 @@ const RESUME_AND_CLOSE_REQUEST: &[u8] = b"GET / HTTP/1.1\r\nConnection: close\r\
 
 /// Size of the stack buffer for the first read. Most requests fit.
 const TYPICAL_REQUEST_BYTES: usize = 512;
-
-/// Writes up to this size are copied into one buffer, because `writev` takes the kernel's slower
-/// file path.
-const MAX_COALESCED_BYTES: usize = 4096;
 
 /// Serves a connection until it ends or the listeners close. This is not an `async fn`, whose
 /// future would store the arguments twice.
@@ -358,12 +356,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Rewound<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if slices.iter().map(|slice| slice.len()).sum::<usize>() > MAX_COALESCED_BYTES {
-            return Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
-        }
-        let mut whole = SmallVec::<[u8; MAX_COALESCED_BYTES]>::new();
-        slices.iter().for_each(|slice| whole.extend_from_slice(slice));
-        self.poll_write(cx, &whole)
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
