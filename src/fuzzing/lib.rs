@@ -51,6 +51,7 @@ pub static DECODERS: &[Decoder] = &[
     row("http_body", "Body type, newline, request body.", |data| {
         run_named(data, http::fuzzing::body);
     }),
+    row("http_parking", "Client steps, newline, HTTP/1 requests. Compared with plain hyper.", http::fuzzing::parking),
     row("filter", "Row type, newline, filter expression.", |data| run_named(data, filter::fuzzing::expression)),
     row("acl_rules", "Rules of one or two policies, separated by an empty line.", acl::fuzzing::rules),
     row("jwt", "Kind (token, keys, pem, discovery), newline, then a JWT, JWKS, key or discovery document.", |data| {

@@ -1,4 +1,6 @@
-//! Fuzz entry points for request targets and write bodies, used by `tribune_fuzzing`.
+//! Fuzz entry points for request targets, write bodies and connections, used by `tribune_fuzzing`.
+
+pub use crate::transport::fuzzing::parking;
 
 use crate::decode::bodies::*;
 use crate::decode::decode;

@@ -2,5 +2,6 @@
 
 pub(crate) mod clients;
 pub(crate) mod connection;
+pub(crate) mod fuzzing;
 pub(crate) mod listen;
 pub(crate) mod timeouts;
