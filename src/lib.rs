@@ -25,6 +25,7 @@
 //! | [`tls`] | Certificates, verifiers and per-protocol TLS configuration |
 //! | [`filter`] | The `?filter=` expression language |
 //! | [`telemetry`] | Metrics, logging and the audit log |
+//! | [`allocator`] | The global allocator, and releasing free memory |
 //! | [`process`] | Child processes |
 //! | [`hcl`] | The HCL 1 parser |
 //! | [`messages`] | RPC requests and replies |
@@ -33,6 +34,7 @@
 
 pub use tribune_acl as acl;
 pub use tribune_agent as agent;
+pub use tribune_allocator as allocator;
 pub use tribune_auth as auth;
 pub use tribune_checks as checks;
 pub use tribune_cli as cli;

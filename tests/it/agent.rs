@@ -1,9 +1,13 @@
 //! Agent process lifecycle: startup banner, signals, exit codes and files left on disk.
 
 use crate::support::*;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM};
 use std::fs;
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::Path;
+use std::time::Duration;
 
 #[test]
 fn unknown_command_is_reported_on_stderr_with_exit_code_127() {
@@ -44,6 +48,39 @@ fn idle_server_uses_little_anonymous_memory() {
 }
 
 #[test]
+fn memory_is_released_after_many_watchers_disconnect() {
+    const WATCHERS: u64 = 5000;
+    // The agent inherits the limit.
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("a file limit");
+    setrlimit(Resource::RLIMIT_NOFILE, soft.max(2 * WATCHERS).min(hard), hard).expect("within the hard limit");
+    // A dev agent is never idle, so its workers would release the memory unprompted.
+    let agent = server().hcl("limits { http_max_conns_per_client = 0 }").start();
+    agent.put_ok("/v1/kv/watched", "value");
+    let index = agent.get("/v1/kv/watched").index();
+    let request = format!("GET /v1/kv/watched?index={index} HTTP/1.1\r\nHost: x\r\n\r\n");
+    let before_mib = agent.memory("RssAnon");
+
+    let mut watchers = Vec::new();
+    for number in 1..=WATCHERS {
+        let mut stream = TcpStream::connect(agent.http_address()).expect("connected");
+        stream.write_all(request.as_bytes()).expect("sent");
+        watchers.push(stream);
+        // A round trip keeps the accept queue from overflowing.
+        if number % 100 == 0 {
+            agent.get("/v1/status/leader");
+        }
+    }
+    wait_until("the watchers to use memory", || agent.memory("RssAnon") >= before_mib + 20);
+
+    drop(watchers);
+    let is_released = || (agent.memory("RssAnon") <= before_mib + 6).then_some(());
+    wait_with_timeout(Duration::from_secs(60), "the memory to be released", is_released);
+}
+
+/// Shortens the five seconds that a server waits after it has left.
+const SHORT_DRAIN: &str = r#"performance { leave_drain_time = "100ms" }"#;
+
+#[test]
 fn signals_stop_the_agent_with_consuls_exit_codes() {
     let cases: [(&str, Signal, i32, &str); 4] = [
         ("", SIGINT, 1, "Graceful shutdown disabled. Exiting"),
@@ -52,7 +89,7 @@ fn signals_stop_the_agent_with_consuls_exit_codes() {
         ("skip_leave_on_interrupt = false", SIGINT, 0, "Graceful exit completed"),
     ];
     for (hcl, signal, code, text) in cases {
-        let mut agent = server().arg(format!("-hcl={hcl}")).start();
+        let mut agent = server().file("drain.hcl", SHORT_DRAIN).arg(format!("-hcl={hcl}")).start();
         agent.put_ok("/v1/kv/kept", "value");
         agent.signal(signal);
         assert_eq!(agent.wait_exit(), Some(code), "{hcl} {signal}: {}", agent.log());
@@ -111,7 +148,7 @@ fn sighup_reopens_rotated_log_files() {
 fn pid_file_is_written_at_startup_and_removed_on_exit() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("pid");
-    let mut agent = dev().arg(format!("-pid-file={}", path.display())).start();
+    let mut agent = dev().file("drain.hcl", SHORT_DRAIN).arg(format!("-pid-file={}", path.display())).start();
     assert_eq!(fs::read_to_string(&path).expect("a pid file"), agent.child.id().to_string());
     let output = agent.cli(&["leave"]);
     assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));

@@ -17,7 +17,6 @@ mod sinks;
 mod summary;
 
 pub use registry::Registry;
-pub use runtime::anonymous_memory;
 pub use settings::Settings;
 pub use summary::{Aggregate, GaugeValue, Summary};
 

@@ -7,7 +7,6 @@ use super::gauge;
 struct Process {
     threads: u64,
     resident_bytes: u64,
-    anonymous_bytes: u64,
     virtual_bytes: u64,
 }
 
@@ -20,18 +19,12 @@ fn parse(status: &str) -> Process {
     Process {
         threads: number("Threads"),
         resident_bytes: number("VmRSS") * 1024,
-        anonymous_bytes: number("RssAnon") * 1024,
         virtual_bytes: number("VmSize") * 1024,
     }
 }
 
 fn read() -> Option<Process> {
     std::fs::read_to_string("/proc/self/status").ok().map(|status| parse(&status))
-}
-
-/// Returns the process's anonymous resident memory in bytes, or 0 if it is unavailable.
-pub fn anonymous_memory() -> u64 {
-    read().unwrap_or_default().anonymous_bytes
 }
 
 /// Updates the gauges. RSS is reported as allocated bytes, and threads plus live tasks as
@@ -51,14 +44,9 @@ mod tests {
     #[test]
     fn parses_proc_status() {
         let text = "Name:\ttribune\nVmSize:\t  74304 kB\nVmRSS:\t   9120 kB\nRssAnon:\t  512 kB\nThreads:\t5\n";
-        let expected = Process {
-            threads: 5,
-            resident_bytes: 9120 * 1024,
-            anonymous_bytes: 512 * 1024,
-            virtual_bytes: 74304 * 1024,
-        };
+        let expected = Process { threads: 5, resident_bytes: 9120 * 1024, virtual_bytes: 74304 * 1024 };
         assert_eq!(parse(text), expected);
         assert_eq!(parse(""), Process::default());
-        assert!(anonymous_memory() > 0);
+        assert!(read().is_none_or(|process| process.resident_bytes > 0));
     }
 }

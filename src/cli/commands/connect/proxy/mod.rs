@@ -16,7 +16,7 @@ use from_flags::Upstream;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
-use tribune_agent::daemon::{self, memory};
+use tribune_agent::daemon;
 use tribune_client::{Client, Settings};
 use tribune_config::{INVALID_LOG_LEVEL_MESSAGE, LogLevel};
 use tribune_proxycfg::{DataQuery, DataResult, Sidecar};
@@ -118,7 +118,7 @@ impl Run for Flags {
         }
         let level = LogLevel::parse(&self.log_level);
         let level = level.ok_or_else(|| Exit::error(INVALID_LOG_LEVEL_MESSAGE.replace("{}", &self.log_level)))?;
-        memory::refuse_huge_pages();
+        tribune_allocator::disable_huge_pages();
         cx.output("Consul Connect proxy starting...");
         let client = self.client(cx)?;
         // Connections are tied to the runtime that created them.
@@ -140,7 +140,7 @@ impl Run for Flags {
             if let Some(listener) = metrics {
                 tokio::spawn(metrics::serve(listener));
             }
-            tokio::spawn(memory::keep_small());
+            tokio::spawn(tribune_allocator::collect_periodically());
             run_until_signal(cx, client, plan).await;
         });
         // The drain timeout has passed; drop the remaining connections.
