@@ -57,11 +57,11 @@ pub fn resolve(
 /// Parses `config_entries.bootstrap`, the entries that the leader creates.
 fn config_entries(r: &Reader<'_>) -> Result<Vec<ConfigEntry>, ConfigError> {
     let read = |(at, tree): (usize, &decode::Tree)| {
-        let checked = ConfigEntry::read(Value::Object(tree.clone())).and_then(|mut entry| {
-            entry.normalize();
-            entry.check().map(|()| entry)
-        });
-        checked.map_err(|reason| ConfigError(format!("config_entries.bootstrap[{at}]: {reason}")))
+        let invalid = |error: &dyn std::error::Error| ConfigError(format!("config_entries.bootstrap[{at}]: {error}"));
+        let mut entry = ConfigEntry::read(Value::Object(tree.clone())).map_err(|error| invalid(&error))?;
+        entry.normalize();
+        entry.check().map_err(|error| invalid(&error))?;
+        Ok(entry)
     };
     r.objects("config_entries.bootstrap").enumerate().map(read).collect()
 }

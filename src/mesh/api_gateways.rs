@@ -2,7 +2,7 @@
 //! leader calls [`bind`] to get the entries to write: one `bound-api-gateway` per gateway, and the
 //! status of each gateway and route.
 
-use crate::chain::{Request, compile};
+use crate::chain::{ChainError, Request, compile};
 use crate::entries::api_gateway::*;
 use crate::entries::parts::is_http;
 use crate::entries::{ApiGateway, BoundApiGateway, ConfigEntry, HttpRoute, Kind, TcpRoute};
@@ -13,9 +13,6 @@ use std::sync::Arc;
 use tribune_codec::go_quote;
 use tribune_types::Timestamp;
 use tribune_types::name::{folded, is_same};
-
-/// The reason code and message of a failed condition.
-type ConditionFailure = (&'static str, String);
 
 /// An HTTP or TCP route.
 struct Route<'a> {
@@ -48,20 +45,17 @@ impl<'a> Route<'a> {
     /// Returns the reason why the route cannot be accepted, if any.
     fn failure(&self, entries: &dyn Entries) -> Option<ConditionFailure> {
         if self.services.is_empty() {
-            return Some(("NoUpstreamServicesTargeted", "route must target at least one upstream service".into()));
+            return Some(ConditionFailure::NoUpstreams);
         }
         self.services.iter().find_map(|service| {
             let request = Request { service: (*service).to_owned(), datacenter: "dc1".into(), ..Request::default() };
-            let cause = match compile(entries, &request) {
-                Ok(chain) if is_http(&chain.protocol) == (self.protocol == "http") => return None,
-                Ok(chain) => format!(
-                    "service {} has protocol {}, which does not match the route's protocol",
-                    go_quote(service),
-                    go_quote(&chain.protocol)
-                ),
-                Err(cause) => cause,
-            };
-            Some(("InvalidDiscoveryChain", cause))
+            match compile(entries, &request) {
+                Ok(chain) if is_http(&chain.protocol) == (self.protocol == "http") => None,
+                Ok(chain) => {
+                    Some(ConditionFailure::ProtocolMismatch { service: request.service, protocol: chain.protocol })
+                }
+                Err(error) => Some(ConditionFailure::Chain(error)),
+            }
         })
     }
 
@@ -100,7 +94,7 @@ impl<'a> Gateway<'a> {
                 Kind::parse(&certificate.kind).is_ok_and(|kind| entries.named(kind, &certificate.name).is_some())
             };
             let missing = listener.tls.certificates.iter().find(|certificate| !exists(certificate))?;
-            Some(("InvalidCertificateRef", format!("{} {} does not exist", missing.kind, go_quote(&missing.name))))
+            Some(ConditionFailure::MissingCertificate { kind: missing.kind.clone(), name: missing.name.clone() })
         };
         let failures: Vec<Option<ConditionFailure>> = listeners.iter().map(missing).collect();
         let bound = listeners.iter().zip(&failures).map(|(listener, failure)| BoundListener {
@@ -139,8 +133,8 @@ impl<'a> Gateway<'a> {
             }
         }
         if !is_bound {
-            let (route, gateway) = (go_quote(route.entry.name()), go_quote(self.entry.name()));
-            return Err(("FailedToBind", format!("failed to bind route {route} to gateway {gateway}: {cause}")));
+            let (route, gateway) = (route.entry.name().to_owned(), self.entry.name().to_owned());
+            return Err(ConditionFailure::NoListener { route, gateway, cause });
         }
         for service in &route.services {
             let routes = self.bound.services.entry((*service).to_owned()).or_default();
@@ -152,12 +146,7 @@ impl<'a> Gateway<'a> {
     }
 
     fn conditions(&self) -> Vec<Condition> {
-        let broken = self
-            .failures
-            .iter()
-            .flatten()
-            .next()
-            .map(|_| ("InvalidCertificates", "gateway references invalid certificates".to_owned()));
+        let broken = self.failures.iter().flatten().next().map(|_| ConditionFailure::InvalidCertificates);
         let mut conditions = vec![condition("Accepted", broken, "gateway is valid", None)];
         for (at, listener) in self.listeners.iter().enumerate() {
             let listener_ref = Some(Reference {
@@ -195,7 +184,7 @@ fn condition(
     resource: Option<Reference>,
 ) -> Condition {
     let (status, reason, message) = match failure {
-        Some((reason, message)) => ("False", reason, message),
+        Some(failure) => ("False", failure.reason(), failure.to_string()),
         None => ("True", kind, success_message.to_owned()),
     };
     let (kind, status, reason) = (kind.to_owned(), status.to_owned(), reason.to_owned());
@@ -234,8 +223,8 @@ pub fn bind(entries: &dyn Entries, now: Timestamp) -> Vec<(ConfigEntryOp, Config
         let mut conditions = vec![condition("Accepted", failure.clone(), "route is valid", None)];
         for parent in route.parents {
             let done = match (gateways.get_mut(&*folded(&parent.name)), &failure) {
-                (None, _) => Err(("GatewayNotFound", "gateway was not found".to_owned())),
-                (Some(_), Some((_, cause))) => Err(("FailedToBind", cause.clone())),
+                (None, _) => Err(ConditionFailure::GatewayNotFound),
+                (Some(_), Some(failure)) => Err(ConditionFailure::InvalidRoute(Box::new(failure.clone()))),
                 (Some(gateway), None) => gateway.bind(&route, parent),
             };
             conditions.push(condition("Bound", done.err(), "successfully bound route", Some(parent.clone())));
@@ -259,6 +248,45 @@ pub fn bind(entries: &dyn Entries, now: Timestamp) -> Vec<(ConfigEntryOp, Config
         (ConfigEntryOp::UpsertWithStatusCas, entry)
     });
     written.chain(gone).collect()
+}
+
+/// The reason why a status condition is false. `Display` gives the message of the condition.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum ConditionFailure {
+    #[error("route must target at least one upstream service")]
+    NoUpstreams,
+    #[error(
+        "service {} has protocol {}, which does not match the route's protocol",
+        go_quote(service),
+        go_quote(protocol)
+    )]
+    ProtocolMismatch { service: String, protocol: String },
+    #[error(transparent)]
+    Chain(#[from] ChainError),
+    #[error("{kind} {} does not exist", go_quote(name))]
+    MissingCertificate { kind: String, name: String },
+    #[error("gateway references invalid certificates")]
+    InvalidCertificates,
+    #[error("gateway was not found")]
+    GatewayNotFound,
+    #[error("{0}")]
+    InvalidRoute(Box<ConditionFailure>),
+    #[error("failed to bind route {} to gateway {}: {cause}", go_quote(route), go_quote(gateway))]
+    NoListener { route: String, gateway: String, cause: &'static str },
+}
+
+impl ConditionFailure {
+    /// Returns the machine-readable reason of the condition.
+    fn reason(&self) -> &'static str {
+        match self {
+            Self::NoUpstreams => "NoUpstreamServicesTargeted",
+            Self::ProtocolMismatch { .. } | Self::Chain(_) => "InvalidDiscoveryChain",
+            Self::MissingCertificate { .. } => "InvalidCertificateRef",
+            Self::InvalidCertificates => "InvalidCertificates",
+            Self::GatewayNotFound => "GatewayNotFound",
+            Self::InvalidRoute(_) | Self::NoListener { .. } => "FailedToBind",
+        }
+    }
 }
 
 #[cfg(test)]

@@ -77,12 +77,6 @@ impl fmt::Display for Exceeded {
 
 impl std::error::Error for Exceeded {}
 
-impl From<Exceeded> for String {
-    fn from(exceeded: Exceeded) -> String {
-        exceeded.to_string()
-    }
-}
-
 impl From<Exceeded> for tribune_types::Error {
     fn from(exceeded: Exceeded) -> Self {
         Self::new(exceeded.to_string())

@@ -3,11 +3,11 @@
 //! schemas in [`shape`](super::shape); otherwise the error lists the mismatches (`spec/mesh.md` 1).
 
 use super::shape::{Field, Shape};
+use crate::ErrorList;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Number, Value};
 use tribune_codec::go_quote;
-use tribune_types::validate::error_list;
 use tribune_types::{GoDuration, Timestamp};
 
 /// Maximum number of unknown keys, and of invalid values, that one error lists.
@@ -22,44 +22,42 @@ struct Report {
     /// Keys that are not in the schema.
     unknown: Vec<String>,
     /// Values of the wrong type.
-    invalid: Vec<String>,
+    invalid: Vec<InvalidValue>,
 }
 
 /// Coerces a value to a schema.
 ///
 /// # Errors
 /// Returns an error that lists the invalid values or, if there are none, the unknown keys.
-pub fn coerce(value: Value, shape: &'static Shape) -> Result<Value, String> {
+pub fn coerce(value: Value, shape: &'static Shape) -> Result<Value, DecodeError> {
     let (coerced, unknown) = coerce_known(value, shape)?;
-    let unknown: Vec<String> = unknown.iter().filter_map(|key| unknown_key_error(key)).collect();
-    error_list(&unknown).map_or(Ok(coerced), Err)
+    ErrorList::check(unknown.into_iter().filter_map(unknown_key_error))?;
+    Ok(coerced)
 }
 
 /// Coerces a value to a schema and also returns the unknown keys.
 ///
 /// # Errors
 /// Returns an error that lists the invalid values.
-pub fn coerce_known(value: Value, shape: &'static Shape) -> Result<(Value, Vec<String>), String> {
+pub fn coerce_known(value: Value, shape: &'static Shape) -> Result<(Value, Vec<String>), DecodeError> {
     let mut report = Report::default();
     let coerced = report.value(value, shape, "");
     if !report.invalid.is_empty() {
-        let lines: Vec<String> = report.invalid.iter().map(|line| format!("* {line}")).collect();
-        return Err(format!("{} error(s) decoding:\n\n{}", lines.len(), lines.join("\n")));
+        return Err(DecodeError::InvalidValues(report.invalid));
     }
     Ok((coerced, report.unknown))
 }
 
 /// Returns the error for an unknown key, or `None` for the kind and the indexes, which every entry
 /// accepts.
-fn unknown_key_error(key: &str) -> Option<String> {
+fn unknown_key_error(key: String) -> Option<UnknownKey> {
     let lower = key.to_lowercase();
-    let reason = match key {
-        "CreateIndex" | "ModifyIndex" | "Kind" | "kind" => return None,
-        _ if lower.ends_with("namespace") => ", namespaces are a consul enterprise feature",
-        _ if lower.contains("jwt") => ", api-gateway jwt validation is a consul enterprise feature",
-        _ => "",
-    };
-    Some(format!("invalid config key {}{reason}", go_quote(key)))
+    match key.as_str() {
+        "CreateIndex" | "ModifyIndex" | "Kind" | "kind" => None,
+        _ if lower.ends_with("namespace") => Some(UnknownKey::Namespace(key)),
+        _ if lower.contains("jwt") => Some(UnknownKey::Jwt(key)),
+        _ => Some(UnknownKey::Invalid(key)),
+    }
 }
 
 impl Report {
@@ -89,17 +87,14 @@ impl Report {
         match coerced {
             Ok(coerced) => coerced,
             Err(_) if self.invalid.len() >= MAX_REPORTED => Value::Null,
-            Err(CoerceError::Type(expected)) => {
-                let (found, formatted) = (type_name(&value), go_format(&value));
-                let message =
-                    format!("expected type '{expected}', got unconvertible type '{found}', value: '{formatted}'");
-                self.invalid.push(format!("'{path}' {message}"));
-                Value::Null
-            }
-            Err(CoerceError::Parse(what, reason)) => {
-                self.invalid.push(match what {
-                    "" => format!("error decoding '{path}': {reason}"),
-                    what => format!("cannot parse '{path}' as {what}: {reason}"),
+            Err(error) => {
+                let path = path.to_owned();
+                self.invalid.push(match error {
+                    CoerceError::Type(expected) => {
+                        InvalidValue::Type { path, expected, found: type_name(&value), value: go_format(&value) }
+                    }
+                    CoerceError::Parse(expected, source) => InvalidValue::Parse { path, expected, source },
+                    CoerceError::Time(reason) => InvalidValue::Time { path, reason },
                 });
                 Value::Null
             }
@@ -165,7 +160,7 @@ impl Report {
             other => type_name(other),
         };
         if self.invalid.len() < MAX_REPORTED {
-            self.invalid.push(format!("'{path}' expected a map, got '{found}'"));
+            self.invalid.push(InvalidValue::NotAMap { path: path.to_owned(), found });
         }
         Value::Null
     }
@@ -182,7 +177,9 @@ enum CoerceError {
     /// The value does not have the named type.
     Type(&'static str),
     /// The value cannot be parsed as the named type, for the given reason.
-    Parse(&'static str, String),
+    Parse(&'static str, NumberError),
+    /// The value is not a duration or a timestamp, with the parser's message.
+    Time(String),
 }
 
 fn string(value: &Value) -> Result<String, CoerceError> {
@@ -201,14 +198,14 @@ fn boolean(value: &Value) -> Result<bool, CoerceError> {
         Value::String(text) => match text.as_str() {
             "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(true),
             "" | "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(false),
-            _ => Err(CoerceError::Parse("bool", strconv_error("ParseBool", text, "invalid syntax"))),
+            _ => Err(CoerceError::Parse("bool", syntax_error("ParseBool", text))),
         },
         _ => Err(CoerceError::Type("bool")),
     }
 }
 
-fn strconv_error(function: &str, text: &str, reason: &str) -> String {
-    format!("strconv.{function}: parsing {}: {reason}", go_quote(text))
+fn syntax_error(function: &'static str, text: &str) -> NumberError {
+    NumberError::Syntax { function, value: text.to_owned() }
 }
 
 /// Coerces a value to an integer. Like Consul, it truncates fractions.
@@ -217,13 +214,11 @@ fn integer(value: &Value) -> Result<i64, CoerceError> {
         Value::Number(number) => match (number.as_i64(), number.as_f64()) {
             (Some(number), _) => Ok(number),
             (None, Some(number)) if number.abs() < 9.2e18 => Ok(number as i64),
-            _ => Err(CoerceError::Parse("int", strconv_error("ParseInt", &number.to_string(), "value out of range"))),
+            _ => Err(CoerceError::Parse("int", NumberError::OutOfRange(number.to_string()))),
         },
         Value::Bool(on) => Ok(i64::from(*on)),
         Value::String(text) if text.is_empty() => Ok(0),
-        Value::String(text) => {
-            text.parse().map_err(|_| CoerceError::Parse("int", strconv_error("ParseInt", text, "invalid syntax")))
-        }
+        Value::String(text) => text.parse().map_err(|_| CoerceError::Parse("int", syntax_error("ParseInt", text))),
         _ => Err(CoerceError::Type("int")),
     }
 }
@@ -234,10 +229,10 @@ fn unsigned(value: &Value, max: u64) -> Result<u64, CoerceError> {
         Value::String(text) if text.parse::<u64>().is_ok() => text.parse().unwrap_or_default(),
         other => {
             let number = integer(other)?;
-            u64::try_from(number).map_err(|_| CoerceError::Parse("uint", format!("{number} overflows uint")))?
+            u64::try_from(number).map_err(|_| CoerceError::Parse("uint", NumberError::Overflow(number.into())))?
         }
     };
-    if number > max { Err(CoerceError::Parse("uint", format!("{number} overflows uint"))) } else { Ok(number) }
+    if number > max { Err(CoerceError::Parse("uint", NumberError::Overflow(number.into()))) } else { Ok(number) }
 }
 
 fn float(value: &Value) -> Result<Value, CoerceError> {
@@ -247,9 +242,7 @@ fn float(value: &Value) -> Result<Value, CoerceError> {
         Value::String(text) if text.is_empty() => Ok(0.into()),
         Value::String(text) => {
             let number = text.parse().ok().and_then(Number::from_f64);
-            number
-                .map(Value::Number)
-                .ok_or_else(|| CoerceError::Parse("float", strconv_error("ParseFloat", text, "invalid syntax")))
+            number.map(Value::Number).ok_or_else(|| CoerceError::Parse("float", syntax_error("ParseFloat", text)))
         }
         _ => Err(CoerceError::Type("float32")),
     }
@@ -259,7 +252,7 @@ fn duration(value: &Value) -> Result<Value, CoerceError> {
     match value {
         Value::String(text) => match text.parse::<GoDuration>() {
             Ok(duration) => Ok(duration.0.into()),
-            Err(reason) => Err(CoerceError::Parse("", reason)),
+            Err(reason) => Err(CoerceError::Time(reason)),
         },
         other => integer(other).map(Value::from),
     }
@@ -269,7 +262,7 @@ fn time(value: &Value) -> Result<Value, CoerceError> {
     let Value::String(text) = value else { return Err(CoerceError::Type("time.Time")) };
     match text.parse::<Timestamp>() {
         Ok(_) => Ok(value.clone()),
-        Err(reason) => Err(CoerceError::Parse("", reason)),
+        Err(reason) => Err(CoerceError::Time(reason)),
     }
 }
 
@@ -313,4 +306,104 @@ fn go_format(value: &Value) -> String {
         }
         other => other.to_string(),
     }
+}
+
+/// User input that does not match a schema.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DecodeError {
+    /// Values have the wrong type.
+    #[error("{} error(s) decoding:\n\n{}", _0.len(), bullet_list(_0))]
+    InvalidValues(Vec<InvalidValue>),
+    /// Keys are not in the schema.
+    #[error(transparent)]
+    UnknownKeys(#[from] ErrorList<UnknownKey>),
+    /// The coerced value does not deserialize, with serde's message.
+    #[error("{0}")]
+    Deserialize(String),
+}
+
+impl From<serde_json::Error> for DecodeError {
+    fn from(error: serde_json::Error) -> DecodeError {
+        DecodeError::Deserialize(error.to_string())
+    }
+}
+
+fn bullet_list(values: &[InvalidValue]) -> String {
+    values.iter().map(|value| format!("* {value}")).collect::<Vec<_>>().join("\n")
+}
+
+/// A value that cannot be coerced to the type in its schema.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidValue {
+    /// The value's type does not convert.
+    #[error("'{path}' expected type '{expected}', got unconvertible type '{found}', value: '{value}'")]
+    Type {
+        /// Path of the value in the input.
+        path: String,
+        /// The expected type.
+        expected: &'static str,
+        /// The type of the given value.
+        found: &'static str,
+        /// The given value.
+        value: String,
+    },
+    /// The value is not a valid number or boolean.
+    #[error("cannot parse '{path}' as {expected}: {source}")]
+    Parse {
+        /// Path of the value in the input.
+        path: String,
+        /// The expected type.
+        expected: &'static str,
+        /// The cause.
+        source: NumberError,
+    },
+    /// The value is not a valid duration or timestamp.
+    #[error("error decoding '{path}': {reason}")]
+    Time {
+        /// Path of the value in the input.
+        path: String,
+        /// The cause.
+        reason: String,
+    },
+    /// The value is not an object.
+    #[error("'{path}' expected a map, got '{found}'")]
+    NotAMap {
+        /// Path of the value in the input.
+        path: String,
+        /// The type of the given value.
+        found: &'static str,
+    },
+}
+
+/// The reason why a value is not a valid number or boolean.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NumberError {
+    /// The string does not parse.
+    #[error("strconv.{function}: parsing {}: invalid syntax", go_quote(value))]
+    Syntax {
+        /// The Go function that Consul's message names.
+        function: &'static str,
+        /// The given value.
+        value: String,
+    },
+    /// This number does not fit an `i64`.
+    #[error("strconv.ParseInt: parsing {}: value out of range", go_quote(_0))]
+    OutOfRange(String),
+    /// This number does not fit the field's unsigned type.
+    #[error("{0} overflows uint")]
+    Overflow(i128),
+}
+
+/// The path of a key that is not in the schema.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnknownKey {
+    /// No edition of Consul has this key.
+    #[error("invalid config key {}", go_quote(_0))]
+    Invalid(String),
+    /// The key sets a namespace.
+    #[error("invalid config key {}, namespaces are a consul enterprise feature", go_quote(_0))]
+    Namespace(String),
+    /// The key configures JWT validation on an API gateway.
+    #[error("invalid config key {}, api-gateway jwt validation is a consul enterprise feature", go_quote(_0))]
+    Jwt(String),
 }

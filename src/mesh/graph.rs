@@ -3,10 +3,11 @@
 //! write. The state machine runs it only for log entries of older versions, and when the entries
 //! changed between the check and the write.
 
+use crate::ErrorList;
 use crate::budget::Exceeded;
-use crate::chain::{Budget, Chain, Request, compile_within};
+use crate::chain::{Budget, Chain, ChainError, Request, compile_within};
 use crate::entries::mesh::MESH;
-use crate::entries::parts::{WILDCARD, combine_errors, is_http, reject};
+use crate::entries::parts::{WILDCARD, is_http};
 use crate::entries::*;
 use crate::set::{Entries, Proposed, related_services};
 use std::cell::Cell;
@@ -40,7 +41,7 @@ struct Chains {
 }
 
 impl Chains {
-    fn compile(&self, entries: &dyn Entries, service: &str) -> Result<Chain, String> {
+    fn compile(&self, entries: &dyn Entries, service: &str) -> Result<Chain, ChainError> {
         let (service, datacenter) = (service.to_owned(), DATACENTER.to_owned());
         let mut budget = if self.limits == Limits::Write { Budget::WRITE } else { Budget::REPLAY };
         let chain = compile_within(entries, &Request { service, datacenter, ..Request::default() }, &mut budget);
@@ -60,7 +61,7 @@ struct Summary {
 ///
 /// # Errors
 /// Returns Consul's error message for the first conflict.
-pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
+pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), GraphError> {
     let Proposed { entries, kind, name, .. } = *after;
     match after.entry.as_deref() {
         Some(entry) => check_upsert(after, entry)?,
@@ -78,7 +79,7 @@ pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
             Ok(chain) => chain,
             // A chain that was already broken must not block writes to other entries.
             Err(_) if !is_written(&service) && chains.compile(entries, &service).is_err() => continue,
-            Err(reason) => return Err(reason),
+            Err(error) => return Err(error.into()),
         };
         check_export(after, &chain, &chains)?;
         let is_plain = chain.start_node.starts_with("resolver:");
@@ -89,16 +90,12 @@ pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
 }
 
 /// Checks a written entry against the specific entries that it depends on or conflicts with.
-fn check_upsert(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), String> {
+fn check_upsert(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), GraphError> {
     let clash = |other: Kind| {
         if after.entries.named(other, after.name).is_none() {
             return Ok(());
         }
-        let (kind, other, name) = (after.kind.name(), other.name(), go_quote(after.name));
-        reject(format!(
-            "cannot create a \"{kind}\" config entry with name {name}, a \"{other}\" config entry with that name already \
-             exists"
-        ))
+        Err(GraphError::GatewayNameTaken { kind: after.kind, name: after.name.to_owned(), other })
     };
     match entry {
         ConfigEntry::ProxyDefaults(proxies) => check_mode(after, &proxies.mutual_tls_mode),
@@ -108,9 +105,7 @@ fn check_upsert(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), String>
         ConfigEntry::ServiceIntentions(intentions) => {
             let providers: BTreeSet<&str> = intentions.jwt_providers().collect();
             let missing = providers.into_iter().filter(|name| after.named(Kind::JwtProvider, name).is_none());
-            let errors: Vec<String> =
-                missing.map(|name| format!("Referenced JWT Provider does not exist. Provider Name: {name}")).collect();
-            combine_errors(&errors)
+            Ok(ErrorList::check(missing.map(|name| UnknownJwtProvider(name.to_owned())))?)
         }
         ConfigEntry::ExportedServices(exports) => {
             let named = |service: &str| exports.services.iter().any(|export| is_same(&export.name, service));
@@ -124,17 +119,17 @@ fn check_upsert(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), String>
 }
 
 /// Rejects the deletion of a JWT provider that an intention refers to.
-fn check_delete(after: &Proposed<'_>) -> Result<(), String> {
+fn check_delete(after: &Proposed<'_>) -> Result<(), GraphError> {
     if after.kind != Kind::JwtProvider || after.entries.named(after.kind, after.name).is_none() {
         return Ok(());
     }
     for entry in after.of_kind(Kind::ServiceIntentions) {
         let Some(intentions) = ServiceIntentions::of(&entry) else { continue };
         if intentions.jwt_providers().any(|provider| provider == after.name) {
-            return reject(format!(
-                "cannot delete jwt provider config entry referenced by an intention. Provider name: {}, intention name: {}",
-                after.name, intentions.name
-            ));
+            return Err(GraphError::JwtProviderInUse {
+                provider: after.name.to_owned(),
+                service: intentions.name.clone(),
+            });
         }
     }
     Ok(())
@@ -142,7 +137,7 @@ fn check_delete(after: &Proposed<'_>) -> Result<(), String> {
 
 /// Rejects enabling permissive mTLS unless the mesh entry allows it. An entry that is already
 /// permissive may remain so.
-fn check_mode(after: &Proposed<'_>, mode: &str) -> Result<(), String> {
+fn check_mode(after: &Proposed<'_>, mode: &str) -> Result<(), GraphError> {
     let before = after.entries.named(after.kind, after.name);
     let was = match before.as_deref() {
         Some(ConfigEntry::ProxyDefaults(proxies)) => proxies.mutual_tls_mode.as_str(),
@@ -154,9 +149,7 @@ fn check_mode(after: &Proposed<'_>, mode: &str) -> Result<(), String> {
     if mode != PERMISSIVE || was == PERMISSIVE || mesh.as_deref().and_then(MeshDefaults::of).is_some_and(allows) {
         return Ok(());
     }
-    reject(
-        "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry",
-    )
+    Err(GraphError::PermissiveMtlsNotAllowed)
 }
 
 /// Returns the names of all services that have a router, splitter or resolver.
@@ -230,19 +223,18 @@ impl Affected {
         self.chains.iter().chain(behind).chain(called).cloned().collect()
     }
 
-    fn check_ingress(&self, gateway: &IngressGateway, chains: &BTreeMap<String, Summary>) -> Result<(), String> {
+    fn check_ingress(&self, gateway: &IngressGateway, chains: &BTreeMap<String, Summary>) -> Result<(), GraphError> {
         for listener in &gateway.listeners {
             for service in &listener.services {
                 let Some(chain) = chains.get(&service.name) else { continue };
                 // A TCP listener can carry any protocol if the chain needs no L7 routing.
                 let is_passthrough = !self.strict && listener.protocol == "tcp" && chain.is_plain;
                 if chain.protocol != listener.protocol && !is_passthrough {
-                    return reject(format!(
-                        "service {} has protocol {}, which does not match defined listener protocol {}",
-                        go_quote(&service.name),
-                        go_quote(&chain.protocol),
-                        go_quote(&listener.protocol)
-                    ));
+                    return Err(GraphError::ListenerProtocolMismatch {
+                        service: service.name.clone(),
+                        protocol: chain.protocol.clone(),
+                        listener: listener.protocol.clone(),
+                    });
                 }
             }
         }
@@ -255,13 +247,12 @@ fn of_kind<T: Clone>(entries: &dyn Entries, kind: Kind, typed: fn(&ConfigEntry) 
 }
 
 /// Rejects L7 permissions on a service whose protocol is not HTTP-based.
-fn check_protocol(intentions: &ServiceIntentions, chains: &BTreeMap<String, Summary>) -> Result<(), String> {
+fn check_protocol(intentions: &ServiceIntentions, chains: &BTreeMap<String, Summary>) -> Result<(), GraphError> {
     match chains.get(&intentions.name) {
-        Some(chain) if !is_http(&chain.protocol) => reject(format!(
-            "service {} has protocol {}, which is incompatible with L7 intentions permissions",
-            go_quote(&intentions.name),
-            go_quote(&chain.protocol)
-        )),
+        Some(chain) if !is_http(&chain.protocol) => Err(GraphError::PermissionsWithoutHttp {
+            service: intentions.name.clone(),
+            protocol: chain.protocol.clone(),
+        }),
         _ => Ok(()),
     }
 }
@@ -276,7 +267,7 @@ fn is_exported(entries: &dyn Entries, service: &str) -> bool {
 
 /// Checks that the chain of an exported service stays within this cluster and, for a non-HTTP
 /// service, gains no new targets.
-fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<(), String> {
+fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<(), GraphError> {
     let service = &chain.service_name;
     if !is_exported(after, service) {
         return Ok(());
@@ -287,15 +278,14 @@ fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<
     }
     let before = chains
         .compile(after.entries, service)
-        .map_err(|reason| format!("error compiling current discovery chain for {}: {reason}", go_quote(service)))?;
+        .map_err(|source| GraphError::CurrentChain { service: service.to_owned(), source: Box::new(source) })?;
     let known: BTreeSet<[&str; 3]> = primary_targets(&before).map(|(_, identity)| identity).collect();
     match primary_targets(chain).find(|(_, identity)| !known.contains(identity)) {
-        Some((id, _)) => reject(format!(
-            "peer exported service {} uses protocol={} and cannot introduce new discovery chain targets like {}",
-            go_quote(service),
-            go_quote(&chain.protocol),
-            go_quote(id)
-        )),
+        Some((id, _)) => Err(GraphError::NewExportedTarget {
+            service: service.to_owned(),
+            protocol: chain.protocol.clone(),
+            target: id.to_owned(),
+        }),
         None => Ok(()),
     }
 }
@@ -309,8 +299,7 @@ fn primary_targets(chain: &Chain) -> impl Iterator<Item = (&String, [&str; 3])> 
 }
 
 /// Rejects resolvers in the chain of an exported service that point outside this cluster.
-fn check_export_safe(entries: &dyn Entries, service: &str) -> Result<(), String> {
-    let contains = |what: &str| reject(format!("peer exported service {} contains {what}", go_quote(service)));
+fn check_export_safe(entries: &dyn Entries, service: &str) -> Result<(), GraphError> {
     let (mut seen, mut todo) = (BTreeSet::new(), vec![service.to_owned()]);
     while let Some(name) = todo.pop() {
         if !seen.insert(folded(&name).into_owned()) {
@@ -324,19 +313,130 @@ fn check_export_safe(entries: &dyn Entries, service: &str) -> Result<(), String>
             let Some(resolver) = ServiceResolver::of(&entry) else { continue };
             if let Some(redirect) = &resolver.redirect {
                 if !redirect.datacenter.is_empty() {
-                    return contains("cross-datacenter resolver redirect");
+                    return Err(GraphError::CrossDatacenterRedirect(service.to_owned()));
                 }
                 if !redirect.peer.is_empty() {
-                    return contains("cross-peer resolver redirect");
+                    return Err(GraphError::CrossPeerRedirect(service.to_owned()));
                 }
             }
             let leaves = |failover: &resolver::Failover| {
                 !failover.datacenters.is_empty() || failover.targets.iter().any(|target| !target.datacenter.is_empty())
             };
             if resolver.failover.values().any(leaves) {
-                return contains("cross-datacenter failover");
+                return Err(GraphError::CrossDatacenterFailover(service.to_owned()));
             }
         }
     }
     Ok(())
 }
+
+/// A conflict between a change and the other config entries.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GraphError {
+    /// An affected discovery chain would no longer compile.
+    #[error(transparent)]
+    Chain(#[from] ChainError),
+    /// The affected chains are too large in total.
+    #[error(transparent)]
+    Exceeded(#[from] Exceeded),
+    /// A gateway of another kind has the same name.
+    #[error(
+        "cannot create a \"{kind}\" config entry with name {}, a \"{other}\" config entry with that name already \
+         exists",
+        go_quote(name),
+        kind = kind.name(),
+        other = other.name()
+    )]
+    GatewayNameTaken {
+        /// Kind of the written entry.
+        kind: Kind,
+        /// Name of both gateways.
+        name: String,
+        /// Kind of the existing entry.
+        other: Kind,
+    },
+    /// Intentions refer to JWT providers that do not exist.
+    #[error(transparent)]
+    UnknownJwtProviders(#[from] ErrorList<UnknownJwtProvider>),
+    /// The intentions of a service refer to the JWT provider being deleted.
+    #[error(
+        "cannot delete jwt provider config entry referenced by an intention. Provider name: {provider}, intention \
+         name: {service}"
+    )]
+    JwtProviderInUse {
+        /// Name of the JWT provider.
+        provider: String,
+        /// Name of the service.
+        service: String,
+    },
+    /// The `mesh` entry does not allow enabling permissive mTLS.
+    #[error(
+        "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config \
+         entry"
+    )]
+    PermissiveMtlsNotAllowed,
+    /// A service and its ingress listener have different protocols.
+    #[error(
+        "service {} has protocol {}, which does not match defined listener protocol {}",
+        go_quote(service),
+        go_quote(protocol),
+        go_quote(listener)
+    )]
+    ListenerProtocolMismatch {
+        /// Name of the service.
+        service: String,
+        /// Protocol of the service.
+        protocol: String,
+        /// Protocol of the listener.
+        listener: String,
+    },
+    /// A service has L7 permissions, but its protocol is not HTTP-based.
+    #[error(
+        "service {} has protocol {}, which is incompatible with L7 intentions permissions",
+        go_quote(service),
+        go_quote(protocol)
+    )]
+    PermissionsWithoutHttp {
+        /// Name of the service.
+        service: String,
+        /// Protocol of the service.
+        protocol: String,
+    },
+    /// The chain of an exported service does not compile before the change.
+    #[error("error compiling current discovery chain for {}: {source}", go_quote(service))]
+    CurrentChain {
+        /// Name of the service.
+        service: String,
+        /// The cause.
+        source: Box<ChainError>,
+    },
+    /// An exported service that is not HTTP-based would get a new target.
+    #[error(
+        "peer exported service {} uses protocol={} and cannot introduce new discovery chain targets like {}",
+        go_quote(service),
+        go_quote(protocol),
+        go_quote(target)
+    )]
+    NewExportedTarget {
+        /// Name of the service.
+        service: String,
+        /// Protocol of the service.
+        protocol: String,
+        /// ID of the new target.
+        target: String,
+    },
+    /// This exported service redirects to another datacenter.
+    #[error("peer exported service {} contains cross-datacenter resolver redirect", go_quote(_0))]
+    CrossDatacenterRedirect(String),
+    /// This exported service redirects to a peer.
+    #[error("peer exported service {} contains cross-peer resolver redirect", go_quote(_0))]
+    CrossPeerRedirect(String),
+    /// This exported service fails over to another datacenter.
+    #[error("peer exported service {} contains cross-datacenter failover", go_quote(_0))]
+    CrossDatacenterFailover(String),
+}
+
+/// The name of a JWT provider that an intention refers to, but that does not exist.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Referenced JWT Provider does not exist. Provider Name: {0}")]
+pub struct UnknownJwtProvider(pub String);

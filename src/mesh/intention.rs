@@ -2,8 +2,9 @@
 //! through the intention API. They are stored as the sources of `service-intentions` entries
 //! (`spec/mesh.md` 8).
 
+use crate::ErrorList;
 use crate::entries::intentions::*;
-use crate::entries::parts::{MAX_META_VALUE_BYTES, Meta, WILDCARD, combine_errors, meta_errors, reject};
+use crate::entries::parts::{MAX_META_VALUE_BYTES, Meta, MetaError, WILDCARD, meta_errors};
 use crate::entries::{ConfigEntry, Kind, ServiceIntentions, Validate};
 use crate::set::Entries;
 use crate::shape::records;
@@ -25,17 +26,17 @@ const DEFAULT: &str = "default";
 ///
 /// # Errors
 /// Returns an error if the input names a peer, or a partition or namespace other than `default`.
-pub fn plain_name(text: &str) -> Result<&str, &'static str> {
+pub fn plain_name(text: &str) -> Result<&str, NameError> {
     if text.starts_with("peer:") {
-        return Err("cannot specify a peer here");
+        return Err(NameError::UnexpectedPeer);
     }
     let mut parts = text.rsplit('/');
     let name = parts.next().unwrap_or(text);
     let mut is_default = || parts.next().is_none_or(|part| part.is_empty() || part.eq_ignore_ascii_case(DEFAULT));
     match (is_default(), is_default(), parts.next()) {
-        (_, _, Some(_)) => Err("input can contain at most two '/'"),
-        (false, ..) => Err("Namespaces is a Consul Enterprise feature"),
-        (_, false, _) => Err("Partitions is a Consul Enterprise feature"),
+        (_, _, Some(_)) => Err(NameError::TooManyParts),
+        (false, ..) => Err(NameError::Namespace),
+        (_, false, _) => Err(NameError::Partition),
         _ => Ok(name),
     }
 }
@@ -238,32 +239,32 @@ impl Intention {
     ///
     /// # Errors
     /// Returns all problems, with Consul's messages.
-    pub fn check_legacy(&self) -> Result<(), String> {
+    pub fn check_legacy(&self) -> Result<(), ErrorList<LegacyError>> {
         let mut errors = Vec::new();
         for (name, value) in [("SourceName", &self.source_name), ("DestinationName", &self.destination_name)] {
             if value.is_empty() {
-                errors.push(format!("{name} must be set"));
+                errors.push(LegacyError::MissingName(name));
             }
         }
         for (name, value) in [("SourceName", &self.source_name), ("DestinationName", &self.destination_name)] {
             if value != WILDCARD && value.contains('*') {
-                errors.push(format!("{name}: wildcard character '*' cannot be used with partial values"));
+                errors.push(LegacyError::PartialWildcard(name));
             }
         }
         if self.description.len() > MAX_META_VALUE_BYTES {
-            errors.push(format!("Description exceeds maximum length {MAX_META_VALUE_BYTES}"));
+            errors.push(LegacyError::DescriptionTooLong);
         }
-        errors.extend(meta_errors(&self.meta));
+        errors.extend(meta_errors(&self.meta).into_iter().map(LegacyError::Meta));
         if !is_action(&self.action) {
-            errors.push("Action must be set to 'allow' or 'deny'".into());
+            errors.push(LegacyError::InvalidAction);
         }
         if !self.permissions.is_empty() {
-            errors.push("Permissions must not be set when using the legacy APIs".into());
+            errors.push(LegacyError::Permissions);
         }
         if self.source_type != CONSUL {
-            errors.push("SourceType must be set to 'consul'".into());
+            errors.push(LegacyError::InvalidSourceType);
         }
-        combine_errors(&errors)
+        ErrorList::check(errors)
     }
 
     /// Returns the sort key: highest precedence first, then by name.
@@ -343,12 +344,10 @@ pub fn with_id(entries: &dyn Entries, id: &str) -> Option<Intention> {
 ///
 /// # Errors
 /// Returns an error if either name is empty.
-pub fn exact(entries: &dyn Entries, names: &IntentionQueryExact) -> Result<Option<Intention>, String> {
+pub fn exact(entries: &dyn Entries, names: &IntentionQueryExact) -> Result<Option<Intention>, ErrorList<MissingName>> {
     let IntentionQueryExact { source_name, destination_name, source_peer, .. } = names;
     let missing = [("SourceName", source_name), ("DestinationName", destination_name)];
-    let missing: Vec<String> =
-        missing.into_iter().filter(|(_, name)| name.is_empty()).map(|(what, _)| format!("{what} is missing")).collect();
-    combine_errors(&missing)?;
+    ErrorList::check(missing.into_iter().filter(|(_, name)| name.is_empty()).map(|(field, _)| MissingName(field)))?;
     let Some(entry) = entries.named(Kind::ServiceIntentions, destination_name) else { return Ok(None) };
     Ok(of_entry(&entry).find(|found| is_same(&found.source_name, source_name) && found.source_peer == *source_peer))
 }
@@ -366,7 +365,7 @@ pub fn create(
     stored: Option<&ServiceIntentions>,
     destination: &str,
     source: Source,
-) -> Result<ServiceIntentions, String> {
+) -> Result<ServiceIntentions, EditError> {
     let mut entry = editable(stored)?.unwrap_or_else(|| named(destination));
     entry.sources.push(source);
     normalize_and_check(entry, true)
@@ -377,10 +376,10 @@ pub fn create(
 /// # Errors
 /// Returns an error if the entry was written as a config entry, the ID is unknown, or the result
 /// has duplicate sources.
-pub fn update(stored: &ServiceIntentions, id: &str, mut source: Source) -> Result<ServiceIntentions, String> {
+pub fn update(stored: &ServiceIntentions, id: &str, mut source: Source) -> Result<ServiceIntentions, EditError> {
     let mut entry = editable(Some(stored))?.unwrap_or_default();
     let Some(old) = entry.sources.iter_mut().find(|old| old.legacy_id == id) else {
-        return reject(format!("Cannot modify non-existent intention: '{id}'"));
+        return Err(EditError::UnknownId(id.to_owned()));
     };
     id.clone_into(&mut source.legacy_id);
     source.legacy_create_time = old.legacy_create_time;
@@ -397,7 +396,7 @@ pub fn upsert(
     stored: Option<&ServiceIntentions>,
     destination: &str,
     source: Source,
-) -> Result<ServiceIntentions, String> {
+) -> Result<ServiceIntentions, EditError> {
     let mut entry = stored.cloned().unwrap_or_else(|| named(destination));
     let is_old = |old: &Source| old.is_local(&source.name);
     let at = entry.sources.iter().position(is_old).unwrap_or(entry.sources.len());
@@ -427,13 +426,9 @@ fn has_ids(entry: &ServiceIntentions) -> bool {
 
 /// Returns a copy of the entry, or an error if it was written as a config entry, which the legacy
 /// API may not edit.
-fn editable(stored: Option<&ServiceIntentions>) -> Result<Option<ServiceIntentions>, String> {
+fn editable(stored: Option<&ServiceIntentions>) -> Result<Option<ServiceIntentions>, EditError> {
     match stored {
-        Some(entry) if !has_ids(entry) => reject(format!(
-            "cannot use legacy intention API to edit intentions with a destination of {} after editing them via a \
-             service-intentions config entry",
-            go_quote(&entry.name)
-        )),
+        Some(entry) if !has_ids(entry) => Err(EditError::NotLegacy(entry.name.clone())),
         stored => Ok(stored.cloned()),
     }
 }
@@ -442,8 +437,77 @@ fn normalize_entry(entry: &mut ServiceIntentions, legacy: bool) {
     if legacy { entry.normalize_sources() } else { entry.normalize() }
 }
 
-fn normalize_and_check(mut entry: ServiceIntentions, legacy: bool) -> Result<ServiceIntentions, String> {
+fn normalize_and_check(mut entry: ServiceIntentions, legacy: bool) -> Result<ServiceIntentions, EditError> {
     normalize_entry(&mut entry, legacy);
     entry.check_sources(legacy)?;
     Ok(entry)
 }
+
+/// An invalid qualified service name in the intention API.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NameError {
+    /// The name has a peer where none is allowed.
+    #[error("cannot specify a peer here")]
+    UnexpectedPeer,
+    /// The name has only a peer.
+    #[error("need to specify the service name as well")]
+    MissingService,
+    /// The name has more than three parts.
+    #[error("input can contain at most two '/'")]
+    TooManyParts,
+    /// The namespace is not `default`.
+    #[error("Namespaces is a Consul Enterprise feature")]
+    Namespace,
+    /// The partition is not `default`.
+    #[error("Partitions is a Consul Enterprise feature")]
+    Partition,
+}
+
+/// An invalid field of an intention written through the legacy API.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LegacyError {
+    /// This field is empty.
+    #[error("{0} must be set")]
+    MissingName(&'static str),
+    /// The wildcard is only part of this field.
+    #[error("{0}: wildcard character '*' cannot be used with partial values")]
+    PartialWildcard(&'static str),
+    /// The description is too long.
+    #[error("Description exceeds maximum length {MAX_META_VALUE_BYTES}")]
+    DescriptionTooLong,
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+    /// The action is neither `allow` nor `deny`.
+    #[error("Action must be set to 'allow' or 'deny'")]
+    InvalidAction,
+    /// L7 permissions are set.
+    #[error("Permissions must not be set when using the legacy APIs")]
+    Permissions,
+    /// The source type is not `consul`.
+    #[error("SourceType must be set to 'consul'")]
+    InvalidSourceType,
+}
+
+/// An error editing one source of a `service-intentions` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EditError {
+    /// No source has this legacy ID.
+    #[error("Cannot modify non-existent intention: '{0}'")]
+    UnknownId(String),
+    /// The intentions of this destination were written as a config entry.
+    #[error(
+        "cannot use legacy intention API to edit intentions with a destination of {} after editing them via a \
+         service-intentions config entry",
+        go_quote(_0)
+    )]
+    NotLegacy(String),
+    /// The edited entry is invalid.
+    #[error(transparent)]
+    Invalid(#[from] IntentionsError),
+}
+
+/// The field of an exact intention query that is empty.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0} is missing")]
+pub struct MissingName(pub &'static str);

@@ -5,6 +5,9 @@
 //! [`graph::check`] validates a change against the rest of the set. [`proxy_state::ProxyState`] is
 //! the complete configuration of one proxy.
 //!
+//! Each module defines the error types of its checks. Their messages are API: most are Consul's,
+//! and the state machine returns them as the result of a write.
+//!
 //! The crate does no I/O and stores nothing. The state machine, the servers, the CLI and the proxies
 //! all call into it.
 //!
@@ -30,6 +33,7 @@ pub mod budget;
 pub mod chain;
 mod decode;
 pub mod entries;
+mod error_list;
 mod filters;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -46,5 +50,7 @@ pub mod wire;
 #[cfg(test)]
 mod tests;
 
+pub use decode::{DecodeError, InvalidValue, NumberError, UnknownKey};
 pub use entries::{ConfigEntry, Kind};
+pub use error_list::ErrorList;
 pub use set::Entries;

@@ -261,7 +261,7 @@ impl<'a> Reader<'a> {
 }
 
 fn kind(name: &str) -> Result<Kind> {
-    Kind::parse(name).map_err(Error)
+    Kind::parse(name).map_err(|error| Error(error.to_string()))
 }
 
 impl Packed for ConfigEntryRequest {

@@ -44,7 +44,7 @@ impl Tables {
 
 impl Writer {
     /// Applies a change of one key or prefix.
-    pub fn apply_kv(&mut self, request: &KvRequest) -> Result<Outcome, String> {
+    pub fn apply_kv(&mut self, request: &KvRequest) -> Result<Outcome, KvError> {
         let entry = &request.dir_ent;
         let done = match request.op {
             KvOp::Set => {
@@ -63,7 +63,7 @@ impl Writer {
                 self.kv_delete_tree(&entry.key);
                 Ok(true)
             }
-            other => Err(format!("Invalid KVS operation '{}'", verb(other))),
+            other => Err(KvError::InvalidOp(other)),
         };
         done.map(Outcome::Bool)
     }
@@ -115,12 +115,12 @@ impl Writer {
     }
 
     /// Acquires the lock of a key for a session; `None` when another session holds it.
-    pub fn kv_lock(&mut self, entry: &DirEntry) -> Result<Option<Arc<DirEntry>>, String> {
+    pub fn kv_lock(&mut self, entry: &DirEntry) -> Result<Option<Arc<DirEntry>>, KvError> {
         if entry.session.is_empty() {
-            return Err("missing session".into());
+            return Err(KvError::MissingSession);
         }
         if self.tables.session(&entry.session).is_none() {
-            return Err(format!("invalid session {:?}", entry.session));
+            return Err(KvError::UnknownSession(entry.session.clone()));
         }
         let mut row = compact(entry);
         row.lock_index = match self.tables.entry(&entry.key) {
@@ -133,9 +133,9 @@ impl Writer {
     }
 
     /// Releases the lock of a key; `None` when the session does not hold it.
-    pub fn kv_unlock(&mut self, entry: &DirEntry) -> Result<Option<Arc<DirEntry>>, String> {
+    pub fn kv_unlock(&mut self, entry: &DirEntry) -> Result<Option<Arc<DirEntry>>, KvError> {
         if entry.session.is_empty() {
-            return Err("missing session".into());
+            return Err(KvError::MissingSession);
         }
         let Some(old) = self.tables.entry(&entry.key).filter(|old| old.session == entry.session) else {
             return Ok(None);
@@ -381,4 +381,15 @@ impl Snapshot {
         ws.watch_table(Table::Tombstones);
         self.tables().indexes.table(Table::Tombstones)
     }
+}
+
+/// An error writing a key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KvError {
+    #[error("Invalid KVS operation '{}'", verb(*_0))]
+    InvalidOp(KvOp),
+    #[error("missing session")]
+    MissingSession,
+    #[error("invalid session {0:?}")]
+    UnknownSession(String),
 }

@@ -26,6 +26,7 @@
 //! | `federation` | federation states |
 //! | `cluster`, `hash` | the cluster version, and the hash that the replica check compares |
 //! | `command`, `records` | the encodings of log entries and snapshots |
+//! | `error` | conversion of each table's errors to RPC errors |
 //! | `radix`, `key`, `delays` | the persistent radix tree, composite keys, lock delays |
 
 // This crate runs in the simulation; see clippy.toml.
@@ -36,6 +37,7 @@ mod catalog;
 mod cluster;
 mod command;
 mod delays;
+mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hash;
@@ -56,7 +58,7 @@ pub use catalog::{MetaFilter, NodeWithServices};
 pub use cluster::{Checkpoint, UnsupportedVersion, version};
 pub use command::{Command, DecodeError, Outcome, kind};
 pub use mesh::upstreams::{UnreachableReason, UnreachableService, UpstreamUse};
-pub use records::{RestoreError, cluster_version_of, verify};
+pub use records::{InvalidRecord, RestoreError, cluster_version_of, verify};
 pub use storage::watch::WatchSet;
 pub use store::{Snapshot, Store};
 pub use txn::{is_write, not_found_message};

@@ -54,15 +54,29 @@ pub enum RestoreError {
     #[error("Unrecognized msg type {0}")]
     UnknownType(u8),
     /// A record that does not decode or contradicts the records before it.
-    #[error("record {record} of type {kind}: {reason}")]
+    #[error("record {record} of type {kind}: {source}")]
     Record {
         /// Zero-based number of the record.
         record: usize,
         /// Type byte.
         kind: u8,
         /// The cause.
-        reason: String,
+        source: InvalidRecord,
     },
+}
+
+/// The reason why a record of a state dump cannot be restored.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidRecord {
+    /// The record is not valid MessagePack, or has the wrong structure.
+    #[error("{}", _0.0)]
+    Msgpack(msgpack::Error),
+    /// The protobuf message in the record does not decode.
+    #[error(transparent)]
+    Protobuf(#[from] prost::DecodeError),
+    /// The check with this ID is in the record of another node.
+    #[error("check {0:?} belongs to a different node than its record")]
+    ForeignCheck(String),
 }
 
 /// Record types in the order in which they are written. Types without a table are opaque.
@@ -379,7 +393,7 @@ const QUEUE_BATCHES: usize = 16;
 
 /// A decoded record: its number, its type, and a closure that stores it.
 type Row = (usize, u8, StoreFn);
-type StoreFn = Box<dyn FnOnce(&mut Reader) -> Result<(), String> + Send>;
+type StoreFn = Box<dyn FnOnce(&mut Reader) -> Result<(), InvalidRecord> + Send>;
 
 /// Decodes rows until the input ends or the storing thread stops.
 fn read_rows(input: &mut impl BufRead, rows: &SyncSender<Vec<Row>>) -> Result<(), RestoreError> {
@@ -431,7 +445,7 @@ impl<R: BufRead> Records<'_, R> {
         match row {
             Ok(row) => Ok(Some((number, kind, row))),
             Err(RecordError::Type(error)) => Err(error),
-            Err(RecordError::Content(reason)) => Err(RestoreError::Record { record: number, kind, reason }),
+            Err(RecordError::Content(source)) => Err(RestoreError::Record { record: number, kind, source }),
         }
     }
 }
@@ -445,7 +459,7 @@ fn store(
     for batch in batches {
         for (record, kind, store) in batch {
             let mark = reader.writer.touched.mark();
-            store(&mut reader).map_err(|reason| RestoreError::Record { record, kind, reason })?;
+            store(&mut reader).map_err(|source| RestoreError::Record { record, kind, source })?;
             reader.writer.touched.rewind(mark);
         }
         after_batch(&mut reader);
@@ -469,12 +483,12 @@ fn next_byte(input: &mut impl BufRead) -> io::Result<Option<u8>> {
 
 enum RecordError {
     Type(RestoreError),
-    Content(String),
+    Content(InvalidRecord),
 }
 
 impl From<msgpack::Error> for RecordError {
     fn from(error: msgpack::Error) -> Self {
-        RecordError::Content(error.0)
+        RecordError::Content(InvalidRecord::Msgpack(error))
     }
 }
 
@@ -584,7 +598,7 @@ where
     T: prost::Message + Default + 'static,
 {
     let (bytes, len) = decode::<Blob>(record)?;
-    let row = T::decode(&*bytes.0).map_err(|error| RecordError::Content(error.to_string()))?;
+    let row = T::decode(&*bytes.0).map_err(|error| RecordError::Content(error.into()))?;
     Ok((put(row, into_tables), len))
 }
 
@@ -642,7 +656,7 @@ impl Reader {
         Arc::make_mut(&mut self.writer.tables.opaque).entry(kind).or_default().push(record);
     }
 
-    fn registration(&mut self, request: RegisterRequest) -> Result<(), String> {
+    fn registration(&mut self, request: RegisterRequest) -> Result<(), InvalidRecord> {
         let last = self.last_index;
         match request.peer_name.clone().as_str() {
             "" => restore_rows(&mut self.writer, request, last),
@@ -652,7 +666,7 @@ impl Reader {
 }
 
 /// Stores the rows of a registration. A row without indexes gets the dump's last index.
-fn restore_rows(writer: &mut Writer, request: RegisterRequest, last: Index) -> Result<(), String> {
+fn restore_rows(writer: &mut Writer, request: RegisterRequest, last: Index) -> Result<(), InvalidRecord> {
     let stamp = |create: &mut Index, modify: &mut Index| {
         if *create == 0 {
             (*create, *modify) = (last, last);
@@ -675,7 +689,7 @@ fn restore_rows(writer: &mut Writer, request: RegisterRequest, last: Index) -> R
     for check in check.into_iter().chain(checks.into_iter().flatten()) {
         let mut row = HealthCheck { since: time, ..Arc::unwrap_or_clone(check) };
         if !is_same(&row.node, &node) {
-            return Err(format!("check {:?} belongs to a different node than its record", row.check_id));
+            return Err(InvalidRecord::ForeignCheck(row.check_id.clone()));
         }
         stamp(&mut row.create_index, &mut row.modify_index);
         writer.index = row.modify_index;

@@ -1,6 +1,6 @@
 //! The `sessions` table: creation and invalidation (`spec/semantics.md` 7, 6.4, 6.5).
 
-use crate::catalog::nodes::MISSING_NODE;
+use crate::catalog::nodes::MissingNode;
 use crate::storage::index::Table;
 use crate::storage::key::{join, lower};
 use crate::storage::radix::Slot;
@@ -19,7 +19,7 @@ impl Tables {
 
 impl Writer {
     /// Creates or destroys a session.
-    pub fn apply_session(&mut self, request: &SessionRequest) -> Result<Outcome, String> {
+    pub fn apply_session(&mut self, request: &SessionRequest) -> Result<Outcome, SessionError> {
         match request.op {
             SessionOp::Create => self.create_session(&request.session).map(Outcome::Session),
             SessionOp::Destroy => {
@@ -29,18 +29,18 @@ impl Writer {
         }
     }
 
-    fn create_session(&mut self, session: &Session) -> Result<String, String> {
+    fn create_session(&mut self, session: &Session) -> Result<String, SessionError> {
         if session.id.is_empty() {
-            return Err("Missing session ID".into());
+            return Err(SessionError::MissingId);
         }
         let mut row = session.clone();
         match row.behavior.as_str() {
             "" => row.behavior = "release".into(),
             "release" | "delete" => {}
-            other => return Err(format!("Invalid session behavior: {other}")),
+            other => return Err(SessionError::InvalidBehavior(other.to_owned())),
         }
         if self.tables.node(&row.node).is_none() {
-            return Err(MISSING_NODE.into());
+            return Err(MissingNode.into());
         }
         self.session_checks_pass(&row)?;
         (row.create_index, row.modify_index) = (self.index, self.index);
@@ -121,4 +121,19 @@ impl Snapshot {
         let rows = self.tables().sessions_by_node.iter_prefix(&join(&[node]));
         (self.session_index(ws), rows.map(|slot| slot.value.clone()).collect())
     }
+}
+
+/// An error creating a session.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SessionError {
+    #[error("Missing session ID")]
+    MissingId,
+    #[error("Invalid session behavior: {0}")]
+    InvalidBehavior(String),
+    #[error(transparent)]
+    MissingNode(#[from] MissingNode),
+    #[error("Missing check '{0}' registration")]
+    MissingCheck(String),
+    #[error("Check '{0}' is in critical state")]
+    CriticalCheck(String),
 }

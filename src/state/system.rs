@@ -34,12 +34,12 @@ impl Writer {
     }
 
     /// Upserts or deletes a system metadata entry.
-    pub fn set_system_metadata(&mut self, request: &SystemMetadataRequest) -> Result<Outcome, String> {
+    pub fn set_system_metadata(&mut self, request: &SystemMetadataRequest) -> Result<Outcome, MissingMetadataKey> {
         let key = join(&[&request.entry.key]);
         match request.op {
             SystemMetadataOp::Upsert => {
                 if request.entry.key.is_empty() {
-                    return Err("missing key on system metadata".into());
+                    return Err(MissingMetadataKey);
                 }
                 let stored = self.tables.system_metadata.get(&key);
                 let create_index = stored.map_or(self.index, |slot| slot.value.create_index);
@@ -88,3 +88,8 @@ impl Snapshot {
         self.system_metadata(key)
     }
 }
+
+/// A system metadata entry has an empty key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("missing key on system metadata")]
+pub struct MissingMetadataKey;

@@ -2,7 +2,10 @@
 //! (`spec/semantics.md` 8).
 
 use crate::Snapshot;
-use crate::kv::verb;
+use crate::catalog::checks::CheckError;
+use crate::catalog::nodes::NodeError;
+use crate::catalog::services::ServiceError;
+use crate::kv::{KvError, verb};
 use crate::storage::tables::Writer;
 use std::sync::Arc;
 use tribune_types::txn::{
@@ -11,7 +14,7 @@ use tribune_types::txn::{
 use tribune_types::validate::CheckBudget;
 use tribune_types::{Blob, DirEntry, KvOp, Node};
 
-type Results = Result<Vec<TxnResult>, String>;
+type Results = Result<Vec<TxnResult>, OpError>;
 
 /// Builds the result for a key. Only reads include the value.
 fn key_result(row: &Arc<DirEntry>, with_value: bool) -> TxnResult {
@@ -28,7 +31,7 @@ impl Writer {
         for (op_index, op) in ops.iter().enumerate() {
             match self.txn_op(op, &mut budget) {
                 Ok(mut more) => results.append(&mut more),
-                Err(what) => errors.push(TxnError { op_index, what }),
+                Err(error) => errors.push(TxnError { op_index, what: error.to_string() }),
             }
         }
         if errors.is_empty() {
@@ -48,26 +51,23 @@ impl Writer {
                 self.delete_session(&op.session.id);
                 Ok(Vec::new())
             }
-            TxnOp { session: Some(op), .. } => Err(format!("unknown session operation: {}", catalog_verb(op.verb))),
-            _ => Err("no operation specified".into()),
+            TxnOp { session: Some(op), .. } => Err(OpError::UnknownSessionVerb(op.verb)),
+            _ => Err(OpError::Empty),
         }
     }
 
     fn txn_kv(&mut self, op: &TxnKvOp) -> Results {
         let entry = &op.dir_ent;
         let key = &entry.key;
-        let written = |row: Option<Arc<DirEntry>>, failure: String| match row {
+        let written = |row: Option<Arc<DirEntry>>, failure: OpError| match row {
             Some(row) => Ok(vec![key_result(&row, false)]),
             None => Err(failure),
         };
         match op.verb {
             KvOp::Set => Ok(vec![key_result(&self.kv_set(entry), false)]),
-            KvOp::Cas => written(self.kv_cas(entry), format!("failed to set key {key:?}, index is stale")),
-            KvOp::Lock => written(self.kv_lock(entry)?, format!("failed to lock key {key:?}, lock is already held")),
-            KvOp::Unlock => written(
-                self.kv_unlock(entry)?,
-                format!("failed to unlock key {key:?}, lock isn't held, or is held by another session"),
-            ),
+            KvOp::Cas => written(self.kv_cas(entry), OpError::StaleKeySet(key.to_owned())),
+            KvOp::Lock => written(self.kv_lock(entry)?, OpError::LockHeld(key.to_owned())),
+            KvOp::Unlock => written(self.kv_unlock(entry)?, OpError::LockNotHeld(key.to_owned())),
             KvOp::Delete => {
                 self.kv_delete(key);
                 Ok(Vec::new())
@@ -78,7 +78,7 @@ impl Writer {
             }
             KvOp::DeleteCas => match self.kv_delete_cas(key, entry.modify_index) {
                 true => Ok(Vec::new()),
-                false => Err(format!("failed to delete key {key:?}, index is stale")),
+                false => Err(OpError::StaleKeyDelete(key.to_owned())),
             },
             _ => self.txn_kv_read(op),
         }
@@ -90,7 +90,7 @@ impl Writer {
         let stored = self.tables.entry(key);
         match (op.verb, stored) {
             (KvOp::Get | KvOp::GetOrEmpty, Some(row)) => Ok(vec![key_result(row, true)]),
-            (KvOp::Get, None) => Err(format!("key {key:?} doesn't exist")),
+            (KvOp::Get, None) => Err(OpError::KeyNotFound(key.to_owned())),
             (KvOp::GetOrEmpty, None) => {
                 let empty = DirEntry { key: key.clone(), ..Default::default() };
                 Ok(vec![key_result(&Arc::new(empty), true)])
@@ -98,20 +98,22 @@ impl Writer {
             (KvOp::GetTree, _) => {
                 Ok(self.tables.kvs.iter_prefix(key.as_bytes()).map(|row| key_result(row, true)).collect())
             }
-            (KvOp::CheckIndex, None) => Err(format!("failed to check index, key {key:?} doesn't exist")),
-            (KvOp::CheckIndex, Some(row)) if row.modify_index != entry.modify_index => Err(format!(
-                "failed index check for key {key:?}, current modify index {} != {}",
-                row.modify_index, entry.modify_index
-            )),
-            (KvOp::CheckSession, None) => Err(format!("failed to check session, key {key:?} doesn't exist")),
-            (KvOp::CheckSession, Some(row)) if row.session != entry.session => Err(format!(
-                "failed session check for key {key:?}, current session {:?} != {:?}",
-                row.session, entry.session
-            )),
+            (KvOp::CheckIndex, None) => Err(OpError::IndexCheckWithoutKey(key.to_owned())),
+            (KvOp::CheckIndex, Some(row)) if row.modify_index != entry.modify_index => Err(OpError::IndexMismatch {
+                key: key.to_owned(),
+                current: row.modify_index,
+                expected: entry.modify_index,
+            }),
+            (KvOp::CheckSession, None) => Err(OpError::SessionCheckWithoutKey(key.to_owned())),
+            (KvOp::CheckSession, Some(row)) if row.session != entry.session => Err(OpError::SessionMismatch {
+                key: key.to_owned(),
+                current: row.session.clone(),
+                expected: entry.session.clone(),
+            }),
             (KvOp::CheckIndex | KvOp::CheckSession, Some(row)) => Ok(vec![key_result(row, false)]),
             (KvOp::CheckNotExists, None) => Ok(Vec::new()),
-            (KvOp::CheckNotExists, Some(_)) => Err(format!("key {key:?} exists")),
-            (other, _) => Err(format!("unknown KV verb {:?}", verb(other))),
+            (KvOp::CheckNotExists, Some(_)) => Err(OpError::KeyExists(key.to_owned())),
+            (other, _) => Err(OpError::UnknownKvVerb(other)),
         }
     }
 
@@ -122,7 +124,7 @@ impl Writer {
             CatalogVerb::Set => self.ensure_node(op.node.clone())?,
             CatalogVerb::Cas => {
                 if !self.ensure_node_cas(op.node.clone())? {
-                    return Err(format!("failed to set node {name:?}, index is stale"));
+                    return Err(OpError::StaleNodeSet(name.to_owned()));
                 }
             }
             CatalogVerb::Delete => {
@@ -131,7 +133,7 @@ impl Writer {
             }
             CatalogVerb::DeleteCas => {
                 if self.tables.node(name).is_none_or(|row| row.modify_index != index) {
-                    return Err(format!("failed to delete node {name:?}, index is stale"));
+                    return Err(OpError::StaleNodeDelete(name.to_owned()));
                 }
                 self.delete_node(name);
                 return Ok(Vec::new());
@@ -139,7 +141,7 @@ impl Writer {
         }
         match self.txn_node_row(&op.node) {
             Some(row) => Ok(vec![TxnResult { node: Some(row.clone()), ..Default::default() }]),
-            None => Err(format!("node {name:?} doesn't exist")),
+            None => Err(OpError::NodeNotFound(name.to_owned())),
         }
     }
 
@@ -155,7 +157,7 @@ impl Writer {
             CatalogVerb::Set => self.ensure_service(node, &op.service)?,
             CatalogVerb::Cas => {
                 if !self.ensure_service_cas(node, &op.service)? {
-                    return Err(format!("failed to set service {id:?} on node {node:?}, index is stale"));
+                    return Err(OpError::StaleServiceSet { id: id.to_owned(), node: node.to_owned() });
                 }
             }
             CatalogVerb::Delete => {
@@ -165,19 +167,19 @@ impl Writer {
             CatalogVerb::DeleteCas => {
                 return match self.delete_service_cas(node, id, index) {
                     true => Ok(Vec::new()),
-                    false => Err(format!("failed to delete service {id:?} on node {node:?}, index is stale")),
+                    false => Err(OpError::StaleServiceDelete { id: id.to_owned(), node: node.to_owned() }),
                 };
             }
         }
         match self.tables.service(node, id) {
             Some(row) => Ok(vec![TxnResult { service: Some(row.clone()), ..Default::default() }]),
-            None => Err(format!("service {id:?} on node {node:?} doesn't exist")),
+            None => Err(OpError::ServiceNotFound { id: id.to_owned(), node: node.to_owned() }),
         }
     }
 
     fn txn_check(&mut self, op: &TxnCheckOp, budget: &mut CheckBudget) -> Results {
         if matches!(op.verb, CatalogVerb::Set | CatalogVerb::Cas) {
-            self.charge_check(budget, &op.check).map_err(|error| error.message)?;
+            self.charge_check(budget, &op.check)?;
         }
         let (node, id, index) = (&op.check.node, &op.check.check_id, op.check.modify_index);
         match op.verb {
@@ -185,7 +187,7 @@ impl Writer {
             CatalogVerb::Set => self.ensure_check(&op.check)?,
             CatalogVerb::Cas => {
                 if !self.ensure_check_cas(&op.check)? {
-                    return Err(format!("failed to set check {id:?} on node {node:?}, index is stale"));
+                    return Err(OpError::StaleCheckSet { id: id.to_owned(), node: node.to_owned() });
                 }
             }
             CatalogVerb::Delete => {
@@ -195,13 +197,13 @@ impl Writer {
             CatalogVerb::DeleteCas => {
                 return match self.delete_check_cas(node, id, index) {
                     true => Ok(Vec::new()),
-                    false => Err(format!("failed to delete check {id:?} on node {node:?}, index is stale")),
+                    false => Err(OpError::StaleCheckDelete { id: id.to_owned(), node: node.to_owned() }),
                 };
             }
         }
         match self.tables.check(node, id) {
             Some(row) => Ok(vec![TxnResult { check: Some(row.clone()), ..Default::default() }]),
-            None => Err(format!("check {id:?} on node {node:?} doesn't exist")),
+            None => Err(OpError::CheckNotFound { id: id.to_owned(), node: node.to_owned() }),
         }
     }
 }
@@ -240,12 +242,70 @@ impl Snapshot {
     /// Runs a read-only transaction. Write operations are errors.
     pub fn txn_read(&self, ops: &[TxnOp]) -> TxnResponse {
         let writes = ops.iter().enumerate().filter(|(_, op)| is_write(op));
-        let errors: Vec<_> = writes
-            .map(|(op_index, _)| TxnError { op_index, what: "cannot write in a read-only transaction".into() })
-            .collect();
+        let errors: Vec<_> =
+            writes.map(|(op_index, _)| TxnError { op_index, what: OpError::ReadOnly.to_string() }).collect();
         if !errors.is_empty() {
             return TxnResponse { results: None, errors: Some(errors) };
         }
         self.txn_try(ops)
     }
+}
+
+/// The reason why one operation of a transaction failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum OpError {
+    #[error("no operation specified")]
+    Empty,
+    #[error("cannot write in a read-only transaction")]
+    ReadOnly,
+    #[error("unknown session operation: {}", catalog_verb(*_0))]
+    UnknownSessionVerb(CatalogVerb),
+    #[error("unknown KV verb {:?}", verb(*_0))]
+    UnknownKvVerb(KvOp),
+    #[error(transparent)]
+    Kv(#[from] KvError),
+    #[error("key {0:?} doesn't exist")]
+    KeyNotFound(String),
+    #[error("key {0:?} exists")]
+    KeyExists(String),
+    #[error("failed to set key {0:?}, index is stale")]
+    StaleKeySet(String),
+    #[error("failed to delete key {0:?}, index is stale")]
+    StaleKeyDelete(String),
+    #[error("failed to lock key {0:?}, lock is already held")]
+    LockHeld(String),
+    #[error("failed to unlock key {0:?}, lock isn't held, or is held by another session")]
+    LockNotHeld(String),
+    #[error("failed to check index, key {0:?} doesn't exist")]
+    IndexCheckWithoutKey(String),
+    #[error("failed index check for key {key:?}, current modify index {current} != {expected}")]
+    IndexMismatch { key: String, current: u64, expected: u64 },
+    #[error("failed to check session, key {0:?} doesn't exist")]
+    SessionCheckWithoutKey(String),
+    #[error("failed session check for key {key:?}, current session {current:?} != {expected:?}")]
+    SessionMismatch { key: String, current: String, expected: String },
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error("node {0:?} doesn't exist")]
+    NodeNotFound(String),
+    #[error("failed to set node {0:?}, index is stale")]
+    StaleNodeSet(String),
+    #[error("failed to delete node {0:?}, index is stale")]
+    StaleNodeDelete(String),
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+    #[error("service {id:?} on node {node:?} doesn't exist")]
+    ServiceNotFound { id: String, node: String },
+    #[error("failed to set service {id:?} on node {node:?}, index is stale")]
+    StaleServiceSet { id: String, node: String },
+    #[error("failed to delete service {id:?} on node {node:?}, index is stale")]
+    StaleServiceDelete { id: String, node: String },
+    #[error(transparent)]
+    Check(#[from] CheckError),
+    #[error("check {id:?} on node {node:?} doesn't exist")]
+    CheckNotFound { id: String, node: String },
+    #[error("failed to set check {id:?} on node {node:?}, index is stale")]
+    StaleCheckSet { id: String, node: String },
+    #[error("failed to delete check {id:?} on node {node:?}, index is stale")]
+    StaleCheckDelete { id: String, node: String },
 }

@@ -1,10 +1,12 @@
 //! `/v1/config` (`spec/mesh.md` 1).
 
 use crate::call::{Call, record_decode_limit};
+use crate::decode::bodies::plain;
 use crate::decode::decode;
-use crate::decode::shape::FieldType;
+use crate::decode::shape::{FieldType, Shape, TEXT_MAP, field};
 use crate::encodings::encodings;
 use crate::middleware::upload::BODY_LIMIT;
+use crate::openapi::operation::{DATACENTER, FILTERING, Operation, Param, SERVER_READ};
 use crate::params::parse_uint;
 use crate::response::ApiResponse;
 use crate::routes::{FILTER, NS, READ, routes};
@@ -25,6 +27,63 @@ routes! {
     "/v1/config/" "GET,DELETE" entries, READ | FILTER | NS;
     "/v1/exported-services" "GET" exports, READ | NS;
 }
+
+/// The fields that all kinds share. Only the API reference uses this: `ConfigEntry::read` decodes
+/// the body.
+static COMMON_FIELDS: Shape = plain(
+    "ConfigEntry",
+    "structs.ConfigEntry",
+    &[&[field("Kind", FieldType::Text), field("Name", FieldType::Text), field("Meta", TEXT_MAP)]],
+);
+
+const KIND: Param = Param::path("kind", "The kind of config entry, such as `service-defaults`.");
+const NAME: Param = Param::path("name", "The name of the config entry.");
+const READ_ENTRY: &str = "`service:read` for the entries of a service or a gateway; \
+                          `intention:read` for `service-intentions`; any token for \
+                          `proxy-defaults` and `mesh`; `mesh:read` for all other kinds";
+const WRITE_ENTRY: &str = "`service:write` for service defaults, routers, splitters and resolvers, \
+                           and `service:read` on the services that they route to; \
+                           `intention:write` for `service-intentions`; `mesh:write` for all other \
+                           kinds";
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::put("/v1/config", "Write a config entry")
+        .acls(WRITE_ENTRY)
+        .supports(DATACENTER)
+        .params(&[Param::integer(
+            "cas",
+            "Writes only if this is the entry's `ModifyIndex`. 0 writes only if the entry does not exist.",
+        )])
+        .json(
+            "ConfigEntry",
+            &COMMON_FIELDS,
+            "Replaces the whole entry. The other fields depend on `Kind` and are the same as in Consul.",
+        )
+        .returns("`true`, or `false` if `cas` failed."),
+    Operation::get("/v1/config/{kind}", "List config entries")
+        .about("Filtering is supported only for `service-defaults`.")
+        .acls(READ_ENTRY)
+        .supports(SERVER_READ | FILTERING)
+        .params(&[KIND])
+        .returns("An array of the config entries that the token may read."),
+    Operation::get("/v1/config/{kind}/{name}", "Read a config entry")
+        .acls(READ_ENTRY)
+        .supports(SERVER_READ)
+        .params(&[KIND, NAME])
+        .returns("The config entry.")
+        .statuses(&[(404, "The entry does not exist.")]),
+    Operation::delete("/v1/config/{kind}/{name}", "Delete a config entry")
+        .acls(WRITE_ENTRY)
+        .supports(DATACENTER)
+        .params(&[KIND, NAME, Param::integer("cas", "Deletes only if this is the entry's `ModifyIndex`.")])
+        .returns("An empty object, or with `cas` a boolean that reports whether the entry was deleted."),
+    Operation::get("/v1/exported-services", "List exported services")
+        .about("Resolves the wildcards of the `exported-services` config entry.")
+        .acls("`mesh:read`")
+        .supports(SERVER_READ)
+        .returns("An array of objects with `Service` and `Consumers`."),
+];
 
 encodings! {
     ENTRY: ConfigEntryResponse, reply => &reply.entry;
@@ -62,15 +121,15 @@ async fn write(call: &mut Call<'_>) -> Result<ApiResponse> {
     let body = call.bytes(BODY_LIMIT).await?;
     let invalid = |why: String| Error::bad_request(format!("Request decoding failed: {why}"));
     let raw: Map<String, Value> = decode(&body, &FieldType::AnyMap).map_err(record_decode_limit).map_err(invalid)?;
+    let read = |raw| ConfigEntry::read(Value::Object(raw)).map_err(|error| invalid(error.to_string()));
     let entry = if body.len() > LARGE_BODY_BYTES {
         let is_identity = |key: &str| key.eq_ignore_ascii_case("kind") || key.eq_ignore_ascii_case("name");
         let identity = raw.iter().filter(|(key, _)| is_identity(key)).map(|(key, value)| (key.clone(), value.clone()));
-        authorize(call, &ConfigEntry::read(Value::Object(identity.collect())).map_err(invalid)?).await?;
-        run_offloaded(|| ConfigEntry::read(Value::Object(raw))).await
+        authorize(call, &read(identity.collect())?).await?;
+        run_offloaded(|| read(raw)).await?
     } else {
-        ConfigEntry::read(Value::Object(raw))
+        read(raw)?
     };
-    let entry = entry.map_err(invalid)?;
     let (request, _) = request(call, entry, [ConfigEntryOp::Upsert, ConfigEntryOp::UpsertCas])?;
     let done = call.agent.call::<ConfigEntryApply>(request).await?;
     call.json(&done)
@@ -109,7 +168,7 @@ async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
 }
 
 async fn delete(call: &Call<'_>, kind: &str, name: &str) -> Result<ApiResponse> {
-    let mut entry = Kind::parse(kind).map_err(Error::bad_request)?.empty();
+    let mut entry = Kind::parse(kind).map_err(|error| Error::bad_request(error.to_string()))?.empty();
     entry.set_name(name);
     let (request, is_cas) = request(call, entry, [ConfigEntryOp::Delete, ConfigEntryOp::DeleteCas])?;
     let reply = call.agent.call::<ConfigEntryDelete>(request).await?;

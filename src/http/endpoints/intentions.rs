@@ -6,13 +6,14 @@ use crate::decode::decode;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
 use crate::middleware::upload::BODY_LIMIT;
+use crate::openapi::operation::{CACHED, DATACENTER, FILTERING, Operation, Param, SERVER_READ};
 use crate::response::ApiResponse;
 use crate::routes::{EFFECTIVE, FILTER, META, NS, READ, routes};
 use serde_json::json;
 use std::collections::BTreeMap;
 use tribune_codec::go_quote;
 use tribune_mesh::entries::intentions::CONSUL;
-use tribune_mesh::intention::{IndexedIntentions, Intention, IntentionOp, IntentionRequest, plain_name};
+use tribune_mesh::intention::{IndexedIntentions, Intention, IntentionOp, IntentionRequest, NameError, plain_name};
 use tribune_messages::mesh::*;
 use tribune_rpc::method::{IntentionApply, IntentionCheck, IntentionGet, IntentionList, IntentionMatch};
 use tribune_types::{Error, ErrorKind, Result};
@@ -24,6 +25,90 @@ routes! {
     "/v1/connect/intentions/exact" "GET,PUT,DELETE" exact, READ | NS;
     "/v1/connect/intentions/" "GET,PUT,DELETE" with_id, READ | NS;
 }
+
+const SOURCE: Param = Param::string("source", "The name of the source service.").required();
+const DESTINATION: Param = Param::string("destination", "The name of the destination service.").required();
+const INTENTION_ID: Param = Param::path("id", "The ID of the intention.");
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/connect/intentions", "List intentions")
+        .acls("`intention:read`; results are filtered")
+        .supports(SERVER_READ | FILTERING)
+        .returns("An array of intentions, highest precedence first."),
+    Operation::get("/v1/connect/intentions/exact", "Read an intention")
+        .acls("`intention:read` on the source or the destination")
+        .supports(SERVER_READ)
+        .params(&[
+            Param::string(
+                "source",
+                "The name of the source service, or `peer:PEER/NAME` for a service of a cluster peer.",
+            )
+            .required(),
+            DESTINATION,
+        ])
+        .returns("The intention.")
+        .statuses(&[(404, "The intention does not exist.")]),
+    Operation::put("/v1/connect/intentions/exact", "Write an intention")
+        .about("Creates or replaces the intention. Either name may be the wildcard `*`.")
+        .acls("`intention:write` on the destination")
+        .supports(DATACENTER)
+        .params(&[SOURCE, DESTINATION])
+        .json(
+            "Intention",
+            &INTENTION,
+            "Set either `Action`, which is `allow` or `deny`, or `Permissions` for HTTP requests.",
+        )
+        .returns("`true`."),
+    Operation::delete("/v1/connect/intentions/exact", "Delete an intention")
+        .acls("`intention:write` on the destination")
+        .supports(DATACENTER)
+        .params(&[SOURCE, DESTINATION])
+        .returns("`true`."),
+    Operation::get("/v1/connect/intentions/match", "List matching intentions")
+        .acls("`intention:read` on each name")
+        .supports(SERVER_READ | CACHED)
+        .params(&[
+            Param::string("by", "`source` or `destination`.").required(),
+            Param::list("name", "The name of a service.").required(),
+        ])
+        .returns(
+            "An object that maps each name to its intentions, including wildcards, highest \
+             precedence first.",
+        ),
+    Operation::get("/v1/connect/intentions/check", "Check a connection against intentions")
+        .about("An intention with HTTP permissions counts as a denial here.")
+        .acls("`service:read` on the destination")
+        .supports(DATACENTER)
+        .params(&[SOURCE, DESTINATION, Param::string("source-type", "The type of the source. Defaults to `consul`.")])
+        .returns("An object whose `Allowed` is a boolean."),
+    Operation::post("/v1/connect/intentions", "Create an intention with an ID")
+        .about(
+            "Intentions with IDs are a legacy API. Prefer `/v1/connect/intentions/exact` or \
+             `service-intentions` config entries.",
+        )
+        .acls("`intention:write` on the destination")
+        .supports(DATACENTER)
+        .json("Intention", &INTENTION, "`SourceName`, `DestinationName` and `Action` are required.")
+        .returns("An object with the `ID` of the intention."),
+    Operation::get("/v1/connect/intentions/{id}", "Read an intention by ID")
+        .acls("`intention:read` on the source or the destination")
+        .supports(SERVER_READ)
+        .params(&[INTENTION_ID])
+        .returns("The intention.")
+        .statuses(&[(404, "The intention does not exist.")]),
+    Operation::put("/v1/connect/intentions/{id}", "Update an intention by ID")
+        .acls("`intention:write` on the destination")
+        .supports(DATACENTER)
+        .params(&[INTENTION_ID])
+        .json("Intention", &INTENTION, "Replaces the whole intention.")
+        .returns("An object with the `ID` of the intention."),
+    Operation::delete("/v1/connect/intentions/{id}", "Delete an intention by ID")
+        .acls("`intention:write` on the destination")
+        .supports(DATACENTER)
+        .params(&[INTENTION_ID])
+        .returns("`true`."),
+];
 
 encodings! {
     ALL: IndexedIntentions, reply => &reply.intentions;
@@ -121,11 +206,11 @@ struct QualifiedName {
 }
 
 impl QualifiedName {
-    fn parse(text: &str, peers: bool) -> Result<QualifiedName, &'static str> {
+    fn parse(text: &str, peers: bool) -> Result<QualifiedName, NameError> {
         // A peer takes the position of the partition.
         let (peer, rest) = match text.strip_prefix("peer:").filter(|_| peers) {
             None => ("", text),
-            Some(rest) => rest.split_once('/').ok_or("need to specify the service name as well")?,
+            Some(rest) => rest.split_once('/').ok_or(NameError::MissingService)?,
         };
         Ok(QualifiedName { peer: peer.to_owned(), name: plain_name(rest)?.to_owned() })
     }
@@ -259,10 +344,11 @@ mod tests {
         ] {
             let named = QualifiedName::parse(text, true);
             assert_eq!(
-                named.as_ref().map(|named| (named.peer.as_str(), named.name.as_str())).map_err(|why| *why),
-                expected
+                named.as_ref().map(|named| (named.peer.as_str(), named.name.as_str())).map_err(ToString::to_string),
+                expected.map_err(str::to_owned)
             );
         }
-        assert_eq!(QualifiedName::parse("peer:east/web", false).err(), Some("cannot specify a peer here"));
+        let error = QualifiedName::parse("peer:east/web", false).err().map(|error| error.to_string());
+        assert_eq!(error.as_deref(), Some("cannot specify a peer here"));
     }
 }

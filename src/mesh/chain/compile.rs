@@ -116,13 +116,17 @@ pub struct Request {
 /// # Errors
 /// Returns Consul's error message if the entries conflict (`spec/mesh.md` 1). This cannot happen if
 /// every change passed [`graph::check`](crate::graph::check).
-pub fn compile(entries: &dyn Entries, request: &Request) -> Result<Chain, String> {
+pub fn compile(entries: &dyn Entries, request: &Request) -> Result<Chain, ChainError> {
     let mut budget = Budget::READ;
     compile_within(entries, request, &mut budget)
 }
 
 /// Compiles the chain of a service and charges its size to `budget`.
-pub(crate) fn compile_within(entries: &dyn Entries, request: &Request, budget: &mut Budget) -> Result<Chain, String> {
+pub(crate) fn compile_within(
+    entries: &dyn Entries,
+    request: &Request,
+    budget: &mut Budget,
+) -> Result<Chain, ChainError> {
     let proxies = entries.named(Kind::ProxyDefaults, GLOBAL);
     let mut compiler = Compiler {
         entries,
@@ -194,10 +198,6 @@ struct Compiler<'a> {
     changed: AppliedOverrides,
 }
 
-fn fail<T>(message: String) -> Result<T, String> {
-    Err(message)
-}
-
 impl Compiler<'_> {
     fn target_key(&self, service: &str, subset: &str) -> TargetKey {
         let datacenter = self.request.datacenter.clone();
@@ -216,7 +216,7 @@ impl Compiler<'_> {
     }
 
     /// Builds the start node and returns its key.
-    fn start(&mut self) -> Result<String, String> {
+    fn start(&mut self) -> Result<String, ChainError> {
         let service = self.request.service.clone();
         let router = self.routing(Kind::ServiceRouter, &service);
         let Some(router) = router.as_deref().and_then(ServiceRouter::of) else {
@@ -245,24 +245,23 @@ impl Compiler<'_> {
     }
 
     /// Records the protocol of a service. All services in a chain must use the same one.
-    fn record_protocol(&mut self, service: &str) -> Result<(), String> {
+    fn record_protocol(&mut self, service: &str) -> Result<(), ChainError> {
         let protocol = protocol_of(self.entries, self.proxies, service);
         self.budget.charge_nodes(protocol.len())?;
         if self.protocol.is_empty() {
             self.protocol = protocol;
         } else if self.protocol != protocol {
-            return fail(format!(
-                "discovery chain {} uses inconsistent protocols; service {} has {} which is not {}",
-                go_quote(&self.request.service),
-                go_quote(service),
-                go_quote(&protocol),
-                go_quote(&self.protocol)
-            ));
+            return Err(ChainError::InconsistentProtocols {
+                chain: self.request.service.clone(),
+                service: service.to_owned(),
+                protocol,
+                expected: self.protocol.clone(),
+            });
         }
         Ok(())
     }
 
-    fn splitter_or_resolver(&mut self, target_key: TargetKey) -> Result<String, String> {
+    fn splitter_or_resolver(&mut self, target_key: TargetKey) -> Result<String, ChainError> {
         match self.splitter(&target_key.service, 0)? {
             Some(key) => Ok(key),
             None => self.resolver(target_key, false),
@@ -270,7 +269,7 @@ impl Compiler<'_> {
     }
 
     /// Builds the splitter node of a service and returns its key, or `None` if it has no splitter.
-    fn splitter(&mut self, service: &str, depth: usize) -> Result<Option<String>, String> {
+    fn splitter(&mut self, service: &str, depth: usize) -> Result<Option<String>, ChainError> {
         let mut node =
             Node { kind: "splitter".into(), name: format!("{service}.{DEFAULT}.{DEFAULT}"), ..Node::default() };
         let key = node.key();
@@ -280,8 +279,7 @@ impl Compiler<'_> {
         let splitter = self.routing(Kind::ServiceSplitter, service);
         let Some(splitter) = splitter.as_deref().and_then(ServiceSplitter::of) else { return Ok(None) };
         if depth == MAX_DEPTH {
-            let chain = go_quote(&self.request.service);
-            return fail(format!("discovery chain {chain} has more than {MAX_DEPTH} nested splitters"));
+            return Err(ChainError::TooDeep(self.request.service.clone()));
         }
         // Insert the node before recursing, so that a cycle terminates.
         self.budget.charge_nodes(size_of::<Node>() + 3 * key.len())?;
@@ -323,7 +321,7 @@ impl Compiler<'_> {
 
     /// Builds a resolver node and returns its key. With `for_failover`, it adds only the target and
     /// returns the target's ID.
-    fn resolver(&mut self, mut target_key: TargetKey, for_failover: bool) -> Result<String, String> {
+    fn resolver(&mut self, mut target_key: TargetKey, for_failover: bool) -> Result<String, ChainError> {
         let mut seen: Vec<String> = Vec::new();
         let fallback = ServiceResolver::default();
         // Entries are borrowed, not cloned: one may be looked up once for each of its many targets.
@@ -342,7 +340,7 @@ impl Compiler<'_> {
             let is_cycle = seen.contains(&id);
             seen.push(id.clone());
             if is_cycle {
-                return fail(format!("detected circular resolver redirect: [{}]", seen.join(" -> ")));
+                return Err(ChainError::RedirectCycle(seen));
             }
             if let Some(redirect) = &entry.redirect {
                 let next = self.rewrite_target(
@@ -362,8 +360,10 @@ impl Compiler<'_> {
         };
         let entry = stored.as_deref().and_then(ServiceResolver::of).unwrap_or(&fallback);
         if !entry.has_subset(&target_key.subset) {
-            let (service, subset) = (go_quote(&target_key.service), go_quote(&target_key.subset));
-            return fail(format!("service {service} does not have a subset named {subset}"));
+            return Err(ChainError::UnknownSubset {
+                service: target_key.service.clone(),
+                subset: target_key.subset.clone(),
+            });
         }
         // The ID is the key of the target, and its parts are repeated in four fields.
         self.budget.charge_nodes(size_of::<Target>() + 5 * id.len())?;
@@ -424,7 +424,7 @@ impl Compiler<'_> {
     }
 
     /// Adds the failover targets and returns their IDs.
-    fn failover_targets(&mut self, target_key: &TargetKey, failover: &Failover) -> Result<Vec<String>, String> {
+    fn failover_targets(&mut self, target_key: &TargetKey, failover: &Failover) -> Result<Vec<String>, ChainError> {
         let Failover { service, service_subset, datacenters, targets, .. } = failover;
         let moves: Vec<[&str; 4]> = if !datacenters.is_empty() {
             datacenters.iter().map(|datacenter| [service.as_str(), service_subset, datacenter, ""]).collect()
@@ -446,7 +446,7 @@ impl Compiler<'_> {
     }
 
     /// Builds a target from its resolver and the service and proxy defaults.
-    fn target(&mut self, target_key: &TargetKey, resolver: &ServiceResolver) -> Result<Target, String> {
+    fn target(&mut self, target_key: &TargetKey, resolver: &ServiceResolver) -> Result<Target, ChainError> {
         let request = self.request;
         let (stored, fallback) =
             (self.entries.named(Kind::ServiceDefaults, &target_key.service), ServiceDefaults::default());
@@ -482,10 +482,7 @@ impl Compiler<'_> {
                 ("failover", !resolver.failover.is_empty()),
             ];
             if let Some((what, _)) = defined.iter().find(|(_, defined)| *defined) {
-                let service = go_quote(&target_key.service);
-                return fail(format!(
-                    "service {service} has an external SNI set; cannot define {what} for external services"
-                ));
+                return Err(ChainError::ExternalSniConflict { service: target_key.service.clone(), setting: what });
             }
             return Ok(target);
         }
@@ -504,17 +501,16 @@ impl Compiler<'_> {
         Ok(target)
     }
 
-    fn finish(mut self, start: String) -> Result<Chain, String> {
+    fn finish(mut self, start: String) -> Result<Chain, ChainError> {
         check_cycles(&self.nodes, &start)?;
         self.flatten()?;
         self.keep_reachable(&start);
         let request = self.request;
         if self.is_routed && !is_http(&self.protocol) {
-            return fail(format!(
-                "discovery chain {} uses a protocol {} that does not permit advanced routing or splitting behavior",
-                go_quote(&request.service),
-                go_quote(&self.protocol)
-            ));
+            return Err(ChainError::RoutingWithoutHttp {
+                chain: request.service.clone(),
+                protocol: self.protocol.clone(),
+            });
         }
         if !request.protocol.is_empty() && request.protocol != self.protocol {
             self.protocol.clone_from(&request.protocol);
@@ -562,7 +558,7 @@ impl Compiler<'_> {
     }
 
     /// Replaces each split that points to another splitter with that splitter's splits.
-    fn flatten(&mut self) -> Result<(), String> {
+    fn flatten(&mut self) -> Result<(), ChainError> {
         // There are no cycles by now, so a splitter comes after all that it leads to.
         let mut flat_sizes: BTreeMap<String, Vec<usize>> = BTreeMap::new();
         for (key, own_sizes) in std::mem::take(&mut self.splitters) {
@@ -575,8 +571,7 @@ impl Compiler<'_> {
                     continue;
                 };
                 if flat.len() + inner_sizes.len() > MAX_SPLITS {
-                    let chain = go_quote(&self.request.service);
-                    return fail(format!("discovery chain {chain} has more than {MAX_SPLITS} splits"));
+                    return Err(ChainError::TooManySplits(self.request.service.clone()));
                 }
                 for (inner, inner_size) in self.nodes[&split.next_node].splits.iter().zip(inner_sizes) {
                     self.budget.charge_nodes(size_of::<ChainSplit>() + inner.next_node.len())?;
@@ -621,13 +616,13 @@ fn default_route(service: &str) -> Route {
 }
 
 /// Rejects cycles between splitters.
-fn check_cycles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), String> {
+fn check_cycles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), ChainError> {
     /// Searches depth-first from the end of `path`. Nodes in `done` are known to reach no cycle.
     fn walk<'a>(
         nodes: &'a BTreeMap<String, Node>,
         path: &mut Vec<&'a str>,
         done: &mut BTreeSet<&'a str>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ChainError> {
         let Some(&last) = path.last() else { return Ok(()) };
         for next in nodes[last].next() {
             let is_cycle = path.contains(&next.as_str());
@@ -636,7 +631,7 @@ fn check_cycles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), Strin
             }
             path.push(next);
             if is_cycle {
-                return Err(format!("detected circular reference: [{}]", path.join(" -> ")));
+                return Err(ChainError::NodeCycle(path.iter().map(ToString::to_string).collect()));
             }
             walk(nodes, path, done)?;
             path.pop();
@@ -669,4 +664,70 @@ fn merge_headers(first: Option<&HeaderModifiers>, second: Option<&HeaderModifier
     let new: Vec<String> = second.remove.into_iter().filter(|name| !removed.contains(name)).collect();
     both.remove.extend(new);
     Some(both)
+}
+
+/// The reason why a discovery chain does not compile.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ChainError {
+    /// Two services in the chain have different protocols.
+    #[error(
+        "discovery chain {} uses inconsistent protocols; service {} has {} which is not {}",
+        go_quote(chain),
+        go_quote(service),
+        go_quote(protocol),
+        go_quote(expected)
+    )]
+    InconsistentProtocols {
+        /// Service whose chain is compiled.
+        chain: String,
+        /// Name of the service.
+        service: String,
+        /// Protocol of the service.
+        protocol: String,
+        /// Protocol of the services visited before.
+        expected: String,
+    },
+    /// The chain has a router or splitter, but its protocol is not HTTP-based.
+    #[error(
+        "discovery chain {} uses a protocol {} that does not permit advanced routing or splitting behavior",
+        go_quote(chain),
+        go_quote(protocol)
+    )]
+    RoutingWithoutHttp {
+        /// Service whose chain is compiled.
+        chain: String,
+        /// Protocol of the service.
+        protocol: String,
+    },
+    /// The splitters in the chain of this service are nested too deeply.
+    #[error("discovery chain {} has more than {MAX_DEPTH} nested splitters", go_quote(_0))]
+    TooDeep(String),
+    /// The chain of this service has too many splits after flattening.
+    #[error("discovery chain {} has more than {MAX_SPLITS} splits", go_quote(_0))]
+    TooManySplits(String),
+    /// Redirects form a cycle along these target IDs.
+    #[error("detected circular resolver redirect: [{}]", _0.join(" -> "))]
+    RedirectCycle(Vec<String>),
+    /// Splitters form a cycle along these node keys.
+    #[error("detected circular reference: [{}]", _0.join(" -> "))]
+    NodeCycle(Vec<String>),
+    /// A target names a subset that its resolver does not define.
+    #[error("service {} does not have a subset named {}", go_quote(service), go_quote(subset))]
+    UnknownSubset {
+        /// Name of the service.
+        service: String,
+        /// Name of the subset.
+        subset: String,
+    },
+    /// A service with an external SNI has a resolver setting that cannot apply to it.
+    #[error("service {} has an external SNI set; cannot define {setting} for external services", go_quote(service))]
+    ExternalSniConflict {
+        /// Name of the service.
+        service: String,
+        /// `redirects`, `subsets` or `failover`.
+        setting: &'static str,
+    },
+    /// The chain is too large.
+    #[error(transparent)]
+    Exceeded(#[from] Exceeded),
 }

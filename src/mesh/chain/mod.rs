@@ -9,8 +9,9 @@ mod compile;
 mod tests;
 
 pub(crate) use compile::{Budget, compile_within};
-pub use compile::{Request, compile};
+pub use compile::{ChainError, Request, compile};
 
+use crate::DecodeError;
 use crate::decode::coerce_known;
 use crate::entries::defaults::{FailoverPolicy, PrioritizeByLocality};
 use crate::entries::parts::{EnvoyExtension, Meta};
@@ -169,9 +170,9 @@ impl Overrides {
     ///
     /// # Errors
     /// Returns an error if a value has the wrong type.
-    pub fn read(raw: Value) -> Result<Overrides, String> {
+    pub fn read(raw: Value) -> Result<Overrides, DecodeError> {
         let (coerced, _) = coerce_known(raw, &Overrides::SHAPE)?;
-        Overrides::deserialize(coerced).map_err(|error| error.to_string())
+        Ok(Overrides::deserialize(coerced)?)
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::parts::*;
 use super::{Validate, entries};
+use crate::ErrorList;
 use crate::shape::{Nanos, Shape, Shaped, records};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -268,40 +269,35 @@ fn is_listener_name(name: &str) -> bool {
 }
 
 impl ApiListener {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ApiGatewayError> {
         let ApiListener { hostname, port, protocol, tls, .. } = self;
-        let protocol_name = go_quote(protocol);
         if !matches!(protocol.as_str(), "http" | "tcp") {
-            return reject(format!("unsupported listener protocol {protocol_name}, must be one of 'tcp', or 'http'"));
+            return Err(ApiGatewayError::UnsupportedProtocol(protocol.to_owned()));
         }
         if protocol == "tcp" && !hostname.is_empty() {
-            return reject("hostname specification is not supported when using TCP");
+            return Err(ApiGatewayError::HostnameOnTcp);
         }
         if !(1..=65535).contains(port) {
-            return reject(format!("listener port {port} not in the range 1-65535"));
+            return Err(ApiGatewayError::InvalidPort(*port));
         }
         if hostname.strip_prefix("*.").unwrap_or(hostname).contains('*') {
-            let host = go_quote(hostname);
-            return reject(format!(
-                "host {host} is not valid, a wildcard specifier is only allowed as the left-most label"
-            ));
+            return Err(ApiGatewayError::MisplacedWildcard(hostname.to_owned()));
         }
         for certificate in &tls.certificates {
             if !CERTIFICATES.contains(&certificate.kind.as_str()) {
-                return reject(format!(
-                    "unsupported certificate kind: {}, must be 'file-system-certificate' or 'inline-certificate'",
-                    go_quote(&certificate.kind)
-                ));
+                return Err(ApiGatewayError::UnsupportedCertificateKind(certificate.kind.clone()));
             }
             if certificate.name.is_empty() {
-                return reject("certificate reference must have a name");
+                return Err(ApiGatewayError::MissingCertificateName);
             }
         }
-        check_tls(&tls.min_version, &tls.max_version, &tls.cipher_suites)
+        Ok(check_tls(&tls.min_version, &tls.max_version, &tls.cipher_suites)?)
     }
 }
 
 impl Validate for ApiGateway {
+    type Error = ApiGatewayError;
+
     fn normalize(&mut self) {
         for listener in &mut self.listeners {
             listener.protocol = listener.protocol.to_lowercase();
@@ -311,22 +307,18 @@ impl Validate for ApiGateway {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ApiGatewayError> {
         check_meta(&self.meta)?;
         if self.listeners.is_empty() {
-            return reject("api gateway must have at least one listener");
+            return Err(ApiGatewayError::NoListeners);
         }
         let mut names = BTreeSet::new();
         for listener in &self.listeners {
-            let name = go_quote(&listener.name);
             if !is_listener_name(&listener.name) {
-                return reject(format!(
-                    "listener name {name} is invalid, must be at least 1 character and contain only letters, numbers, or \
-                     dashes"
-                ));
+                return Err(ApiGatewayError::InvalidListenerName(listener.name.clone()));
             }
             if !names.insert(&listener.name) {
-                return reject(format!("found multiple listeners with the name {name}"));
+                return Err(ApiGatewayError::DuplicateListener(listener.name.clone()));
             }
         }
         for (at, listener) in self.listeners.iter().enumerate() {
@@ -334,8 +326,7 @@ impl Validate for ApiGateway {
             let differs =
                 |other: &&ApiListener| other.hostname != listener.hostname || other.protocol != listener.protocol;
             if let Some(other) = same_port.filter(differs) {
-                let names = [&other.name, &listener.name].map(|name| go_quote(name));
-                return reject(format!("listeners {} and {} cannot be merged", names[0], names[1]));
+                return Err(ApiGatewayError::PortConflict { first: other.name.clone(), second: listener.name.clone() });
             }
         }
         self.listeners.iter().try_for_each(ApiListener::check)
@@ -343,8 +334,10 @@ impl Validate for ApiGateway {
 }
 
 impl Validate for BoundApiGateway {
+    type Error = ApiGatewayError;
+
     /// Accepts every entry, because only the leader writes this kind.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ApiGatewayError> {
         Ok(())
     }
 }
@@ -355,61 +348,63 @@ fn normalize_parents(parents: &mut [Reference]) {
     }
 }
 
-fn check_parents(parents: &[Reference]) -> Result<(), String> {
+fn check_parents(parents: &[Reference]) -> Result<(), GatewayRouteError> {
     for (at, parent) in parents.iter().enumerate() {
         if parent.kind != API_GATEWAY {
-            return reject(format!("unsupported parent kind: {}, must be 'api-gateway'", go_quote(&parent.kind)));
+            return Err(GatewayRouteError::UnsupportedParentKind(parent.kind.clone()));
         }
         if parents[..at].contains(parent) {
-            return reject("route parents must be unique");
+            return Err(GatewayRouteError::DuplicateParent);
         }
     }
     Ok(())
 }
 
 impl StringMatch {
-    fn check(&self, kinds: &[&str], last: &str) -> Result<(), String> {
+    fn check(&self, kinds: &'static [&'static str], last: &'static str) -> Result<(), ConditionError> {
         if self.name.is_empty() {
-            return reject("missing required Name field");
+            return Err(ConditionError::MissingName);
         }
         if !kinds.contains(&self.kind.as_str()) && self.kind != last {
-            return reject(format!("match type should be one of {}, or {last}", kinds.join(", ")));
+            return Err(ConditionError::UnknownType { kinds, last });
         }
-        if self.kind == "regex" { check_regex("Value", &self.value) } else { Ok(()) }
+        if self.kind == "regex" { Ok(check_regex("Value", &self.value)?) } else { Ok(()) }
     }
 }
 
 impl PathMatch {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ConditionError> {
         match self.kind.as_str() {
             "exact" | "prefix" if !self.value.starts_with('/') => {
-                reject(format!("{} type match doesn't start with '/': {}", self.kind, go_quote(&self.value)))
+                Err(ConditionError::RelativePath { kind: self.kind.clone(), path: self.value.clone() })
             }
             "exact" | "prefix" => Ok(()),
-            "regex" => check_regex("Value", &self.value),
-            _ => reject("match type should be one of exact, prefix, or regex"),
+            "regex" => Ok(check_regex("Value", &self.value)?),
+            _ => Err(ConditionError::UnknownPathType),
         }
     }
 }
 
 impl RequestMatch {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), MatchError> {
         if !self.method.is_empty() && !is_method(&self.method) {
-            return reject(format!("Method contains an invalid method {}", go_quote(&self.method)));
+            return Err(MatchError::UnknownMethod(self.method.clone()));
         }
-        for (at, query) in self.query.iter().enumerate() {
-            query.check(&["present", "exact"], "regex").map_err(|reason| format!("Query[{at}], {reason}"))?;
+        for (index, query) in self.query.iter().enumerate() {
+            query.check(&["present", "exact"], "regex").map_err(|source| MatchError::Query { index, source })?;
         }
-        for (at, header) in self.headers.iter().enumerate() {
+        for (index, header) in self.headers.iter().enumerate() {
             let checked = header.check(&["present", "exact", "prefix", "suffix"], "regex");
-            let checked = checked.and_then(|()| check_header_name("Name", &header.name));
-            checked.map_err(|reason| format!("Headers[{at}], {reason}"))?;
+            let checked = checked.and_then(|()| Ok(check_header_name("Name", &header.name)?));
+            checked.map_err(|source| MatchError::Header { index, source })?;
         }
-        self.path.check().map_err(|reason| format!("Path, {reason}"))
+        self.path.check().map_err(MatchError::Path)
     }
 }
 
 impl Validate for HttpRoute {
+    type Error = GatewayRouteError;
+
     fn normalize(&mut self) {
         normalize_parents(&mut self.parents);
         for rule in &mut self.rules {
@@ -423,20 +418,20 @@ impl Validate for HttpRoute {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), GatewayRouteError> {
         for host in &self.hostnames {
             if !is_domain_name(host) {
-                return reject(format!("host {} must be a valid DNS hostname", go_quote(host)));
+                return Err(GatewayRouteError::InvalidHost(host.to_owned()));
             }
             if host.contains('*') {
-                return reject(format!("host {} must not be a wildcard", go_quote(host)));
+                return Err(GatewayRouteError::WildcardHost(host.to_owned()));
             }
         }
         check_parents(&self.parents)?;
         check_meta(&self.meta)?;
         for (at, rule) in self.rules.iter().enumerate() {
-            for (number, matching) in rule.matches.iter().enumerate() {
-                matching.check().map_err(|reason| format!("Rule[{at}], Match[{number}], {reason}"))?;
+            for (index, matching) in rule.matches.iter().enumerate() {
+                matching.check().map_err(|source| GatewayRouteError::Match { rule: at, index, source })?;
             }
         }
         Ok(())
@@ -444,15 +439,159 @@ impl Validate for HttpRoute {
 }
 
 impl Validate for TcpRoute {
+    type Error = GatewayRouteError;
+
     fn normalize(&mut self) {
         normalize_parents(&mut self.parents);
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), GatewayRouteError> {
         if self.services.len() > 1 {
-            return reject("tcp-route currently only supports one service");
+            return Err(GatewayRouteError::MultipleServices);
         }
         check_parents(&self.parents)?;
-        check_meta(&self.meta)
+        Ok(check_meta(&self.meta)?)
     }
+}
+
+/// An invalid `api-gateway` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ApiGatewayError {
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// The gateway has no listeners.
+    #[error("api gateway must have at least one listener")]
+    NoListeners,
+    /// This listener name is not a lowercase DNS name.
+    #[error(
+        "listener name {} is invalid, must be at least 1 character and contain only letters, numbers, or dashes",
+        go_quote(_0)
+    )]
+    InvalidListenerName(String),
+    /// Two listeners have this name.
+    #[error("found multiple listeners with the name {}", go_quote(_0))]
+    DuplicateListener(String),
+    /// Two listeners share a port but differ in hostname or protocol.
+    #[error("listeners {} and {} cannot be merged", go_quote(first), go_quote(second))]
+    PortConflict {
+        /// Name of the earlier listener.
+        first: String,
+        /// Name of the later listener.
+        second: String,
+    },
+    /// A listener has this protocol.
+    #[error("unsupported listener protocol {}, must be one of 'tcp', or 'http'", go_quote(_0))]
+    UnsupportedProtocol(String),
+    /// A TCP listener has a hostname.
+    #[error("hostname specification is not supported when using TCP")]
+    HostnameOnTcp,
+    /// A listener has this port, which is out of range.
+    #[error("listener port {0} not in the range 1-65535")]
+    InvalidPort(i64),
+    /// This hostname has a wildcard that is not its first label.
+    #[error("host {} is not valid, a wildcard specifier is only allowed as the left-most label", go_quote(_0))]
+    MisplacedWildcard(String),
+    /// A certificate reference has this kind.
+    #[error(
+        "unsupported certificate kind: {}, must be 'file-system-certificate' or 'inline-certificate'",
+        go_quote(_0)
+    )]
+    UnsupportedCertificateKind(String),
+    /// A certificate reference has no name.
+    #[error("certificate reference must have a name")]
+    MissingCertificateName,
+    /// A listener's TLS settings are invalid.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
+
+/// An invalid `http-route` or `tcp-route` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GatewayRouteError {
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// This hostname is not a DNS name.
+    #[error("host {} must be a valid DNS hostname", go_quote(_0))]
+    InvalidHost(String),
+    /// This hostname contains a wildcard.
+    #[error("host {} must not be a wildcard", go_quote(_0))]
+    WildcardHost(String),
+    /// A parent has this kind.
+    #[error("unsupported parent kind: {}, must be 'api-gateway'", go_quote(_0))]
+    UnsupportedParentKind(String),
+    /// A parent is listed twice.
+    #[error("route parents must be unique")]
+    DuplicateParent,
+    /// A match of a rule is invalid.
+    #[error("Rule[{rule}], Match[{index}], {source}")]
+    Match {
+        /// Position of the rule.
+        rule: usize,
+        /// Position of the match in the rule.
+        index: usize,
+        /// The cause.
+        source: MatchError,
+    },
+    /// A TCP route has more than one service.
+    #[error("tcp-route currently only supports one service")]
+    MultipleServices,
+}
+
+/// An invalid [`RequestMatch`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MatchError {
+    /// This is not an HTTP method.
+    #[error("Method contains an invalid method {}", go_quote(_0))]
+    UnknownMethod(String),
+    /// A query parameter condition is invalid.
+    #[error("Query[{index}], {source}")]
+    Query {
+        /// Position in the list.
+        index: usize,
+        /// The cause.
+        source: ConditionError,
+    },
+    /// A header condition is invalid.
+    #[error("Headers[{index}], {source}")]
+    Header {
+        /// Position in the list.
+        index: usize,
+        /// The cause.
+        source: ConditionError,
+    },
+    /// The path condition is invalid.
+    #[error("Path, {0}")]
+    Path(#[source] ConditionError),
+}
+
+/// An invalid [`StringMatch`] or [`PathMatch`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConditionError {
+    /// The header or query parameter has no name.
+    #[error("missing required Name field")]
+    MissingName,
+    /// The match type is not valid for a header or query parameter.
+    #[error("match type should be one of {}, or {last}", kinds.join(", "))]
+    UnknownType {
+        /// The allowed types, except for the last.
+        kinds: &'static [&'static str],
+        /// The last allowed type.
+        last: &'static str,
+    },
+    /// The match type is not valid for a path.
+    #[error("match type should be one of exact, prefix, or regex")]
+    UnknownPathType,
+    /// A path does not start with a slash.
+    #[error("{kind} type match doesn't start with '/': {}", go_quote(path))]
+    RelativePath {
+        /// The match type.
+        kind: String,
+        /// The path.
+        path: String,
+    },
+    /// The header name or the regular expression is invalid.
+    #[error(transparent)]
+    Matcher(#[from] MatcherError),
 }

@@ -1,11 +1,12 @@
 //! The `service-defaults` and `proxy-defaults` config entries: default settings for one service and
 //! for all proxies (`spec/mesh.md` 2.1, 2.2).
 
-use super::extensions::extension_errors;
+use super::extensions::{ExtensionError, extension_errors};
 use super::parts::*;
 use super::{Validate, entries};
 use crate::decode::coerce_known;
 use crate::shape::{Shaped, records};
+use crate::{DecodeError, ErrorList};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -154,10 +155,10 @@ impl UpstreamSettings {
     ///
     /// # Errors
     /// Returns an error if a value has the wrong type.
-    pub fn read(settings: &BTreeMap<String, Value>) -> Result<UpstreamSettings, String> {
+    pub fn read(settings: &BTreeMap<String, Value>) -> Result<UpstreamSettings, DecodeError> {
         let raw = settings.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
         let (coerced, _) = coerce_known(Value::Object(raw), &UpstreamSettings::SHAPE)?;
-        UpstreamSettings::deserialize(coerced).map_err(|error| error.to_string())
+        Ok(UpstreamSettings::deserialize(coerced)?)
     }
 
     fn normalize(&mut self) {
@@ -165,63 +166,67 @@ impl UpstreamSettings {
         self.connect_timeout_ms = self.connect_timeout_ms.max(0);
     }
 
-    fn check(&self, named: bool) -> Result<(), String> {
+    fn check(&self, named: bool) -> Result<(), UpstreamError> {
         match (named, self.name.as_str()) {
-            (true, "") => return reject("Name is required"),
-            (true, WILDCARD) => return reject("Wildcard name is not supported"),
-            (false, name) if !name.is_empty() => return reject("Name must be empty"),
+            (true, "") => return Err(UpstreamError::MissingName),
+            (true, WILDCARD) => return Err(UpstreamError::WildcardName),
+            (false, name) if !name.is_empty() => return Err(UpstreamError::UnexpectedName),
             _ => {}
         }
         let mut errors = Vec::new();
-        errors.extend(self.passive_health_check.as_ref().and_then(|check| check.check().err()));
+        errors.extend(
+            self.passive_health_check
+                .as_ref()
+                .and_then(|check| check.check().err())
+                .map(UpstreamSettingError::HealthCheck),
+        );
         errors.extend(self.limits.as_ref().and_then(|limits| limits.check().err()));
         if !is_balance(&self.balance_outbound_connections) {
-            let given = &self.balance_outbound_connections;
-            errors.push(format!("invalid value for balance_outbound_connections: {given}"));
+            errors.push(UpstreamSettingError::UnknownBalance(self.balance_outbound_connections.clone()));
         }
-        combine_errors(&errors)
+        Ok(ErrorList::check(errors)?)
     }
 }
 
 impl UpstreamLimits {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), UpstreamSettingError> {
         let bounds = [
             (self.max_connections, "connections"),
             (self.max_pending_requests, "pending requests"),
             (self.max_concurrent_requests, "concurrent requests"),
         ];
         match bounds.iter().find(|(bound, _)| bound.is_some_and(|bound| bound < 0)) {
-            Some((_, what)) => reject(format!("max {what} cannot be negative")),
+            Some((_, what)) => Err(UpstreamSettingError::NegativeLimit(what)),
             None => Ok(()),
         }
     }
 }
 
 impl Destination {
-    fn errors(&self) -> Vec<String> {
+    fn errors(&self) -> Vec<ServiceSettingError> {
         let mut errors = Vec::new();
         if self.addresses.is_empty() {
-            errors.push("Destination must contain at least one valid address".into());
+            errors.push(ServiceSettingError::NoAddresses);
         }
         for (at, address) in self.addresses.iter().enumerate() {
             if self.addresses[..at].contains(address) {
-                errors.push(format!("Duplicate address '{address}' is not allowed"));
+                errors.push(ServiceSettingError::DuplicateAddress(address.to_owned()));
             } else if address.parse::<std::net::IpAddr>().is_err()
                 && (!is_domain_name(address) || address.contains('*'))
             {
-                errors.push(format!(
-                    "Destination address '{address}' is invalid Could not validate address {address} as an IP or Hostname"
-                ));
+                errors.push(ServiceSettingError::InvalidAddress(address.to_owned()));
             }
         }
         if !(1..=65535).contains(&self.port) {
-            errors.push(format!("Invalid Port number {}", self.port));
+            errors.push(ServiceSettingError::InvalidPort(self.port));
         }
         errors
     }
 }
 
 impl Validate for ServiceDefaults {
+    type Error = ServiceDefaultsError;
+
     fn normalize(&mut self) {
         self.protocol = self.protocol.to_lowercase();
         if let Some(upstreams) = &mut self.upstream_config {
@@ -229,37 +234,41 @@ impl Validate for ServiceDefaults {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ServiceDefaultsError> {
         if self.name == WILDCARD {
-            return reject("service-defaults name must be the name of a service, and not a wildcard");
+            return Err(ServiceDefaultsError::WildcardName);
         }
-        let mut errors = meta_errors(&self.meta);
+        let mut errors: Vec<_> = meta_errors(&self.meta).into_iter().map(ServiceSettingError::Meta).collect();
         if !is_balance(&self.balance_inbound_connections) {
-            errors.push(format!("invalid value for balance_inbound_connections: {}", self.balance_inbound_connections));
+            errors.push(ServiceSettingError::UnknownBalance(self.balance_inbound_connections.clone()));
         }
         if !matches!(self.protocol.as_str(), "" | "tcp") && !is_http(&self.protocol) {
-            errors.push(format!("invalid value for protocol: {}", self.protocol));
+            errors.push(ServiceSettingError::UnknownProtocol(self.protocol.clone()));
         }
         if self.upstream_config.is_some() && self.destination.is_some() {
-            errors.push("UpstreamConfig and Destination are mutually exclusive for service defaults".into());
-            return combine_errors(&errors);
+            errors.push(ServiceSettingError::UpstreamsWithDestination);
+            return Ok(ErrorList::check(errors)?);
         }
         if let Some(upstreams) = &self.upstream_config {
             for upstream in &upstreams.overrides {
                 let UpstreamSettings { name, peer, .. } = upstream;
                 let error = upstream.check(true).err();
-                errors.extend(error.map(|reason| format!("error in upstream override for {name}:{peer}: {reason}")));
+                errors.extend(error.map(|source| ServiceSettingError::UpstreamOverride {
+                    service: name.to_owned(),
+                    peer: peer.to_owned(),
+                    source,
+                }));
             }
             let error = upstreams.defaults.as_ref().and_then(|defaults| defaults.check(false).err());
-            errors.extend(error.map(|reason| format!("error in upstream defaults: {reason}")));
+            errors.extend(error.map(ServiceSettingError::UpstreamDefaults));
         }
         errors.extend(self.destination.iter().flat_map(Destination::errors));
         if self.rate_limits.is_some() {
-            errors.push("invalid rate_limits config. Rate limiting is a consul enterprise feature".into());
+            errors.push(ServiceSettingError::RateLimits);
         }
-        errors.extend(extension_errors(&self.envoy_extensions));
+        errors.extend(extension_errors(&self.envoy_extensions).map(ServiceSettingError::Extension));
         check_mutual_tls_mode(&self.mutual_tls_mode)?;
-        combine_errors(&errors)
+        Ok(ErrorList::check(errors)?)
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -279,26 +288,28 @@ impl ProxyDefaults {
 }
 
 impl Validate for ProxyDefaults {
+    type Error = ProxyDefaultsError;
+
     fn normalize(&mut self) {
         if self.name.is_empty() {
             self.name = GLOBAL.into();
         }
     }
 
-    fn check_name(&self) -> Result<(), String> {
+    fn check_name(&self) -> Result<(), ProxyDefaultsError> {
         if self.name == GLOBAL {
             return Ok(());
         }
-        reject(format!("invalid name ({}), only {} is supported", go_quote(&self.name), go_quote(GLOBAL)))
+        Err(ProxyDefaultsError::InvalidName(self.name.clone()))
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ProxyDefaultsError> {
         self.access_logs.check()?;
         check_meta(&self.meta)?;
-        combine_errors(&extension_errors(&self.envoy_extensions))?;
+        ErrorList::check(extension_errors(&self.envoy_extensions))?;
         self.failover_policy.as_ref().map_or(Ok(()), FailoverPolicy::check)?;
         check_locality(self.prioritize_by_locality.as_ref())?;
-        check_mutual_tls_mode(&self.mutual_tls_mode)
+        Ok(check_mutual_tls_mode(&self.mutual_tls_mode)?)
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -308,18 +319,142 @@ impl Validate for ProxyDefaults {
 
 impl FailoverPolicy {
     /// Rejects an unknown mode.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), ProxyDefaultsError> {
         match self.mode.as_str() {
             "" | "sequential" | "order-by-locality" => Ok(()),
-            _ => reject("Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'"),
+            _ => Err(ProxyDefaultsError::UnknownFailoverMode),
         }
     }
 }
 
 /// Rejects locality-aware routing, which requires Consul Enterprise.
-pub fn check_locality(setting: Option<&PrioritizeByLocality>) -> Result<(), String> {
+pub fn check_locality(setting: Option<&PrioritizeByLocality>) -> Result<(), LocalityUnsupported> {
     match setting {
-        Some(setting) if !setting.mode.is_empty() => reject("Prioritize-by-locality requires Consul Enterprise "),
+        Some(setting) if !setting.mode.is_empty() => Err(LocalityUnsupported),
         _ => Ok(()),
     }
 }
+
+/// An invalid `service-defaults` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ServiceDefaultsError {
+    /// The entry is named `*`.
+    #[error("service-defaults name must be the name of a service, and not a wildcard")]
+    WildcardName,
+    /// The mTLS mode is unknown.
+    #[error(transparent)]
+    MutualTlsMode(#[from] InvalidMutualTlsMode),
+    /// Other settings are invalid.
+    #[error(transparent)]
+    Settings(#[from] ErrorList<ServiceSettingError>),
+}
+
+/// An invalid setting of a `service-defaults` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ServiceSettingError {
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+    /// This connection balancing strategy is unknown.
+    #[error("invalid value for balance_inbound_connections: {0}")]
+    UnknownBalance(String),
+    /// This protocol is unknown.
+    #[error("invalid value for protocol: {0}")]
+    UnknownProtocol(String),
+    /// An external destination has upstream settings.
+    #[error("UpstreamConfig and Destination are mutually exclusive for service defaults")]
+    UpstreamsWithDestination,
+    /// The settings for one upstream are invalid.
+    #[error("error in upstream override for {service}:{peer}: {source}")]
+    UpstreamOverride {
+        /// Name of the service.
+        service: String,
+        /// Name of the peer.
+        peer: String,
+        /// The cause.
+        source: UpstreamError,
+    },
+    /// The settings for all other upstreams are invalid.
+    #[error("error in upstream defaults: {0}")]
+    UpstreamDefaults(#[source] UpstreamError),
+    /// The destination has no addresses.
+    #[error("Destination must contain at least one valid address")]
+    NoAddresses,
+    /// The destination lists this address twice.
+    #[error("Duplicate address '{0}' is not allowed")]
+    DuplicateAddress(String),
+    /// This destination address is neither an IP address nor a hostname.
+    #[error("Destination address '{0}' is invalid Could not validate address {0} as an IP or Hostname")]
+    InvalidAddress(String),
+    /// This destination port is out of range.
+    #[error("Invalid Port number {0}")]
+    InvalidPort(i64),
+    /// Rate limits are set.
+    #[error("invalid rate_limits config. Rate limiting is a consul enterprise feature")]
+    RateLimits,
+    /// An Envoy extension is invalid.
+    #[error(transparent)]
+    Extension(#[from] ExtensionError),
+}
+
+/// Invalid [`UpstreamSettings`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UpstreamError {
+    /// An override has no name.
+    #[error("Name is required")]
+    MissingName,
+    /// An override is named `*`.
+    #[error("Wildcard name is not supported")]
+    WildcardName,
+    /// The defaults have a name.
+    #[error("Name must be empty")]
+    UnexpectedName,
+    /// Other settings are invalid.
+    #[error(transparent)]
+    Settings(#[from] ErrorList<UpstreamSettingError>),
+}
+
+/// An invalid setting of an upstream.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UpstreamSettingError {
+    /// The outlier detection settings are invalid.
+    #[error(transparent)]
+    HealthCheck(#[from] HealthCheckError),
+    /// This circuit breaker limit is negative.
+    #[error("max {0} cannot be negative")]
+    NegativeLimit(&'static str),
+    /// This connection balancing strategy is unknown.
+    #[error("invalid value for balance_outbound_connections: {0}")]
+    UnknownBalance(String),
+}
+
+/// An invalid `proxy-defaults` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProxyDefaultsError {
+    /// The entry has this name instead of `global`.
+    #[error("invalid name ({}), only {} is supported", go_quote(_0), go_quote(GLOBAL))]
+    InvalidName(String),
+    /// The access log settings are invalid.
+    #[error(transparent)]
+    AccessLogs(#[from] AccessLogsError),
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// Envoy extensions are invalid.
+    #[error(transparent)]
+    Extensions(#[from] ErrorList<ExtensionError>),
+    /// The mode of the failover policy is unknown.
+    #[error("Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'")]
+    UnknownFailoverMode,
+    /// Locality-aware routing is enabled.
+    #[error(transparent)]
+    Locality(#[from] LocalityUnsupported),
+    /// The mTLS mode is unknown.
+    #[error(transparent)]
+    MutualTlsMode(#[from] InvalidMutualTlsMode),
+}
+
+/// Locality-aware routing is enabled, but requires Consul Enterprise.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Prioritize-by-locality requires Consul Enterprise ")]
+pub struct LocalityUnsupported;

@@ -3,6 +3,7 @@
 
 use super::parts::*;
 use super::{Validate, entries};
+use crate::ErrorList;
 use crate::shape::records;
 
 /// The only valid name for an `exported-services` entry.
@@ -50,43 +51,100 @@ entries! {
 }
 
 impl Validate for SamenessGroup {
-    fn check(&self) -> Result<(), String> {
-        reject("sameness-groups are an enterprise-only feature")
+    type Error = SamenessGroupError;
+
+    fn check(&self) -> Result<(), SamenessGroupError> {
+        Err(SamenessGroupError::EnterpriseOnly)
     }
 }
 
 impl ExportedService {
-    fn check(&self) -> Result<(), String> {
+    /// Validates the service at `index` in the entry.
+    fn check(&self, index: usize) -> Result<(), ExportedServicesError> {
         if self.name.is_empty() {
-            return reject(": service name cannot be empty");
+            return Err(ExportedServicesError::MissingServiceName(index));
         }
         if self.consumers.is_empty() {
-            return reject(": must have at least one consumer");
+            return Err(ExportedServicesError::NoConsumers(index));
         }
         for (at, Consumer { partition, peer_name, sameness_group }) in self.consumers.iter().enumerate() {
             let named = [partition, peer_name, sameness_group].iter().filter(|name| !name.is_empty()).count();
-            let reason = match (partition.as_str(), peer_name.as_str()) {
-                (partition, _) if !matches!(partition, "" | EXPORTS) => "partitions are an enterprise-only feature",
-                _ if !sameness_group.is_empty() => "sameness-groups are an enterprise-only feature",
-                _ if named > 1 => "must define at most one of Peer, Partition, or SamenessGroup",
-                (_, WILDCARD) => "exporting to all peers (wildcard) is not supported",
+            let source = match (partition.as_str(), peer_name.as_str()) {
+                (partition, _) if !matches!(partition, "" | EXPORTS) => ConsumerError::Partition,
+                _ if !sameness_group.is_empty() => ConsumerError::SamenessGroup,
+                _ if named > 1 => ConsumerError::Ambiguous,
+                (_, WILDCARD) => ConsumerError::WildcardPeer,
                 _ => continue,
             };
-            return reject(format!(".Consumers[{at}]: {reason}"));
+            return Err(ExportedServicesError::Consumer { index, consumer: at, source });
         }
         Ok(())
     }
 }
 
 impl Validate for ExportedServices {
-    fn check(&self) -> Result<(), String> {
+    type Error = ExportedServicesError;
+
+    fn check(&self) -> Result<(), ExportedServicesError> {
         if self.name != EXPORTS {
-            return reject("exported-services Name must be \"default\"");
+            return Err(ExportedServicesError::InvalidName);
         }
         check_meta(&self.meta)?;
-        for (at, service) in self.services.iter().enumerate() {
-            service.check().map_err(|reason| format!("Services[{at}]{reason}"))?;
+        for (index, service) in self.services.iter().enumerate() {
+            service.check(index)?;
         }
         Ok(())
     }
+}
+
+/// An invalid `exported-services` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExportedServicesError {
+    /// The entry is not named `default`.
+    #[error("exported-services Name must be \"default\"")]
+    InvalidName,
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// The service at this position has no name.
+    #[error("Services[{0}]: service name cannot be empty")]
+    MissingServiceName(usize),
+    /// The service at this position has no consumers.
+    #[error("Services[{0}]: must have at least one consumer")]
+    NoConsumers(usize),
+    /// A consumer is invalid.
+    #[error("Services[{index}].Consumers[{consumer}]: {source}")]
+    Consumer {
+        /// Position of the service.
+        index: usize,
+        /// Position of the consumer.
+        consumer: usize,
+        /// The cause.
+        source: ConsumerError,
+    },
+}
+
+/// An invalid `sameness-group` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SamenessGroupError {
+    /// The kind requires Consul Enterprise.
+    #[error("sameness-groups are an enterprise-only feature")]
+    EnterpriseOnly,
+}
+
+/// An invalid [`Consumer`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConsumerError {
+    /// A partition other than `default` is set.
+    #[error("partitions are an enterprise-only feature")]
+    Partition,
+    /// A sameness group is set.
+    #[error("sameness-groups are an enterprise-only feature")]
+    SamenessGroup,
+    /// More than one field is set.
+    #[error("must define at most one of Peer, Partition, or SamenessGroup")]
+    Ambiguous,
+    /// The peer is `*`.
+    #[error("exporting to all peers (wildcard) is not supported")]
+    WildcardPeer,
 }

@@ -1,15 +1,15 @@
 //! The built-in Envoy extensions and the validation of their arguments (`spec/mesh.md` 2.13).
 
 use super::parts::EnvoyExtension;
+use crate::ErrorList;
 use crate::proxy_state::LambdaFunction;
 use serde_json::Value;
 use tribune_codec::go_quote;
 use tribune_types::GoDuration;
 use tribune_types::service::{API_GATEWAY, CONNECT_PROXY};
-use tribune_types::validate::error_list;
 
 /// Validates the arguments of an extension and appends any errors.
-type Check = fn(&Arguments<'_>, &mut Vec<String>);
+type Check = fn(&Arguments<'_>, &mut Vec<ArgumentError>);
 
 /// The extension that invokes an AWS Lambda function instead of a service.
 const LAMBDA: &str = "builtin/aws/lambda";
@@ -159,37 +159,33 @@ pub fn is_builtin(name: &str) -> bool {
 }
 
 /// Validates a list of extensions and returns the errors.
-pub fn extension_errors(extensions: &[EnvoyExtension]) -> Vec<String> {
-    let mut errors = Vec::new();
-    for (at, extension) in extensions.iter().enumerate() {
-        let EnvoyExtension { name, consul_version, envoy_version, .. } = extension;
-        if name.is_empty() {
-            errors.push(format!("invalid EnvoyExtensions[{at}]: Name is required"));
-        } else if !is_constraint(envoy_version) {
-            errors.push(format!("invalid EnvoyExtensions[{at}].EnvoyVersion: Malformed constraint: {envoy_version}"));
-        } else if !is_constraint(consul_version) {
-            errors.push(format!("invalid EnvoyExtensions[{at}].ConsulVersion: Malformed constraint: {consul_version}"));
-        } else if let Err(reason) = check(extension) {
-            errors.push(format!("invalid EnvoyExtensions[{at}][{name}]: {reason}"));
-        }
-    }
-    errors
+pub fn extension_errors(extensions: &[EnvoyExtension]) -> impl Iterator<Item = ExtensionError> {
+    extensions.iter().enumerate().filter_map(|(index, extension)| check(index, extension).err())
 }
 
-fn check(extension: &EnvoyExtension) -> Result<(), String> {
-    let name = &extension.name;
+/// Validates the extension at `index` in its list.
+fn check(index: usize, extension: &EnvoyExtension) -> Result<(), ExtensionError> {
+    let EnvoyExtension { name, consul_version, envoy_version, .. } = extension;
+    if name.is_empty() {
+        return Err(ExtensionError::MissingName(index));
+    }
+    for (field, value) in [("EnvoyVersion", envoy_version), ("ConsulVersion", consul_version)] {
+        if !is_constraint(value) {
+            return Err(ExtensionError::MalformedConstraint { index, field, value: value.clone() });
+        }
+    }
     let Some((_, check, names)) = EXTENSIONS.iter().find(|(known, ..)| known == name) else {
-        return Err(format!("name {} is not a built-in extension", go_quote(name)));
+        return Err(ExtensionError::NotBuiltIn { index, name: name.clone() });
     };
     let given = Value::Object(extension.arguments.clone().into_iter().collect());
     let mut errors = Vec::new();
     check(&Arguments(&given), &mut errors);
     report_unknown(&given, "", names, &mut errors);
-    error_list(&errors).map_or(Ok(()), Err)
+    ErrorList::check(errors).map_err(|source| ExtensionError::Arguments { index, name: name.clone(), source })
 }
 
 /// Reports unknown arguments, so that a misspelled one is not silently ignored.
-fn report_unknown(value: &Value, path: &str, names: ArgumentPaths, errors: &mut Vec<String>) {
+fn report_unknown(value: &Value, path: &str, names: ArgumentPaths, errors: &mut Vec<ArgumentError>) {
     match value {
         Value::Array(items) => items.iter().for_each(|item| report_unknown(item, path, names, errors)),
         Value::Object(fields) => {
@@ -200,7 +196,7 @@ fn report_unknown(value: &Value, path: &str, names: ArgumentPaths, errors: &mut 
                 let mut rests =
                     names.iter().filter_map(|name| Some(name.to_lowercase().strip_prefix(&canonical)?.to_owned()));
                 match rests.find(|rest| rest.is_empty() || rest.starts_with('.')) {
-                    None => errors.push(format!("unknown argument {}", go_quote(&path))),
+                    None => errors.push(ArgumentError::Unknown(path)),
                     Some(rest) if rest.is_empty() => {}
                     Some(_) => report_unknown(value, &path, names, errors),
                 }
@@ -241,12 +237,12 @@ impl<'a> Arguments<'a> {
 
     /// Returns the string under a key, or an empty one if it is missing. Reports a value of another
     /// type.
-    fn checked_string(self, name: &str, errors: &mut Vec<String>) -> &'a str {
+    fn checked_string(self, name: &'static str, errors: &mut Vec<ArgumentError>) -> &'a str {
         match self.field(name).0 {
             Value::Null => "",
             Value::String(text) => text,
             _ => {
-                errors.push(format!("error decoding extension arguments: '{name}' expected type 'string'"));
+                errors.push(ArgumentError::WrongType { field: name, expected: "string" });
                 ""
             }
         }
@@ -268,39 +264,37 @@ impl<'a> Arguments<'a> {
     }
 
     /// Reports a value that is not one of `known`.
-    fn one_of(self, name: &str, known: &[&str], errors: &mut Vec<String>) {
+    fn one_of(self, name: &'static str, known: &'static [&'static str], errors: &mut Vec<ArgumentError>) {
         let text = self.checked_string(name, errors);
         if !known.contains(&text) {
-            let known: Vec<String> =
-                known.iter().filter(|known| !known.is_empty()).map(|known| go_quote(known)).collect();
-            errors.push(format!("unexpected {name} {}; it must be one of {}", go_quote(text), known.join(", ")));
+            errors.push(ArgumentError::UnexpectedValue { field: name, value: text.to_owned(), allowed: known });
         }
     }
 
     /// Reports an invalid duration.
-    fn duration(self, name: &str, errors: &mut Vec<String>) {
+    fn duration(self, name: &'static str, errors: &mut Vec<ArgumentError>) {
         let text = self.checked_string(name, errors);
         if !text.is_empty() && text.parse::<GoDuration>().is_err() {
-            errors.push(format!("failed to parse {name} {} as a duration", go_quote(text)));
+            errors.push(ArgumentError::InvalidDuration { field: name, value: text.to_owned() });
         }
     }
 
     /// Reports invalid retry backoff intervals.
-    fn check_backoff(self, errors: &mut Vec<String>) {
+    fn check_backoff(self, errors: &mut Vec<ArgumentError>) {
         ["BaseInterval", "MaxInterval"].iter().for_each(|name| self.field("RetryBackOff").duration(name, errors));
     }
 
     /// Returns whether exactly one of two keys is set, and reports an error otherwise.
-    fn either(self, names: [&str; 2], path: &str, errors: &mut Vec<String>) -> bool {
+    fn either(self, names: [&'static str; 2], path: &'static str, errors: &mut Vec<ArgumentError>) -> bool {
         let is_one = self.field(names[0]).is_set() != self.field(names[1]).is_set();
         if !is_one {
-            errors.push(format!("exactly one of {path}{} or {path}{} must be set", names[0], names[1]));
+            errors.push(ArgumentError::NotExactlyOne { path, first: names[0], second: names[1] });
         }
         is_one
     }
 
     /// Validates a target: either a mesh service or a localhost address.
-    fn target(self, errors: &mut Vec<String>) {
+    fn target(self, errors: &mut Vec<ArgumentError>) {
         let target = self.field("Target");
         if !target.either(["Service", "URI"], "Target.", errors) {
             return;
@@ -308,24 +302,22 @@ impl<'a> Arguments<'a> {
         target.duration("Timeout", errors);
         if target.field("Service").is_set() {
             if target.field("Service").checked_string("Name", errors).is_empty() {
-                errors.push("Target.Service.Name must be set".into());
+                errors.push(ArgumentError::Missing("Target.Service.Name"));
             }
             return;
         }
         let uri = target.checked_string("URI", errors);
-        let Some((host, port)) =
-            uri.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0))
+        let Some((host, _)) = uri.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0))
         else {
-            return errors.push(format!("invalid format for Target.URI {}: expected host:port", go_quote(uri)));
+            return errors.push(ArgumentError::InvalidTargetUri(uri.to_owned()));
         };
         if !matches!(host, "localhost" | "127.0.0.1") {
-            let uri = go_quote(&format!("{host}:{port}"));
-            errors.push(format!("invalid host for Target.URI {uri}: expected \"localhost\" or \"127.0.0.1\""));
+            errors.push(ArgumentError::RemoteTarget(uri.to_owned()));
         }
     }
 
     /// Validates the gRPC or HTTP service that an extension calls.
-    fn services(self, errors: &mut Vec<String>) {
+    fn services(self, errors: &mut Vec<ArgumentError>) {
         let config = self.field("Config");
         if config.either(["GrpcService", "HttpService"], "", errors) {
             let found = ["GrpcService", "HttpService"].map(|name| config.field(name));
@@ -379,41 +371,41 @@ pub fn function(extensions: &[EnvoyExtension]) -> Option<LambdaFunction> {
     })
 }
 
-fn lambda(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
+fn lambda(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
     match arguments.checked_string("ARN", errors) {
-        "" => errors.push("ARN is required".into()),
+        "" => errors.push(ArgumentError::MissingArn),
         arn if region(arn).is_none() => {
-            errors.push(format!("ARN {} is not a valid Lambda function ARN with a region", go_quote(arn)));
+            errors.push(ArgumentError::InvalidArn(arn.to_owned()));
         }
         _ => {}
     }
     arguments.one_of("InvocationMode", &["", "synchronous", "asynchronous"], errors);
     if !matches!(arguments.field("PayloadPassthrough").0, Value::Null | Value::Bool(_)) {
-        errors.push("error decoding extension arguments: 'PayloadPassthrough' expected type 'bool'".into());
+        errors.push(ArgumentError::WrongType { field: "PayloadPassthrough", expected: "bool" });
     }
 }
 
-fn lua(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
+fn lua(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
     if arguments.checked_string("Script", errors).is_empty() {
-        errors.push("missing Script value".into());
+        errors.push(ArgumentError::MissingScript);
     }
     arguments.one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
     arguments.one_of("Listener", &LISTENER_TYPES[1..], errors);
 }
 
-fn authorization(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
+fn authorization(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
     arguments.one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
     arguments.one_of("ListenerType", &LISTENER_TYPES[..2], errors);
     arguments.field("Config").one_of("TransportApiVersion", &["", "V3"], errors);
     let options = arguments.field("InsertOptions");
     options.one_of("Location", &INSERT_LOCATIONS, errors);
     if options.string("Location").ends_with("Match") && options.checked_string("FilterName", errors).is_empty() {
-        errors.push("InsertOptions.FilterName must be set for this Location".into());
+        errors.push(ArgumentError::MissingFilterName);
     }
     arguments.services(errors);
 }
 
-fn access_logging(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
+fn access_logging(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
     arguments.one_of("ProxyType", &PROXY_TYPES, errors);
     arguments.one_of("ListenerType", &LISTENER_TYPES, errors);
     let config = arguments.field("Config");
@@ -422,31 +414,31 @@ fn access_logging(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
     arguments.services(errors);
 }
 
-fn property_override(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
+fn property_override(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
     arguments.one_of("ProxyType", &PROXY_TYPES, errors);
     let patches = arguments.list("Patches");
     if patches.is_empty() {
-        errors.push("at least one patch is required".into());
+        errors.push(ArgumentError::NoPatches);
     }
-    for (at, patch) in patches.into_iter().enumerate() {
+    for (index, patch) in patches.into_iter().enumerate() {
         let mut found = Vec::new();
         let filter = patch.field("ResourceFilter");
         filter.one_of("ResourceType", &["cluster", "cluster-load-assignment", "listener", "route"], &mut found);
         filter.one_of("TrafficDirection", &LISTENER_TYPES[1..], &mut found);
         patch.one_of("Op", &["add", "remove"], &mut found);
         if !patch.checked_string("Path", &mut found).starts_with('/') {
-            found.push("Path must begin with '/'".into());
+            found.push(ArgumentError::RelativePatchPath);
         }
         match (patch.field("Op").0.as_str(), patch.field("Value").is_set()) {
-            (Some("add"), false) => found.push("Value is required for an add operation".into()),
-            (Some("remove"), true) => found.push("Value must be omitted for a remove operation".into()),
+            (Some("add"), false) => found.push(ArgumentError::MissingPatchValue),
+            (Some("remove"), true) => found.push(ArgumentError::UnexpectedPatchValue),
             _ => {}
         }
-        errors.extend(found.into_iter().map(|reason| format!("invalid Patches[{at}]: {reason}")));
+        errors.extend(found.into_iter().map(|source| ArgumentError::Patch { index, source: Box::new(source) }));
     }
 }
 
-fn wasm(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
+fn wasm(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
     arguments.one_of("Protocol", &["", "tcp", "http"], errors);
     arguments.one_of("ProxyType", &PROXY_TYPES, errors);
     arguments.one_of("ListenerType", &LISTENER_TYPES[1..], errors);
@@ -456,7 +448,7 @@ fn wasm(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
     }
     if code.field("Local").is_set() {
         if code.field("Local").checked_string("Filename", errors).is_empty() {
-            errors.push("VmConfig.Code.Local.Filename must be set".into());
+            errors.push(ArgumentError::Missing("VmConfig.Code.Local.Filename"));
         }
         return;
     }
@@ -470,9 +462,138 @@ fn wasm(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
         (remote.checked_string("SHA256", errors), "SHA256"),
     ] {
         if text.is_empty() {
-            errors.push(format!("VmConfig.Code.Remote.{name} must be set"));
+            errors.push(ArgumentError::MissingRemoteCode(name));
         }
     }
+}
+
+/// An invalid [`EnvoyExtension`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExtensionError {
+    /// The extension at this position has no name.
+    #[error("invalid EnvoyExtensions[{0}]: Name is required")]
+    MissingName(usize),
+    /// A version constraint does not parse.
+    #[error("invalid EnvoyExtensions[{index}].{field}: Malformed constraint: {value}")]
+    MalformedConstraint {
+        /// Position in the list.
+        index: usize,
+        /// Name of the field.
+        field: &'static str,
+        /// The given value.
+        value: String,
+    },
+    /// No extension has this name.
+    #[error("invalid EnvoyExtensions[{index}][{name}]: name {} is not a built-in extension", go_quote(name))]
+    NotBuiltIn {
+        /// Position in the list.
+        index: usize,
+        /// Name of the extension.
+        name: String,
+    },
+    /// The arguments are invalid.
+    #[error("invalid EnvoyExtensions[{index}][{name}]: {source}")]
+    Arguments {
+        /// Position in the list.
+        index: usize,
+        /// Name of the extension.
+        name: String,
+        /// The cause.
+        source: ErrorList<ArgumentError>,
+    },
+}
+
+/// An invalid argument of an extension.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ArgumentError {
+    /// The extension has no argument at this path.
+    #[error("unknown argument {}", go_quote(_0))]
+    Unknown(String),
+    /// A value has the wrong type.
+    #[error("error decoding extension arguments: '{field}' expected type '{expected}'")]
+    WrongType {
+        /// Name of the argument.
+        field: &'static str,
+        /// The expected type.
+        expected: &'static str,
+    },
+    /// A value is not one of the allowed ones.
+    #[error("unexpected {field} {}; it must be one of {}", go_quote(value), quoted_list(allowed))]
+    UnexpectedValue {
+        /// Name of the argument.
+        field: &'static str,
+        /// The given value.
+        value: String,
+        /// The allowed values.
+        allowed: &'static [&'static str],
+    },
+    /// A duration does not parse.
+    #[error("failed to parse {field} {} as a duration", go_quote(value))]
+    InvalidDuration {
+        /// Name of the argument.
+        field: &'static str,
+        /// The given value.
+        value: String,
+    },
+    /// Both of two alternatives are set, or neither.
+    #[error("exactly one of {path}{first} or {path}{second} must be set")]
+    NotExactlyOne {
+        /// Common prefix of the alternatives.
+        path: &'static str,
+        /// The first alternative.
+        first: &'static str,
+        /// The second alternative.
+        second: &'static str,
+    },
+    /// This argument is required.
+    #[error("{0} must be set")]
+    Missing(&'static str),
+    /// This target URI has no valid port.
+    #[error("invalid format for Target.URI {}: expected host:port", go_quote(_0))]
+    InvalidTargetUri(String),
+    /// This target URI is not on localhost.
+    #[error("invalid host for Target.URI {}: expected \"localhost\" or \"127.0.0.1\"", go_quote(_0))]
+    RemoteTarget(String),
+    /// The Lambda function has no ARN.
+    #[error("ARN is required")]
+    MissingArn,
+    /// This is not the ARN of a Lambda function.
+    #[error("ARN {} is not a valid Lambda function ARN with a region", go_quote(_0))]
+    InvalidArn(String),
+    /// The Lua script is empty.
+    #[error("missing Script value")]
+    MissingScript,
+    /// The insert location is relative to a filter, but names none.
+    #[error("InsertOptions.FilterName must be set for this Location")]
+    MissingFilterName,
+    /// The property override has no patches.
+    #[error("at least one patch is required")]
+    NoPatches,
+    /// A patch is invalid.
+    #[error("invalid Patches[{index}]: {source}")]
+    Patch {
+        /// Position in the list.
+        index: usize,
+        /// The cause.
+        source: Box<ArgumentError>,
+    },
+    /// The path of a patch does not start with a slash.
+    #[error("Path must begin with '/'")]
+    RelativePatchPath,
+    /// An `add` patch has no value.
+    #[error("Value is required for an add operation")]
+    MissingPatchValue,
+    /// A `remove` patch has a value.
+    #[error("Value must be omitted for a remove operation")]
+    UnexpectedPatchValue,
+    /// This argument is required to fetch Wasm code.
+    #[error("VmConfig.Code.Remote.{0} must be set")]
+    MissingRemoteCode(&'static str),
+}
+
+/// Quotes and joins the non-empty values.
+fn quoted_list(values: &[&str]) -> String {
+    values.iter().filter(|value| !value.is_empty()).map(|value| go_quote(value)).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -482,7 +603,9 @@ mod tests {
 
     fn errors(name: &str, arguments: Value) -> String {
         let arguments = serde_json::from_value(arguments).expect("a map");
-        extension_errors(&[EnvoyExtension { name: name.into(), arguments, ..EnvoyExtension::default() }]).join("\n")
+        extension_errors(&[EnvoyExtension { name: name.into(), arguments, ..EnvoyExtension::default() }])
+            .map(|error| error.to_string())
+            .collect()
     }
 
     #[test]

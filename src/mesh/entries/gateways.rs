@@ -2,6 +2,7 @@
 
 use super::parts::*;
 use super::{Validate, entries};
+use crate::ErrorList;
 use crate::shape::records;
 use std::collections::BTreeSet;
 use tribune_codec::go_quote;
@@ -120,29 +121,24 @@ records! {
 }
 
 impl GatewayTls {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), TlsError> {
         check_tls(&self.tls_min_version, &self.tls_max_version, &self.cipher_suites)
     }
 }
 
 /// Rejects a host that is not valid as a DNS SAN.
-fn check_host(tls: bool, host: &str) -> Result<(), String> {
+fn check_host(tls: bool, host: &str) -> Result<(), IngressGatewayError> {
     if host == WILDCARD {
         return match tls {
-            true => reject(
-                "Host '*' is not allowed when TLS is enabled, all hosts must be valid DNS records to add as a DNSSAN",
-            ),
+            true => Err(IngressGatewayError::WildcardHostWithTls),
             false => Ok(()),
         };
     }
     if !is_domain_name(host) {
-        return reject(format!("Host {} must be a valid DNS hostname", go_quote(host)));
+        return Err(IngressGatewayError::InvalidHost(host.to_owned()));
     }
     if host.strip_prefix("*.").unwrap_or(host).contains('*') {
-        let quoted = go_quote(host);
-        return reject(format!(
-            "Host {quoted} is not valid, a wildcard specifier is only allowed as the leftmost label"
-        ));
+        return Err(IngressGatewayError::MisplacedWildcard(host.to_owned()));
     }
     Ok(())
 }
@@ -155,61 +151,50 @@ fn sds_fields_set(sds: Option<&Sds>) -> (bool, bool) {
 impl IngressGateway {
     /// Checks that each SDS certificate has a cluster and a resource, set on the service, the
     /// listener or the gateway.
-    fn check_sds(&self, listener: &IngressListener, service: &IngressService) -> Result<(), String> {
-        const NO_CLUSTER: &str = "TLS.SDS.ClusterName is required if CertResource is set";
-        let (port, name) = (listener.port, go_quote(&service.name));
+    fn check_sds(&self, listener: &IngressListener, service: &IngressService) -> Result<(), SdsError> {
+        let port = listener.port;
         let (gateway_cluster, gateway_resource) = sds_fields_set(self.tls.sds.as_ref());
         let (cluster, resource) = sds_fields_set(listener.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
         let (own_cluster, own_resource) = sds_fields_set(service.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
-        let no_resource = |of: &str| {
-            reject(format!("TLS.SDS.CertResource is required if ClusterName is set for {of} (listener on port {port})"))
-        };
         match () {
-            () if gateway_resource && !gateway_cluster => reject(NO_CLUSTER),
-            () if gateway_cluster && !gateway_resource && !resource => no_resource("gateway"),
-            () if cluster && !resource => no_resource("listener"),
-            () if resource && !cluster && !gateway_cluster => reject(format!("{NO_CLUSTER} (listener on port {port})")),
-            () if own_resource && service.hosts.is_empty() => reject(format!(
-                "A service specifying TLS.SDS.CertResource must have at least one item in Hosts (service {name} on \
-                 listener on port {port})"
-            )),
+            () if gateway_resource && !gateway_cluster => Err(SdsError::MissingGatewayCluster),
+            () if gateway_cluster && !gateway_resource && !resource => {
+                Err(SdsError::MissingResource { level: "gateway", port })
+            }
+            () if cluster && !resource => Err(SdsError::MissingResource { level: "listener", port }),
+            () if resource && !cluster && !gateway_cluster => Err(SdsError::MissingListenerCluster(port)),
+            () if own_resource && service.hosts.is_empty() => {
+                Err(SdsError::MissingHosts { service: service.name.clone(), port })
+            }
             () if own_resource && !own_cluster && !cluster && !gateway_cluster => {
-                reject(format!("{NO_CLUSTER} (service {name} on listener on port {port})"))
+                Err(SdsError::MissingServiceCluster { service: service.name.clone(), port })
             }
             () => Ok(()),
         }
     }
 
-    fn check_listener(&self, listener: &IngressListener) -> Result<(), String> {
+    fn check_listener(&self, listener: &IngressListener) -> Result<(), IngressGatewayError> {
         let IngressListener { port, protocol, tls, services } = listener;
         if protocol != "tcp" && !is_http(protocol) {
-            return reject(format!(
-                "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"
-            ));
+            return Err(IngressGatewayError::UnsupportedProtocol(protocol.to_owned()));
         }
         if services.is_empty() {
-            return reject(format!("No service declared for listener with port {port}"));
+            return Err(IngressGatewayError::NoServices(*port));
         }
         if !is_http(protocol) && services.len() > 1 {
-            return reject(format!(
-                "Multiple services per listener are only supported for L7 protocols, 'http', 'grpc' and 'http2' (listener \
-                 on port {port})"
-            ));
+            return Err(IngressGatewayError::MultipleTcpServices(*port));
         }
         tls.as_ref().map_or(Ok(()), GatewayTls::check)?;
         let (mut names, mut hosts) = (BTreeSet::new(), BTreeSet::new());
         for service in services {
             self.check_service(listener, service)?;
             if !names.insert(folded(&service.name)) {
-                let name = &service.name;
-                return reject(format!("Service {name} cannot be added multiple times (listener on port {port})"));
+                return Err(IngressGatewayError::DuplicateService { service: service.name.clone(), port: *port });
             }
             self.check_sds(listener, service)?;
             for host in &service.hosts {
                 if !hosts.insert(host) {
-                    return reject(format!(
-                        "Hosts must be unique within a specific listener (listener on port {port})"
-                    ));
+                    return Err(IngressGatewayError::DuplicateHost(*port));
                 }
                 check_host(self.tls.enabled, host)?;
             }
@@ -217,30 +202,32 @@ impl IngressGateway {
         Ok(())
     }
 
-    fn check_service(&self, listener: &IngressListener, service: &IngressService) -> Result<(), String> {
+    fn check_service(&self, listener: &IngressListener, service: &IngressService) -> Result<(), IngressGatewayError> {
         let IngressListener { port, protocol, .. } = listener;
         let IngressService { name, hosts, request_headers, response_headers, .. } = service;
         for (what, headers) in [("request", request_headers), ("response", response_headers)] {
             if headers.as_ref().is_some_and(|headers| !headers.is_noop()) && !is_http(protocol) {
-                let quoted = go_quote(name);
-                return reject(format!(
-                    "{what} headers only valid for http, http2 and grpc protocols (service {quoted} on listener on port \
-                     {port})"
-                ));
+                return Err(IngressGatewayError::HeadersWithoutHttp {
+                    direction: what,
+                    service: name.to_owned(),
+                    port: *port,
+                });
             }
         }
-        let reason = match (name.as_str(), protocol.as_str(), hosts.is_empty()) {
-            (WILDCARD, "tcp", _) => "Wildcard service name is only valid for protocol = 'http'",
-            (_, "tcp", false) => "Associating hosts to a service is not supported for the tcp protocol",
-            ("", ..) => "Service name cannot be blank",
-            (WILDCARD, _, false) => "Associating hosts to a wildcard service is not supported",
+        let source = match (name.as_str(), protocol.as_str(), hosts.is_empty()) {
+            (WILDCARD, "tcp", _) => IngressServiceError::WildcardOnTcp,
+            (_, "tcp", false) => IngressServiceError::HostsOnTcp,
+            ("", ..) => IngressServiceError::MissingName,
+            (WILDCARD, _, false) => IngressServiceError::HostsOnWildcard,
             _ => return Ok(()),
         };
-        reject(format!("{reason} (listener on port {port})"))
+        Err(IngressGatewayError::Service { source, port: *port })
     }
 }
 
 impl Validate for IngressGateway {
+    type Error = IngressGatewayError;
+
     fn normalize(&mut self) {
         for listener in &mut self.listeners {
             listener.protocol =
@@ -248,12 +235,12 @@ impl Validate for IngressGateway {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), IngressGatewayError> {
         check_meta(&self.meta)?;
         self.tls.check()?;
         for (at, listener) in self.listeners.iter().enumerate() {
             if self.listeners[..at].iter().any(|other| other.port == listener.port) {
-                return reject(format!("port {} declared on two listeners", listener.port));
+                return Err(IngressGatewayError::DuplicatePort(listener.port));
             }
             self.check_listener(listener)?;
         }
@@ -262,23 +249,22 @@ impl Validate for IngressGateway {
 }
 
 impl Validate for TerminatingGateway {
-    fn check(&self) -> Result<(), String> {
+    type Error = TerminatingGatewayError;
+
+    fn check(&self) -> Result<(), TerminatingGatewayError> {
         check_meta(&self.meta)?;
         let mut names = BTreeSet::new();
         for service in &self.services {
             let LinkedService { name, ca_file, cert_file, key_file, .. } = service;
-            let quoted = go_quote(name);
             if name.is_empty() {
-                return reject("Service name cannot be blank.");
+                return Err(TerminatingGatewayError::MissingServiceName);
             }
             if !names.insert(folded(name)) {
-                return reject(format!("Service {quoted} was specified more than once within a namespace"));
+                return Err(TerminatingGatewayError::DuplicateService(name.to_owned()));
             }
             let files = [ca_file, cert_file, key_file].map(|file| !file.is_empty());
             if (files[1] || files[2]) && files.contains(&false) {
-                return reject(format!(
-                    "Service {quoted} must have a CertFile, CAFile, and KeyFile specified for TLS origination"
-                ));
+                return Err(TerminatingGatewayError::IncompleteTls(name.to_owned()));
             }
         }
         Ok(())
@@ -296,4 +282,150 @@ impl Validate for TerminatingGateway {
             })
             .collect()
     }
+}
+
+/// An invalid `ingress-gateway` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IngressGatewayError {
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// The TLS settings of the gateway or of a listener are invalid.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// An SDS certificate is incomplete.
+    #[error(transparent)]
+    Sds(#[from] SdsError),
+    /// Two listeners have this port.
+    #[error("port {0} declared on two listeners")]
+    DuplicatePort(i64),
+    /// A listener has this protocol.
+    #[error("protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{0}' is an unsupported protocol")]
+    UnsupportedProtocol(String),
+    /// The listener on this port has no services.
+    #[error("No service declared for listener with port {0}")]
+    NoServices(i64),
+    /// The TCP listener on this port has more than one service.
+    #[error(
+        "Multiple services per listener are only supported for L7 protocols, 'http', 'grpc' and 'http2' (listener \
+         on port {0})"
+    )]
+    MultipleTcpServices(i64),
+    /// Header modifiers are set on a TCP listener.
+    #[error(
+        "{direction} headers only valid for http, http2 and grpc protocols (service {} on listener on port {port})",
+        go_quote(service)
+    )]
+    HeadersWithoutHttp {
+        /// `request` or `response`.
+        direction: &'static str,
+        /// Name of the service.
+        service: String,
+        /// Port of the listener.
+        port: i64,
+    },
+    /// A service of a listener is invalid.
+    #[error("{source} (listener on port {port})")]
+    Service {
+        /// The cause.
+        source: IngressServiceError,
+        /// Port of the listener.
+        port: i64,
+    },
+    /// A listener has the same service twice.
+    #[error("Service {service} cannot be added multiple times (listener on port {port})")]
+    DuplicateService {
+        /// Name of the service.
+        service: String,
+        /// Port of the listener.
+        port: i64,
+    },
+    /// The listener on this port has the same host twice.
+    #[error("Hosts must be unique within a specific listener (listener on port {0})")]
+    DuplicateHost(i64),
+    /// A host is `*`, which cannot be a DNS SAN.
+    #[error("Host '*' is not allowed when TLS is enabled, all hosts must be valid DNS records to add as a DNSSAN")]
+    WildcardHostWithTls,
+    /// This host is not a DNS name.
+    #[error("Host {} must be a valid DNS hostname", go_quote(_0))]
+    InvalidHost(String),
+    /// This host has a wildcard that is not its first label.
+    #[error("Host {} is not valid, a wildcard specifier is only allowed as the leftmost label", go_quote(_0))]
+    MisplacedWildcard(String),
+}
+
+/// An invalid [`IngressService`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IngressServiceError {
+    /// The service of a TCP listener is `*`.
+    #[error("Wildcard service name is only valid for protocol = 'http'")]
+    WildcardOnTcp,
+    /// The service of a TCP listener has hosts.
+    #[error("Associating hosts to a service is not supported for the tcp protocol")]
+    HostsOnTcp,
+    /// The service has no name.
+    #[error("Service name cannot be blank")]
+    MissingName,
+    /// The service is `*` and has hosts.
+    #[error("Associating hosts to a wildcard service is not supported")]
+    HostsOnWildcard,
+}
+
+/// An incomplete [`Sds`] certificate.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SdsError {
+    /// The gateway has a resource but no cluster.
+    #[error("TLS.SDS.ClusterName is required if CertResource is set")]
+    MissingGatewayCluster,
+    /// The listener on this port has a resource but no cluster.
+    #[error("TLS.SDS.ClusterName is required if CertResource is set (listener on port {0})")]
+    MissingListenerCluster(i64),
+    /// A service has a resource but no cluster.
+    #[error(
+        "TLS.SDS.ClusterName is required if CertResource is set (service {} on listener on port {port})",
+        go_quote(service)
+    )]
+    MissingServiceCluster {
+        /// Name of the service.
+        service: String,
+        /// Port of the listener.
+        port: i64,
+    },
+    /// A cluster is set without a resource.
+    #[error("TLS.SDS.CertResource is required if ClusterName is set for {level} (listener on port {port})")]
+    MissingResource {
+        /// Where the cluster is set: `gateway` or `listener`.
+        level: &'static str,
+        /// Port of the listener.
+        port: i64,
+    },
+    /// A service has a certificate but no hosts.
+    #[error(
+        "A service specifying TLS.SDS.CertResource must have at least one item in Hosts (service {} on listener on \
+         port {port})",
+        go_quote(service)
+    )]
+    MissingHosts {
+        /// Name of the service.
+        service: String,
+        /// Port of the listener.
+        port: i64,
+    },
+}
+
+/// An invalid `terminating-gateway` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TerminatingGatewayError {
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// A service has no name.
+    #[error("Service name cannot be blank.")]
+    MissingServiceName,
+    /// This service is linked twice.
+    #[error("Service {} was specified more than once within a namespace", go_quote(_0))]
+    DuplicateService(String),
+    /// This service has a client certificate or key, but not all three files.
+    #[error("Service {} must have a CertFile, CAFile, and KeyFile specified for TLS origination", go_quote(_0))]
+    IncompleteTls(String),
 }

@@ -2,6 +2,7 @@
 
 use super::Validate;
 use super::parts::*;
+use crate::ErrorList;
 use crate::shape::records;
 use tribune_types::Index;
 
@@ -93,15 +94,14 @@ const ESCAPED_SLASH_ACTIONS: [&str; 5] = [
 const UNDERSCORE_ACTIONS: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
 impl Normalization {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), MeshDefaultsError> {
         let actions = [
             ("PathWithEscapedSlashesAction", &self.path_with_escaped_slashes_action, &ESCAPED_SLASH_ACTIONS[..]),
             ("HeadersWithUnderscoresAction", &self.headers_with_underscores_action, &UNDERSCORE_ACTIONS[..]),
         ];
         for (name, action, known) in actions {
             if !action.is_empty() && !known.contains(&action.as_str()) {
-                let known = known.join(", ");
-                return reject(format!("no matching {name} value found for {action}, please specify one of [{known}]"));
+                return Err(MeshDefaultsError::UnknownAction { field: name, value: action.to_owned(), allowed: known });
             }
         }
         Ok(())
@@ -121,16 +121,17 @@ impl MeshDefaults {
 }
 
 impl Validate for MeshDefaults {
-    fn check(&self) -> Result<(), String> {
+    type Error = MeshDefaultsError;
+
+    fn check(&self) -> Result<(), MeshDefaultsError> {
         check_meta(&self.meta)?;
         let directions = self.tls.as_ref().map_or([None, None], |tls| [tls.incoming.as_ref(), tls.outgoing.as_ref()]);
         for (name, bounds) in ["incoming", "outgoing"].into_iter().zip(directions) {
             let Some(TlsBounds { tls_min_version, tls_max_version, cipher_suites }) = bounds else { continue };
             let checked = check_tls(tls_min_version, tls_max_version, cipher_suites);
-            checked.map_err(|reason| format!("error in {name} TLS configuration: {reason}"))?;
+            checked.map_err(|source| MeshDefaultsError::Tls { direction: name, source })?;
         }
-        let checked = self.normalization().map_or(Ok(()), Normalization::check);
-        checked.map_err(|reason| format!("error in HTTP incoming request normalization configuration: {reason}"))
+        self.normalization().map_or(Ok(()), Normalization::check)
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -138,4 +139,34 @@ impl Validate for MeshDefaults {
                     without certificates. Set it to false again when all services are in the mesh.";
         if self.allow_enabling_permissive_mutual_tls { vec![warning.to_owned()] } else { Vec::new() }
     }
+}
+
+/// An invalid `mesh` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MeshDefaultsError {
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// The TLS settings are invalid.
+    #[error("error in {direction} TLS configuration: {source}")]
+    Tls {
+        /// `incoming` or `outgoing`.
+        direction: &'static str,
+        /// The cause.
+        source: TlsError,
+    },
+    /// A request normalization action is unknown.
+    #[error(
+        "error in HTTP incoming request normalization configuration: no matching {field} value found for {value}, \
+         please specify one of [{}]",
+        allowed.join(", ")
+    )]
+    UnknownAction {
+        /// Name of the field.
+        field: &'static str,
+        /// The given value.
+        value: String,
+        /// The allowed values.
+        allowed: &'static [&'static str],
+    },
 }

@@ -28,6 +28,7 @@ pub use routing::{ServiceRouter, ServiceSplitter};
 
 use crate::decode::coerce;
 use crate::shape::{MAX_ELEMENTS, Record, Shape, Shaped};
+use crate::{DecodeError, ErrorList};
 use api_gateway::Status;
 use blake2::Digest;
 use blake2::digest::consts::U8;
@@ -55,6 +56,9 @@ pub trait Entry: Record + Shaped + Clone + Default + PartialEq {
 
 /// Normalization and validation for one kind of entry.
 pub trait Validate {
+    /// The reason why an entry of this kind is invalid.
+    type Error: Into<EntryError>;
+
     /// Fills in defaults and converts values to their canonical form.
     fn normalize(&mut self) {}
 
@@ -62,7 +66,7 @@ pub trait Validate {
     ///
     /// # Errors
     /// Returns Consul's error message if the name is not allowed for this kind.
-    fn check_name(&self) -> Result<(), String> {
+    fn check_name(&self) -> Result<(), Self::Error> {
         Ok(())
     }
 
@@ -70,7 +74,7 @@ pub trait Validate {
     ///
     /// # Errors
     /// Returns Consul's error message if the entry is invalid.
-    fn check(&self) -> Result<(), String>;
+    fn check(&self) -> Result<(), Self::Error>;
 
     /// Returns warnings about settings that are valid but not recommended.
     fn warnings(&self) -> Vec<String> {
@@ -226,25 +230,25 @@ macro_rules! kinds {
             ///
             /// # Errors
             /// Returns Consul's error message if the name is not allowed for this kind.
-            pub fn check_name(&self) -> Result<(), String> {
-                match self { $(ConfigEntry::$kind(entry) => entry.check_name(),)* }
+            pub fn check_name(&self) -> Result<(), EntryError> {
+                match self { $(ConfigEntry::$kind(entry) => Ok(entry.check_name()?),)* }
             }
 
             /// Validates the entry on its own.
             ///
             /// # Errors
             /// Returns Consul's error message if the entry is invalid.
-            pub fn check(&self) -> Result<(), String> {
+            pub fn check(&self) -> Result<(), EntryError> {
                 self.check_name()?;
                 if self.name().is_empty() {
-                    return parts::reject("Name is required");
+                    return Err(EntryError::MissingName);
                 }
                 // First, because validation compares and quotes the name once per list element.
-                if let Some(why) = entry_name_error(self.name()) {
-                    return parts::reject(format!("Name {why}"));
+                if let Some(reason) = entry_name_error(self.name()) {
+                    return Err(EntryError::InvalidName { field: "Name", reason });
                 }
                 match self { $(ConfigEntry::$kind(entry) => {
-                    entry.overfull().map_or(Ok(()), |list| parts::reject(format!("{list} has more than {MAX_ELEMENTS} elements")))?;
+                    entry.overfull().map_or(Ok(()), |list| Err(EntryError::TooManyElements(list)))?;
                     entry.check()?;
                 })* }
                 find_invalid_name(&self.to_json()).map_or(Ok(()), Err)
@@ -322,9 +326,9 @@ impl Kind {
     ///
     /// # Errors
     /// Returns `invalid config entry kind: <name>` for an unknown name.
-    pub fn parse(name: &str) -> Result<Kind, String> {
+    pub fn parse(name: &str) -> Result<Kind, UnknownKind> {
         let found = Kind::ALL.iter().find(|kind| kind.name() == name);
-        found.copied().ok_or_else(|| format!("invalid config entry kind: {name}"))
+        found.copied().ok_or_else(|| UnknownKind(name.to_owned()))
     }
 }
 
@@ -334,17 +338,17 @@ impl ConfigEntry {
     /// # Errors
     /// Returns an error if the kind is missing, a key is unknown or a value has the wrong type
     /// (`spec/mesh.md` 1).
-    pub fn read(raw: Value) -> Result<ConfigEntry, String> {
+    pub fn read(raw: Value) -> Result<ConfigEntry, ReadError> {
         let Some(kind) = raw.get("Kind").or_else(|| raw.get("kind")) else {
-            return Err("Payload does not contain a kind/Kind key at the top level".into());
+            return Err(ReadError::MissingKind);
         };
-        let Value::String(kind) = kind else { return Err("Kind value in payload is not a string".into()) };
+        let Value::String(kind) = kind else { return Err(ReadError::KindNotString) };
         let kind = Kind::parse(kind)?;
         let coerced = coerce(raw, kind.shape())?;
         if let Some(list) = overfull_list(&coerced, kind.shape(), "") {
-            return Err(format!("{list} has more than {MAX_ELEMENTS} elements"));
+            return Err(ReadError::TooManyElements(list));
         }
-        kind.typed(coerced).map_err(|error| error.to_string())
+        Ok(kind.typed(coerced).map_err(DecodeError::from)?)
     }
 
     /// Fills in defaults, converts values to their canonical form and updates the content hash.
@@ -443,11 +447,14 @@ const OPAQUE: [&str; 3] = ["Arguments", "Config", "Meta"];
 
 /// Returns the error for the first invalid name in an entry. Stored entries may have such names, so
 /// replicated entries are not checked.
-fn find_invalid_name(value: &Value) -> Option<String> {
+fn find_invalid_name(value: &Value) -> Option<EntryError> {
     match value {
         Value::Array(parts) => parts.iter().find_map(find_invalid_name),
         Value::Object(fields) => fields.iter().find_map(|(key, value)| match value {
-            Value::String(name) if NAMES.contains(&key.as_str()) => Some(format!("{key} {}", entry_name_error(name)?)),
+            Value::String(name) => {
+                let field = NAMES.into_iter().find(|field| field == key)?;
+                Some(EntryError::InvalidName { field, reason: entry_name_error(name)? })
+            }
             _ if OPAQUE.contains(&key.as_str()) => None,
             _ => find_invalid_name(value),
         }),
@@ -487,4 +494,96 @@ impl Serialize for ConfigEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         Tagged(self).serialize(serializer)
     }
+}
+
+/// A name that is not that of a config entry kind.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid config entry kind: {0}")]
+pub struct UnknownKind(pub String);
+
+/// An error parsing a config entry from user input.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReadError {
+    /// The input has no `Kind`.
+    #[error("Payload does not contain a kind/Kind key at the top level")]
+    MissingKind,
+    /// `Kind` is not a string.
+    #[error("Kind value in payload is not a string")]
+    KindNotString,
+    /// `Kind` is not a config entry kind.
+    #[error(transparent)]
+    UnknownKind(#[from] UnknownKind),
+    /// The input does not match the schema of its kind.
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    /// This list or map is too long.
+    #[error("{0} has more than {MAX_ELEMENTS} elements")]
+    TooManyElements(&'static str),
+}
+
+/// The reason why a config entry is invalid on its own.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EntryError {
+    /// The entry has no name.
+    #[error("Name is required")]
+    MissingName,
+    /// A name in the entry is too long or cannot be printed.
+    #[error("{field} {reason}")]
+    InvalidName {
+        /// Name of the field.
+        field: &'static str,
+        /// The cause.
+        reason: String,
+    },
+    /// This list or map is too long.
+    #[error("{0} has more than {MAX_ELEMENTS} elements")]
+    TooManyElements(&'static str),
+    /// Invalid metadata, for a kind that has no other checks.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<parts::MetaError>),
+    /// An invalid `service-defaults` entry.
+    #[error(transparent)]
+    ServiceDefaults(#[from] defaults::ServiceDefaultsError),
+    /// An invalid `proxy-defaults` entry.
+    #[error(transparent)]
+    ProxyDefaults(#[from] defaults::ProxyDefaultsError),
+    /// An invalid `service-router` entry.
+    #[error(transparent)]
+    Router(#[from] routing::RouterError),
+    /// An invalid `service-splitter` entry.
+    #[error(transparent)]
+    Splitter(#[from] routing::SplitterError),
+    /// An invalid `service-resolver` entry.
+    #[error(transparent)]
+    Resolver(#[from] resolver::ResolverError),
+    /// An invalid `ingress-gateway` entry.
+    #[error(transparent)]
+    IngressGateway(#[from] gateways::IngressGatewayError),
+    /// An invalid `terminating-gateway` entry.
+    #[error(transparent)]
+    TerminatingGateway(#[from] gateways::TerminatingGatewayError),
+    /// An invalid `service-intentions` entry.
+    #[error(transparent)]
+    Intentions(#[from] intentions::IntentionsError),
+    /// An invalid `mesh` entry.
+    #[error(transparent)]
+    MeshDefaults(#[from] mesh::MeshDefaultsError),
+    /// An invalid `exported-services` entry.
+    #[error(transparent)]
+    ExportedServices(#[from] exported_services::ExportedServicesError),
+    /// An invalid `sameness-group` entry.
+    #[error(transparent)]
+    SamenessGroup(#[from] exported_services::SamenessGroupError),
+    /// An invalid `api-gateway` entry.
+    #[error(transparent)]
+    ApiGateway(#[from] api_gateway::ApiGatewayError),
+    /// An invalid `http-route` or `tcp-route` entry.
+    #[error(transparent)]
+    GatewayRoute(#[from] api_gateway::GatewayRouteError),
+    /// An invalid `inline-certificate` entry.
+    #[error(transparent)]
+    Certificate(#[from] certificates::CertificateError),
+    /// An invalid `jwt-provider` entry.
+    #[error(transparent)]
+    JwtProvider(#[from] certificates::JwtProviderError),
 }

@@ -3,6 +3,7 @@
 
 use super::parts::*;
 use super::{Validate, entries};
+use crate::ErrorList;
 use crate::shape::{Shape, Shaped, records};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeSet;
@@ -205,83 +206,82 @@ impl HttpMatch {
         *self == HttpMatch::default()
     }
 
-    fn check(&self, at: usize) -> Result<(), String> {
+    fn check(&self) -> Result<(), RouteError> {
         for (name, path) in [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix)] {
             if !path.is_empty() && !path.starts_with('/') {
-                return reject(format!("Route[{at}] {name} doesn't start with '/': {}", go_quote(path)));
+                return Err(RouteError::RelativePath { field: name, path: path.to_owned() });
             }
         }
         let paths = [&self.path_exact, &self.path_prefix, &self.path_regex].map(|path| !path.is_empty());
         if count(paths) > 1 {
-            return reject(format!(
-                "Route[{at}] should only contain at most one of PathExact, PathPrefix, or PathRegex"
-            ));
+            return Err(RouteError::MultiplePaths);
         }
-        check_regex(&format!("Route[{at}] PathRegex"), &self.path_regex)?;
-        for (number, header) in self.header.iter().enumerate() {
+        check_regex("PathRegex", &self.path_regex)?;
+        for (index, header) in self.header.iter().enumerate() {
             let HeaderMatch { name, present, exact, prefix, suffix, regex, .. } = header;
             let texts = [exact, prefix, suffix, regex].map(|text| !text.is_empty());
             match (name.as_str(), count(texts) + usize::from(*present)) {
-                ("", _) => return reject(format!("Route[{at}] Header[{number}] missing required Name field")),
+                ("", _) => return Err(RouteError::MissingHeaderName(index)),
                 (_, 1) => {}
-                _ => {
-                    return reject(format!(
-                        "Route[{at}] Header[{number}] should only contain one of Present, Exact, Prefix, Suffix, or Regex"
-                    ));
-                }
+                _ => return Err(RouteError::NotOneHeaderCondition(index)),
             }
-            check_header_name(&format!("Route[{at}] Header[{number}] Name"), name)?;
-            check_regex(&format!("Route[{at}] Header[{number}] Regex"), regex)?;
+            let checked = check_header_name("Name", name).and_then(|()| check_regex("Regex", regex));
+            checked.map_err(|source| RouteError::Header { index, source })?;
         }
-        for (number, param) in self.query_param.iter().enumerate() {
+        for (index, param) in self.query_param.iter().enumerate() {
             let set = [param.present, !param.exact.is_empty(), !param.regex.is_empty()];
             match (param.name.as_str(), count(set)) {
-                ("", _) => return reject(format!("Route[{at}] QueryParam[{number}] missing required Name field")),
+                ("", _) => return Err(RouteError::MissingQueryParamName(index)),
                 (_, 1) => {}
-                _ => {
-                    return reject(format!(
-                        "Route[{at}] QueryParam[{number}] should only contain one of Present, Exact, or Regex"
-                    ));
-                }
+                _ => return Err(RouteError::NotOneQueryParamCondition(index)),
             }
-            check_regex(&format!("Route[{at}] QueryParam[{number}] Regex"), &param.regex)?;
+            check_regex("Regex", &param.regex).map_err(|source| RouteError::QueryParam { index, source })?;
         }
-        check_methods(&self.methods, &format!("Route[{at}] "))
+        Ok(check_methods(&self.methods)?)
+    }
+}
+
+impl Route {
+    fn check(&self) -> Result<(), RouteError> {
+        let http = self.matching.as_ref().and_then(|matching| matching.http.as_ref());
+        http.map_or(Ok(()), HttpMatch::check)?;
+        let Some(destination) = &self.destination else { return Ok(()) };
+        let has_path = http.is_some_and(|http| !http.path_exact.is_empty() || !http.path_prefix.is_empty());
+        if !destination.prefix_rewrite.is_empty() && !has_path {
+            return Err(RouteError::RewriteWithoutPath);
+        }
+        let unknown = destination.retry_on.iter().find(|case| !RETRY_ON.contains(&case.as_str()));
+        if let Some(case) = unknown {
+            return Err(RouteError::UnknownRetryCondition(case.to_owned()));
+        }
+        Ok(())
     }
 }
 
 impl Validate for ServiceRouter {
+    type Error = RouterError;
+
     fn normalize(&mut self) {
         for matching in self.routes.iter_mut().filter_map(|route| route.matching.as_mut()?.http.as_mut()) {
             matching.methods.iter_mut().for_each(|method| *method = method.to_uppercase());
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), RouterError> {
         check_meta(&self.meta)?;
-        for (at, route) in self.routes.iter().enumerate() {
-            let http = route.matching.as_ref().and_then(|matching| matching.http.as_ref());
-            http.map_or(Ok(()), |http| http.check(at))?;
-            let Some(destination) = &route.destination else { continue };
-            let has_path = http.is_some_and(|http| !http.path_exact.is_empty() || !http.path_prefix.is_empty());
-            if !destination.prefix_rewrite.is_empty() && !has_path {
-                return reject(format!(
-                    "Route[{at}] cannot make use of PrefixRewrite without configuring either PathExact or PathPrefix"
-                ));
-            }
-            let unknown = destination.retry_on.iter().find(|case| !RETRY_ON.contains(&case.as_str()));
-            if let Some(case) = unknown {
-                return reject(format!("Route[{at}] contains an invalid retry condition: {}", go_quote(case)));
-            }
+        for (index, route) in self.routes.iter().enumerate() {
+            route.check().map_err(|source| RouterError::Route { index, source })?;
         }
         Ok(())
     }
 }
 
 impl Validate for ServiceSplitter {
-    fn check(&self) -> Result<(), String> {
+    type Error = SplitterError;
+
+    fn check(&self) -> Result<(), SplitterError> {
         if self.splits.is_empty() {
-            return reject("no splits configured");
+            return Err(SplitterError::NoSplits);
         }
         check_meta(&self.meta)?;
         let mut seen = BTreeSet::new();
@@ -289,17 +289,118 @@ impl Validate for ServiceSplitter {
             let service = if service.is_empty() { &self.name } else { service };
             let key = [service, service_subset, namespace, partition];
             if !seen.insert(key) {
-                let [service, subset, namespace, partition] = key.map(|part| go_quote(part));
-                return reject(format!(
-                    "split destination occurs more than once: service={service}, subset={subset}, namespace={namespace}, \
-                     partition={partition}"
-                ));
+                let [service, subset, namespace, partition] = key.map(String::clone);
+                return Err(SplitterError::DuplicateDestination { service, subset, namespace, partition });
             }
         }
         let sum = Weight(self.splits.iter().fold(0_i64, |sum, split| sum.saturating_add(split.weight.0)));
         if sum != Weight::ALL || self.splits.iter().any(|split| split.weight.0 < 0) {
-            return reject(format!("the sum of all split weights must be 100, not {:.6}", sum.percent()));
+            return Err(SplitterError::InvalidWeights(sum));
         }
         Ok(())
     }
+}
+
+/// An invalid `service-router` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RouterError {
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// A route is invalid.
+    #[error("Route[{index}] {source}")]
+    Route {
+        /// Position in the list.
+        index: usize,
+        /// The cause.
+        source: RouteError,
+    },
+}
+
+/// An invalid [`Route`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RouteError {
+    /// A path does not start with a slash.
+    #[error("{field} doesn't start with '/': {}", go_quote(path))]
+    RelativePath {
+        /// Name of the field.
+        field: &'static str,
+        /// The path.
+        path: String,
+    },
+    /// More than one path condition is set.
+    #[error("should only contain at most one of PathExact, PathPrefix, or PathRegex")]
+    MultiplePaths,
+    /// The regular expression for the path is invalid.
+    #[error(transparent)]
+    PathRegex(#[from] MatcherError),
+    /// The header condition at this position has no name.
+    #[error("Header[{0}] missing required Name field")]
+    MissingHeaderName(usize),
+    /// The header at this position has no condition, or more than one.
+    #[error("Header[{0}] should only contain one of Present, Exact, Prefix, Suffix, or Regex")]
+    NotOneHeaderCondition(usize),
+    /// A header condition has an invalid name or regular expression.
+    #[error("Header[{index}] {source}")]
+    Header {
+        /// Position in the list.
+        index: usize,
+        /// The cause.
+        source: MatcherError,
+    },
+    /// The query parameter condition at this position has no name.
+    #[error("QueryParam[{0}] missing required Name field")]
+    MissingQueryParamName(usize),
+    /// The query parameter at this position has no condition, or more than one.
+    #[error("QueryParam[{0}] should only contain one of Present, Exact, or Regex")]
+    NotOneQueryParamCondition(usize),
+    /// A query parameter condition has an invalid regular expression.
+    #[error("QueryParam[{index}] {source}")]
+    QueryParam {
+        /// Position in the list.
+        index: usize,
+        /// The cause.
+        source: MatcherError,
+    },
+    /// The list of methods is invalid.
+    #[error(transparent)]
+    Methods(#[from] MethodError),
+    /// A prefix rewrite is set without a path to replace.
+    #[error("cannot make use of PrefixRewrite without configuring either PathExact or PathPrefix")]
+    RewriteWithoutPath,
+    /// Envoy has no such retry condition.
+    #[error("contains an invalid retry condition: {}", go_quote(_0))]
+    UnknownRetryCondition(String),
+}
+
+/// An invalid `service-splitter` entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SplitterError {
+    /// The splitter has no splits.
+    #[error("no splits configured")]
+    NoSplits,
+    /// The metadata exceeds its limits.
+    #[error(transparent)]
+    Meta(#[from] ErrorList<MetaError>),
+    /// Two splits have the same destination.
+    #[error(
+        "split destination occurs more than once: service={}, subset={}, namespace={}, partition={}",
+        go_quote(service),
+        go_quote(subset),
+        go_quote(namespace),
+        go_quote(partition)
+    )]
+    DuplicateDestination {
+        /// Name of the service.
+        service: String,
+        /// Name of the subset.
+        subset: String,
+        /// The namespace.
+        namespace: String,
+        /// The partition.
+        partition: String,
+    },
+    /// A weight is negative, or this sum is not 100.
+    #[error("the sum of all split weights must be 100, not {:.6}", _0.percent())]
+    InvalidWeights(Weight),
 }

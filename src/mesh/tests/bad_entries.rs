@@ -418,19 +418,28 @@ fn lists_are_bounded() {
         |count: usize| (0..count).map(|at| json!({"Name": format!("s{at}"), "Action": "deny"})).collect::<Vec<_>>();
     let intentions = |count| try_entry(json!({"Kind": "service-intentions", "Name": "db", "Sources": named(count)}));
     assert!(intentions(10_000).is_ok());
-    assert_eq!(intentions(10_001).err().as_deref(), Some("Sources has more than 10000 elements"));
+    assert_eq!(
+        intentions(10_001).err().map(|error| error.to_string()).as_deref(),
+        Some("Sources has more than 10000 elements")
+    );
     let listeners = |count: usize| {
         let services: Vec<_> = (0..count).map(|at| json!({"Name": format!("s{at}")})).collect();
         let listener = json!({"Port": 1, "Protocol": "http", "Services": services});
         try_entry(json!({"Kind": "ingress-gateway", "Name": "g", "Listeners": [listener]}))
     };
-    assert_eq!(listeners(10_001).err().as_deref(), Some("Services has more than 10000 elements"));
+    assert_eq!(
+        listeners(10_001).err().map(|error| error.to_string()).as_deref(),
+        Some("Services has more than 10000 elements")
+    );
     let resolver = |count: usize| {
         let targets: Vec<_> = (0..count).map(|at| json!({"Peer": format!("p{at}")})).collect();
         try_entry(json!({"Kind": "service-resolver", "Name": "a", "Failover": {"*": {"Targets": targets}}}))
     };
     assert!(resolver(1000).is_ok());
-    assert_eq!(resolver(1001).err().as_deref(), Some(r#"Bad Failover["*"]: more than 1000 targets"#));
+    assert_eq!(
+        resolver(1001).err().map(|error| error.to_string()).as_deref(),
+        Some(r#"Bad Failover["*"]: more than 1000 targets"#)
+    );
 }
 
 #[test]
@@ -439,7 +448,7 @@ fn invalid_entries_are_rejected() {
         for (fields, expected) in *cases {
             let mut body: Value = serde_json::from_str(fields).unwrap();
             body["Kind"] = (*kind).into();
-            let error = try_entry(body).expect_err(fields);
+            let error = try_entry(body).expect_err(fields).to_string();
             assert!(error.contains(expected), "{kind} {fields}\nexpected {expected}\ngot      {error}");
         }
     }
@@ -448,7 +457,7 @@ fn invalid_entries_are_rejected() {
 #[test]
 fn every_entry_has_a_name() {
     for kind in Kind::ALL {
-        let error = try_entry(json!({"Kind": kind.name()})).err();
+        let error = try_entry(json!({"Kind": kind.name()})).err().map(|error| error.to_string());
         // These kinds have a fixed name.
         let is_named = matches!(kind, Kind::MeshDefaults | Kind::ProxyDefaults);
         assert_eq!(error.as_deref(), (!is_named).then_some("Name is required"), "{}", kind.name());
@@ -470,7 +479,7 @@ fn metadata_limits_apply_to_every_kind() {
             if !matches!(kind, "proxy-defaults" | "mesh") {
                 body["Name"] = "a".into();
             }
-            let error = try_entry(body).expect_err(kind);
+            let error = try_entry(body).expect_err(kind).to_string();
             assert!(error.contains(expected), "{kind}: {error}");
         }
     }
@@ -489,7 +498,7 @@ fn names_in_entries_are_bounded() {
             ("a\u{202e}b", " has characters that cannot be printed"),
             ("a\u{fffd}b", " has characters that cannot be printed"),
         ] {
-            let error = try_entry(make(name)).expect_err(name);
+            let error = try_entry(make(name)).expect_err(name).to_string();
             assert!(error.contains(reason), "{name:?}: {error}");
         }
         for name in [longest.as_str(), "team/web", "../..", "caf\u{e9}"] {

@@ -61,14 +61,14 @@ fn fan_out_is_rejected_on_write_accepted_on_replay_and_bounded_on_read() {
     let splits: Vec<_> =
         (0..3000).map(|at| json!({"Weight": if at == 0 { 100 } else { 0 }, "Service": spelling(at)})).collect();
     let wide = entry(json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}));
-    assert!(write(&mut stored, wide.clone()).expect_err("too large").contains("too large"));
+    assert!(write(&mut stored, wide.clone()).expect_err("too large").to_string().contains("too large"));
 
     let wide = Arc::new(wide);
     let after = Proposed { entries: &stored, kind: Kind::ServiceSplitter, name: "web", entry: Some(wide.clone()) };
     assert_eq!(graph::check(&after, Limits::Replay), Ok(()));
     stored.push(wide);
     let request = Request { service: "web".into(), datacenter: "dc1".into(), ..Request::default() };
-    assert!(compile(&stored, &request).expect_err("too large").contains("too large"));
+    assert!(compile(&stored, &request).expect_err("too large").to_string().contains("too large"));
     assert_eq!(super::remove(&mut stored, Kind::ServiceSplitter, "web"), Ok(()));
 }
 
@@ -76,5 +76,5 @@ fn fan_out_is_rejected_on_write_accepted_on_replay_and_bounded_on_read() {
 fn a_decoding_error_does_not_repeat_a_long_key() {
     let unknown: Value = (0..5000).map(|at| (format!("k{at}"), json!(1))).collect();
     let body = json!({"Kind": "service-resolver", "Subsets": {"k".repeat(20_000): unknown}});
-    assert!(ConfigEntry::read(body).expect_err("unknown keys").len() < 64 << 10);
+    assert!(ConfigEntry::read(body).expect_err("unknown keys").to_string().len() < 64 << 10);
 }

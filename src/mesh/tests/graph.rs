@@ -90,7 +90,7 @@ fn cases() -> Vec<(Vec<Value>, Value, &'static str)> {
 fn conflicting_changes_are_rejected() {
     for (before, change, intentions) in cases() {
         let mut stored = store(before.into_iter().map(entry));
-        let error = write(&mut stored, entry(change.clone())).expect_err(&change.to_string());
+        let error = write(&mut stored, entry(change.clone())).expect_err(&change.to_string()).to_string();
         assert!(error.contains(intentions), "{change}\nexpected {intentions}\ngot      {error}");
     }
 }
@@ -99,7 +99,7 @@ fn conflicting_changes_are_rejected() {
 fn entries_in_use_cannot_be_deleted() {
     let http = json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}});
     let mut stored = store([http, splitter("web", "api")].map(entry));
-    let error = remove(&mut stored, Kind::ProxyDefaults, "global").expect_err("the splitter needs it");
+    let error = remove(&mut stored, Kind::ProxyDefaults, "global").expect_err("the splitter needs it").to_string();
     assert!(error.contains("does not permit advanced routing"), "{error}");
     assert_eq!(remove(&mut stored, Kind::ServiceSplitter, "web"), Ok(()));
     assert_eq!(remove(&mut stored, Kind::ProxyDefaults, "global"), Ok(()));
@@ -108,7 +108,7 @@ fn entries_in_use_cannot_be_deleted() {
     let intentions = json!({"Kind": "service-intentions", "Name": "web", "JWT": {"Providers": [{"Name": "okta"}]},
         "Sources": [{"Name": "a", "Action": "allow"}]});
     let mut stored = store([provider, intentions].map(entry));
-    let error = remove(&mut stored, Kind::JwtProvider, "okta").expect_err("an intention needs it");
+    let error = remove(&mut stored, Kind::JwtProvider, "okta").expect_err("an intention needs it").to_string();
     assert!(error.starts_with("cannot delete jwt provider config entry referenced by an intention"), "{error}");
 }
 
@@ -116,7 +116,11 @@ fn entries_in_use_cannot_be_deleted() {
 fn first_write_error(splitters: impl IntoIterator<Item = Value>) -> String {
     let protocol = entry(json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}));
     let mut stored = store([protocol]);
-    splitters.into_iter().find_map(|splitter| write(&mut stored, entry(splitter)).err()).expect("a write is rejected")
+    splitters
+        .into_iter()
+        .find_map(|splitter| write(&mut stored, entry(splitter)).err())
+        .expect("a write is rejected")
+        .to_string()
 }
 
 #[test]

@@ -66,12 +66,15 @@ fn legacy_api_creates_updates_and_deletes_sources() {
     let first = create(None, "db", made("1", "web", "allow")).unwrap();
     let both = create(Some(&first), "db", made("2", "*", "deny")).unwrap();
     assert_eq!(
-        create(Some(&both), "db", made("3", "web", "deny")),
-        Err("Sources[1] defines \"web\" more than once".into())
+        create(Some(&both), "db", made("3", "web", "deny")).unwrap_err().to_string(),
+        "Sources[1] defines \"web\" more than once"
     );
     let changed = update(&both, "1", made("", "web", "deny")).unwrap();
     assert!(changed.sources.iter().all(|source| source.action == "deny"));
-    assert_eq!(update(&both, "9", made("", "web", "deny")), Err("Cannot modify non-existent intention: '9'".into()));
+    assert_eq!(
+        update(&both, "9", made("", "web", "deny")).unwrap_err().to_string(),
+        "Cannot modify non-existent intention: '9'"
+    );
 
     let entries = vec![Arc::new(ConfigEntry::from(both.clone()))];
     assert_eq!(with_id(&entries, "2").unwrap().source_name, "*");
@@ -85,7 +88,7 @@ fn legacy_api_cannot_edit_config_entry_intentions() {
     let entries = sample_entries();
     let db = entries.named(Kind::ServiceIntentions, "db").unwrap();
     let db = ServiceIntentions::of(&db).unwrap();
-    let error = create(Some(db), "db", db.sources[0].clone()).expect_err("the entry has no legacy IDs");
+    let error = create(Some(db), "db", db.sources[0].clone()).expect_err("the entry has no legacy IDs").to_string();
     assert!(error.starts_with("cannot use legacy intention API to edit intentions with a destination of \"db\""));
     let mut web = db.sources[0].clone();
     (web.name, web.action) = ("web".into(), "allow".into());

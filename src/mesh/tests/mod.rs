@@ -2,19 +2,22 @@
 
 mod bad_entries;
 mod budget;
+mod errors;
 mod graph;
 mod intentions;
 mod reading;
 mod resolving;
 mod wire;
 
+use crate::graph::GraphError;
 use crate::set::{Entries, Proposed};
 use crate::{ConfigEntry, Kind, graph as rules};
 use serde_json::Value;
+use std::error::Error;
 use std::sync::Arc;
 
 /// Parses, normalizes and validates an entry.
-pub fn try_entry(body: Value) -> Result<ConfigEntry, String> {
+pub fn try_entry(body: Value) -> Result<ConfigEntry, Box<dyn Error>> {
     let mut entry = ConfigEntry::read(body)?;
     entry.normalize();
     entry.check()?;
@@ -36,7 +39,7 @@ pub fn store(entries: impl IntoIterator<Item = ConfigEntry>) -> Vec<Arc<ConfigEn
 }
 
 /// Writes an entry if it passes the graph check.
-pub fn write(stored: &mut Vec<Arc<ConfigEntry>>, entry: ConfigEntry) -> Result<(), String> {
+pub fn write(stored: &mut Vec<Arc<ConfigEntry>>, entry: ConfigEntry) -> Result<(), GraphError> {
     let entry = Arc::new(entry);
     let after = Proposed { entries: &*stored, kind: entry.kind(), name: entry.name(), entry: Some(entry.clone()) };
     rules::check(&after, rules::Limits::Write)?;
@@ -46,7 +49,7 @@ pub fn write(stored: &mut Vec<Arc<ConfigEntry>>, entry: ConfigEntry) -> Result<(
 }
 
 /// Removes an entry if the graph check allows it.
-pub fn remove(stored: &mut Vec<Arc<ConfigEntry>>, kind: Kind, name: &str) -> Result<(), String> {
+pub fn remove(stored: &mut Vec<Arc<ConfigEntry>>, kind: Kind, name: &str) -> Result<(), GraphError> {
     rules::check(&Proposed { entries: &*stored, kind, name, entry: None }, rules::Limits::Write)?;
     assert!(stored.named(kind, name).is_some(), "the entry exists");
     stored.retain(|other| other.kind() != kind || other.name() != name);

@@ -95,7 +95,7 @@ fn malformed_entries_are_rejected() {
             "1 error occurred:\n\t* invalid config key \"Namespace\", namespaces are a consul enterprise feature\n\n",
         ),
     ] {
-        assert_eq!(ConfigEntry::read(body.clone()).expect_err("rejected"), expected, "{body}");
+        assert_eq!(ConfigEntry::read(body.clone()).expect_err("rejected").to_string(), expected, "{body}");
     }
     assert!(ConfigEntry::read(json!({"Kind": "service-defaults", "Name": []})).is_err());
     assert!(ConfigEntry::read(json!({"Kind": "service-splitter", "Name": "a", "Splits": [{"Weight": "x"}]})).is_err());

@@ -183,7 +183,7 @@ impl Endpoint for IntentionApply {
             if let Some(source) = written.filter(|source| !source.permissions.is_empty()) {
                 run_offloaded(|| {
                     budget::check_source(source)?;
-                    source.check_matchers("").map_err(validation_error)
+                    source.check_matchers().map_err(validation_error)
                 })
                 .await?;
             }

@@ -43,9 +43,9 @@ pub(crate) async fn propose_checked(server: &Server, mut command: Command) -> Re
     proposal.await.map_err(failed)?
 }
 
-/// Wraps a config entry validation message in an error.
-fn validation_error(message: String) -> Error {
-    Error::new(message)
+/// Converts a validation error to an RPC error without a kind.
+fn validation_error(error: impl std::error::Error) -> Error {
+    Error::new(error.to_string())
 }
 
 /// Parses a config entry kind.

@@ -26,13 +26,13 @@ impl Tables {
 
 impl Writer {
     /// Stores auth methods atomically.
-    pub fn set_methods(&mut self, request: &AclAuthMethodBatchSet) -> Result<Outcome, String> {
+    pub fn set_methods(&mut self, request: &AclAuthMethodBatchSet) -> Result<Outcome, AuthMethodError> {
         for method in &request.auth_methods {
             if method.name.is_empty() {
-                return Err("Missing ACL Auth Method Name".into());
+                return Err(AuthMethodError::MissingName);
             }
             if method.kind.is_empty() {
-                return Err("Missing ACL Auth Method Type".into());
+                return Err(AuthMethodError::MissingType);
             }
             let create_index = created(self.tables.method(&method.name).map(|stored| stored.create_index), self.index);
             self.put_method(AuthMethod { create_index, modify_index: self.index, ..method.clone() });
@@ -72,16 +72,16 @@ impl Writer {
     }
 
     /// Stores binding rules atomically.
-    pub fn set_rules(&mut self, request: &AclBindingRuleBatchSet) -> Result<Outcome, String> {
+    pub fn set_rules(&mut self, request: &AclBindingRuleBatchSet) -> Result<Outcome, BindingRuleError> {
         for rule in &request.binding_rules {
             if rule.id.is_empty() {
-                return Err("Missing ACL Binding Rule ID".into());
+                return Err(BindingRuleError::MissingId);
             }
             if rule.auth_method.is_empty() {
-                return Err("Missing ACL Binding Rule Auth Method".into());
+                return Err(BindingRuleError::MissingAuthMethod);
             }
             if self.tables.method(&rule.auth_method).is_none() {
-                return Err(format!("cannot find auth method with name {:?}", rule.auth_method));
+                return Err(BindingRuleError::UnknownAuthMethod(rule.auth_method.clone()));
             }
             let create_index = created(self.tables.rule(&rule.id).map(|stored| stored.create_index), self.index);
             self.put_rule(BindingRule { create_index, modify_index: self.index, ..rule.clone() });
@@ -161,4 +161,24 @@ impl Snapshot {
         let rows = rows.iter_prefix(&prefix).map(|slot| slot.value.clone()).collect();
         (self.rule_index(ws), rows)
     }
+}
+
+/// An error writing an auth method.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AuthMethodError {
+    #[error("Missing ACL Auth Method Name")]
+    MissingName,
+    #[error("Missing ACL Auth Method Type")]
+    MissingType,
+}
+
+/// An error writing a binding rule.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BindingRuleError {
+    #[error("Missing ACL Binding Rule ID")]
+    MissingId,
+    #[error("Missing ACL Binding Rule Auth Method")]
+    MissingAuthMethod,
+    #[error("cannot find auth method with name {0:?}")]
+    UnknownAuthMethod(String),
 }

@@ -10,7 +10,10 @@ mod policies;
 mod roles;
 mod tokens;
 
-pub use tokens::TokenFilter;
+pub use methods::{AuthMethodError, BindingRuleError};
+pub use policies::PolicyError;
+pub use roles::RoleError;
+pub use tokens::{TokenError, TokenFilter};
 
 use crate::storage::key::{join, lower};
 use crate::storage::radix::Slot;

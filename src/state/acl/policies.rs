@@ -26,36 +26,36 @@ impl Tables {
 impl Writer {
     /// Validates policy links before a write and fills in current names. `missing` allows dangling
     /// links.
-    pub(super) fn checked_policies(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, String> {
+    pub(super) fn checked_policies(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, PolicyError> {
         let name = |link: &AclLink| match self.tables.policy_name(&link.id) {
             Some(name) => Ok(AclLink { id: link.id.clone(), name: name.to_owned() }),
             None if missing && !link.id.is_empty() => Ok(link.clone()),
-            None => Err(format!("No such ACL policy with ID {:?}", link.id)),
+            None => Err(PolicyError::NotFound(link.id.clone())),
         };
         links.iter().map(name).collect()
     }
 
     /// Stores policies atomically. Changes to built-in policies are not checked here, because
     /// policies replicated from a primary datacenter of another version have different rules.
-    pub fn set_policies(&mut self, request: &AclPolicyBatchSet) -> Result<Outcome, String> {
+    pub fn set_policies(&mut self, request: &AclPolicyBatchSet) -> Result<Outcome, PolicyError> {
         request.policies.iter().try_for_each(|policy| self.set_policy(policy, &request.policies))?;
         Ok(Outcome::Done)
     }
 
     /// Stores one policy. It may take a name that another policy of the same batch gives up.
-    fn set_policy(&mut self, policy: &AclPolicy, batch: &[AclPolicy]) -> Result<(), String> {
+    fn set_policy(&mut self, policy: &AclPolicy, batch: &[AclPolicy]) -> Result<(), PolicyError> {
         if policy.id.is_empty() {
-            return Err("Missing ACL Policy ID".into());
+            return Err(PolicyError::MissingId);
         }
         if policy.name.is_empty() {
-            return Err("Missing ACL Policy Name".into());
+            return Err(PolicyError::MissingName);
         }
         let keeps = |other: &AclPolicy| {
             let gives_up = |next: &AclPolicy| next.id == other.id && lower(&next.name) != lower(&other.name);
             other.id != policy.id && !batch.iter().any(gives_up)
         };
         if self.tables.policy_named(&policy.name).is_some_and(|other| keeps(other)) {
-            return Err(format!("Invalid Policy: A Policy with Name {:?} already exists", policy.name));
+            return Err(PolicyError::NameTaken(policy.name.clone()));
         }
         let create_index = created(self.tables.policy(&policy.id).map(|stored| stored.create_index), self.index);
         self.put_policy(AclPolicy { create_index, modify_index: self.index, ..policy.clone() });
@@ -88,10 +88,10 @@ impl Writer {
     }
 
     /// Deletes policies. Missing ones are ignored.
-    pub fn delete_policies(&mut self, request: &AclPolicyBatchDelete) -> Result<Outcome, String> {
+    pub fn delete_policies(&mut self, request: &AclPolicyBatchDelete) -> Result<Outcome, PolicyError> {
         for id in &request.policy_ids {
             if let Some(builtin) = BuiltinPolicy::with_id(id) {
-                return Err(format!("Deletion of the builtin {} policy is not permitted", builtin.name));
+                return Err(PolicyError::BuiltIn(builtin.name));
             }
             let Some(row) = self.tables.acl.policies.remove(&join(&[id])) else { continue };
             self.unlink_policy_name(&row.value);
@@ -140,4 +140,19 @@ impl Snapshot {
     pub fn acl_has_management_policy(&self) -> bool {
         self.tables().policy(GLOBAL_MANAGEMENT_ID).is_some()
     }
+}
+
+/// An error writing, deleting or linking to a policy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PolicyError {
+    #[error("Missing ACL Policy ID")]
+    MissingId,
+    #[error("Missing ACL Policy Name")]
+    MissingName,
+    #[error("Invalid Policy: A Policy with Name {0:?} already exists")]
+    NameTaken(String),
+    #[error("Deletion of the builtin {0} policy is not permitted")]
+    BuiltIn(&'static str),
+    #[error("No such ACL policy with ID {0:?}")]
+    NotFound(String),
 }

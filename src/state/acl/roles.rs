@@ -1,6 +1,6 @@
 //! State store for ACL roles.
 
-use super::{created, ids, link_row, refresh_links, unlink_row};
+use super::{PolicyError, created, ids, link_row, refresh_links, unlink_row};
 use crate::storage::index::Table;
 use crate::storage::key::{Key, join, lower};
 use crate::storage::radix::Slot;
@@ -25,35 +25,35 @@ impl Tables {
 impl Writer {
     /// Validates role links before a write and fills in current names. `missing` allows dangling
     /// links.
-    pub(super) fn checked_roles(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, String> {
+    pub(super) fn checked_roles(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, RoleError> {
         let name = |link: &AclLink| match self.tables.role_name(&link.id) {
             Some(name) => Ok(AclLink { id: link.id.clone(), name: name.to_owned() }),
             None if missing && !link.id.is_empty() => Ok(link.clone()),
-            None => Err(format!("No such ACL role with ID {:?}", link.id)),
+            None => Err(RoleError::NotFound(link.id.clone())),
         };
         links.iter().map(name).collect()
     }
 
     /// Stores roles atomically.
-    pub fn set_roles(&mut self, request: &AclRoleBatchSet) -> Result<Outcome, String> {
+    pub fn set_roles(&mut self, request: &AclRoleBatchSet) -> Result<Outcome, RoleError> {
         request.roles.iter().try_for_each(|role| self.set_role(role, request))?;
         Ok(Outcome::Done)
     }
 
     /// Stores one role. It may take a name that another role of the same batch gives up.
-    fn set_role(&mut self, role: &AclRole, batch: &AclRoleBatchSet) -> Result<(), String> {
+    fn set_role(&mut self, role: &AclRole, batch: &AclRoleBatchSet) -> Result<(), RoleError> {
         if role.id.is_empty() {
-            return Err("Missing ACL Role ID".into());
+            return Err(RoleError::MissingId);
         }
         if role.name.is_empty() {
-            return Err("Missing ACL Role Name".into());
+            return Err(RoleError::MissingName);
         }
         let keeps = |other: &AclRole| {
             let gives_up = |next: &AclRole| next.id == other.id && lower(&next.name) != lower(&other.name);
             other.id != role.id && !batch.roles.iter().any(gives_up)
         };
         if self.tables.role_named(&role.name).is_some_and(|other| keeps(other)) {
-            return Err(format!("Invalid Role: A Role with Name {:?} already exists", role.name));
+            return Err(RoleError::NameTaken(role.name.clone()));
         }
         let policies = self.checked_policies(&role.policies, batch.allow_missing_links)?;
         let create_index = created(self.tables.role(&role.id).map(|stored| stored.create_index), self.index);
@@ -155,4 +155,19 @@ impl Snapshot {
         let rows = super::distinct(ids).filter_map(|id| self.acl_role(ws, id).1).collect();
         (self.role_index(ws), rows)
     }
+}
+
+/// An error writing or linking to a role.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RoleError {
+    #[error("Missing ACL Role ID")]
+    MissingId,
+    #[error("Missing ACL Role Name")]
+    MissingName,
+    #[error("Invalid Role: A Role with Name {0:?} already exists")]
+    NameTaken(String),
+    #[error("No such ACL role with ID {0:?}")]
+    NotFound(String),
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
 }

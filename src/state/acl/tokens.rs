@@ -1,6 +1,6 @@
 //! State store for ACL tokens and the ACL bootstrap.
 
-use super::{BOOTSTRAP, created, ids, link_row, refresh_links, unlink_row};
+use super::{BOOTSTRAP, PolicyError, RoleError, created, ids, link_row, refresh_links, unlink_row};
 use crate::storage::index::Table;
 use crate::storage::key::{Key, join};
 use crate::storage::radix::Slot;
@@ -12,7 +12,7 @@ use tribune_messages::acl::AclTokenListRequest;
 use tribune_types::acl::{
     ANONYMOUS_ACCESSOR, AclBootstrapEntry, AclLink, AclRole, AclToken, AclTokenBatchDelete, AclTokenBatchSet,
 };
-use tribune_types::{Error, Index, Result, Timestamp};
+use tribune_types::{Index, Result, Timestamp};
 
 /// Returns the key prefix that separates local from global tokens.
 const fn locality(local: bool) -> &'static str {
@@ -45,15 +45,14 @@ impl Tables {
 
 impl Writer {
     /// Creates the bootstrap token. Bootstrapping again requires the reset index.
-    pub fn bootstrap_acl(&mut self, request: &AclBootstrapEntry) -> Result<Outcome> {
+    pub fn bootstrap_acl(&mut self, request: &AclBootstrapEntry) -> Result<Outcome, TokenError> {
         if let Some(index) = self.tables.indexes.named(BOOTSTRAP).filter(|index| *index > 0) {
             let reset = request.reset_index;
             if reset == 0 {
-                return Err(Error::denied(&format!("ACL bootstrap no longer allowed (reset index: {index})")));
+                return Err(TokenError::AlreadyBootstrapped(index));
             }
             if reset != index {
-                let message = format!("Invalid bootstrap reset index (specified {reset}, reset index: {index})");
-                return Err(Error::new(message));
+                return Err(TokenError::WrongResetIndex { given: reset, expected: index });
             }
         }
         self.set_token(&request.token, &AclTokenBatchSet::default())?;
@@ -62,28 +61,28 @@ impl Writer {
     }
 
     /// Stores tokens atomically.
-    pub fn set_tokens(&mut self, request: &AclTokenBatchSet) -> Result<Outcome> {
+    pub fn set_tokens(&mut self, request: &AclTokenBatchSet) -> Result<Outcome, TokenError> {
         request.tokens.iter().try_for_each(|token| self.set_token(token, request))?;
         Ok(Outcome::Done)
     }
 
-    fn set_token(&mut self, token: &AclToken, options: &AclTokenBatchSet) -> Result<()> {
+    fn set_token(&mut self, token: &AclToken, options: &AclTokenBatchSet) -> Result<(), TokenError> {
         if token.secret_id.is_empty() {
-            return Err("Missing ACL Token SecretID".into());
+            return Err(TokenError::MissingSecret);
         }
         if token.accessor_id.is_empty() {
-            return Err("Missing ACL Token AccessorID".into());
+            return Err(TokenError::MissingAccessor);
         }
         let stored = self.tables.token(&token.accessor_id);
         if options.cas && stored.map_or(0, |stored| stored.modify_index) != token.modify_index {
             return Ok(());
         }
         if stored.is_some_and(|stored| stored.secret_id != token.secret_id) {
-            return Err("The ACL Token SecretID field is immutable".into());
+            return Err(TokenError::SecretChanged);
         }
         let owner = self.tables.acl.tokens_by_secret.get(token.secret_id.as_bytes());
         if owner.is_some_and(|owner| !owner.value.accessor_id.eq_ignore_ascii_case(&token.accessor_id)) {
-            return Err("The ACL Token AccessorID field is immutable".into());
+            return Err(TokenError::AccessorChanged);
         }
         let create_index = created(stored.map(|stored| stored.create_index), self.index);
         let mut row = AclToken { create_index, modify_index: self.index, ..token.clone() };
@@ -93,10 +92,10 @@ impl Writer {
             && !options.from_replication
             && !self.tables.acl.methods.contains(&join(&[name]))
         {
-            return Err(Error::new(format!("No such ACL auth method with name {name:?}")));
+            return Err(TokenError::UnknownAuthMethod(name.to_owned()));
         }
         if options.prohibit_unprivileged && !self.is_privileged(&row) {
-            return Err(Error::denied(""));
+            return Err(TokenError::Unprivileged);
         }
         self.put_token(row);
         Ok(())
@@ -161,10 +160,10 @@ impl Writer {
     }
 
     /// Deletes tokens. Missing ones are ignored.
-    pub fn delete_tokens(&mut self, request: &AclTokenBatchDelete) -> Result<Outcome, String> {
+    pub fn delete_tokens(&mut self, request: &AclTokenBatchDelete) -> Result<Outcome, TokenError> {
         for accessor in &request.token_ids {
             if accessor == ANONYMOUS_ACCESSOR {
-                return Err("Deletion of the builtin anonymous token is not permitted".into());
+                return Err(TokenError::AnonymousDeleted);
             }
             self.delete_token(accessor);
         }
@@ -209,7 +208,7 @@ impl<'a> TokenFilter<'a> {
         let filter = set.next().map_or(TokenFilter::All, |(value, filter)| filter(value));
         match set.next() {
             None => Ok(filter),
-            Some(_) => Err(Error::new("can only filter by one of policy, role, serviceName, or methodName at a time")),
+            Some(_) => Err(TokenError::MultipleFilters.into()),
         }
     }
 }
@@ -304,4 +303,33 @@ impl Snapshot {
         let mut ends = self.tables().acl.tokens_by_expiration.iter_prefix(&join(&[locality(local)]));
         ends.next().and_then(|slot| slot.value.expiration_time)
     }
+}
+
+/// An error writing, deleting or listing tokens.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TokenError {
+    #[error("ACL bootstrap no longer allowed (reset index: {0})")]
+    AlreadyBootstrapped(Index),
+    #[error("Invalid bootstrap reset index (specified {given}, reset index: {expected})")]
+    WrongResetIndex { given: Index, expected: Index },
+    #[error("Missing ACL Token SecretID")]
+    MissingSecret,
+    #[error("Missing ACL Token AccessorID")]
+    MissingAccessor,
+    #[error("The ACL Token SecretID field is immutable")]
+    SecretChanged,
+    #[error("The ACL Token AccessorID field is immutable")]
+    AccessorChanged,
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
+    #[error(transparent)]
+    Role(#[from] RoleError),
+    #[error("No such ACL auth method with name {0:?}")]
+    UnknownAuthMethod(String),
+    #[error("the token would grant no privileges")]
+    Unprivileged,
+    #[error("Deletion of the builtin anonymous token is not permitted")]
+    AnonymousDeleted,
+    #[error("can only filter by one of policy, role, serviceName, or methodName at a time")]
+    MultipleFilters,
 }

@@ -1,7 +1,8 @@
 //! The `checks` table. A critical check invalidates the sessions that depend on it
 //! (`spec/semantics.md` 2, 5.5, 7.6).
 
-use crate::catalog::nodes::{MISSING_NODE, cas_matches};
+use crate::catalog::nodes::{MissingNode, cas_matches};
+use crate::sessions::SessionError;
 use crate::storage::index::Table;
 use crate::storage::key::join;
 use crate::storage::radix::Slot;
@@ -10,7 +11,7 @@ use crate::storage::watch::Space;
 use std::sync::Arc;
 use tribune_types::same::same_check;
 use tribune_types::validate::CheckBudget;
-use tribune_types::{Error, HealthCheck, Index, Session};
+use tribune_types::{HealthCheck, Index, Session};
 
 /// Type of a check whose status mirrors the sessions with a given name.
 const SESSION_CHECK: &str = "session";
@@ -30,27 +31,25 @@ impl Tables {
 impl Writer {
     /// Charges what a check copies from its service. This happens when the entry is applied, because the service can change
     /// between the leader's validation and the commit.
-    pub fn charge_check(&self, budget: &mut CheckBudget, check: &HealthCheck) -> tribune_types::Result<()> {
+    pub fn charge_check(&self, budget: &mut CheckBudget, check: &HealthCheck) -> Result<(), CheckError> {
         match self.tables.service(&check.node, &check.service_id) {
-            Some(service) if !budget.charge(service, 1) => {
-                Err(Error::new("Names and tags of the services are too long for this many checks in one request"))
-            }
+            Some(service) if !budget.charge(service, 1) => Err(CheckError::OverBudget),
             _ => Ok(()),
         }
     }
 
     /// Inserts or changes a check; the caller's indexes are ignored.
-    pub fn ensure_check(&mut self, check: &HealthCheck) -> Result<(), String> {
+    pub fn ensure_check(&mut self, check: &HealthCheck) -> Result<(), CheckError> {
         let mut row = HealthCheck { peer_name: self.peer.clone(), ..check.clone() };
         if row.status.is_empty() {
             row.status = "critical".into();
         }
         if self.tables.node(&row.node).is_none() {
-            return Err(MISSING_NODE.into());
+            return Err(MissingNode.into());
         }
         if !row.service_id.is_empty() {
             let Some(service) = self.tables.service(&row.node, &row.service_id) else {
-                return Err("Missing service registration".into());
+                return Err(CheckError::MissingService);
             };
             row.service_name = service.service.clone();
             row.service_tags = service.tags.clone().unwrap_or_default();
@@ -158,13 +157,13 @@ impl Writer {
 
     /// Validates that a session's checks exist and are not critical. Checks of type `session` may
     /// be critical.
-    pub fn session_checks_pass(&self, session: &Session) -> Result<(), String> {
+    pub fn session_checks_pass(&self, session: &Session) -> Result<(), SessionError> {
         for id in session.check_ids() {
             let Some(check) = self.tables.check(&session.node, id) else {
-                return Err(format!("Missing check '{id}' registration"));
+                return Err(SessionError::MissingCheck(id.to_string()));
             };
             if check.status == "critical" && check.kind != SESSION_CHECK {
-                return Err(format!("Check '{id}' is in critical state"));
+                return Err(SessionError::CriticalCheck(id.to_string()));
             }
         }
         Ok(())
@@ -172,7 +171,7 @@ impl Writer {
 
     /// Writes a check if `modify_index` matches the stored row (0 if there is none). Returns
     /// whether it matched.
-    pub fn ensure_check_cas(&mut self, check: &HealthCheck) -> Result<bool, String> {
+    pub fn ensure_check_cas(&mut self, check: &HealthCheck) -> Result<bool, CheckError> {
         let stored = self.tables.check(&check.node, &check.check_id).map(|row| row.modify_index);
         if !cas_matches(stored, check.modify_index) {
             return Ok(false);
@@ -188,4 +187,15 @@ impl Writer {
         }
         matches
     }
+}
+
+/// An error writing a health check.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CheckError {
+    #[error(transparent)]
+    MissingNode(#[from] MissingNode),
+    #[error("Missing service registration")]
+    MissingService,
+    #[error("Names and tags of the services are too long for this many checks in one request")]
+    OverBudget,
 }

@@ -2,6 +2,9 @@
 //! rules and queries as the local one, so a peer can never modify rows that are not its own. Only
 //! virtual IPs are shared, because a host has a single range for them.
 
+use crate::catalog::checks::CheckError;
+use crate::catalog::nodes::NodeError;
+use crate::catalog::services::ServiceError;
 use crate::storage::index::{Indexes, Table};
 use crate::storage::key::join;
 use crate::storage::radix::Slot;
@@ -35,7 +38,7 @@ impl Writer {
 
     /// Replaces the instances of an imported service. Does nothing if the peering is gone or
     /// inactive.
-    pub fn import(&mut self, request: &ImportRequest) -> Result<Outcome, String> {
+    pub fn import(&mut self, request: &ImportRequest) -> Result<Outcome, ImportError> {
         let Some(peering) = self.tables.peerings.rows.iter().find(|slot| slot.value.id == request.peer_id) else {
             return Ok(Outcome::Done);
         };
@@ -46,7 +49,7 @@ impl Writer {
         Ok(Outcome::Done)
     }
 
-    fn replace_service(&mut self, service: &str, instances: &[CheckServiceNode]) -> Result<(), String> {
+    fn replace_service(&mut self, service: &str, instances: &[CheckServiceNode]) -> Result<(), ImportError> {
         let before: Vec<(String, String)> = self.instance_keys(service);
         let mut retained = BTreeSet::new();
         // Writing a node touches every service on it, so only the last version of each node is written, and only once.
@@ -56,10 +59,10 @@ impl Writer {
         for instance in instances {
             let (node, id) = (&instance.node.node, &instance.service.id);
             if !is_same(&instance.service.service, service) {
-                return Err(format!(
-                    "instance of service {:?} found in the update for service {service:?}",
-                    instance.service.service
-                ));
+                return Err(ImportError::ForeignInstance {
+                    found: instance.service.service.clone(),
+                    service: service.to_owned(),
+                });
             }
             retained.insert((folded(node).into_owned(), folded(id).into_owned()));
             let identity = (node, &instance.node.id);
@@ -138,4 +141,17 @@ impl Snapshot {
         }
         names
     }
+}
+
+/// An error importing a service from a peer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ImportError {
+    #[error("instance of service {found:?} found in the update for service {service:?}")]
+    ForeignInstance { found: String, service: String },
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+    #[error(transparent)]
+    Check(#[from] CheckError),
 }

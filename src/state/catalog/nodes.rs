@@ -10,8 +10,10 @@ use tribune_types::check::SERF_CHECK;
 use tribune_types::same::same_node;
 use tribune_types::{Index, Node, NodeService, RegisterRequest};
 
-/// Error message for a write that names an unregistered node.
-pub const MISSING_NODE: &str = "Missing node registration";
+/// A write names a node that is not registered.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Missing node registration")]
+pub struct MissingNode;
 
 impl Tables {
     /// Returns a node by name.
@@ -60,7 +62,7 @@ impl Writer {
     }
 
     /// Inserts or updates a node, ignoring the caller's indexes. Fails on a name or ID conflict.
-    pub fn ensure_node(&mut self, mut node: Node) -> Result<(), String> {
+    pub fn ensure_node(&mut self, mut node: Node) -> Result<(), NodeError> {
         node.peer_name.clone_from(&self.peer);
         let mut existing = None;
         if !node.id.is_empty() {
@@ -69,15 +71,17 @@ impl Writer {
                 Some(old) if old.node != node.node => {
                     let checked =
                         self.check_name_conflict(&node, false).and_then(|()| self.check_id_conflict(&node, old));
-                    checked.map_err(|reason| {
-                        format!("Error while renaming Node ID: {:?} ({}): {reason}", node.id, node.address)
+                    checked.map_err(|source| NodeError::Rename {
+                        id: node.id.clone(),
+                        address: node.address.clone(),
+                        source: Box::new(source),
                     })?;
                     self.delete_node(&old.node);
                 }
                 Some(_) => {}
                 None => self
                     .check_name_conflict(&node, true)
-                    .map_err(|reason| format!("Error while renaming Node ID: {:?}: {reason}", node.id))?,
+                    .map_err(|source| NodeError::NewId { id: node.id.clone(), source: Box::new(source) })?,
             }
         }
         let existing = existing.or_else(|| self.tables.node(&node.node).cloned());
@@ -115,7 +119,7 @@ impl Writer {
 
     /// Rejects a name that belongs to another node, unless that node is no longer alive in gossip
     /// (`spec/semantics.md` 5.3).
-    fn check_name_conflict(&self, node: &Node, may_take_row_without_id: bool) -> Result<(), String> {
+    fn check_name_conflict(&self, node: &Node, may_take_row_without_id: bool) -> Result<(), NodeConflict> {
         let Some(other) = self.tables.node(&node.node).filter(|other| id_key(&other.id) != id_key(&node.id)) else {
             return Ok(());
         };
@@ -123,21 +127,23 @@ impl Writer {
             return Ok(());
         }
         if self.is_alive(other) {
-            return Err(format!(
-                "Node name {} is reserved by node {} with name {} ({})",
-                node.node, other.id, other.node, other.address
-            ));
+            return Err(NodeConflict::Name {
+                name: node.node.clone(),
+                owner_id: other.id.clone(),
+                owner: other.node.clone(),
+                address: other.address.clone(),
+            });
         }
         Ok(())
     }
 
     /// Rejects renaming a node that is alive in gossip: the same ID under another name indicates a
     /// cloned machine. Consul instead deletes the old node with everything on it.
-    fn check_id_conflict(&self, node: &Node, owner: &Node) -> Result<(), String> {
+    fn check_id_conflict(&self, node: &Node, owner: &Node) -> Result<(), NodeConflict> {
         if lower(&owner.node) == lower(&node.node) || !self.is_alive(owner) {
             return Ok(());
         }
-        Err(format!("Node ID {} belongs to node {} ({}), which is alive", node.id, owner.node, owner.address))
+        Err(NodeConflict::Id { id: node.id.clone(), owner: owner.node.clone(), address: owner.address.clone() })
     }
 
     /// Returns whether the node has a non-critical `serfHealth` check. External nodes have none.
@@ -192,7 +198,7 @@ impl Writer {
 
     /// Writes a node if `modify_index` matches the stored row (0 if there is none). Returns whether
     /// it matched.
-    pub fn ensure_node_cas(&mut self, node: Node) -> Result<bool, String> {
+    pub fn ensure_node_cas(&mut self, node: Node) -> Result<bool, NodeError> {
         let stored = self.tables.node(&node.node).map(|row| row.modify_index);
         if !cas_matches(stored, node.modify_index) {
             return Ok(false);
@@ -229,4 +235,22 @@ pub fn request_node(request: &RegisterRequest) -> Node {
 /// Returns the node part of a composite key, which follows `skip` other parts.
 pub fn node_part<T: Clone>(slot: &Slot<T>, skip: usize) -> &[u8] {
     parts(slot.key()).nth(skip).expect("composite keys hold the node")
+}
+
+/// An error writing a node.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NodeError {
+    #[error("Error while renaming Node ID: {id:?} ({address}): {source}")]
+    Rename { id: String, address: String, source: Box<NodeConflict> },
+    #[error("Error while renaming Node ID: {id:?}: {source}")]
+    NewId { id: String, source: Box<NodeConflict> },
+}
+
+/// A name or ID that belongs to another node, which is alive.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NodeConflict {
+    #[error("Node name {name} is reserved by node {owner_id} with name {owner} ({address})")]
+    Name { name: String, owner_id: String, owner: String, address: String },
+    #[error("Node ID {id} belongs to node {owner} ({address}), which is alive")]
+    Id { id: String, owner: String, address: String },
 }

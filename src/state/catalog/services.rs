@@ -1,6 +1,7 @@
 //! The `services` table and its indexes by name, kind and mesh destination (`spec/semantics.md` 2.3, 5.5).
 
-use crate::catalog::nodes::{MISSING_NODE, cas_matches};
+use crate::catalog::nodes::{MissingNode, cas_matches};
+use crate::mesh::virtual_ips::VirtualIpsExhausted;
 use crate::storage::index::Table;
 use crate::storage::key::join;
 use crate::storage::radix::Slot;
@@ -40,9 +41,9 @@ impl Tables {
 
 impl Writer {
     /// Inserts or changes an instance; the caller's indexes are ignored.
-    pub fn ensure_service(&mut self, node: &str, service: &NodeService) -> Result<(), String> {
+    pub fn ensure_service(&mut self, node: &str, service: &NodeService) -> Result<(), ServiceError> {
         if self.tables.node(node).is_none() {
-            return Err(MISSING_NODE.into());
+            return Err(MissingNode.into());
         }
         let mut row = NodeService { peer_name: self.peer.clone(), ..service.clone() };
         // The RPC endpoint sets weights; rows that bypass it get the default.
@@ -66,7 +67,7 @@ impl Writer {
     }
 
     /// Adds the service's virtual IP to the tagged addresses of a mesh endpoint.
-    fn tag_virtual_ip(&mut self, row: &mut NodeService) -> Result<(), String> {
+    fn tag_virtual_ip(&mut self, row: &mut NodeService) -> Result<(), VirtualIpsExhausted> {
         let offset = match connect_name(row).map(str::to_owned) {
             Some(name) => self.assign_virtual_ip(&name)?,
             None => {
@@ -183,7 +184,7 @@ impl Writer {
 
     /// Writes an instance if `modify_index` matches the stored row (0 if there is none). Returns
     /// whether it matched.
-    pub fn ensure_service_cas(&mut self, node: &str, service: &NodeService) -> Result<bool, String> {
+    pub fn ensure_service_cas(&mut self, node: &str, service: &NodeService) -> Result<bool, ServiceError> {
         let stored = self.tables.service(node, &service.id).map(|row| row.modify_index);
         if !cas_matches(stored, service.modify_index) {
             return Ok(false);
@@ -199,4 +200,13 @@ impl Writer {
         }
         matches
     }
+}
+
+/// An error writing a service instance.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ServiceError {
+    #[error(transparent)]
+    MissingNode(#[from] MissingNode),
+    #[error(transparent)]
+    VirtualIps(#[from] VirtualIpsExhausted),
 }

@@ -26,12 +26,12 @@ pub struct CaTables {
 
 impl Writer {
     /// Applies a CA operation.
-    pub fn apply_ca(&mut self, request: &CaRequest) -> Result<Outcome, String> {
-        let config = || request.config.as_ref().ok_or("missing CA configuration");
-        let roots = || request.roots.as_deref().ok_or("missing CA roots");
-        let state = || request.provider_state.as_ref().ok_or("missing CA provider state");
+    pub fn apply_ca(&mut self, request: &CaRequest) -> Result<Outcome, CaError> {
+        let config = || request.config.as_ref().ok_or(CaError::MissingConfig);
+        let roots = || request.roots.as_deref().ok_or(CaError::MissingRoots);
+        let state = || request.provider_state.as_ref().ok_or(CaError::MissingProviderState);
         let done = match request.op {
-            CaOp::Nothing => return Err("Invalid CA operation ''".into()),
+            CaOp::Nothing => return Err(CaError::MissingOp),
             CaOp::SetConfig => self.set_ca_config(config()?),
             CaOp::SetRoots => self.set_ca_roots(request.index, roots()?)?,
             CaOp::SetRootsConfig => {
@@ -87,12 +87,12 @@ impl Writer {
         self.touched.table(Table::CaRoots);
     }
 
-    fn set_ca_roots(&mut self, index: Index, roots: &[CaRoot]) -> Result<bool, String> {
+    fn set_ca_roots(&mut self, index: Index, roots: &[CaRoot]) -> Result<bool, CaError> {
         if roots.iter().filter(|root| root.active).count() != 1 {
-            return Err("there must be exactly one active CA root".into());
+            return Err(CaError::NotOneActiveRoot);
         }
         if roots.iter().any(|root| root.id.is_empty()) {
-            return Err("missing ID of a CA root".into());
+            return Err(CaError::MissingRootId);
         }
         if self.tables.indexes.table(Table::CaRoots) != index {
             return Ok(false);
@@ -162,4 +162,21 @@ impl Snapshot {
     pub fn ca_states(&self) -> Vec<Arc<CaProviderState>> {
         self.tables().ca.states.iter().map(|slot| slot.value.clone()).collect()
     }
+}
+
+/// An error applying a CA operation.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CaError {
+    #[error("Invalid CA operation ''")]
+    MissingOp,
+    #[error("missing CA configuration")]
+    MissingConfig,
+    #[error("missing CA roots")]
+    MissingRoots,
+    #[error("missing CA provider state")]
+    MissingProviderState,
+    #[error("there must be exactly one active CA root")]
+    NotOneActiveRoot,
+    #[error("missing ID of a CA root")]
+    MissingRootId,
 }

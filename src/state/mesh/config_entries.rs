@@ -5,6 +5,7 @@
 //! which takes a change of leader, or if the command comes from a version that did not check on the leader.
 
 use crate::catalog::nodes::cas_matches;
+use crate::catalog::services::ServiceError;
 use crate::mesh::gateway_vips::linked;
 use crate::mesh::virtual_ips::names_a_service;
 use crate::storage::index::Table;
@@ -15,7 +16,7 @@ use crate::storage::watch::Space;
 use crate::{Command, Outcome, Snapshot, WatchSet};
 use std::cell::RefCell;
 use std::sync::Arc;
-use tribune_mesh::graph::Limits;
+use tribune_mesh::graph::{GraphError, Limits};
 use tribune_mesh::set::Proposed;
 use tribune_mesh::wire::{ConfigEntryOp, ConfigEntryRequest};
 use tribune_mesh::{ConfigEntry, Entries, Kind, budget, gateways, graph, set};
@@ -80,7 +81,7 @@ impl Tables {
     }
 
     /// Runs the graph check for a change.
-    fn check_change(&self, change: &Change, limits: Limits) -> Result<(), Error> {
+    fn check_change(&self, change: &Change, limits: Limits) -> Result<(), ConfigEntryError> {
         let (kind, name, entry) = match change {
             Change::Set(entry) => (entry.kind(), entry.name(), Some(Arc::new(entry.clone()))),
             Change::Delete(kind, name) if self.named(*kind, name).is_none() => return Ok(()),
@@ -118,14 +119,14 @@ impl Snapshot {
 
 impl Writer {
     /// Applies a change of one entry.
-    pub fn apply_config_entry(&mut self, request: &ConfigEntryRequest) -> Result<Outcome, Error> {
+    pub fn apply_config_entry(&mut self, request: &ConfigEntryRequest) -> Result<Outcome, ConfigEntryError> {
         let Some(change) = self.tables.entry_change(request) else { return Ok(Outcome::Bool(false)) };
         self.apply_entry_change(change, request.checked_at)?;
         Ok(Outcome::Bool(true))
     }
 
     /// Makes a change, after the graph check unless the leader has run it against the current entries.
-    pub fn apply_entry_change(&mut self, change: Change, checked_at: Option<Index>) -> Result<(), Error> {
+    pub fn apply_entry_change(&mut self, change: Change, checked_at: Option<Index>) -> Result<(), ConfigEntryError> {
         match checked_at {
             Some(index) if index == self.tables.indexes.table(Table::ConfigEntries) => {}
             Some(_) => self.tables.check_change(&change, Limits::Write)?,
@@ -138,7 +139,7 @@ impl Writer {
     }
 
     /// Stores an entry and assigns its virtual IPs.
-    fn set_config_entry(&mut self, mut entry: ConfigEntry) -> Result<(), String> {
+    fn set_config_entry(&mut self, mut entry: ConfigEntry) -> Result<(), ServiceError> {
         let (kind, name) = (entry.kind(), entry.name().to_owned());
         let created = self.tables.named(kind, &name).map_or(self.index, |stored| stored.create_index());
         entry.set_indexes(created, self.index);
@@ -152,7 +153,7 @@ impl Writer {
     }
 
     /// Deletes an entry. A missing one is ignored.
-    fn delete_config_entry(&mut self, kind: Kind, name: &str) -> Result<(), String> {
+    fn delete_config_entry(&mut self, kind: Kind, name: &str) -> Result<(), ServiceError> {
         let Some(stored) = self.tables.named(kind, name) else { return Ok(()) };
         self.unlink_config_entry(&stored);
         self.tables.entries.rows.remove(&key(kind, name));
@@ -256,4 +257,15 @@ impl Snapshot {
     pub(crate) fn query_entries<T>(&self, ws: &mut WatchSet, query: impl FnOnce(&dyn Entries) -> T) -> T {
         query(&WatchedEntries { tables: self.tables(), watch: RefCell::new(ws) })
     }
+}
+
+/// An error writing or deleting a config entry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigEntryError {
+    /// The change conflicts with other entries.
+    #[error(transparent)]
+    Graph(#[from] GraphError),
+    /// Assigning virtual IPs, or adding them to gateway instances, failed.
+    #[error(transparent)]
+    VirtualIps(#[from] ServiceError),
 }

@@ -11,12 +11,12 @@ use tribune_types::federation::{FederationState, FederationStateOp, FederationSt
 
 impl Writer {
     /// Upserts or deletes a datacenter's federation state.
-    pub fn apply_federation_state(&mut self, request: &FederationStateRequest) -> Result<Outcome, String> {
+    pub fn apply_federation_state(&mut self, request: &FederationStateRequest) -> Result<Outcome, FederationError> {
         let state = request.state.as_ref().filter(|state| !state.datacenter.is_empty());
-        let state = state.ok_or("missing datacenter on federation state")?;
+        let state = state.ok_or(FederationError::MissingDatacenter)?;
         let key = join(&[&state.datacenter]);
         match request.op {
-            FederationStateOp::Nothing => Err("invalid federation state operation type: ".into()),
+            FederationStateOp::Nothing => Err(FederationError::MissingOp),
             FederationStateOp::Upsert => {
                 let create_index = self.tables.federation.get(&key).map_or(self.index, |slot| slot.value.create_index);
                 let mut row = FederationState { create_index, modify_index: self.index, ..state.clone() };
@@ -57,4 +57,13 @@ impl Snapshot {
         let row = self.tables().federation.get(&join(&[datacenter])).map(|slot| slot.value.clone());
         (self.tables().indexes.table(Table::FederationStates), row)
     }
+}
+
+/// An error writing a federation state.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FederationError {
+    #[error("missing datacenter on federation state")]
+    MissingDatacenter,
+    #[error("invalid federation state operation type: ")]
+    MissingOp,
 }

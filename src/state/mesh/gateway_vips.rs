@@ -1,6 +1,8 @@
 //! Virtual IPs of services behind terminating gateways. Gateway instances carry them as tagged
 //! addresses (`spec/mesh.md` 15.1).
 
+use crate::catalog::services::ServiceError;
+use crate::mesh::virtual_ips::VirtualIpsExhausted;
 use crate::storage::key::join;
 use crate::storage::tables::{Tables, Writer};
 use tribune_mesh::entries::TerminatingGateway;
@@ -33,7 +35,7 @@ impl Tables {
 
 impl Writer {
     /// Assigns a virtual IP to a non-mesh instance if a terminating gateway has a wildcard.
-    pub fn assign_wildcard_vip(&mut self, row: &NodeService) -> Result<(), String> {
+    pub fn assign_wildcard_vip(&mut self, row: &NodeService) -> Result<(), VirtualIpsExhausted> {
         if row.kind.is_empty() && row.service != CONSUL_SERVICE && self.tables.is_gateway_linked(WILDCARD) {
             self.assign_virtual_ip(&row.service)?;
         }
@@ -42,7 +44,7 @@ impl Writer {
 
     /// Adds the virtual IPs of its linked services to a terminating gateway instance's tagged
     /// addresses.
-    pub fn tag_gateway_vips(&mut self, row: &mut NodeService) -> Result<(), String> {
+    pub fn tag_gateway_vips(&mut self, row: &mut NodeService) -> Result<(), VirtualIpsExhausted> {
         let prefix = format!("{}:", virtual_ip::TAGGED);
         row.tagged_addresses.iter_mut().for_each(|tagged| tagged.retain(|name, _| !name.starts_with(&prefix)));
         if !is_terminating_gateway(row) {
@@ -60,7 +62,7 @@ impl Writer {
 
     /// Updates virtual IPs and gateway instances after a terminating gateway's entry changed.
     /// `before` lists the previously linked services.
-    pub fn refresh_gateway_vips(&mut self, gateway: &str, before: &[String]) -> Result<(), String> {
+    pub fn refresh_gateway_vips(&mut self, gateway: &str, before: &[String]) -> Result<(), ServiceError> {
         let entry = self.tables.named(Kind::TerminatingGateway, gateway);
         for name in linked(entry.as_deref()) {
             let names = if name == WILDCARD { self.tables.terminating_wildcard_services() } else { vec![name] };

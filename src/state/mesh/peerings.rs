@@ -8,7 +8,7 @@ use crate::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
 use tribune_peering::requests::{PeeringWrite, SecretsChange, SecretsOp};
 use tribune_peering::{Establishment, Peering, PeeringSecrets, PeeringState, StreamSecrets, TrustBundle};
-use tribune_types::{Error, Index};
+use tribune_types::Index;
 
 /// The cluster peering tables.
 #[derive(Clone, Default)]
@@ -23,11 +23,6 @@ pub struct PeeringTables {
     pub catalogs: Rows<Arc<Tables>>,
 }
 
-/// Returns the error for a wrong or outdated secret.
-fn invalid_secret(which: &str) -> Error {
-    Error::denied(&format!("invalid peering {which} secret"))
-}
-
 impl Tables {
     fn peering_with_id(&self, id: &str) -> Option<&Arc<Peering>> {
         self.peerings.rows.iter().map(|slot| &slot.value).find(|row| row.id == id)
@@ -36,27 +31,24 @@ impl Tables {
 
 impl Writer {
     /// Stores a peering together with any change to its secrets.
-    pub fn write_peering(&mut self, request: &PeeringWrite) -> Result<Outcome, Error> {
+    pub fn write_peering(&mut self, request: &PeeringWrite) -> Result<Outcome, PeeringError> {
         let mut row = request.peering.clone();
         if row.name.is_empty() || row.id.is_empty() {
-            return Err(Error::new("a peering needs a name and an id"));
+            return Err(PeeringError::MissingNameOrId);
         }
         let before = self.tables.peerings.rows.get(&join(&[&row.name])).map(|slot| slot.value.clone());
         if let Some(before) = &before {
             if before.id != row.id {
-                return Err(Error::new(format!(
-                    "A peering already exists with the name {:?} and another ID",
-                    row.name
-                )));
+                return Err(PeeringError::NameTaken(row.name.clone()));
             }
             if before.dials() != row.dials() {
-                return Err(Error::new(format!("the direction of the peering {:?} cannot be changed", row.name)));
+                return Err(PeeringError::DirectionChanged(row.name.clone()));
             }
             if before.state() == PeeringState::Deleting && row.state() != PeeringState::Deleting {
-                return Err(Error::new(format!("the peering {:?} is being removed", row.name)));
+                return Err(PeeringError::Deleting(row.name.clone()));
             }
         } else if self.tables.peering_with_id(&row.id).is_some() {
-            return Err(Error::new(format!("A peering already exists with the ID {:?}", row.id)));
+            return Err(PeeringError::IdTaken(row.id.clone()));
         }
         row.create_index = before.map_or(self.index, |before| before.create_index);
         row.modify_index = self.index;
@@ -109,10 +101,10 @@ impl Writer {
     /// # Errors
     /// Returns an error if the peering is unknown, or if the presented secret is wrong or already
     /// used.
-    pub fn change_secrets(&mut self, change: &SecretsChange) -> Result<Outcome, Error> {
+    pub fn change_secrets(&mut self, change: &SecretsChange) -> Result<Outcome, PeeringError> {
         let known = self.tables.peering_with_id(&change.peer_id).is_some_and(|row| row.is_active());
         if !known {
-            return Err(Error::not_found(format!("unknown peering {:?} for secret", change.peer_id)));
+            return Err(PeeringError::NotFound(change.peer_id.clone()));
         }
         let stored = self.tables.peerings.secrets.get(&join(&[&change.peer_id]));
         let mut row = stored.map_or_else(PeeringSecrets::default, |slot| PeeringSecrets::clone(&slot.value));
@@ -122,14 +114,14 @@ impl Writer {
             SecretsOp::Exchange => {
                 let given = row.establishment.take().map(|stored| stored.secret_id);
                 if change.establishment.is_empty() || given.as_ref() != Some(&change.establishment) {
-                    return Err(invalid_secret("establishment"));
+                    return Err(PeeringError::InvalidSecret("establishment"));
                 }
                 row.stream.get_or_insert_default().pending.clone_from(&change.stream);
             }
             SecretsOp::Promote => {
                 let stream = row.stream.get_or_insert_default();
                 if change.stream.is_empty() || stream.pending != change.stream {
-                    return Err(invalid_secret("stream"));
+                    return Err(PeeringError::InvalidSecret("stream"));
                 }
                 *stream = StreamSecrets { active: change.stream.clone(), pending: String::new() };
             }
@@ -196,4 +188,23 @@ impl Snapshot {
         let rows = self.tables().peerings.bundles.iter().map(|slot| slot.value.clone()).collect();
         (self.tables().indexes.table(Table::TrustBundles), rows)
     }
+}
+
+/// An error writing a peering or its secrets.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeeringError {
+    #[error("a peering needs a name and an id")]
+    MissingNameOrId,
+    #[error("A peering already exists with the name {0:?} and another ID")]
+    NameTaken(String),
+    #[error("A peering already exists with the ID {0:?}")]
+    IdTaken(String),
+    #[error("the direction of the peering {0:?} cannot be changed")]
+    DirectionChanged(String),
+    #[error("the peering {0:?} is being removed")]
+    Deleting(String),
+    #[error("unknown peering {0:?} for secret")]
+    NotFound(String),
+    #[error("invalid peering {0} secret")]
+    InvalidSecret(&'static str),
 }

@@ -50,7 +50,7 @@ impl Writer {
     ///
     /// # Errors
     /// Returns an error if the range is exhausted.
-    pub fn assign_virtual_ip(&mut self, name: &str) -> Result<Option<u32>, String> {
+    pub fn assign_virtual_ip(&mut self, name: &str) -> Result<Option<u32>, VirtualIpsExhausted> {
         if name.is_empty() {
             return Ok(None);
         }
@@ -65,7 +65,7 @@ impl Writer {
                 offset
             }
             None if ips.counter >= MAX_OFFSET => {
-                return Err("cannot allocate any more unique service virtual IPs".into());
+                return Err(VirtualIpsExhausted);
             }
             None => {
                 ips.counter += 1;
@@ -143,3 +143,8 @@ impl Snapshot {
         (self.tables().indexes.table(Table::ServiceVirtualIps), found.map(|slot| slot.value.clone()))
     }
 }
+
+/// Every virtual IP in the range is assigned.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot allocate any more unique service virtual IPs")]
+pub struct VirtualIpsExhausted;

@@ -11,9 +11,6 @@ const MAX_DEPTH: u32 = 32;
 /// Maximum number of operators in a string. Each one adds a level to the tree, which is evaluated and dropped recursively.
 const MAX_OPERATORS: u32 = 64;
 
-/// The message for every syntax error.
-const SYNTAX: &str = "parse error: syntax error";
-
 /// Resolves variables and capture groups.
 pub trait Scope {
     /// Returns the value of a variable such as `name.full`.
@@ -58,16 +55,16 @@ impl Interpolated {
     ///
     /// # Errors
     /// Returns an error if the syntax is invalid or a limit is exceeded.
-    pub fn parse(source: &str) -> Result<Interpolated, String> {
+    pub fn parse(source: &str) -> Result<Interpolated, ExpressionError> {
         let mut parser = Parser { rest: source.char_indices().peekable(), source, depth: 0, operators: 0 };
-        parser.text(None).ok_or_else(|| SYNTAX.to_owned())
+        parser.text(None).ok_or(ExpressionError::Syntax)
     }
 
     /// Evaluates the interpolations.
     ///
     /// # Errors
     /// Returns an error for an unknown variable or function, or a value of the wrong type.
-    pub fn render(&self, scope: &impl Scope) -> Result<String, String> {
+    pub fn render(&self, scope: &impl Scope) -> Result<String, ExpressionError> {
         let mut out = String::new();
         for part in &self.0 {
             match part {
@@ -236,20 +233,30 @@ impl Parser<'_> {
 }
 
 impl Node {
-    fn evaluate(&self, scope: &impl Scope) -> Result<Value, String> {
+    fn evaluate(&self, scope: &impl Scope) -> Result<Value, ExpressionError> {
         Ok(match self {
             Node::Integer(number) => Value::Integer(*number),
             Node::Float(number) => Value::Float(*number),
             Node::Quoted(text) => Value::Text(text.render(scope)?),
-            Node::Name(name, (line, column)) => Value::Text(
-                scope.variable(name).ok_or_else(|| format!("{line}:{column}: unknown variable accessed: {name}"))?,
-            ),
+            Node::Name(name, (line, column)) => Value::Text(scope.variable(name).ok_or_else(|| {
+                ExpressionError::UnknownVariable { line: *line, column: *column, name: name.to_owned() }
+            })?),
             Node::Call(name, arguments, (line, column)) => match (name.as_str(), arguments.as_slice()) {
                 ("match", [number]) => Value::Text(scope.group(number.evaluate(scope)?.into_integer()?)),
                 ("match", arguments) => {
-                    return Err(format!("{line}:{column}: match: expected 1 arguments, got {}", arguments.len()));
+                    return Err(ExpressionError::ArgumentCount {
+                        line: *line,
+                        column: *column,
+                        count: arguments.len(),
+                    });
                 }
-                _ => return Err(format!("{line}:{column}: unknown function called: {name}")),
+                _ => {
+                    return Err(ExpressionError::UnknownFunction {
+                        line: *line,
+                        column: *column,
+                        name: name.to_owned(),
+                    });
+                }
             },
             Node::Negated(node) => match node.evaluate(scope)? {
                 Value::Float(number) => Value::Float(-number),
@@ -263,7 +270,7 @@ impl Node {
 }
 
 /// Computes in floating point if either operand is a float, otherwise in integers.
-fn arithmetic(left: Value, operator: char, right: Value) -> Result<Value, String> {
+fn arithmetic(left: Value, operator: char, right: Value) -> Result<Value, ExpressionError> {
     if matches!(left, Value::Float(_)) || matches!(right, Value::Float(_)) {
         let (left, right) = (left.into_float()?, right.into_float()?);
         return Ok(Value::Float(match operator {
@@ -282,7 +289,7 @@ fn arithmetic(left: Value, operator: char, right: Value) -> Result<Value, String
         '/' => left.checked_div(right),
         _ => left.checked_rem(right),
     };
-    done.map(Value::Integer).ok_or_else(|| "divide by zero".to_owned())
+    done.map(Value::Integer).ok_or(ExpressionError::DivideByZero)
 }
 
 impl Value {
@@ -294,30 +301,47 @@ impl Value {
         }
     }
 
-    fn into_integer(self) -> Result<i64, String> {
+    fn into_integer(self) -> Result<i64, ExpressionError> {
         match self {
             Value::Integer(number) => Ok(number),
             Value::Float(number) => Ok(number as i64),
-            Value::Text(text) => text
-                .parse()
-                .map_err(|_| format!("__builtin_StringToInt: strconv.ParseInt: parsing {text:?}: invalid syntax")),
+            Value::Text(text) => text.parse().map_err(|_| ExpressionError::NotAnInteger(text)),
         }
     }
 
-    fn into_float(self) -> Result<f64, String> {
+    fn into_float(self) -> Result<f64, ExpressionError> {
         match self {
             Value::Integer(number) => Ok(number as f64),
             Value::Float(number) => Ok(number),
-            Value::Text(text) => text
-                .parse()
-                .map_err(|_| format!("__builtin_StringToFloat: strconv.ParseFloat: parsing {text:?}: invalid syntax")),
+            Value::Text(text) => text.parse().map_err(|_| ExpressionError::NotAFloat(text)),
         }
     }
+}
+
+/// An error parsing or evaluating an expression.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExpressionError {
+    #[error("parse error: syntax error")]
+    Syntax,
+    #[error("{line}:{column}: unknown variable accessed: {name}")]
+    UnknownVariable { line: usize, column: usize, name: String },
+    #[error("{line}:{column}: unknown function called: {name}")]
+    UnknownFunction { line: usize, column: usize, name: String },
+    #[error("{line}:{column}: match: expected 1 arguments, got {count}")]
+    ArgumentCount { line: usize, column: usize, count: usize },
+    #[error("divide by zero")]
+    DivideByZero,
+    #[error("__builtin_StringToInt: strconv.ParseInt: parsing {0:?}: invalid syntax")]
+    NotAnInteger(String),
+    #[error("__builtin_StringToFloat: strconv.ParseFloat: parsing {0:?}: invalid syntax")]
+    NotAFloat(String),
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const SYNTAX: &str = "parse error: syntax error";
 
     struct Fixed;
 
@@ -331,7 +355,7 @@ mod tests {
         }
     }
 
-    fn render(source: &str) -> Result<String, String> {
+    fn render(source: &str) -> Result<String, ExpressionError> {
         Interpolated::parse(source)?.render(&Fixed)
     }
 
@@ -381,15 +405,15 @@ mod tests {
             ("${1 / 0}", "divide by zero".into()),
         ];
         for (source, expected) in cases {
-            assert_eq!(render(source), Err(expected), "{source}");
+            assert_eq!(render(source).unwrap_err().to_string(), expected, "{source}");
         }
     }
 
     #[test]
     fn nesting_is_bounded() {
         let deep = format!("${{{}1{}}}", "(".repeat(1000), ")".repeat(1000));
-        assert_eq!(render(&deep), Err(SYNTAX.into()));
+        assert_eq!(render(&deep), Err(ExpressionError::Syntax));
         let deep = "${\"".repeat(1000);
-        assert_eq!(render(&deep), Err(SYNTAX.into()));
+        assert_eq!(render(&deep), Err(ExpressionError::Syntax));
     }
 }

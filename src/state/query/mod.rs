@@ -11,9 +11,9 @@ use crate::storage::tables::{Tables, Writer};
 use crate::storage::watch::Space;
 use crate::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
-use template::Template;
+use template::{Template, TemplateError};
 use tribune_types::prepared_query::{PreparedQuery, PreparedQueryOp, PreparedQueryRequest};
-use tribune_types::{Error, Index, Result};
+use tribune_types::{Index, Result};
 
 /// A stored prepared query.
 #[derive(Debug)]
@@ -21,37 +21,37 @@ pub struct Query {
     /// The definition as stored.
     pub definition: Arc<PreparedQuery>,
     /// The compiled template. One from a snapshot may use syntax that Tribune does not support.
-    template: Option<Result<Template, String>>,
+    template: Option<Result<Template, TemplateError>>,
 }
 
 impl Query {
     fn new(definition: PreparedQuery) -> Query {
-        let compile =
-            || Template::compile(&definition).map_err(|reason| format!("failed compiling template: {reason}"));
-        let template = definition.is_template().then(compile);
+        let template = definition.is_template().then(|| Template::compile(&definition));
         Query { definition: Arc::new(definition), template }
     }
 
-    fn resolve(&self, name: &str, segment: &str) -> Result<Arc<PreparedQuery>> {
+    fn resolve(&self, name: &str, segment: &str) -> Result<Arc<PreparedQuery>, QueryError> {
         match &self.template {
             None => Ok(self.definition.clone()),
-            Some(Err(reason)) => Err(Error::new(reason.clone())),
-            Some(Ok(template)) => template.render(&self.definition, name, segment).map(Arc::new).map_err(Error::new),
+            Some(Err(error)) => Err(QueryError::Compile(error.clone())),
+            Some(Ok(template)) => {
+                template.render(&self.definition, name, segment).map(Arc::new).map_err(QueryError::Render)
+            }
         }
     }
 }
 
 /// Returns Consul's index error if `id` is not a valid UUID.
-fn id_error(id: &str) -> Option<String> {
+fn check_id(id: &str) -> Result<(), IdError> {
     if id.len() != 36 {
-        return Some("index error: UUID must be 36 characters".into());
+        return Err(IdError::Length);
     }
     let hyphens = id.matches('-').count();
     if hyphens > 4 {
-        return Some(format!("index error: UUID should have maximum of 4 \"-\"; got {hyphens}"));
+        return Err(IdError::Hyphens(hyphens));
     }
     let hex = id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
-    (!hex || (36 - hyphens) % 2 == 1).then(|| "index error: UUID must be hexadecimal".into())
+    if !hex || (36 - hyphens) % 2 == 1 { Err(IdError::NotHex) } else { Ok(()) }
 }
 
 /// Returns whether a string has the format of a UUID.
@@ -60,15 +60,13 @@ fn is_id(text: &str) -> bool {
 }
 
 impl Tables {
-    fn check_query_session(&self, definition: &PreparedQuery) -> Result<()> {
+    fn check_query_session(&self, definition: &PreparedQuery) -> Result<(), QueryError> {
         let session = &definition.session;
         if session.is_empty() {
             return Ok(());
         }
-        if let Some(reason) = id_error(session) {
-            return Err(Error::new(format!("invalid session: {reason}")));
-        }
-        self.session(session).map(drop).ok_or_else(|| Error::new(format!("invalid session {session:?}")))
+        check_id(session).map_err(QueryError::InvalidSessionId)?;
+        self.session(session).map(drop).ok_or_else(|| QueryError::UnknownSession(session.to_owned()))
     }
 
     /// Returns a query by ID.
@@ -84,8 +82,8 @@ impl Tables {
 
 impl Writer {
     /// Stores or removes a definition.
-    pub fn apply_query(&mut self, request: &PreparedQueryRequest) -> Result<Outcome, String> {
-        let definition = request.query.as_ref().ok_or("missing prepared query")?;
+    pub fn apply_query(&mut self, request: &PreparedQueryRequest) -> Result<Outcome, QueryError> {
+        let definition = request.query.as_ref().ok_or(QueryError::MissingQuery)?;
         match request.op {
             PreparedQueryOp::Create | PreparedQueryOp::Update => self.set_query(definition)?,
             PreparedQueryOp::Delete => self.delete_query(&definition.id),
@@ -93,35 +91,35 @@ impl Writer {
         Ok(Outcome::Done)
     }
 
-    fn set_query(&mut self, definition: &PreparedQuery) -> Result<(), String> {
+    fn set_query(&mut self, definition: &PreparedQuery) -> Result<(), QueryError> {
         if definition.id.is_empty() {
-            return Err("missing query ID".into());
+            return Err(QueryError::MissingId);
         }
         let existing = self.tables.query(&definition.id).cloned();
         self.check_query_name(definition)?;
-        self.tables.check_query_session(definition).map_err(|error| error.message)?;
+        self.tables.check_query_session(definition)?;
         let create_index = existing.as_ref().map_or(self.index, |row| row.definition.create_index);
         let row = Query::new(PreparedQuery { create_index, modify_index: self.index, ..definition.clone() });
-        if let Some(Err(reason)) = &row.template {
-            return Err(reason.clone());
+        if let Some(Err(error)) = &row.template {
+            return Err(QueryError::Compile(error.clone()));
         }
         self.store_query(row);
         Ok(())
     }
 
     /// Checks that a name is unique and does not equal the ID of a query.
-    fn check_query_name(&self, definition: &PreparedQuery) -> Result<(), String> {
+    fn check_query_name(&self, definition: &PreparedQuery) -> Result<(), QueryError> {
         let name = &definition.name;
         let other = |row: Option<&Arc<Query>>| row.is_some_and(|row| row.definition.id != definition.id);
         if !name.is_empty() {
             if other(self.tables.query_named(name)) {
-                return Err(format!("name '{name}' aliases an existing query name"));
+                return Err(QueryError::NameTaken(name.to_owned()));
             }
         } else if definition.is_template() && other(self.tables.query_templates.get(b"").map(|slot| &slot.value)) {
-            return Err("a query template with an empty name already exists".into());
+            return Err(QueryError::DuplicateCatchAll);
         }
         if is_id(name) && self.tables.query(name).is_some() {
-            return Err(format!("name '{name}' aliases an existing query ID"));
+            return Err(QueryError::NameIsId(name.to_owned()));
         }
         Ok(())
     }
@@ -192,7 +190,7 @@ impl Snapshot {
     /// # Errors
     /// Returns `invalid session ...` if it does not.
     pub fn check_query_session(&self, definition: &PreparedQuery) -> Result<()> {
-        self.tables().check_query_session(definition)
+        Ok(self.tables().check_query_session(definition)?)
     }
 
     /// Returns a definition by ID.
@@ -200,9 +198,7 @@ impl Snapshot {
     /// # Errors
     /// Returns an error if `id` is not a UUID.
     pub fn prepared_query(&self, ws: &mut WatchSet, id: &str) -> Result<(Index, Option<Arc<PreparedQuery>>)> {
-        if let Some(reason) = id_error(id) {
-            return Err(Error::new(format!("failed prepared query lookup: {reason}")));
-        }
+        check_id(id).map_err(QueryError::InvalidId)?;
         ws.watch(Space::Query, lower(id).as_bytes());
         Ok((self.query_index(ws), self.tables().query(id).map(|row| row.definition.clone())))
     }
@@ -226,11 +222,49 @@ impl Snapshot {
         {
             return match row.template {
                 None => Ok(Some(row.definition.clone())),
-                Some(_) => Err(Error::new("prepared query templates can only be resolved up by name, not by ID")),
+                Some(_) => Err(QueryError::TemplateById.into()),
             };
         }
         let by_name = tables.query_named(id_or_name).filter(|_| !id_or_name.is_empty());
         let by_prefix = || tables.query_templates.longest_prefix(lower(id_or_name).as_bytes()).map(|slot| &slot.value);
-        by_name.or_else(by_prefix).map(|row| row.resolve(id_or_name, segment)).transpose()
+        Ok(by_name.or_else(by_prefix).map(|row| row.resolve(id_or_name, segment)).transpose()?)
     }
+}
+
+/// An error writing or resolving a prepared query.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum QueryError {
+    #[error("missing prepared query")]
+    MissingQuery,
+    #[error("missing query ID")]
+    MissingId,
+    #[error("failed prepared query lookup: {0}")]
+    InvalidId(#[source] IdError),
+    #[error("name '{0}' aliases an existing query name")]
+    NameTaken(String),
+    #[error("name '{0}' aliases an existing query ID")]
+    NameIsId(String),
+    #[error("a query template with an empty name already exists")]
+    DuplicateCatchAll,
+    #[error("invalid session: {0}")]
+    InvalidSessionId(#[source] IdError),
+    #[error("invalid session {0:?}")]
+    UnknownSession(String),
+    #[error("prepared query templates can only be resolved up by name, not by ID")]
+    TemplateById,
+    #[error("failed compiling template: {0}")]
+    Compile(#[source] TemplateError),
+    #[error(transparent)]
+    Render(#[from] TemplateError),
+}
+
+/// A query or session ID that is not a UUID.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IdError {
+    #[error("index error: UUID must be 36 characters")]
+    Length,
+    #[error("index error: UUID should have maximum of 4 \"-\"; got {0}")]
+    Hyphens(usize),
+    #[error("index error: UUID must be hexadecimal")]
+    NotHex,
 }

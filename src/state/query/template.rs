@@ -1,9 +1,9 @@
 //! Prepared query templates: one definition serves all names with its prefix (`spec/semantics.md`
 //! 17.4).
 
-use super::expression::{Interpolated, Scope};
+use super::expression::{ExpressionError, Interpolated, Scope};
 use regex::Regex;
-use tribune_filter::go_regex;
+use tribune_filter::go_regex::{self, RegexError};
 use tribune_types::PreparedQuery;
 use tribune_types::prepared_query::ServiceQuery;
 
@@ -55,24 +55,27 @@ impl Template {
     /// # Errors
     /// Returns `Bad Template.Type ...`, `Bad Regexp: ...`, `Bad format ...` or `Bad evaluation
     /// ...`.
-    pub fn compile(query: &PreparedQuery) -> Result<Template, String> {
+    pub fn compile(query: &PreparedQuery) -> Result<Template, TemplateError> {
         if query.template.kind != NAME_PREFIX_MATCH {
-            return Err(format!("Bad Template.Type '{}'", query.template.kind));
+            return Err(TemplateError::UnknownType(query.template.kind.clone()));
         }
         let (mut strings, mut expression_bytes) = (Vec::new(), 0);
         visit(&mut query.service.clone(), &mut |path, text| {
             expression_bytes += if text.contains("${") { text.len() } else { 0 };
             if expression_bytes > MAX_EXPRESSION_BYTES {
-                return Err(format!("Bad format in Service{path}: expressions exceed {MAX_EXPRESSION_BYTES} bytes"));
+                return Err(TemplateError::TooLarge(path.to_owned()));
             }
-            let parsed = Interpolated::parse(text)
-                .map_err(|reason| format!("Bad format '{text}' in Service{path}: {reason}"))?;
+            let parsed = Interpolated::parse(text).map_err(|source| TemplateError::Parse {
+                value: text.clone(),
+                path: path.to_owned(),
+                source,
+            })?;
             strings.push(parsed);
             Ok(())
         })?;
         let regexp = match query.template.regexp.as_str() {
             "" => None,
-            pattern => Some(go_regex::compile(pattern).map_err(|reason| format!("Bad Regexp: {reason}"))?),
+            pattern => Some(go_regex::compile(pattern).map_err(TemplateError::Regexp)?),
         };
         let template = Template { regexp, strings };
         template.render(query, &query.name, "")?;
@@ -83,9 +86,9 @@ impl Template {
     ///
     /// # Errors
     /// Returns `Bad evaluation ...` if an expression fails or the name is too long.
-    pub fn render(&self, query: &PreparedQuery, name: &str, segment: &str) -> Result<PreparedQuery, String> {
+    pub fn render(&self, query: &PreparedQuery, name: &str, segment: &str) -> Result<PreparedQuery, TemplateError> {
         if name.len().max(segment.len()) > MAX_NAME_BYTES {
-            return Err(format!("Bad evaluation: name or segment is longer than {MAX_NAME_BYTES} bytes"));
+            return Err(TemplateError::NameTooLong);
         }
         let captures = self.regexp.as_ref().and_then(|regexp| regexp.captures(name));
         let group = |group: Option<regex::Match<'_>>| group.map_or_else(String::new, |group| group.as_str().to_owned());
@@ -96,7 +99,11 @@ impl Template {
         visit(&mut rendered.service, &mut |path, text| {
             let parsed = strings.next().expect("a definition has the strings it was parsed from");
             let value = parsed.render(&lookup);
-            *text = value.map_err(|reason| format!("Bad evaluation for '{text}' in Service{path}: {reason}"))?;
+            *text = value.map_err(|source| TemplateError::Evaluate {
+                value: text.clone(),
+                path: path.to_owned(),
+                source,
+            })?;
             Ok(())
         })?;
         if rendered.template.remove_empty_tags
@@ -109,10 +116,10 @@ impl Template {
 }
 
 /// Callback that receives a string's field path and the string.
-type Visitor<'a> = dyn FnMut(&str, &mut String) -> Result<(), String> + 'a;
+type Visitor<'a> = dyn FnMut(&str, &mut String) -> Result<(), TemplateError> + 'a;
 
 /// Visits every string of a definition that may contain expressions, always in the same order.
-fn visit(service: &mut ServiceQuery, visitor: &mut Visitor<'_>) -> Result<(), String> {
+fn visit(service: &mut ServiceQuery, visitor: &mut Visitor<'_>) -> Result<(), TemplateError> {
     visitor(".Service", &mut service.service)?;
     visitor(".SamenessGroup", &mut service.sameness_group)?;
     visit_list(".Failover.Datacenters", service.failover.datacenters.as_deref_mut(), visitor)?;
@@ -131,9 +138,26 @@ fn visit(service: &mut ServiceQuery, visitor: &mut Visitor<'_>) -> Result<(), St
     visitor(".Peer", &mut service.peer)
 }
 
-fn visit_list(path: &str, strings: Option<&mut [String]>, visitor: &mut Visitor<'_>) -> Result<(), String> {
+fn visit_list(path: &str, strings: Option<&mut [String]>, visitor: &mut Visitor<'_>) -> Result<(), TemplateError> {
     let mut strings = strings.into_iter().flatten().enumerate();
     strings.try_for_each(|(at, text)| visitor(&format!("{path}[{at}]"), text))
+}
+
+/// An error compiling or rendering a template.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TemplateError {
+    #[error("Bad Template.Type '{0}'")]
+    UnknownType(String),
+    #[error("Bad Regexp: {0}")]
+    Regexp(#[source] RegexError),
+    #[error("Bad format in Service{0}: expressions exceed {MAX_EXPRESSION_BYTES} bytes")]
+    TooLarge(String),
+    #[error("Bad format '{value}' in Service{path}: {source}")]
+    Parse { value: String, path: String, source: ExpressionError },
+    #[error("Bad evaluation: name or segment is longer than {MAX_NAME_BYTES} bytes")]
+    NameTooLong,
+    #[error("Bad evaluation for '{value}' in Service{path}: {source}")]
+    Evaluate { value: String, path: String, source: ExpressionError },
 }
 
 #[cfg(test)]
@@ -170,7 +194,7 @@ mod tests {
         let sum = |operators: usize| format!("${{1{}}}", "+1".repeat(operators));
         assert!(compile(&sum(64)).is_ok());
         assert!(compile(&sum(8000)).is_err(), "a tree of this depth overflows the stack");
-        assert!(compile(&"${name.full}".repeat(2000)).is_err_and(|reason| reason.contains("expressions exceed")));
+        assert!(compile(&"${name.full}".repeat(2000)).is_err_and(|error| matches!(error, TemplateError::TooLarge(_))));
         let definition = query("t", "${name.full}", "");
         let template = Template::compile(&definition).expect("valid");
         assert!(template.render(&definition, &"t".repeat(MAX_NAME_BYTES), "").is_ok());
@@ -187,7 +211,8 @@ mod tests {
 
     #[test]
     fn template_that_fails_on_its_own_name_is_rejected() {
-        let compile_error = |query: &PreparedQuery| Template::compile(query).map(drop).expect_err("refused");
+        let compile_error =
+            |query: &PreparedQuery| Template::compile(query).map(drop).expect_err("rejected").to_string();
         let mut other = query("t", "a", "");
         other.template.kind = "foo".into();
         assert_eq!(compile_error(&other), "Bad Template.Type 'foo'");

@@ -78,7 +78,8 @@ fn allocation_fails_when_virtual_ips_are_exhausted() {
     let mut writer = storage::tables::Writer::default();
     writer.tables.virtual_ips.counter = 0x0fff_fffc;
     assert_eq!(writer.assign_virtual_ip("last"), Ok(Some(0x0fff_fffd)));
-    assert_eq!(writer.assign_virtual_ip("more"), Err("cannot allocate any more unique service virtual IPs".into()));
+    let error = writer.assign_virtual_ip("more").expect_err("the range is exhausted");
+    assert_eq!(error.to_string(), "cannot allocate any more unique service virtual IPs");
     assert_eq!(writer.assign_virtual_ip("last"), Ok(Some(0x0fff_fffd)));
     assert_eq!(writer.assign_virtual_ip(""), Ok(None));
 }

@@ -89,7 +89,7 @@ pub fn read_entry_for_update(
         found => found.map_err(|error| error.to_string())?,
     };
     let index = found["ModifyIndex"].as_u64().unwrap_or_default();
-    let mut entry = ConfigEntry::read(found)?;
+    let mut entry = ConfigEntry::read(found).map_err(|error| error.to_string())?;
     entry.set_indexes(0, index);
     Ok(Some(entry))
 }
@@ -108,7 +108,7 @@ fn parse(text: &[u8]) -> Result<ConfigEntry, String> {
     let tree = tribune_hcl::parse_one(text, "Kind")
         .map_err(|error| format!("Failed to decode config entry input: {error}"))?;
     let tree = serde_json::to_value(tree).map_err(|error| error.to_string())?;
-    ConfigEntry::read(tree)
+    ConfigEntry::read(tree).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

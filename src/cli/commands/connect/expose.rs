@@ -12,7 +12,7 @@ use tribune_mesh::Kind;
 use tribune_mesh::entries::IngressGateway;
 use tribune_mesh::entries::gateways::{IngressListener, IngressService};
 use tribune_mesh::entries::intentions::CONSUL;
-use tribune_mesh::intention::{Intention, plain_name};
+use tribune_mesh::intention::{Intention, NameError, plain_name};
 
 /// The `connect expose` command.
 pub static COMMAND: Command = Command::new::<Flags>(
@@ -116,7 +116,7 @@ impl Run for Flags {
                 return Err(Exit::error(text));
             }
         }
-        let invalid = |why: &str| Exit::error(format!("Invalid service name: {why}"));
+        let invalid = |why: NameError| Exit::error(format!("Invalid service name: {why}"));
         let (service, gateway) =
             (plain_name(&self.service).map_err(invalid)?, plain_name(&self.ingress_gateway).map_err(invalid)?);
         let client = connect(cx, &self.api)?;
