@@ -1,6 +1,7 @@
 //! The signals that end a long-running command.
 
 use nix::sys::signal::Signal;
+use std::process::Command;
 use std::task::Poll;
 use tokio::signal::unix::{self, SignalKind};
 
@@ -29,9 +30,28 @@ impl ShutdownSignals {
     }
 }
 
-/// Returns whether the process ignores a signal. It reads `/proc`, because `sigaction` is unsafe.
+/// Returns whether the process ignores a signal. It avoids `sigaction`, which is unsafe.
 fn is_ignored(signal: Signal) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let Ok(status) = std::fs::read_to_string("/proc/self/status") else { return child_survives(signal) };
     let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
+}
+
+/// Returns whether a child survives a signal. Children inherit ignored signals, so this replaces
+/// `/proc` on macOS.
+fn child_survives(signal: Signal) -> bool {
+    let script = format!("kill -{} $$", signal as i32);
+    Command::new("/bin/sh").args(["-c", &script]).status().is_ok_and(|status| status.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn child_survives_only_ignored_signals() {
+        assert!(child_survives(Signal::SIGURG), "ignored by default");
+        assert!(!child_survives(Signal::SIGKILL));
+        assert_eq!(child_survives(Signal::SIGHUP), is_ignored(Signal::SIGHUP));
+    }
 }

@@ -17,7 +17,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the time since boot, including suspend, because the servers keep running meanwhile.
 fn now() -> Duration {
-    nix::time::clock_gettime(nix::time::ClockId::CLOCK_BOOTTIME).map(Duration::from).unwrap_or_default()
+    #[cfg(target_os = "linux")]
+    let clock = nix::time::ClockId::CLOCK_BOOTTIME;
+    // On macOS, this clock keeps running during sleep, unlike the one behind `Instant`.
+    #[cfg(not(target_os = "linux"))]
+    let clock = nix::time::ClockId::CLOCK_MONOTONIC;
+    nix::time::clock_gettime(clock).map(Duration::from).unwrap_or_default()
 }
 
 /// Options for a new session.

@@ -4,15 +4,13 @@
 //! source address, and clients drop such responses. `IP_PKTINFO` and `IPV6_PKTINFO` pin the source
 //! address.
 //!
-//! One `recvmmsg` call reads up to [`BATCH_SIZE`] packets and shows whether more are queued. One
-//! `sendmmsg` call sends the responses.
+//! On Linux, one `recvmmsg` call reads up to [`BATCH_SIZE`] packets and shows whether more are
+//! queued, and one `sendmmsg` call sends the responses. Other systems need one call per packet.
 
 use nix::libc;
 use nix::sys::socket::{
-    ControlMessage, ControlMessageOwned, MsgFlags, MultiHeaders, RecvMsg, SockaddrStorage, recvmmsg, sendmsg,
-    setsockopt, sockopt,
+    ControlMessage, ControlMessageOwned, MsgFlags, RecvMsg, SockaddrStorage, sendmsg, setsockopt, sockopt,
 };
-use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, RawFd};
@@ -69,6 +67,8 @@ impl BatchSocket {
         while packets.is_empty() {
             self.socket.readable().await?;
             let taken = self.socket.try_io(Interest::READABLE, || {
+                #[cfg(not(target_os = "linux"))]
+                let receive = receive_singly;
                 match receive(self.socket.as_raw_fd(), self.is_wildcard, buffer, packets)? {
                     BATCH_SIZE => Ok(()),
                     // The queue is drained, so clear readiness to save a system call.
@@ -86,7 +86,10 @@ impl BatchSocket {
     /// Sends a prefix of `responses` in one system call and returns how many were sent. Pass the
     /// rest to [`BatchSocket::send`], which waits for buffer space, reports errors and sets the
     /// source address.
+    #[cfg(target_os = "linux")]
     pub fn send_batch(&self, responses: &[(Vec<u8>, UdpPeer)]) -> usize {
+        use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg};
+
         if self.is_wildcard || responses.len() < 2 {
             return 0;
         }
@@ -96,6 +99,12 @@ impl BatchSocket {
         let mut parts: Vec<_> = parts.collect();
         let messages = parts.iter_mut().map(|(to, bytes, control)| MMsgHdr::new_with_addr(to, bytes, control));
         sendmmsg(&self.socket, &mut messages.collect::<Vec<_>>(), SendFlags::DONTWAIT).unwrap_or(0)
+    }
+
+    /// Returns 0, because only Linux has `sendmmsg`. Pass all responses to [`BatchSocket::send`].
+    #[cfg(not(target_os = "linux"))]
+    pub fn send_batch(&self, _responses: &[(Vec<u8>, UdpPeer)]) -> usize {
+        0
     }
 
     /// Sends one response.
@@ -120,12 +129,15 @@ impl BatchSocket {
 }
 
 /// Reads up to [`BATCH_SIZE`] packets and returns how many there were.
+#[cfg(target_os = "linux")]
 fn receive(
     socket: RawFd,
     with_packet_info: bool,
     buffer: &mut [u8],
     packets: &mut Vec<(Vec<u8>, UdpPeer)>,
 ) -> io::Result<usize> {
+    use nix::sys::socket::{MultiHeaders, recvmmsg};
+
     // Allocate new headers for each call, because the kernel overwrites their length fields.
     let space = with_packet_info.then(|| nix::cmsg_space!(libc::in6_pktinfo));
     let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(BATCH_SIZE, space);
@@ -140,13 +152,40 @@ fn receive(
     Ok(taken)
 }
 
+/// Reads up to [`BATCH_SIZE`] packets with one system call each, and returns how many there were.
+#[cfg(any(test, not(target_os = "linux")))]
+fn receive_singly(
+    socket: RawFd,
+    with_packet_info: bool,
+    buffer: &mut [u8],
+    packets: &mut Vec<(Vec<u8>, UdpPeer)>,
+) -> io::Result<usize> {
+    let mut space = with_packet_info.then(|| nix::cmsg_space!(libc::in6_pktinfo));
+    for taken in 0..BATCH_SIZE {
+        let mut parts = [IoSliceMut::new(buffer)];
+        match nix::sys::socket::recvmsg(socket, &mut parts, space.as_deref_mut(), MsgFlags::MSG_DONTWAIT) {
+            Ok(message) => {
+                let packet = message.iovs().next().unwrap_or_default().to_vec();
+                packets.extend(peer_of(&message).map(|peer| (packet, peer)));
+            }
+            Err(nix::errno::Errno::EAGAIN) => return Ok(taken),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(BATCH_SIZE)
+}
+
 fn peer_of(message: &RecvMsg<SockaddrStorage>) -> Option<UdpPeer> {
     let client = message.address.as_ref().and_then(|address| {
         let v4 = address.as_sockaddr_in().map(|address| SocketAddr::from(*address));
         v4.or_else(|| address.as_sockaddr_in6().map(|address| SocketAddr::from(*address)))
     });
     let local_ip = message.cmsgs().ok()?.find_map(|part| match part {
-        ControlMessageOwned::Ipv4PacketInfo(info) => Some(info.ipi_spec_dst.s_addr.to_ne_bytes().into()),
+        ControlMessageOwned::Ipv4PacketInfo(info) => {
+            // Only Linux fills in the local address. It differs from the destination for broadcasts.
+            let local = if cfg!(target_os = "linux") { info.ipi_spec_dst } else { info.ipi_addr };
+            Some(local.s_addr.to_ne_bytes().into())
+        }
         ControlMessageOwned::Ipv6PacketInfo(info) => Some(info.ipi6_addr.s6_addr.into()),
         _ => None,
     });
@@ -202,6 +241,29 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn receiving_singly_returns_batches_with_their_addresses() {
+        let other = SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], 0));
+        let socket = sockets::udp(SocketAddr::from(([0, 0, 0, 0], 0)), &[other]).expect("a socket");
+        let server = SocketAddr::from(([127, 0, 0, 1], socket.local_addr().expect("bound").port()));
+        let packets = BatchSocket::new(socket).expect("packet info is enabled");
+        let client = UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
+        for number in 0..=BATCH_SIZE as u8 {
+            client.send_to(&[number], server).await.expect("send succeeds");
+        }
+        let (mut buffer, mut received) = (BatchSocket::new_buffer(), Vec::new());
+        for expected in [BATCH_SIZE, 1, 0] {
+            let taken = receive_singly(packets.socket.as_raw_fd(), true, &mut buffer, &mut received);
+            assert_eq!(taken.expect("the socket works"), expected);
+        }
+        assert_eq!(received.len(), BATCH_SIZE + 1);
+        for (number, (packet, peer)) in (0..).zip(received) {
+            assert_eq!(packet, [number]);
+            assert_eq!((peer.client, peer.local_ip), (client.local_addr().expect("bound"), Some(server.ip())));
+        }
+    }
+
+    #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn batch_send_stops_at_first_failure() {
         let socket = sockets::udp(SocketAddr::from(([127, 0, 0, 1], 0)), &[]).expect("a socket");

@@ -2,8 +2,6 @@
 //! background process may keep the pipe open forever.
 
 use super::spawn;
-use nix::fcntl::OFlag;
-use nix::unistd::pipe2;
 use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -52,8 +50,8 @@ impl Running {
     }
 
     fn with_pipe(command: &mut Command, with_errors: bool) -> io::Result<Running> {
-        let (read, write) = pipe2(OFlag::O_CLOEXEC)?;
-        let output = pipe::Receiver::from_owned_fd(read)?;
+        let (read, write) = io::pipe()?;
+        let output = pipe::Receiver::from_owned_fd(read.into())?;
         if with_errors {
             command.stderr(write.try_clone()?);
         }

@@ -1,4 +1,6 @@
 //! Host information from `/proc` and `/etc` (`spec/http-api.md` 3.2.2).
+//!
+//! Without `/proc`, as on macOS, only the disk section is available.
 
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -158,10 +160,11 @@ fn host() -> std::io::Result<Value> {
 
 fn disk() -> std::io::Result<Value> {
     let stat = nix::sys::statvfs::statvfs("/")?;
+    // The counts have 32 bits on macOS.
     let block = stat.fragment_size();
-    let (total, available) = (stat.blocks() * block, stat.blocks_available() * block);
-    let used = (stat.blocks() - stat.blocks_free()) * block;
-    let (inodes, inodes_free) = (stat.files(), stat.files_free());
+    let (total, available) = (stat.blocks() as u64 * block, stat.blocks_available() as u64 * block);
+    let used = (stat.blocks() - stat.blocks_free()) as u64 * block;
+    let (inodes, inodes_free) = (stat.files() as u64, stat.files_free() as u64);
     let share = |part: u64, whole: u64| if whole == 0 { 0.0 } else { part as f64 / whole as f64 * 100.0 };
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     let root = mounts

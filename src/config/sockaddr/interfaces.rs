@@ -263,14 +263,26 @@ pub fn rfc_blocks(number: &str) -> Option<Vec<Cidr>> {
 /// Returns the names of the interfaces that have a default route.
 pub fn default_names() -> &'static [String] {
     static NAMES: OnceLock<Vec<String>> = OnceLock::new();
-    NAMES.get_or_init(|| {
-        let table = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
-        let columns = table.lines().skip(1).filter_map(|line| {
-            let mut fields = line.split_whitespace();
-            Some((fields.next()?, fields.next()?))
-        });
-        columns.filter(|(_, destination)| *destination == "00000000").map(|(name, _)| name.to_string()).collect()
-    })
+    NAMES.get_or_init(read_default_routes)
+}
+
+#[cfg(target_os = "linux")]
+fn read_default_routes() -> Vec<String> {
+    let table = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
+    let columns = table.lines().skip(1).filter_map(|line| {
+        let mut fields = line.split_whitespace();
+        Some((fields.next()?, fields.next()?))
+    });
+    columns.filter(|(_, destination)| *destination == "00000000").map(|(name, _)| name.to_string()).collect()
+}
+
+/// Runs route(8), which prints a line such as `  interface: en0`.
+#[cfg(not(target_os = "linux"))]
+fn read_default_routes() -> Vec<String> {
+    let output = std::process::Command::new("/sbin/route").args(["-n", "get", "default"]).output();
+    let output = output.map(|output| output.stdout).unwrap_or_default();
+    let name = |line: &str| Some(line.trim().strip_prefix("interface:")?.trim().to_owned());
+    String::from_utf8_lossy(&output).lines().filter_map(name).collect()
 }
 
 /// Returns all addresses of this host, ordered by interface index.

@@ -1,8 +1,10 @@
 //! The write-ahead journal: a preallocated file that holds new records until the next checkpoint.
 //!
-//! A write is acknowledged once it is here, which takes one write to allocated space and one
-//! `fdatasync` without metadata changes. A sled flush wakes all seven of its threads and grows a
-//! file, which needs a file system metadata update, so it is done once for thousands of writes.
+//! Committing each batch to sled would be simpler, but every write would wait for a sled flush.
+//! That wakes all seven of sled's threads and grows a file, which needs a file system metadata
+//! update, and it must still be followed by an `fdatasync`. With the journal, a write is
+//! acknowledged after one write to allocated space and one `fdatasync` without metadata changes,
+//! and sled is flushed once for thousands of writes.
 //!
 //! Layout: contiguous slots, each with a sequence number (u64), key (13 bytes), length (u32) and
 //! checksummed record (`record.rs`). Sequence numbers restart at a random value when the journal is
@@ -10,14 +12,13 @@
 //! unexpected number marks the end, and belongs to a torn write. If a later write follows it, the
 //! journal is corrupt.
 //!
-//! Writes are whole blocks and use `O_DIRECT` where the file system supports it, which halves the
-//! work and reaches the disk sooner.
+//! Writes are whole blocks and use `O_DIRECT` where Linux and the file system support it, which
+//! halves the work and reaches the disk sooner. Durability does not depend on it.
 
 #![allow(clippy::disallowed_methods, reason = "the store on disk is not simulated")]
 
 use super::record::{Key, Record};
 use super::sync;
-use nix::libc::O_DIRECT;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -97,7 +98,9 @@ impl Journal {
         }
         let next = if records.is_empty() { random_sequence() } else { next };
         let partial_block = content[end - end % BLOCK..end].to_vec();
-        Ok((Journal { file: open_direct(path).unwrap_or(file), next, end, partial_block }, records))
+        #[cfg(target_os = "linux")]
+        let file = open_direct(path).unwrap_or(file);
+        Ok((Journal { file, next, end, partial_block }, records))
     }
 
     /// Appends records and makes them durable. Returns `false` if they do not fit.
@@ -186,8 +189,9 @@ fn blocks(length: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Blocks {
 }
 
 /// Opens the file with `O_DIRECT`, or fails if the file system does not support it.
+#[cfg(target_os = "linux")]
 fn open_direct(path: &Path) -> io::Result<File> {
-    let file = File::options().read(true).write(true).custom_flags(O_DIRECT).open(path)?;
+    let file = File::options().read(true).write(true).custom_flags(nix::libc::O_DIRECT).open(path)?;
     // Some file systems only report that on the first read or write.
     first_block(&file)?;
     Ok(file)

@@ -1,7 +1,7 @@
 //! A ballast file that reserves disk space, so that a server can start on a completely full disk.
 
 use super::disk::free_space;
-use nix::fcntl::{FallocateFlags, fallocate};
+use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
@@ -32,7 +32,7 @@ impl Reserve {
             .create_new(true)
             .mode(0o600)
             .open(&self.0)
-            .and_then(|file| fallocate(&file, FallocateFlags::empty(), 0, SIZE as i64).map_err(io::Error::from));
+            .and_then(|file| fallocate(&file, FallocateFlags::empty(), 0, SIZE).map_err(io::Error::from));
         if let Err(error) = taken {
             tracing::debug!(target: "agent.server.raft", %error, "failed to reserve disk space for the raft log");
             self.release();

@@ -1,5 +1,8 @@
-//! Every `fsync` and `fdatasync` of the Raft store goes through this module, so that the tests in `power_loss` can cut the
-//! power at each of them.
+//! Every `fsync` and `fdatasync` of the Raft store goes through this module, so that the tests in
+//! `power_loss` can cut the power at each of them.
+//!
+//! On macOS, `fsync` leaves data in the drive's cache, so the standard library uses `F_FULLFSYNC`
+//! for both calls.
 
 use std::fs::File;
 use std::io;
