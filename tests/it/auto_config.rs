@@ -142,10 +142,7 @@ fn intro_token_is_not_sent_to_unverified_servers() {
 
 #[test]
 fn auto_config_interoperates_with_consul() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     let (ca, signer) = (TestCa::new("one"), Signer::new());
     let files = ca.issue("dc1-server", &["server.dc1.consul", "localhost"], Validity::Valid);
     let modern = server_config(&ca, &signer);

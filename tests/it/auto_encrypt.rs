@@ -342,10 +342,7 @@ fn legacy_tls_config(ca: &TestCa, files: Option<&CertFiles>) -> String {
 
 #[test]
 fn auto_encrypt_interoperates_with_consul() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     let ca = TestCa::new("one");
     let files = ca.issue("dc1-server", &["server.dc1.consul", "localhost"], Validity::Valid);
     let server_text = format!(

@@ -48,9 +48,8 @@ fn assert_cache_headers(agent: &TestAgent) {
 #[test]
 fn cached_endpoints_report_hits_and_misses() {
     assert_cache_headers(&dev().start());
-    match consul_binary() {
-        Some(binary) => assert_cache_headers(&AgentBuilder::new(&binary, true).start()),
-        None => println!("not compared: CONSUL_BIN names no Consul"),
+    if let Some(binary) = require_consul() {
+        assert_cache_headers(&AgentBuilder::new(&binary, true).start());
     }
 }
 

@@ -215,15 +215,19 @@ fn scripts_need_permission() {
 
 #[test]
 fn docker_check_reports_a_missing_docker_daemon() {
-    let agent = agent();
-    if std::path::Path::new("/var/run/docker.sock").exists() {
-        eprintln!("skipped: this machine has a Docker engine");
-        return;
-    }
-    let output = "create exec failed for container abc: Post \
-                  \"http://%2Fvar%2Frun%2Fdocker.sock/containers/abc/exec\": dial unix /var/run/docker.sock: connect: \
-                  no such file or directory";
-    expect(&agent, &[("docker", json!({"DockerContainerID": "abc", "Args": ["true"]}), "critical", output.to_owned())]);
+    // A machine with Docker has a daemon at the default path, so use another one there.
+    let (host, socket) = if std::path::Path::new("/var/run/docker.sock").exists() {
+        ("unix:///missing/docker.sock", "/missing/docker.sock")
+    } else {
+        ("", "/var/run/docker.sock")
+    };
+    let agent = dev().arg("-enable-script-checks").env("DOCKER_HOST", host).start();
+    let output = format!(
+        "create exec failed for container abc: Post \"http://{}/containers/abc/exec\": dial unix {socket}: connect: \
+         no such file or directory",
+        socket.replace('/', "%2F")
+    );
+    expect(&agent, &[("docker", json!({"DockerContainerID": "abc", "Args": ["true"]}), "critical", output)]);
 }
 
 #[test]

@@ -160,8 +160,7 @@ fn added_servers_become_voters_and_five_survive_two_failures() {
 #[test]
 fn leadership_transfers_to_the_named_server() {
     if testing_consul() {
-        println!("skipped: 1.8 has no transfer of leadership");
-        return;
+        return skip("Consul 1.8 cannot transfer leadership");
     }
     let cluster = cluster(3);
     let follower = &cluster.servers[cluster.follower()];

@@ -508,12 +508,9 @@ const ACL: &[Request] = &[
 const ACL_ON: &str =
     r#"acl { enabled = true default_policy = "allow" tokens { master = "5b1c7e9a-0d42-4f6b-8a53-c7e1d2f3a4b5" } }"#;
 
-/// Starts Consul and Tribune, or prints why the test is skipped.
+/// Starts Consul and Tribune, or skips the test.
 fn pair() -> Option<(TestAgent, TestAgent)> {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return None;
-    };
+    let consul = require_consul()?;
     Some((AgentBuilder::new(&consul, true).start(), dev().start()))
 }
 
@@ -638,10 +635,7 @@ fn prepared_query_responses_match_consul() {
 
 #[test]
 fn acl_responses_match_consul() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     let consul = AgentBuilder::new(&consul, true).file("acl.hcl", ACL_ON).start();
     let ours = dev().file("acl.hcl", ACL_ON).start();
     compare(&consul, &ours, ACL, &[("X-Consul-Token", "5b1c7e9a-0d42-4f6b-8a53-c7e1d2f3a4b5")]);
@@ -713,7 +707,7 @@ fn prepared() -> Option<[TestAgent; 2]> {
     Some(agents)
 }
 
-/// Summarizes a DNS response: rcode, AA flag, sorted answer records and the size of the authority
+/// Summarizes a DNS response: rcode, AA flag, the sorted answer section and the size of the authority
 /// section.
 fn dns_shape(agent: &TestAgent, name: &str, kind: RecordType) -> String {
     let mut query = Message::new(7, MessageType::Query, OpCode::Query);
@@ -725,7 +719,7 @@ fn dns_shape(agent: &TestAgent, name: &str, kind: RecordType) -> String {
     records.retain(|text| !text.contains("consul-version"));
     records.sort();
     let text = format!(
-        "{:?} aa:{} answers:{records:?} authority:{}",
+        "{:?} aa:{} records:{records:?} authority:{}",
         response.metadata.response_code,
         response.metadata.authoritative,
         response.authorities.len()

@@ -6,9 +6,6 @@ use crate::compare::mask_text;
 use crate::support::*;
 use serde_json::{Value, json};
 
-/// The oldest Consul version for which the tables are valid.
-const MIN_CONSUL_VERSION: (u32, u32) = (1, 15);
-
 /// Method, target and body, run in order. `{id}` is replaced by the most recently returned
 /// intention ID.
 type Request = (&'static str, &'static str, &'static str);
@@ -202,26 +199,9 @@ const INTENTIONS: &[Request] = &[
     ("GET", "/v1/connect/intentions", ""),
 ];
 
-/// Starts Consul and Tribune. Returns `None` without a recent enough Consul.
-fn pair() -> Option<[TestAgent; 2]> {
-    let binary = consul_binary()?;
-    let version = std::process::Command::new(&binary).arg("version").output().expect("a running process");
-    let version = stdout(&version);
-    let mut numbers = version.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse::<u32>().ok());
-    let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    (version >= MIN_CONSUL_VERSION).then(|| [AgentBuilder::new(&binary, true).start(), dev().start()])
-}
-
-macro_rules! pair_or_skip {
-    () => {
-        match pair() {
-            Some(pair) => pair,
-            None => {
-                println!("skipped: CONSUL_BIN names no Consul of version 1.15 or newer");
-                return;
-            }
-        }
-    };
+/// Starts Consul and Tribune.
+fn pair() -> [TestAgent; 2] {
+    [AgentBuilder::new(&consul_at_least(1, 15), true).start(), dev().start()]
 }
 
 /// Masks values that differ between runs.
@@ -280,7 +260,7 @@ fn compare_responses(agents: &[TestAgent; 2], responses: [Response; 2]) -> Strin
 }
 
 fn compare(table: &[Request]) {
-    let agents = pair_or_skip!();
+    let agents = pair();
     let mut ids = [String::new(), String::new()];
     let mut differences = Vec::new();
     for (method, target, body) in table {
@@ -304,19 +284,22 @@ fn compare(table: &[Request]) {
 }
 
 #[test]
+#[ignore = "needs Consul 1.15 or later in CONSUL_BIN"]
 fn config_entries_match_consul() {
     compare(ENTRIES);
 }
 
 #[test]
+#[ignore = "needs Consul 1.15 or later in CONSUL_BIN"]
 fn intentions_match_consul() {
     compare(INTENTIONS);
 }
 
 /// Reuses the scenarios of the discovery chain compiler in the `mesh` crate.
 #[test]
+#[ignore = "needs Consul 1.15 or later in CONSUL_BIN"]
 fn discovery_chains_match_consul() {
-    let agents = pair_or_skip!();
+    let agents = pair();
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/src/mesh/chain/scenarios");
     let mut differences = Vec::new();
     for file in std::fs::read_dir(dir).expect("scenarios") {

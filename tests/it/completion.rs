@@ -1,6 +1,6 @@
 //! Runs the generated completion scripts in real bash, zsh and fish shells against an agent.
 
-use crate::support::{BINARY, TestAgent, dev, wait_for};
+use crate::support::{BINARY, TestAgent, dev, require_program, wait_for};
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -15,15 +15,6 @@ fn bin() -> tempfile::TempDir {
 
 fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("completions").join(name)
-}
-
-/// Returns whether a shell is installed, and prints a skip message if not.
-fn installed(shell: &str) -> bool {
-    let found = Command::new(shell).args(["-c", "true"]).output().is_ok_and(|output| output.status.success());
-    if !found {
-        println!("skipped: {shell} is not installed");
-    }
-    found
 }
 
 /// Runs a script in a shell, with the binary under test first in `PATH`.
@@ -134,7 +125,7 @@ fn bash(lines: &[&str], address: &str) -> Vec<String> {
 
 #[test]
 fn bash_completes_commands_flags_and_names_and_quotes_them() {
-    if !installed("bash") {
+    if !require_program("bash") {
         return;
     }
     let agent = agent();
@@ -198,7 +189,7 @@ until [[ -e $HOME/done ]]; do zpty -r -t shell >/dev/null; sleep 0.05; done
 
 #[test]
 fn zsh_completes_commands_flags_and_names_and_quotes_them() {
-    if !installed("zsh") {
+    if !require_program("zsh") {
         return;
     }
     let agent = agent();
@@ -225,7 +216,7 @@ fn zsh_completes_commands_flags_and_names_and_quotes_them() {
 
 #[test]
 fn zsh_quotes_names_with_bashcompinit() {
-    if !installed("zsh") {
+    if !require_program("zsh") {
         return;
     }
     let agent = agent();
@@ -259,7 +250,7 @@ fn fish(lines: &[&str], address: &str) -> Vec<String> {
 
 #[test]
 fn fish_completes_commands_flags_and_names_and_quotes_them() {
-    if !installed("fish") {
+    if !require_program("fish") {
         return;
     }
     let agent = agent();
@@ -360,8 +351,7 @@ fn manual_pages_render_without_warnings() {
         &["mandoc", "-T", "lint", "-W", "warning"],
     ];
     for tool in tools {
-        if Command::new(tool[0]).arg("--version").output().is_err() {
-            println!("skipped: {} is not installed", tool[0]);
+        if !require_program(tool[0]) {
             continue;
         }
         for page in &pages {

@@ -135,10 +135,7 @@ fn ca_endpoints_fail_when_connect_is_disabled() {
 
 #[test]
 fn ca_root_carries_over_in_snapshots_to_and_from_consul() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     for (from, to) in [(under_test(), consul.clone()), (consul.clone(), under_test())] {
         let first = AgentBuilder::new(&from, true).start();
         let root = roots(&first);

@@ -71,8 +71,8 @@ fn concurrent_requests_share_one_leaf_certificate() {
 
 #[test]
 fn leaf_renewal_before_expiry_wakes_blocking_queries() {
-    // Certificates are backdated by one minute.
-    let ttls = r#"leaf_cert_ttl = "80s" skip_validate = true"#;
+    // Certificates are backdated by one minute, which leaves ten seconds of validity.
+    let ttls = r#"leaf_cert_ttl = "70s" skip_validate = true"#;
     let agent = dev().hcl(&format!("connect {{ ca_config {{ {ttls} }} }}")).start();
     let mut last = leaf(&agent);
     for _ in 0..2 {
@@ -146,10 +146,7 @@ fn invalid_leaf_requests_are_rejected() {
 
 #[test]
 fn leaf_signing_interoperates_with_consul() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     for (servers, client) in [(under_test(), consul.clone()), (consul.clone(), under_test())] {
         let edit = |builder: AgentBuilder| builder.hcl("connect { enabled = true }");
         let cluster = cluster_of(&servers, 1, edit);

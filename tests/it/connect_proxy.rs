@@ -44,10 +44,7 @@ fn deny_intention_closes_open_connections_within_100ms() {
 
 #[test]
 fn proxy_works_with_a_consul_agent() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     let agent = AgentBuilder::new(&consul, true).hcl("connect { enabled = true }").start();
     let (db, _proxies) = pair(&agent);
     wait_reachable(&db, "db");

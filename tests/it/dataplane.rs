@@ -83,7 +83,7 @@ async fn call(agent: &TestAgent, method: &str, token: &str, message: Vec<u8>) ->
 
 #[test]
 fn envoy_runs_for_a_catalog_only_proxy() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let agent = dev().start();
@@ -167,7 +167,7 @@ fn dns_over_grpc_applies_the_callers_token() {
         query.extend(label.as_bytes());
     }
     query.extend([0, 1, 0, 1]);
-    // ID, rcode and answer count from the header, and whether the packet ends with the address.
+    // ID, rcode and ANCOUNT from the header, and whether the packet ends with the address.
     let seen = |response: &[u8]| (response[1], response[3] & 15, response[7], response.ends_with(&[127, 0, 0, 44]));
     assert_eq!(seen(&send_request(&token, query.clone()).expect("a response")), (7, 0, 1, true));
     assert_eq!(

@@ -21,11 +21,11 @@ impl SmallDisk {
         match mounted {
             Ok(output) if output.status.success() => Some(SmallDisk(path.to_owned())),
             Ok(output) => {
-                println!("skipped, a tmpfs cannot be mounted: {}", stderr(&output).trim());
+                skip(format_args!("failed to mount a tmpfs: {}", stderr(&output).trim()));
                 None
             }
             Err(error) => {
-                println!("skipped, there is no mount command: {error}");
+                skip(format_args!("failed to run mount: {error}"));
                 None
             }
         }
@@ -113,14 +113,14 @@ int fdatasync(int fd) { return sync_with(SYS_fdatasync, fd); }
 
 #[test]
 fn fsync_failure_stops_the_server_and_a_restart_recovers() {
+    if !require_program("cc") {
+        return;
+    }
     let dir = tempfile::tempdir().expect("a directory");
     let (source, library) = (dir.path().join("sync.c"), dir.path().join("sync.so"));
     fs::write(&source, BROKEN_SYNC).expect("written");
     let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
-    if !compiled.as_ref().is_ok_and(std::process::ExitStatus::success) {
-        println!("skipped, there is no C compiler: {compiled:?}");
-        return;
-    }
+    assert!(compiled.expect("cc runs").success(), "failed to compile the library");
     let broken = dir.path().join("broken");
     let mut agent = server()
         .env("LD_PRELOAD", &library.to_string_lossy())

@@ -45,8 +45,7 @@ fn only_agents_with_the_gossip_key_can_join() {
 #[test]
 fn repeated_joins_with_a_wrong_key_do_not_flood_the_log() {
     if testing_consul() {
-        println!("skipped: Consul logs every packet");
-        return;
+        return skip("Consul logs every packet");
     }
     let cluster = cluster_with(1, |builder| builder.hcl(&encrypted(&new_key())));
     let server = &cluster.servers[0];

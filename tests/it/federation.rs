@@ -193,7 +193,7 @@ fn gateway_federation_survives_the_loss_of_each_leader() {
 
 #[test]
 fn servers_federate_through_an_envoy_gateway() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let ca = TestCa::new("servers");
@@ -210,10 +210,7 @@ fn servers_federate_through_an_envoy_gateway() {
 
 #[test]
 fn gateway_federation_interoperates_with_consul() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     let ca = TestCa::new("servers");
     for binaries in [[BINARY, &consul], [&consul, BINARY]] {
         let ([east, west], _gateways) = federate(&ca, binaries);

@@ -278,10 +278,7 @@ fn terminating_gateway_serves_only_services_its_token_can_write() {
 
 #[test]
 fn gateways_work_with_a_consul_agent() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     let agent = AgentBuilder::new(&consul, true).hcl("connect { enabled = true }").start();
     let own = agent.address.clone();
     service(&agent, "db", echo_server("db")).register(&agent);

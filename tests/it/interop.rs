@@ -8,15 +8,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::{Child, Command, Stdio};
 
-/// Returns the path of Consul, or prints a skip message.
-fn consul() -> Option<String> {
-    let binary = consul_binary();
-    if binary.is_none() {
-        println!("skipped: CONSUL_BIN names no Consul");
-    }
-    binary
-}
-
 /// Exercises the whole lifecycle of a client agent against servers of the other implementation.
 fn exercise_client(cluster: &Cluster, mut client: TestAgent) {
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
@@ -209,7 +200,7 @@ fn crash_and_rejoin(cluster: &Cluster, client: &mut TestAgent) {
 
 #[test]
 fn consul_client_works_with_tribune_servers() {
-    let Some(consul) = consul() else { return };
+    let Some(consul) = require_consul() else { return };
     let cluster = cluster(3);
     let client = cluster.client_of(&consul, "c1").start();
     exercise_client(&cluster, client);
@@ -217,7 +208,7 @@ fn consul_client_works_with_tribune_servers() {
 
 #[test]
 fn tribune_client_works_with_consul_servers() {
-    let Some(consul) = consul() else { return };
+    let Some(consul) = require_consul() else { return };
     let cluster = cluster_of(&consul, 3, |builder| builder);
     let client = cluster.client("c1").start();
     exercise_client(&cluster, client);
@@ -225,7 +216,7 @@ fn tribune_client_works_with_consul_servers() {
 
 #[test]
 fn mixed_cluster_client_survives_the_loss_of_the_leader() {
-    let Some(consul) = consul() else { return };
+    let Some(consul) = require_consul() else { return };
     for (servers, client) in [(under_test(), consul.clone()), (consul.clone(), under_test())] {
         let mut cluster = cluster_of(&servers, 3, |builder| builder);
         let client = cluster.client_of(&client, "c1").start();
@@ -242,7 +233,7 @@ fn mixed_cluster_client_survives_the_loss_of_the_leader() {
 
 #[test]
 fn gossip_keys_rotate_in_mixed_pools() {
-    let Some(consul) = consul() else { return };
+    let Some(consul) = require_consul() else { return };
     for (servers, client) in [(under_test(), consul.clone()), (consul.clone(), under_test())] {
         let key = || stdout(&run_cli(&servers, &["keygen"], &[], b"")).trim().to_owned();
         let (old, new) = (key(), key());
@@ -266,7 +257,7 @@ fn gossip_keys_rotate_in_mixed_pools() {
 
 #[test]
 fn tribune_and_consul_datacenters_federate() {
-    let Some(consul) = consul() else { return };
+    let Some(consul) = require_consul() else { return };
     let datacenter = |binary: &str, name: &str| {
         let builders = vec![member_of(binary, &format!("{name}-s1"))];
         start_together(builders, |builder| builder.server_of(1).arg(format!("-datacenter={name}")))
@@ -361,10 +352,7 @@ impl Drop for Serf {
 
 #[test]
 fn serf_agent_joins_a_tribune_pool() {
-    let Some(binary) = serf_binary() else {
-        println!("skipped: SERF_BIN names no Serf");
-        return;
-    };
+    let Some(binary) = require_serf() else { return };
     let key = || stdout(&run_cli(&under_test(), &["keygen"], &[], b"")).trim().to_owned();
     let (old, new) = (key(), key());
     let encrypt = format!("encrypt = {old:?}");

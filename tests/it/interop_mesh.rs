@@ -93,10 +93,7 @@ fn use_mesh(cluster: &Cluster, client: &TestAgent) {
 
 #[test]
 fn mesh_apis_work_in_mixed_clusters() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     for (servers, client) in [(under_test(), consul.clone()), (consul.clone(), under_test())] {
         let cluster = cluster_of(&servers, 1, |builder| builder.hcl(MESH));
         let client = cluster.client_of(&client, "c1").hcl(MESH).start();
@@ -107,10 +104,7 @@ fn mesh_apis_work_in_mixed_clusters() {
 
 #[test]
 fn snapshots_carry_entries_and_intentions_to_and_from_consul() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     let [theirs, ours] = [&consul, &under_test()].map(|binary| cluster_of(binary, 1, |builder| builder.hcl(MESH)));
     let (theirs, ours) = (&theirs.servers[0], &ours.servers[0]);
     wait_for_ca(theirs);

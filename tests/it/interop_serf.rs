@@ -1,7 +1,7 @@
 //! Tribune's gossip pool together with real `serf` agents (`spec/gossip.md` 8). Run with
 //! `SERF_BIN=/usr/bin/serf cargo test`.
 
-use crate::support::{WAIT_TIMEOUT, unique_address};
+use crate::support::{WAIT_TIMEOUT, require_serf, unique_address};
 use bytes::Bytes;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -17,14 +17,6 @@ use tribune::gossip::{Event, MemberStatus, Pool, PoolConfig, QueryReply, QueryRe
 
 const KEYS: [&str; 2] =
     ["AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=", "Hx4dHBsaGRgXFhUUExIREA8ODQwLCgkIBwYFBAMCAQA="];
-
-fn serf_binary() -> Option<String> {
-    let binary = std::env::var("SERF_BIN").ok().filter(|path| !path.is_empty());
-    if binary.is_none() {
-        eprintln!("skipped: SERF_BIN names no serf binary");
-    }
-    binary
-}
 
 /// A running `serf agent`; killed when dropped.
 struct Serf {
@@ -142,7 +134,7 @@ async fn next_user_event(events: &mut mpsc::Receiver<Event>) -> (String, Bytes, 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn serf_agents_and_tribune_pool_share_membership() {
-    let Some(binary) = serf_binary() else { return };
+    let Some(binary) = require_serf() else { return };
     let one = Serf::start(&binary, "one", &["-tag", "role=theirs", "-tag", "rack=7"]);
     let mut two = Serf::start(&binary, "two", &[]);
     one.ready().await;
@@ -209,7 +201,7 @@ async fn serf_agents_and_tribune_pool_share_membership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_and_queries_flow_both_ways() {
-    let Some(binary) = serf_binary() else { return };
+    let Some(binary) = require_serf() else { return };
     let one = Serf::start(&binary, "one", &["-tag", "role=theirs"]);
     one.ready().await;
     let two = Serf::start(&binary, "two", &["-join", &one.gossip()]);
@@ -288,7 +280,7 @@ fn saved_keys(path: &Path) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn encryption_and_key_rotation_interoperate_with_serf() {
-    let Some(binary) = serf_binary() else { return };
+    let Some(binary) = require_serf() else { return };
     let directory = tempfile::tempdir().unwrap();
     let serf_keyring = directory.path().join("theirs.json");
     std::fs::write(&serf_keyring, format!("[\"{}\"]", KEYS[0])).unwrap();

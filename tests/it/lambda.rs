@@ -19,7 +19,7 @@ const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
 
 #[test]
 fn requests_become_signed_lambda_invocations() {
-    if has_envoy() {
+    if require_envoy() {
         in_own_network("lambda::requests_become_signed_lambda_invocations", 0, |_| call());
     }
 }

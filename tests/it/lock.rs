@@ -187,10 +187,7 @@ fn semaphore_admits_up_to_its_limit() {
 
 #[test]
 fn semaphore_is_shared_with_the_consul_cli() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(consul) = require_consul() else { return };
     let agent = dev().start();
     let mut ours = LockProcess::start(&agent, &["-verbose", "-n=2", "sem", "exec sleep 60"]);
     ours.wait_line("Starting handler");

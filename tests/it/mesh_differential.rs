@@ -543,7 +543,7 @@ fn built_in_proxy_delivers_only_what_intentions_allow() {
 
 #[test]
 fn built_in_proxy_never_delivers_a_request_that_envoy_denies() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let (mesh, cases) = (Mesh::start(), cases());
@@ -565,7 +565,7 @@ fn built_in_proxy_never_delivers_a_request_that_envoy_denies() {
 
 #[test]
 fn custom_envoy_listener_normalizes_paths_and_checks_upgrades() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let mesh = Mesh::start();
@@ -593,7 +593,7 @@ fn custom_envoy_listener_normalizes_paths_and_checks_upgrades() {
 
 /// Returns the built-in proxy and, if it is installed, Envoy.
 fn proxies() -> impl Iterator<Item = StartProxy> {
-    [connect_proxy as StartProxy].into_iter().chain(has_envoy().then_some(connect_envoy as StartProxy))
+    [connect_proxy as StartProxy].into_iter().chain(require_envoy().then_some(connect_envoy as StartProxy))
 }
 
 #[test]

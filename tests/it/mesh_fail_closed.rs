@@ -37,7 +37,7 @@ fn envoy_counter(admin: &str, name: &str) -> u64 {
 
 #[test]
 fn client_agent_restart_changes_no_envoy_listener() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let mut cluster = cluster_with(1, |server| server.hcl("connect { enabled = true }"));
@@ -166,7 +166,7 @@ fn gateway_ext_authz(target: &Value) -> (&'static str, Value) {
 
 #[test]
 fn envoy_api_gateway_applies_its_extensions_or_stops_listening() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let agent = dev().start();

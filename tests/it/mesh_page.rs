@@ -1,7 +1,7 @@
 //! Runs `docs/mesh-tutorial.md` and the commands of `docs/mesh-envoy.md` verbatim.
 
 use crate::support::mesh::*;
-use crate::support::page::{Sandbox, blocks, has};
+use crate::support::page::{Sandbox, blocks};
 use crate::support::*;
 
 const TUTORIAL: &str = include_str!("../../docs/mesh-tutorial.md");
@@ -9,8 +9,7 @@ const ENVOY_PAGE: &str = include_str!("../../docs/mesh-envoy.md");
 
 #[test]
 fn tutorial_leads_from_two_services_to_a_denied_call() {
-    if !has("curl") {
-        println!("skipped: curl is not installed");
+    if !require_program("curl") {
         return;
     }
     let steps = blocks(TUTORIAL);
@@ -52,7 +51,7 @@ fn tutorial_leads_from_two_services_to_a_denied_call() {
 
 #[test]
 fn envoy_commands_from_the_docs_work() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let agent = dev().start();
@@ -80,7 +79,7 @@ fn envoy_commands_from_the_docs_work() {
 
 #[test]
 fn an_envoy_needs_a_token_for_its_service() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let agent = dev().acl().start();
@@ -103,7 +102,7 @@ fn an_envoy_needs_a_token_for_its_service() {
 
 #[test]
 fn troubleshoot_reports_envoy_upstream_health() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let agent = dev().start();

@@ -24,7 +24,7 @@ macro_rules! scenarios {
 
         mod envoy {
             $(#[test] fn $name() {
-                if super::has_envoy() {
+                if super::require_envoy() {
                     super::$name(super::connect_envoy)
                 }
             })*

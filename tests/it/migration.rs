@@ -11,15 +11,6 @@ use std::time::Instant;
 
 const PAGE: &str = include_str!("../../docs/migration.md");
 
-/// Returns the path of Consul, or prints a skip message.
-fn consul() -> Option<String> {
-    let binary = consul_binary();
-    if binary.is_none() {
-        println!("skipped: CONSUL_BIN names no Consul");
-    }
-    binary
-}
-
 fn sandbox_with_consul(consul: &str) -> Sandbox {
     let sandbox = Sandbox::new();
     sandbox.program("consul", consul);
@@ -119,7 +110,7 @@ fn server_file(data: &str, address: &str, key: &str) -> String {
 #[test]
 fn servers_and_client_agents_move_side_by_side() {
     const SECTION: &str = "Side-by-side migration";
-    let Some(consul) = consul() else { return };
+    let Some(consul) = require_consul() else { return };
     let sandbox = sandbox_with_consul(&consul);
     let (old_key, new_key) = (key(&sandbox), key(&sandbox));
     let builders: Vec<AgentBuilder> = (1..=3).map(|number| member_of(&consul, &format!("old-{number}"))).collect();
@@ -216,7 +207,7 @@ fn servers_and_client_agents_move_side_by_side() {
 #[test]
 fn servers_are_replaced_in_place_and_client_agents_find_them() {
     const SECTION: &str = "In-place migration";
-    let Some(consul) = consul() else { return };
+    let Some(consul) = require_consul() else { return };
     let sandbox = sandbox_with_consul(&consul);
     let key = key(&sandbox);
     let mut old = cluster_of(&consul, 3, |builder| builder.hcl(&encrypt(&key)));
@@ -254,7 +245,7 @@ fn servers_are_replaced_in_place_and_client_agents_find_them() {
 #[test]
 fn a_cluster_goes_back_to_consul() {
     const SECTION: &str = "Roll back to Consul";
-    let Some(consul) = consul() else { return };
+    let Some(consul) = require_consul() else { return };
     let sandbox = sandbox_with_consul(&consul);
     let (tribune_key, consul_key) = (key(&sandbox), key(&sandbox));
     let cluster = cluster_with(3, |builder| builder.hcl(&encrypt(&tribune_key)));

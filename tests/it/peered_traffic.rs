@@ -2,7 +2,7 @@
 //! same datacenter and service names, so only the trust domain distinguishes callers.
 
 use crate::mesh_traffic::{StartProxy, echoes, gateway, scenarios};
-use crate::peering::{consul_with_peers, establish, exports, token};
+use crate::peering::{establish, exports, token};
 use crate::support::cluster::cluster_of;
 use crate::support::mesh::*;
 use crate::support::tls::Tls;
@@ -160,12 +160,10 @@ fn peer_reaches_only_exported_services(proxy: StartProxy) {
 }
 
 #[test]
+#[ignore = "needs Consul 1.14 or later in CONSUL_BIN"]
 fn peered_traffic_flows_to_and_from_a_consul_cluster() {
-    let Some(consul) = consul_with_peers() else {
-        println!("skipped: CONSUL_BIN names no Consul from 1.14 on");
-        return;
-    };
-    if !has_envoy() {
+    let consul = consul_at_least(1, 14);
+    if !require_envoy() {
         return;
     }
     let start = |ours: bool| if ours { dev().start() } else { AgentBuilder::new(&consul, true).start() };
@@ -190,12 +188,10 @@ fn peered_traffic_flows_to_and_from_a_consul_cluster() {
 }
 
 #[test]
+#[ignore = "needs Consul 1.14 or later in CONSUL_BIN"]
 fn envoy_with_a_consul_client_agent_reaches_a_peer() {
-    let Some(consul) = consul_with_peers() else {
-        println!("skipped: CONSUL_BIN names no Consul from 1.14 on");
-        return;
-    };
-    if !has_envoy() {
+    let consul = consul_at_least(1, 14);
+    if !require_envoy() {
         return;
     }
     let (west, east) = (dev().start(), cluster_of(BINARY, 1, |server| server));

@@ -286,20 +286,10 @@ fn idle_connection_to_the_peering_port_is_closed() {
     assert!(matches!(stream.read(&mut [0]), Ok(0)));
 }
 
-/// Returns the path of Consul if `CONSUL_BIN` is set and supports peering.
-pub fn consul_with_peers() -> Option<String> {
-    let binary = consul_binary()?;
-    let help = std::process::Command::new(&binary).args(["peering", "-h"]).output().expect("a program");
-    let text = String::from_utf8_lossy(&help.stdout) + String::from_utf8_lossy(&help.stderr);
-    text.contains("generate-token").then_some(binary)
-}
-
 #[test]
+#[ignore = "needs Consul 1.14 or later in CONSUL_BIN"]
 fn peering_with_consul_works_in_both_dial_directions() {
-    let Some(binary) = consul_with_peers() else {
-        println!("skipped: CONSUL_BIN names no Consul from 1.14 on");
-        return;
-    };
+    let binary = consul_at_least(1, 14);
     for ours_dials in [true, false] {
         let ours = cluster("dc1");
         let from_consul = AgentBuilder::new(&binary, true).arg("-datacenter=dc2").start();

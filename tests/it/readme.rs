@@ -10,7 +10,7 @@
 //!
 //! In expected output, `...` matches anything and the amount of whitespace is ignored.
 
-use crate::support::page::{Sandbox, blocks, has};
+use crate::support::page::{Sandbox, blocks};
 use crate::support::*;
 use regex::Regex;
 use std::time::{Duration, Instant};
@@ -60,9 +60,7 @@ fn expect_output(sandbox: &Sandbox, script: &str, expected: &str) {
 
 /// Runs the examples of a page, which need `programs` in `PATH`.
 fn run_page(page: &'static str, programs: &[&str]) {
-    if let Some(program) = programs.iter().find(|program| !has(program)) {
-        assert!(std::env::var_os("CI").is_none(), "{program} is not installed");
-        println!("skipped: {program} is not installed");
+    if !programs.iter().all(|program| require_program(program)) {
         return;
     }
     let all = blocks(page);

@@ -3,7 +3,6 @@
 
 use crate::support::mesh::*;
 use crate::support::network::{Network, in_own_network};
-use crate::support::page::has;
 use crate::support::*;
 use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
@@ -15,8 +14,7 @@ const PROXY_UID: u32 = 1234;
 
 #[test]
 fn transparent_proxy_routes_virtual_ips() {
-    if !has("iptables") {
-        println!("skipped: iptables is not installed");
+    if !require_program("iptables") {
         return;
     }
     in_own_network("redirect_traffic::transparent_proxy_routes_virtual_ips", 0, |_| transparent());
@@ -56,8 +54,7 @@ fn transparent() {
 
 #[test]
 fn transparent_proxy_routes_virtual_ips_of_a_peer() {
-    if !has("iptables") {
-        println!("skipped: iptables is not installed");
+    if !require_program("iptables") {
         return;
     }
     let name = "redirect_traffic::transparent_proxy_routes_virtual_ips_of_a_peer";
@@ -90,8 +87,7 @@ fn transparent_to_peer() {
 
 #[test]
 fn callers_without_certificates_reach_a_permissive_service() {
-    if !has("iptables") {
-        println!("skipped: iptables is not installed");
+    if !require_program("iptables") {
         return;
     }
     in_own_network("redirect_traffic::callers_without_certificates_reach_a_permissive_service", 1, permissive);

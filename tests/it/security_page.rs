@@ -3,7 +3,7 @@
 //! traffic.
 
 use crate::support::cluster::*;
-use crate::support::page::{Block, Sandbox, blocks, has};
+use crate::support::page::{Block, Sandbox, blocks};
 use crate::support::tls::{CertFiles, Tls, trusting_client};
 use crate::support::traffic::{Downtimes, Endpoint, Traffic};
 use crate::support::*;
@@ -174,7 +174,7 @@ fn secured() -> Machines {
         match block.language {
             "sh" if is_check(text) => machines.run_check(text),
             "sh" if text.starts_with("systemctl") => machines.start(server, client),
-            "sh" if text.starts_with("dig") && !has("dig") => {
+            "sh" if text.starts_with("dig") && !require_program("dig") => {
                 let client = &machines.agents[3];
                 let found = || client.resolve("web.service.consul.").is_some_and(|found| !found.is_empty());
                 wait_until("the service in DNS", found);

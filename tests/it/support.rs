@@ -10,9 +10,12 @@ pub mod mesh;
 pub mod mock_server;
 pub mod network;
 pub mod page;
+mod require;
 pub mod secrets;
 pub mod tls;
 pub mod traffic;
+
+pub use require::*;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -32,22 +35,12 @@ pub const BINARY: &str = env!("CARGO_BIN_EXE_tribune");
 /// Returns the binary that tests start: `TRIBUNE_UNDER_TEST` if set, which validates the tests
 /// against Consul, or [`BINARY`].
 pub fn under_test() -> String {
-    std::env::var("TRIBUNE_UNDER_TEST").ok().filter(|path| !path.is_empty()).unwrap_or_else(|| BINARY.to_owned())
+    path_from_env("TRIBUNE_UNDER_TEST").unwrap_or_else(|| BINARY.to_owned())
 }
 
 /// Returns whether the binary under test is Consul. Tests then skip features newer than Consul 1.8.
 pub fn testing_consul() -> bool {
     under_test() != BINARY
-}
-
-/// Returns the path of a real Consul from `CONSUL_BIN`.
-pub fn consul_binary() -> Option<String> {
-    std::env::var("CONSUL_BIN").ok().filter(|path| !path.is_empty())
-}
-
-/// Returns the path of a real Serf from `SERF_BIN`.
-pub fn serf_binary() -> Option<String> {
-    std::env::var("SERF_BIN").ok().filter(|path| !path.is_empty())
 }
 
 /// Returns a loopback address that no other agent on this machine uses.

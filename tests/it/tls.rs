@@ -436,19 +436,9 @@ fn watches_work_on_an_https_only_agent() {
     wait_until("the watch's handler", || std::fs::read_to_string(&seen).is_ok_and(|text| text.contains("bmV3")));
 }
 
-/// Returns whether `openssl` is installed, and prints a skip message if not.
-fn openssl() -> bool {
-    let found =
-        Command::new("openssl").arg("version").stdout(Stdio::null()).status().is_ok_and(|status| status.success());
-    if !found {
-        println!("skipped: there is no openssl");
-    }
-    found
-}
-
 #[test]
 fn openssl_interoperates_and_cannot_renegotiate() {
-    if !openssl() {
+    if !require_program("openssl") {
         return;
     }
     let test_ca = TestCa::new("one");

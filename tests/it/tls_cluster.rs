@@ -211,15 +211,6 @@ fn servers_are_verified_by_their_datacenter_name() {
     drop(third);
 }
 
-/// Returns the path of Consul, or prints a skip message.
-fn consul() -> Option<String> {
-    let binary = consul_binary();
-    if binary.is_none() {
-        println!("skipped: CONSUL_BIN names no Consul");
-    }
-    binary
-}
-
 /// Certificates created with `tribune tls`, as an operator would.
 struct CliCerts {
     dir: tempfile::TempDir,
@@ -268,21 +259,21 @@ fn run_mixed_cluster(servers: &str, client: &str) {
 
 #[test]
 fn consul_client_works_with_tribune_servers_over_mtls() {
-    if let Some(consul) = consul() {
+    if let Some(consul) = require_consul() {
         run_mixed_cluster(BINARY, &consul);
     }
 }
 
 #[test]
 fn tribune_client_works_with_consul_servers_over_mtls() {
-    if let Some(consul) = consul() {
+    if let Some(consul) = require_consul() {
         run_mixed_cluster(&consul, BINARY);
     }
 }
 
 #[test]
 fn envoy_connects_to_client_agents_over_tls() {
-    if !has_envoy() {
+    if !require_envoy() {
         return;
     }
     let test_ca = TestCa::new("one");

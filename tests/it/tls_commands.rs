@@ -114,8 +114,9 @@ fn name_constrained_ca_signs_only_permitted_names() {
 }
 
 /// Returns `openssl`'s description of a certificate, without the fields that differ between runs.
-fn described(path: &Path) -> Option<String> {
-    let output = Command::new("openssl").args(["x509", "-noout", "-text", "-in"]).arg(path).output().ok()?;
+fn described(path: &Path) -> String {
+    let output =
+        Command::new("openssl").args(["x509", "-noout", "-text", "-in"]).arg(path).output().expect("openssl runs");
     assert!(output.status.success(), "{}", stderr(&output));
     let text = stdout(&output);
     let keep = |line: &&str| {
@@ -129,15 +130,15 @@ fn described(path: &Path) -> Option<String> {
     let (extensions, signature) = text.rsplit_once("\n    Signature Algorithm").expect("a signature");
     let mut parts: Vec<&str> = extensions.split("\n            X509v3 ").collect();
     parts[1..].sort_unstable();
-    Some(parts.join("\n") + signature)
+    parts.join("\n") + signature
 }
 
 #[test]
 fn certificate_layout_matches_consul() {
-    let Some(consul) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
+    if !require_program("openssl") {
         return;
-    };
+    }
+    let Some(consul) = require_consul() else { return };
     let (ours, from_consul) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
     let commands: [&[&str]; 7] = [
         &["ca", "create"],
@@ -162,12 +163,7 @@ fn certificate_layout_matches_consul() {
         "dc1-client-own-0.pem",
     ];
     for name in names {
-        let (Some(our), Some(their)) = (described(&ours.path().join(name)), described(&from_consul.path().join(name)))
-        else {
-            println!("skipped: there is no openssl");
-            return;
-        };
-        assert_eq!(our, their, "{name}");
+        assert_eq!(described(&ours.path().join(name)), described(&from_consul.path().join(name)), "{name}");
     }
     // Each binary can sign with the CA that the other one created.
     let signed = ["cert", "create", "-server", "-domain=own", "-dc=mixed"];

@@ -180,7 +180,7 @@ fn running_client_follows_a_server_that_was_rebuilt_in_place() {
 
 #[test]
 fn consul_client_learns_nothing_from_a_rejected_join() {
-    let Some(consul) = consul_binary() else { return };
+    let Some(consul) = require_consul() else { return };
     let (a, b) = (Side::start("a"), Side::start("b"));
     let agent = a.start_consul_client(&consul);
     assert_join_rejected(&b.server, &[], &agent);
@@ -198,7 +198,7 @@ fn consul_client_learns_nothing_from_a_rejected_join() {
 
 #[test]
 fn bridge_of_consul_clients_does_not_merge_the_clusters() {
-    let Some(consul) = consul_binary() else { return };
+    let Some(consul) = require_consul() else { return };
     let (a, b) = (Side::start("a"), Side::start("b"));
     let (one, other) = (a.start_consul_client(&consul), b.start_consul_client(&consul));
     // Nothing can prevent this join, and both agents relay what they learn.

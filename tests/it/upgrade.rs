@@ -10,23 +10,12 @@ use flate2::write::GzEncoder;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::fs::File;
-use std::io::Write;
 use tribune::state::version::{BASE, SUPPORTED};
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vectors/upgrade/cluster.tar.gz");
 
 /// The data is written in two batches, so that one is in a snapshot and the other only in the log.
 const BATCHES: [&str; 2] = ["snapshot", "log"];
-
-/// Returns the binary of the previous format. Without it, reports the skip past the test harness's output capture.
-fn previous_binary(test: &str) -> Option<String> {
-    let binary = std::env::var("TRIBUNE_PREVIOUS_BIN").ok().filter(|path| !path.is_empty());
-    if binary.is_none() {
-        let message = format!("skipped {test}: TRIBUNE_PREVIOUS_BIN is not set (tests/vectors/upgrade/README.md)\n");
-        std::io::stderr().write_all(message.as_bytes()).expect("writes");
-    }
-    binary
-}
 
 fn with_settings(builder: AgentBuilder) -> AgentBuilder {
     builder.acl().hcl("connect { enabled = true }")
@@ -117,7 +106,7 @@ fn write_fixture(previous: &str) {
 #[test]
 fn a_cluster_starts_on_data_directories_of_the_previous_format() {
     if std::env::var_os("TRIBUNE_WRITE_FIXTURE").is_some() {
-        write_fixture(&previous_binary("writing the fixture").expect("the binary that writes it"));
+        write_fixture(&path_from_env("TRIBUNE_PREVIOUS_BIN").expect("the binary that writes it"));
     }
     let dir = tempfile::tempdir().expect("a directory");
     tar::Archive::new(GzDecoder::new(File::open(FIXTURE).expect("opens"))).unpack(dir.path()).expect("unpacks");
@@ -161,7 +150,7 @@ fn transfer_leadership(cluster: &Cluster, to: usize) {
 
 #[test]
 fn a_cluster_is_upgraded_one_server_at_a_time_under_writes() {
-    let Some(previous) = previous_binary("the rolling upgrade") else { return };
+    let Some(previous) = require_binary("TRIBUNE_PREVIOUS_BIN") else { return };
     let mut cluster = cluster_of(&previous, 3, with_settings);
     populate_cluster(&cluster);
     let traffic = Traffic::start_with(cluster.servers.iter().map(Endpoint::plain).collect(), MANAGEMENT);

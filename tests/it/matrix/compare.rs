@@ -39,6 +39,7 @@ const NEWER: &[&str] = &[
     // In Consul, only this endpoint's denials carry an index.
     "/v1/internal/ui/gateway-services-nodes/",
     // Tribune-only endpoints.
+    "/v1/openapi.json",
     "/v1/operator/raft/verify",
     "/v1/internal/ui/keys/",
     "/v1/internal/ui/exported-services",
@@ -82,10 +83,7 @@ fn without_reasons(text: &str) -> String {
 
 #[test]
 fn permission_matrix_matches_consul() {
-    let Some(binary) = consul_binary() else {
-        println!("skipped: CONSUL_BIN names no Consul");
-        return;
-    };
+    let Some(binary) = require_consul() else { return };
     let mut implementations = [Fixtures::of(&binary, ""), Fixtures::of(BINARY, "")];
     let mut differences = Vec::new();
     let mut compared = 0;

@@ -46,15 +46,15 @@ fn start_driver() -> Option<(Child, BufReader<ChildStdout>, u16)> {
 }
 
 impl Browser {
-    /// Starts a browser that resolves [`HOST`] to `address`. Prints a reason and returns `None` if
-    /// Chromium is not installed.
+    /// Starts a browser that resolves [`HOST`] to `address`. Calls [`skip`] and returns `None` if
+    /// Chromium or ChromeDriver is not installed.
     pub fn start(address: &str) -> Option<Browser> {
         let chromium =
             ["/usr/bin/chromium", "/usr/bin/google-chrome"].into_iter().find(|path| Path::new(path).exists());
-        let (Some(chromium), true) = (chromium, page::has("chromedriver")) else {
-            println!("skipped: chromium and chromedriver are not installed (Debian: chromium, chromium-driver)");
+        let chromium = or_skip(chromium, "chromium is not installed")?;
+        if !require_program("chromedriver") {
             return None;
-        };
+        }
         // Retry, because chromedriver exits if its chosen port is taken for either IPv4 or IPv6.
         let (driver, output, port) = wait_for("chromedriver to report its port", start_driver);
         let profile = tempfile::tempdir().expect("a temporary directory");

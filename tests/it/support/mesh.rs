@@ -177,18 +177,13 @@ pub fn connect_proxy_as(agent: &TestAgent, args: &[&str], edit: impl FnOnce(&mut
 
 /// Finds Envoy through `ENVOY_BIN` or `PATH`.
 fn envoy_binary() -> Option<std::path::PathBuf> {
-    let named = std::env::var_os("ENVOY_BIN").filter(|path| !path.is_empty()).map(Into::into);
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    named.or_else(|| std::env::split_paths(&path).map(|dir| dir.join("envoy")).find(|path| path.is_file()))
+    path_from_env("ENVOY_BIN").map(Into::into).or_else(|| find_program("envoy"))
 }
 
-/// Returns whether Envoy is available, and prints a skip message if not.
-pub fn has_envoy() -> bool {
-    let found = envoy_binary().is_some();
-    if !found {
-        println!("skipped: ENVOY_BIN names no Envoy, and there is none in PATH");
-    }
-    found
+/// Returns whether Envoy is available, and calls [`skip`] if not.
+#[track_caller]
+pub fn require_envoy() -> bool {
+    or_skip(envoy_binary(), "ENVOY_BIN is not set and envoy is not in PATH").is_some()
 }
 
 /// Starts `connect envoy` against an agent.

@@ -2,7 +2,7 @@
 //! shared bridge, and is partitioned by moving it to a second bridge, the island. The test runs in
 //! a namespace that reaches both bridges and has private mounts.
 //!
-//! Requires root, `unshare`, `nsenter` and `ip`. Without them, the tests are skipped.
+//! Requires root, `unshare`, `nsenter` and `ip`. Without them, the tests are skipped, or fail in CI.
 
 use std::process::{Child, Command, Stdio};
 
@@ -22,7 +22,7 @@ pub fn replace_file(target: &str, by: &std::path::Path) {
     assert!(output.status.success(), "{target}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Runs `body` in a new network with `count` hosts, or prints why it is skipped. `test` is the full
+/// Runs `body` in a new network with `count` hosts, or skips the test. `test` is the full
 /// name of the calling test, which is re-executed inside the namespace.
 #[track_caller]
 pub fn in_own_network(test: &str, count: usize, body: impl FnOnce(&Network)) {
@@ -30,8 +30,7 @@ pub fn in_own_network(test: &str, count: usize, body: impl FnOnce(&Network)) {
         return body(&Network::build(count));
     }
     if let Some(reason) = missing() {
-        println!("skipped: {reason}");
-        return;
+        return super::skip(reason);
     }
     let binary = std::env::current_exe().expect("the test binary has a path");
     let status = Command::new("unshare")
@@ -45,7 +44,7 @@ pub fn in_own_network(test: &str, count: usize, body: impl FnOnce(&Network)) {
 }
 
 /// Returns the reason why network namespaces are unavailable, if they are.
-pub fn missing() -> Option<String> {
+fn missing() -> Option<String> {
     if !nix::unistd::geteuid().is_root() {
         return Some("network namespaces need root".to_owned());
     }

@@ -57,12 +57,6 @@ pub fn command(page: &'static str, heading: &str, start: &str) -> &'static str {
     lines[0]
 }
 
-/// Returns whether a program is in `PATH`.
-pub fn has(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| Path::new(&dir).join(program).exists())
-}
-
 /// A temporary directory for running commands from the docs, with `tribune` in `PATH`. Paths and
 /// addresses in the commands are replaced by those of the test.
 pub struct Sandbox {
