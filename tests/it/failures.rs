@@ -260,7 +260,7 @@ fn autopilot_removes_dead_servers_but_never_too_many() {
 
 #[test]
 fn sessions_and_their_locks_survive_the_loss_of_the_leader() {
-    let mut cluster = cluster(3);
+    let mut cluster = cluster_with(3, |builder| builder.hcl(r#"session_ttl_min = "5s""#));
     let old = cluster.leader();
     let create = |body: &str| {
         let created = cluster.servers[old].put_ok("/v1/session/create", body).json();
@@ -269,7 +269,7 @@ fn sessions_and_their_locks_survive_the_loss_of_the_leader() {
     // These sessions have no node checks, so only their own TTL or a destroy ends them.
     let holder = create(r#"{"NodeChecks":[],"LockDelay":"1h"}"#);
     let rival = create(r#"{"NodeChecks":[],"LockDelay":"0s"}"#);
-    let brief = create(r#"{"NodeChecks":[],"TTL":"10s","LockDelay":"0s","Behavior":"delete"}"#);
+    let brief = create(r#"{"NodeChecks":[],"TTL":"5s","LockDelay":"0s","Behavior":"delete"}"#);
     let lost = create(r#"{"NodeChecks":[],"LockDelay":"1h"}"#);
     for (key, session) in [("held", &holder), ("brief", &brief), ("lost", &lost)] {
         let taken = cluster.servers[old].put_ok(&format!("/v1/kv/{key}?acquire={session}"), key);
@@ -281,6 +281,7 @@ fn sessions_and_their_locks_survive_the_loss_of_the_leader() {
             server.try_get_json(&format!("/v1/session/info/{lost}?stale")).as_array().is_some_and(Vec::is_empty)
         });
     }
+    cluster.servers[old].put_ok(&format!("/v1/session/renew/{brief}"), "");
     cluster.servers[old].kill();
     let new = cluster.leader();
     assert_ne!(old, new);

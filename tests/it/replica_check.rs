@@ -57,7 +57,7 @@ pub fn snapshot_files(server: &TestAgent) -> Vec<PathBuf> {
 }
 
 /// Replaces bytes of the state in an archive and recomputes its checksums.
-fn edit_archive(path: &Path, from: &[u8], to: &[u8]) {
+pub fn edit_archive(path: &Path, from: &[u8], to: &[u8]) {
     let mut state = Vec::new();
     let mut meta = archive::read(File::open(path).expect("opens"), &mut state).expect("a valid archive");
     let at = state.windows(from.len()).position(|window| window == from).expect("the bytes to replace");

@@ -3,12 +3,15 @@
 
 use super::table::Grant;
 use super::{Column, rules};
+use crate::replica_check::edit_archive;
 use crate::support::cluster::member_of;
 use crate::support::*;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use tribune::codec::msgpack;
+use tribune::types::{GoDuration, Timestamp};
 
 /// The secret of the first management token.
 pub const MANAGEMENT: &str = "6ab4a1f2-3c57-4f6e-8f0e-0d8b2a3c4d5e";
@@ -64,6 +67,25 @@ fn start(agent: AgentBuilder) -> TestAgent {
     agent
 }
 
+/// Creates a management token that expires soon, and returns its accessor and secret. The API does
+/// not accept less than a minute, so for Tribune the time is edited in a snapshot.
+fn short_lived_token(server: &TestAgent, is_tribune: bool) -> (String, String) {
+    let body = r#"{"Policies": [{"Name": "global-management"}], "ExpirationTTL": "61s"}"#;
+    let token = managed(server, "PUT", "/v1/acl/token", body).expect("a token");
+    if is_tribune {
+        let headers = [("X-Consul-Token", MANAGEMENT)];
+        let original: Timestamp = serde_json::from_value(token["ExpirationTime"].clone()).expect("a time");
+        let earlier = Timestamp::now().plus(GoDuration::secs(2));
+        let [from, to] = [original, earlier].map(|time| msgpack::to_vec(&time).expect("encodes"));
+        let path = server.dir.join("edited.snap");
+        std::fs::write(&path, server.send_with("GET", "/v1/snapshot", &headers, "").body).expect("writes");
+        edit_archive(&path, &from, &to);
+        let restored = server.send_with("PUT", "/v1/snapshot", &headers, std::fs::read(&path).expect("reads"));
+        assert_eq!(restored.status, 200, "{}", restored.text());
+    }
+    pair(&token)
+}
+
 impl Fixtures {
     /// Starts both servers and creates all fixtures.
     pub fn start() -> Fixtures {
@@ -79,6 +101,7 @@ impl Fixtures {
     pub fn of(binary: &str, acl: &str) -> Fixtures {
         let tokens = format!(r#"{acl} tokens {{ master = "{MANAGEMENT}", agent = "{MANAGEMENT}" }}"#);
         let server = start(member_of(binary, "node1").server_of(1).hcl(&settings(&tokens)));
+        let expired = short_lived_token(&server, binary == BINARY);
         let tokens = format!(
             r#"{acl} enable_token_replication = true
             tokens {{ replication = "{MANAGEMENT}", agent = "{MANAGEMENT}" }}"#
@@ -97,14 +120,12 @@ impl Fixtures {
             snapshot: Vec::new(),
             values: BTreeMap::new(),
             tokens: BTreeMap::new(),
-            expired: Default::default(),
+            expired,
             foreign: Default::default(),
         };
-        let all = r#""Policies": [{"Name": "global-management"}]"#;
-        fixtures.expired = fixtures.create_token(&format!(r#"{{{all}, "ExpirationTTL": "61s"}}"#));
-        let local = format!(r#"{{{all}, "Local": true}}"#);
+        let local = r#"{"Policies": [{"Name": "global-management"}], "Local": true}"#;
         let foreign = wait_for("a local token of the other datacenter", || {
-            managed(&fixtures.other, "PUT", "/v1/acl/token", &local)
+            managed(&fixtures.other, "PUT", "/v1/acl/token", local)
         });
         fixtures.foreign = pair(&foreign);
         fixtures.populate(binary == BINARY);
@@ -274,7 +295,7 @@ impl Fixtures {
         let secret = self.expired.1.clone();
         let own = || self.server.send_with("GET", "/v1/acl/token/self", &[("X-Consul-Token", &secret)], "");
         for _ in 0..2 {
-            // The minimum token TTL is as long as one wait timeout, so wait twice.
+            // With Consul, the token TTL is as long as one wait timeout, so wait twice.
             let start = std::time::Instant::now();
             while own().status == 200 && start.elapsed() < WAIT_TIMEOUT {
                 std::thread::sleep(std::time::Duration::from_millis(200));
@@ -295,7 +316,7 @@ impl Fixtures {
         self.manage("PUT", "/v1/agent/token/dns", &json!({"Token": secret}).to_string());
     }
 
-    /// Sends a DNS query and returns the rcode and the data of the answer and authority sections.
+    /// Sends a DNS query and returns the rcode and the data of the authority and answer sections.
     pub fn lookup(&self, name: &str, kind: &str) -> (String, Vec<String>) {
         let kind: RecordType = kind.parse().expect("a record type");
         let mut query = Message::new(rand::random(), MessageType::Query, OpCode::Query);
