@@ -12,6 +12,8 @@ pub mod commands;
 pub mod complete;
 pub mod connect;
 pub mod data;
+#[cfg(test)]
+mod docs_page;
 pub mod flags;
 pub mod go_flags;
 pub mod help;

@@ -7,7 +7,7 @@ use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
 /// Environment variables that all API commands read, in addition to those of their flags.
-const CLIENT_ENVIRONMENT: &[(&str, &str)] = &[
+pub(crate) const CLIENT_ENVIRONMENT: &[(&str, &str)] = &[
     ("CONSUL_HTTP_AUTH", "User and password for HTTP basic authentication, separated by a colon."),
     ("CONSUL_HTTP_SSL", "true selects HTTPS when the address names no scheme."),
     ("CONSUL_HTTP_SSL_VERIFY", "false accepts any certificate of the agent."),
@@ -20,7 +20,7 @@ const ABOUT: &str = "Service registry, health checks, key/value store and servic
 type Rows = (&'static str, &'static [(&'static str, &'static str)]);
 
 /// Variables that single commands read.
-const ENVIRONMENT: &[Rows] = &[
+pub(crate) const ENVIRONMENT: &[Rows] = &[
     (
         "agent",
         &[
@@ -58,7 +58,7 @@ const FILES: &[Rows] = &[
 ];
 
 /// Exit statuses of single commands, besides 0 and 1 as [`exit_status`] gives them.
-const EXIT_STATUS: &[Rows] = &[
+pub(crate) const EXIT_STATUS: &[Rows] = &[
     ("", &[("127", "There is no such command.")]),
     (
         "agent",
@@ -72,7 +72,7 @@ const EXIT_STATUS: &[Rows] = &[
     ("members", &[("2", "No member matches.")]),
 ];
 
-fn rows<'a>(table: &'a [Rows], name: &str) -> impl Iterator<Item = &'a (&'static str, &'static str)> {
+pub(crate) fn rows<'a>(table: &'a [Rows], name: &str) -> impl Iterator<Item = &'a (&'static str, &'static str)> {
     table.iter().filter(move |(command, _)| *command == name).flat_map(|(_, rows)| rows.iter())
 }
 
