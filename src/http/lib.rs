@@ -20,7 +20,7 @@ mod api;
 mod dispatch;
 mod endpoints;
 mod middleware;
-mod repeats;
+mod openapi;
 mod transport;
 
 use futures::future::BoxFuture;

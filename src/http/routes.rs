@@ -4,8 +4,8 @@ use crate::call::Call;
 use crate::dispatch::redirect;
 use crate::endpoints::{
     acl, agent, agent_checks, agent_connect, agent_services, catalog, config_entries, connect, coordinate,
-    discovery_chain, event, federation, health, intentions, keyring, kv, metrics_proxy, operator, peering, query,
-    session, snapshot, status, txn, ui, virtual_ip,
+    discovery_chain, event, federation, health, intentions, keyring, kv, metrics_proxy, openapi, operator, peering,
+    query, session, snapshot, status, txn, ui, virtual_ip,
 };
 use crate::middleware::layers::{Inner, Request, Response};
 use crate::params::unescape;
@@ -51,9 +51,6 @@ pub const NAMES: u16 = 512;
 pub const CROSS_DC: u16 = 1024;
 /// A GET has side effects, so it needs CSRF protection too.
 pub const SIDE_EFFECTS: u16 = 2048;
-/// A GET response depends only on the request and one read, so it can be cached while that read is
-/// valid.
-pub const REPEATS: u16 = 4096;
 
 /// An entry of the route table.
 pub struct Route {
@@ -127,6 +124,8 @@ pub(super) const fn label<const LENGTH: usize>(path: &str) -> [u8; LENGTH] {
 }
 
 /// Declares routes: `routes! { "/v1/x" "GET" handler; "/v1/y/" "GET,PUT" handler, READ | NS; }`.
+///
+/// Each method also needs an entry in the module's `OPERATIONS`, which is the API reference.
 macro_rules! routes {
     ($($path:literal $methods:literal $handler:path $(, $flags:expr)?;)*) => {
         /// The endpoints of this group.
@@ -153,6 +152,7 @@ pub(super) use routes;
 /// The routes of all endpoint groups.
 static GROUPS: &[&[Route]] = &[
     status::ROUTES,
+    openapi::ROUTES,
     agent::ROUTES,
     agent_checks::ROUTES,
     agent_services::ROUTES,
@@ -180,7 +180,8 @@ static GROUPS: &[&[Route]] = &[
     peering::ROUTES,
 ];
 
-fn all_routes() -> impl Iterator<Item = &'static Route> {
+/// Returns the routes of all endpoint groups.
+pub(crate) fn all_routes() -> impl Iterator<Item = &'static Route> {
     GROUPS.iter().flat_map(|group| group.iter())
 }
 

@@ -4,6 +4,7 @@ use crate::call::{Call, REASON};
 use crate::decode::bodies::AGENT_TOKEN;
 use crate::decode::shape::FieldType;
 use crate::json::{self, Style};
+use crate::openapi::operation::{FILTERING, Operation, PUBLIC, Param};
 use crate::params::parse_bool;
 use crate::response::{ApiResponse, TEXT};
 use crate::routes::{FILTER, PARTITION, READ, routes};
@@ -32,6 +33,95 @@ routes! {
     "/v1/agent/force-leave/" "PUT" force_leave, PARTITION;
     "/v1/agent/token/" "PUT" token;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/agent/self", "Read the agent configuration").acls("`agent:read` on the agent's node").returns(
+        "An object with `Config`, `DebugConfig`, `Coord`, `Member`, `Stats` and `Meta`. Secrets \
+         are redacted.",
+    ),
+    Operation::get("/v1/agent/host", "Read host information")
+        .acls("`operator:read`")
+        .returns("An object that describes the host's memory, CPUs, operating system and disk."),
+    Operation::get("/v1/agent/version", "Read the agent version").acls(PUBLIC).returns(
+        "An object with `SHA`, `BuildDate`, `FIPS` and `HumanVersion`, which is the Consul version \
+         that the agent is compatible with.",
+    ),
+    Operation::get("/v1/agent/members", "List gossip members")
+        .about("The list is this agent's view and can differ from the catalog.")
+        .acls("`node:read`; results are filtered")
+        .supports(FILTERING)
+        .params(&[
+            Param::string("wan", "Any non-empty value lists the WAN pool. A client agent then returns `null`."),
+            Param::string("segment", "Must be empty or `_all`, because network segments are not supported."),
+        ])
+        .returns("An array of members with `Name`, `Addr`, `Port`, `Tags` and `Status`."),
+    Operation::put("/v1/agent/reload", "Reload the configuration")
+        .about("Reads the configuration files again and applies the reloadable settings.")
+        .acls("`agent:write` on the agent's node"),
+    Operation::put("/v1/agent/maintenance", "Set node maintenance mode")
+        .about(
+            "A node in maintenance mode has a critical check, which removes its services from DNS \
+             and from queries for passing instances.",
+        )
+        .acls("`node:write` on the agent's node")
+        .params(&[
+            Param::boolean("enable", "Turns maintenance mode on or off.").required(),
+            Param::string("reason", "Stored in the notes of the maintenance check."),
+        ]),
+    Operation::get("/v1/agent/metrics", "Read metrics")
+        .acls("`agent:read` on the agent's node")
+        .params(&[Param::string(
+            "format",
+            "`prometheus` selects the Prometheus text format, as does `Accept: \
+             application/openmetrics-text`.",
+        )])
+        .returns(
+            "The last interval as an object with `Timestamp`, `Gauges`, `Points`, `Counters` and \
+             `Samples`, or the Prometheus text format.",
+        )
+        .statuses(&[(
+            415,
+            "The Prometheus format was requested, but `telemetry.prometheus_retention_time` is not \
+             positive.",
+        )]),
+    Operation::get("/v1/agent/metrics/stream", "Stream metrics").acls("`agent:read` on the agent's node").returns(
+        "An endless stream with one JSON object per interval, in the format of \
+         `/v1/agent/metrics`. It ends if the token loses its permission.",
+    ),
+    Operation::get("/v1/agent/monitor", "Stream logs")
+        .acls("`agent:read` on the agent's node")
+        .params(&[
+            Param::string("loglevel", "`trace`, `debug`, `info` (the default), `warn` or `error`."),
+            Param::flag("logjson", "Formats each line as JSON."),
+        ])
+        .returns_as("text/plain", "An endless stream of log lines. It ends if the token loses its permission."),
+    Operation::put("/v1/agent/join/{address}", "Join a cluster").acls("`agent:write` on the agent's node").params(&[
+        Param::path("address", "The address of another agent, with an optional gossip port."),
+        Param::string("wan", "Any non-empty value joins the WAN pool. Only servers can do that."),
+    ]),
+    Operation::put("/v1/agent/leave", "Leave the cluster")
+        .about("The agent leaves gracefully and shuts down.")
+        .acls("`agent:write` on the agent's node"),
+    Operation::put("/v1/agent/force-leave/{node}", "Force a node to leave")
+        .about("Changes the state of a failed member to left.")
+        .acls("`operator:write`")
+        .params(&[
+            Param::path("node", "The node name. In the WAN pool, it is `name.datacenter`."),
+            Param::flag("prune", "Also removes the node from the member list."),
+            Param::flag("wan", "Acts on the WAN pool."),
+        ]),
+    Operation::put("/v1/agent/token/{type}", "Set an agent token")
+        .about("The token survives a restart only if `acl.enable_token_persistence` is set.")
+        .acls("`agent:write` on the agent's node")
+        .params(&[Param::path(
+            "type",
+            "`default`, `agent`, `agent_recovery`, `replication`, \
+             `config_file_service_registration` or `dns`.",
+        )])
+        .json("AgentToken", &AGENT_TOKEN, "`Token` is the secret ID.")
+        .statuses(&[(401, "ACLs are disabled."), (404, "The token type is unknown.")]),
+];
 
 /// Content type of the Prometheus exposition format.
 const PROMETHEUS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");

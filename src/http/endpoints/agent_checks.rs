@@ -3,6 +3,7 @@
 use crate::call::Call;
 use crate::decode::bodies::{CHECK_REGISTER, CHECK_UPDATE};
 use crate::decode::shape::FieldType;
+use crate::openapi::operation::{FILTERING, Operation, Param};
 use crate::response::ApiResponse;
 use crate::routes::{FILTER, NS, READ, VERBATIM, routes};
 use serde::Deserialize;
@@ -24,6 +25,55 @@ routes! {
     "/v1/agent/check/fail/" "PUT" fail, NS | VERBATIM;
     "/v1/agent/check/update/" "PUT" update, NS | VERBATIM;
 }
+
+const WRITE_CHECK: &str = "`service:write` for a service check, `node:write` for a node check";
+const UNKNOWN_CHECK: (u16, &str) = (404, "The agent has no check with this ID.");
+const CHECK_ID: Param = Param::path("check_id", "The check ID.");
+const NOTE: Param = Param::string("note", "Becomes the check's output.");
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/agent/checks", "List local checks")
+        .acls("`service:read` for service checks, `node:read` for node checks; results are filtered")
+        .supports(FILTERING)
+        .returns("An object that maps check IDs to health checks."),
+    Operation::put("/v1/agent/check/register", "Register a check")
+        .about("Adds a check to this agent, or replaces the one with the same ID.")
+        .acls(WRITE_CHECK)
+        .json(
+            "CheckDefinition",
+            &CHECK_REGISTER,
+            "`Name` is required, and `ID` defaults to it. The check type follows from which of \
+             `ScriptArgs`, `HTTP`, `TCP`, `UDP`, `GRPC`, `H2PING`, `TTL`, `AliasNode` or \
+             `AliasService` is set. All but TTL and alias checks need an `Interval`.",
+        )
+        .statuses(&[(404, "The agent has no service with this `ServiceID`.")]),
+    Operation::put("/v1/agent/check/deregister/{check_id}", "Deregister a check")
+        .acls(WRITE_CHECK)
+        .params(&[CHECK_ID])
+        .statuses(&[UNKNOWN_CHECK]),
+    Operation::put("/v1/agent/check/pass/{check_id}", "Set a TTL check to passing")
+        .about("Also restarts the TTL.")
+        .acls(WRITE_CHECK)
+        .params(&[CHECK_ID, NOTE])
+        .statuses(&[UNKNOWN_CHECK]),
+    Operation::put("/v1/agent/check/warn/{check_id}", "Set a TTL check to warning")
+        .about("Also restarts the TTL.")
+        .acls(WRITE_CHECK)
+        .params(&[CHECK_ID, NOTE])
+        .statuses(&[UNKNOWN_CHECK]),
+    Operation::put("/v1/agent/check/fail/{check_id}", "Set a TTL check to critical")
+        .about("Also restarts the TTL.")
+        .acls(WRITE_CHECK)
+        .params(&[CHECK_ID, NOTE])
+        .statuses(&[UNKNOWN_CHECK]),
+    Operation::put("/v1/agent/check/update/{check_id}", "Update a TTL check")
+        .about("Sets the status and output, and restarts the TTL.")
+        .acls(WRITE_CHECK)
+        .params(&[CHECK_ID])
+        .json("CheckUpdate", &CHECK_UPDATE, "`Status` is `passing`, `warning` or `critical`.")
+        .statuses(&[UNKNOWN_CHECK]),
+];
 
 /// A body of `register`.
 #[derive(Default, Deserialize)]

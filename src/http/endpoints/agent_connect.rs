@@ -4,6 +4,7 @@
 use crate::call::Call;
 use crate::decode::bodies::CONNECT_AUTHORIZE;
 use crate::decode::shape::FieldType;
+use crate::openapi::operation::{ALWAYS_CACHED, BLOCKING, Operation, Param, SERVICE};
 use crate::response::ApiResponse;
 use crate::routes::{NS, READ, SIDE_EFFECTS, routes};
 use hyper::header::HeaderName;
@@ -17,6 +18,42 @@ routes! {
     "/v1/agent/connect/ca/leaf/" "GET" leaf, READ | NS | SIDE_EFFECTS;
     "/v1/agent/connect/authorize" "POST" authorize, NS;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/agent/connect/ca/leaf/{service}", "Get a leaf certificate")
+        .about(
+            "The agent generates the key, has the servers sign it, and renews the certificate. A \
+             blocking query returns after a renewal.",
+        )
+        .acls("`service:write` on the service")
+        .supports(BLOCKING | ALWAYS_CACHED)
+        .params(&[
+            SERVICE,
+            Param::flag("ingress", "Adds the DNS names of an ingress gateway to the certificate."),
+            Param::list("host", "With `ingress`, another DNS name to add."),
+        ])
+        .returns(
+            "An object with `SerialNumber`, `CertPEM`, `PrivateKeyPEM`, `Service`, `ServiceURI`, \
+             `ValidAfter` and `ValidBefore`.",
+        ),
+    Operation::post("/v1/agent/connect/authorize", "Authorize a mesh connection")
+        .about(
+            "Evaluates intentions for a connection. The caller must already have verified the \
+             client certificate.",
+        )
+        .acls("`service:write` on the target")
+        .json(
+            "ConnectAuthorizeRequest",
+            &CONNECT_AUTHORIZE,
+            "`Target` is the destination service and `ClientCertURI` the client's SPIFFE ID. Both \
+             are required.",
+        )
+        .returns(
+            "An object with `Authorized` and `Reason`. The `X-Consul-Default-Intention-Policy` \
+             header is `allow` or `deny`.",
+        ),
+];
 
 /// Reports the policy that applies when no intention matches. Consul does not send this header.
 static DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-intention-policy");

@@ -8,6 +8,7 @@ use crate::decode::bodies::SERVICE_REGISTER;
 use crate::decode::shape::FieldType;
 use crate::endpoints::agent::enable;
 use crate::endpoints::agent_checks::complete;
+use crate::openapi::operation::{FILTERING, HASH_BLOCKING, Operation, Param, SERVICE};
 use crate::response::{ApiResponse, PLAIN};
 use crate::routes::{FILTER, NS, READ, VERBATIM, routes};
 use bytes::Bytes;
@@ -35,6 +36,84 @@ routes! {
     "/v1/agent/health/service/id/" "GET" health_by_id, NS | VERBATIM;
     "/v1/agent/health/service/name/" "GET" health_by_name, NS;
 }
+
+const SERVICE_ID: Param = Param::path("service_id", "The ID of the service instance.");
+const FORMAT: Param =
+    Param::string("format", "`text` returns only the status as plain text, as does `Accept: text/plain`.");
+const UNKNOWN_SERVICE: (u16, &str) = (404, "The agent has no such service.");
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/agent/services", "List local services")
+        .acls("`service:read`; results are filtered")
+        .supports(FILTERING)
+        .returns("An object that maps service IDs to services."),
+    Operation::get("/v1/agent/service/{service_id}", "Read a local service")
+        .acls("`service:read` on the service")
+        .supports(HASH_BLOCKING)
+        .params(&[SERVICE_ID])
+        .returns(
+            "The service, including its `ContentHash`, which is also in the `X-Consul-ContentHash` \
+             header.",
+        )
+        .statuses(&[UNKNOWN_SERVICE]),
+    Operation::put("/v1/agent/service/register", "Register a service")
+        .about(
+            "Adds a service instance to this agent, or replaces the one with the same ID. The \
+             agent runs its checks and syncs it to the catalog.",
+        )
+        .acls(
+            "`service:write` on the service, on its sidecar, on the destination of a proxy and on \
+             any service that it replaces; `node:write` if it replaces a node check",
+        )
+        .params(&[Param::flag(
+            "replace-existing-checks",
+            "Removes the service's existing checks that are not in this request.",
+        )])
+        .json(
+            "ServiceDefinition",
+            &SERVICE_REGISTER,
+            "`Name` is required, and `ID` defaults to it. `Connect.SidecarService` also registers \
+             a sidecar proxy.",
+        ),
+    Operation::put("/v1/agent/service/deregister/{service_id}", "Deregister a service")
+        .about("Also removes its checks and its sidecar.")
+        .acls("`service:write` on the service")
+        .params(&[SERVICE_ID])
+        .statuses(&[UNKNOWN_SERVICE]),
+    Operation::put("/v1/agent/service/maintenance/{service_id}", "Set service maintenance mode")
+        .acls("`service:write` on the service")
+        .params(&[
+            SERVICE_ID,
+            Param::boolean("enable", "Turns maintenance mode on or off.").required(),
+            Param::string("reason", "Stored in the notes of the maintenance check."),
+        ])
+        .statuses(&[UNKNOWN_SERVICE]),
+    Operation::get("/v1/agent/health/service/id/{service_id}", "Read local service health by ID")
+        .acls("`service:read` on the service")
+        .params(&[SERVICE_ID, FORMAT])
+        .returns(
+            "All checks pass. The body is an object with `AggregatedStatus`, `Service` and \
+             `Checks`.",
+        )
+        .statuses(&[
+            UNKNOWN_SERVICE,
+            (429, "The worst status is `warning`. The body is the same as for 200."),
+            (503, "The worst status is `critical` or `maintenance`. The body is the same as for 200."),
+        ]),
+    Operation::get("/v1/agent/health/service/name/{service}", "Read local service health by name")
+        .acls("`service:read` on the service")
+        .params(&[SERVICE, FORMAT])
+        .returns(
+            "All checks of all local instances pass. The body is an array of objects with \
+             `AggregatedStatus`, `Service` and `Checks`.",
+        )
+        .statuses(&[
+            UNKNOWN_SERVICE,
+            (429, "The worst status is `warning`. The body is the same as for 200."),
+            (503, "The worst status is `critical` or `maintenance`. The body is the same as for 200."),
+        ]),
+];
 
 static CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 

@@ -5,8 +5,12 @@ use crate::decode::bodies::{CATALOG_DEREGISTER, CATALOG_REGISTER};
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
 use crate::endpoints::health::with_non_null_tags;
+use crate::openapi::operation::{
+    CACHED, FILTERING, GATEWAY, MERGE_CENTRAL_CONFIG, NEAR, NODE_META, NODE_NAME, Operation, PEER, PUBLIC, SERVER_READ,
+    SERVICE, TAG,
+};
 use crate::response::ApiResponse;
-use crate::routes::{CROSS_DC, DISCOVERY, EFFECTIVE, FILTER, META, NS, PARTITION, READ, REPEATS, routes};
+use crate::routes::{CROSS_DC, DISCOVERY, EFFECTIVE, FILTER, META, NS, PARTITION, READ, routes};
 use serde::Serialize;
 use std::sync::Arc;
 use tribune_messages::mesh::IndexedGatewayServices;
@@ -21,7 +25,7 @@ use tribune_rpc::method::{
 use tribune_types::{DeregisterRequest, Error, Node, QueryOptions, RegisterRequest, Result};
 
 /// Route flags shared by the catalog reads.
-const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META | REPEATS;
+const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META;
 
 routes! {
     "/v1/catalog/register" "PUT" register, NS | CROSS_DC;
@@ -35,6 +39,94 @@ routes! {
     "/v1/catalog/node-services/" "GET" node_services, LIST | NS;
     "/v1/catalog/gateway-services/" "GET" gateway_services, READ | EFFECTIVE | DISCOVERY | META | NS;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::put("/v1/catalog/register", "Register a catalog entry")
+        .about(
+            "Writes a node, a service or checks directly to the catalog, usually for an external \
+             service. On a node that runs an agent, anti-entropy reverts the change.",
+        )
+        .acls(
+            "`node:write` to add or change a node or a node check, `service:write` for a service \
+             or a service check",
+        )
+        .json(
+            "CatalogRegistration",
+            &CATALOG_REGISTER,
+            "`Node` is required, and so is `Address` unless `SkipNodeUpdate` is set. `Datacenter` \
+             selects the datacenter.",
+        )
+        .returns("`true`."),
+    Operation::put("/v1/catalog/deregister", "Deregister a catalog entry")
+        .acls("`node:write` on the node; for a service or a service check, `service:write` is enough")
+        .json(
+            "CatalogDeregistration",
+            &CATALOG_DEREGISTER,
+            "`Node` is required. With `ServiceID` or `CheckID`, only that service or check is \
+             removed; otherwise the node is removed with all of them.",
+        )
+        .returns("`true`."),
+    Operation::get("/v1/catalog/datacenters", "List datacenters")
+        .acls(PUBLIC)
+        .supports(CACHED)
+        .returns("An array of datacenter names, sorted by estimated round-trip time."),
+    Operation::get("/v1/catalog/nodes", "List nodes")
+        .acls("`node:read`; results are filtered")
+        .supports(SERVER_READ | FILTERING)
+        .params(&[NEAR, NODE_META, PEER])
+        .returns(
+            "An array of nodes with `ID`, `Node`, `Address`, `Datacenter`, `TaggedAddresses` and \
+             `Meta`.",
+        ),
+    Operation::get("/v1/catalog/services", "List services")
+        .about("A filter selects on the fields that `/v1/catalog/service/{service}` returns.")
+        .acls("`service:read`; results are filtered")
+        .supports(SERVER_READ | CACHED | FILTERING)
+        .params(&[NODE_META, PEER])
+        .returns("An object that maps service names to their tags."),
+    Operation::get("/v1/catalog/service/{service}", "List the instances of a service")
+        .about("Includes unhealthy instances.")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | CACHED | FILTERING)
+        .params(&[SERVICE, TAG, NEAR, NODE_META, PEER, MERGE_CENTRAL_CONFIG])
+        .returns(
+            "An array of instances, each with the fields of its node and `ServiceID`, \
+             `ServiceName`, `ServiceAddress`, `ServicePort`, `ServiceTags` and `ServiceMeta`.",
+        ),
+    Operation::get("/v1/catalog/connect/{service}", "List the mesh instances of a service")
+        .about(
+            "Lists the proxies and mesh-native instances that accept mesh connections for the \
+             service.",
+        )
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | CACHED | FILTERING)
+        .params(&[SERVICE, TAG, NEAR, NODE_META, PEER, MERGE_CENTRAL_CONFIG])
+        .returns("An array in the format of `/v1/catalog/service/{service}`."),
+    Operation::get("/v1/catalog/node/{node}", "Read a node with a map of its services")
+        .about("A filter selects among the services.")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | FILTERING)
+        .params(&[NODE_NAME, PEER])
+        .returns(
+            "An object with `Node` and `Services`, which maps service IDs to services, or `null` \
+             if the node does not exist.",
+        ),
+    Operation::get("/v1/catalog/node-services/{node}", "Read a node with a list of its services")
+        .about("A filter selects among the services.")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | FILTERING)
+        .params(&[NODE_NAME, PEER, MERGE_CENTRAL_CONFIG])
+        .returns("An object with `Node` and an array of `Services`."),
+    Operation::get("/v1/catalog/gateway-services/{gateway}", "List the services of a gateway")
+        .acls("`service:read` on the gateway; results are filtered by `service:read`")
+        .supports(SERVER_READ)
+        .params(&[GATEWAY])
+        .returns(
+            "An array of objects with `Gateway`, `Service`, `GatewayKind` and the settings of the \
+             link, or `null` if there are none.",
+        ),
+];
 
 encodings! {
     NODES: IndexedNodes, reply => &reply.nodes;

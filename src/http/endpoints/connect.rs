@@ -4,6 +4,7 @@ use crate::call::Call;
 use crate::decode::bodies::CA_CONFIGURATION;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
+use crate::openapi::operation::{ALWAYS_CACHED, BLOCKING, DATACENTER, Operation, Param, SERVER_READ};
 use crate::params::parse_bool;
 use crate::response::ApiResponse;
 use crate::routes::{READ, routes};
@@ -21,6 +22,39 @@ routes! {
     "/v1/connect/ca/configuration" "GET,PUT" configuration, READ;
     "/v1/agent/connect/ca/roots" "GET" agent_roots, READ;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/connect/ca/roots", "List CA roots")
+        .acls("Any token")
+        .supports(SERVER_READ)
+        .params(&[Param::boolean(
+            "pem",
+            "Returns the roots and intermediates as `application/pem-certificate-chain`, without \
+             an index.",
+        )])
+        .returns(
+            "An object with `ActiveRootID`, `TrustDomain` and `Roots`, each with its `RootCert` in \
+             PEM.",
+        ),
+    Operation::get("/v1/agent/connect/ca/roots", "List CA roots from the agent cache")
+        .acls("Any token")
+        .supports(DATACENTER | BLOCKING | ALWAYS_CACHED)
+        .returns(
+            "An object with `ActiveRootID`, `TrustDomain` and `Roots`, each with its `RootCert` in \
+             PEM.",
+        ),
+    Operation::get("/v1/connect/ca/configuration", "Read the CA configuration")
+        .about("This read needs write access because the configuration can contain a private key.")
+        .acls("`operator:write`")
+        .supports(DATACENTER)
+        .returns("An object with `Provider`, `Config`, `State` and `ForceWithoutCrossSigning`."),
+    Operation::put("/v1/connect/ca/configuration", "Update the CA configuration")
+        .about("A new key or root certificate starts a root rotation.")
+        .acls("`operator:write`")
+        .supports(DATACENTER)
+        .json("CAConfiguration", &CA_CONFIGURATION, "The fields of `Config` depend on `Provider`."),
+];
 
 /// Content type of certificates.
 const PEM: HeaderValue = HeaderValue::from_static("application/pem-certificate-chain");

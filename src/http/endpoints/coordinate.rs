@@ -4,6 +4,7 @@ use crate::call::Call;
 use crate::decode::bodies::COORDINATE_UPDATE;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
+use crate::openapi::operation::{DATACENTER, NODE_NAME, Operation, PUBLIC, Param, SERVER_READ};
 use crate::response::ApiResponse;
 use crate::routes::{META, NS, PARTITION, READ, routes};
 use hyper::StatusCode;
@@ -17,6 +18,38 @@ routes! {
     "/v1/coordinate/node/" "GET" node, READ | PARTITION | META;
     "/v1/coordinate/update" "PUT" update, NS;
 }
+
+const DISABLED: (u16, &str) = (401, "`disable_coordinates` is set.");
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/coordinate/datacenters", "List WAN coordinates")
+        .acls(PUBLIC)
+        .returns("An array of objects with `Datacenter`, `AreaID` and the `Coordinates` of its servers.")
+        .statuses(&[DISABLED]),
+    Operation::get("/v1/coordinate/nodes", "List LAN coordinates")
+        .acls("`node:read`; results are filtered")
+        .supports(SERVER_READ)
+        .params(&[Param::string(
+            "segment",
+            "An empty value selects the default network segment, and any other value selects all \
+             named segments.",
+        )])
+        .returns("An array of objects with `Node`, `Segment` and `Coord`.")
+        .statuses(&[DISABLED]),
+    Operation::get("/v1/coordinate/node/{node}", "Read the coordinate of a node")
+        .acls("`node:read` on the node")
+        .supports(SERVER_READ)
+        .params(&[NODE_NAME])
+        .returns("An array of objects with `Node`, `Segment` and `Coord`.")
+        .statuses(&[DISABLED, (404, "The node has no coordinate.")]),
+    Operation::put("/v1/coordinate/update", "Update the coordinate of a node")
+        .about("The servers apply updates in batches, so the change is not visible immediately.")
+        .acls("`node:write` on the node")
+        .supports(DATACENTER)
+        .json("CoordinateUpdate", &COORDINATE_UPDATE, "`Node` and `Coord` are required.")
+        .statuses(&[DISABLED]),
+];
 
 encodings! {
     ALL: IndexedCoordinates, reply => &reply.coordinates;

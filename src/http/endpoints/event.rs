@@ -2,6 +2,7 @@
 //! received.
 
 use crate::call::{Call, INDEX};
+use crate::openapi::operation::{BLOCKING, DATACENTER, Operation, Param};
 use crate::response::ApiResponse;
 use crate::routes::{NAMES, READ, routes};
 use hyper::header::HeaderValue;
@@ -17,6 +18,32 @@ routes! {
     "/v1/event/fire/" "PUT" fire, NAMES;
     "/v1/event/list" "GET" list, READ;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::put("/v1/event/fire/{name}", "Fire a user event")
+        .about("Events spread by gossip, without guarantees of delivery or order.")
+        .acls("`event:write` on the name")
+        .supports(DATACENTER)
+        .params(&[
+            Param::path("name", "The event name."),
+            Param::string("node", "A regular expression for the names of the nodes that receive the event."),
+            Param::string("service", "A regular expression for a service that the receiving nodes must have."),
+            Param::string("tag", "With `service`, a regular expression for a tag of that service."),
+        ])
+        .binary("The payload. It must fit into a gossip message.")
+        .body_is_optional()
+        .returns("The event, with `ID`, `Name`, `Payload` in base64 and its filters."),
+    Operation::get("/v1/event/list", "List recent user events")
+        .about(
+            "The index is derived from the ID of the latest event, so it does not increase \
+             monotonically.",
+        )
+        .acls("`event:read`; results are filtered")
+        .supports(BLOCKING)
+        .params(&[Param::string("name", "Returns only events with this name.")])
+        .returns("An array of the events that this agent received most recently, oldest first."),
+];
 
 /// Maximum and default wait time of a blocking list.
 const MAX_WAIT: Duration = Duration::from_secs(600);

@@ -2,6 +2,7 @@
 
 use crate::call::Call;
 use crate::encodings::encodings;
+use crate::openapi::operation::{Operation, Param, SERVER_READ};
 use crate::response::ApiResponse;
 use crate::routes::{META, READ, routes};
 use hyper::StatusCode;
@@ -15,6 +16,27 @@ routes! {
     "/v1/internal/federation-states/mesh-gateways" "GET" gateways, READ | META;
     "/v1/internal/federation-state/" "GET" state, READ;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/internal/federation-states", "List federation states")
+        .acls("`operator:read`")
+        .supports(SERVER_READ)
+        .returns("An array of objects with `Datacenter`, `MeshGateways` and `UpdatedAt`."),
+    Operation::get("/v1/internal/federation-state/{datacenter}", "Read a federation state")
+        .acls("`operator:read`")
+        .supports(SERVER_READ)
+        .params(&[Param::path("datacenter", "The datacenter that the state describes.")])
+        .returns("An object whose `State` has the datacenter's mesh gateways.")
+        .statuses(&[(404, "The datacenter has no federation state.")]),
+    Operation::get("/v1/internal/federation-states/mesh-gateways", "List mesh gateways by datacenter")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ)
+        .returns(
+            "An object that maps datacenters to arrays of objects with `Node`, `Service` and \
+             `Checks`.",
+        ),
+];
 
 encodings! {
     STATES: IndexedFederationStates, reply => &reply.states;

@@ -3,9 +3,13 @@
 use crate::call::Call;
 use crate::encodings::{Encodings, encodings};
 use crate::endpoints::catalog::service_request;
+use crate::openapi::operation::{
+    CACHED, FILTERING, MERGE_CENTRAL_CONFIG, NEAR, NODE_META, NODE_NAME, Operation, PEER, Param, SERVER_READ, SERVICE,
+    TAG,
+};
 use crate::params::parse_bool;
 use crate::response::ApiResponse;
-use crate::routes::{DISCOVERY, EFFECTIVE, FILTER, META, NS, READ, REPEATS, routes};
+use crate::routes::{DISCOVERY, EFFECTIVE, FILTER, META, NS, READ, routes};
 use serde::Serialize;
 use serde::ser::{SerializeSeq, SerializeStruct, Serializer};
 use std::sync::Arc;
@@ -16,7 +20,7 @@ use tribune_rpc::method::{HealthChecksInState, HealthNodeChecks, HealthServiceCh
 use tribune_types::{CheckServiceNode, CheckStatus, Error, NodeService, Result};
 
 /// Route flags shared by the health reads.
-const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META | NS | REPEATS;
+const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META | NS;
 
 routes! {
     "/v1/health/node/" "GET" node, LIST;
@@ -26,6 +30,65 @@ routes! {
     "/v1/health/connect/" "GET" connect, LIST;
     "/v1/health/ingress/" "GET" ingress, LIST;
 }
+
+const INSTANCE_PARAMS: &[Param] = &[
+    SERVICE,
+    TAG,
+    NEAR,
+    NODE_META,
+    PEER,
+    MERGE_CENTRAL_CONFIG,
+    Param::boolean("passing", "Returns only instances whose checks all pass. Without a value, it means `true`."),
+];
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/health/node/{node}", "List the checks of a node")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | FILTERING)
+        .params(&[NODE_NAME, PEER])
+        .returns(
+            "An array of health checks with `Node`, `CheckID`, `Name`, `Status`, `Output`, \
+             `ServiceID` and `ServiceName`.",
+        ),
+    Operation::get("/v1/health/checks/{service}", "List the checks of a service")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | FILTERING)
+        .params(&[SERVICE, NEAR, NODE_META, PEER])
+        .returns(
+            "An array of health checks with `Node`, `CheckID`, `Name`, `Status`, `Output`, \
+             `ServiceID` and `ServiceName`.",
+        ),
+    Operation::get("/v1/health/state/{state}", "List checks by status")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | FILTERING)
+        .params(&[Param::path("state", "`passing`, `warning`, `critical` or `any`."), NEAR, NODE_META, PEER])
+        .returns(
+            "An array of health checks with `Node`, `CheckID`, `Name`, `Status`, `Output`, \
+             `ServiceID` and `ServiceName`.",
+        ),
+    Operation::get("/v1/health/service/{service}", "List service instances with their health")
+        .about("This is the usual endpoint for service discovery.")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | CACHED | FILTERING)
+        .params(INSTANCE_PARAMS)
+        .returns("An array of objects with `Node`, `Service` and `Checks`."),
+    Operation::get("/v1/health/connect/{service}", "List mesh instances with their health")
+        .about(
+            "Lists the proxies and mesh-native instances that accept mesh connections for the \
+             service.",
+        )
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | CACHED | FILTERING)
+        .params(INSTANCE_PARAMS)
+        .returns("An array of objects with `Node`, `Service` and `Checks`."),
+    Operation::get("/v1/health/ingress/{service}", "List ingress gateways with their health")
+        .about("Lists the instances of the ingress gateways that expose the service.")
+        .acls("`node:read`, and `service:read` on the service and the gateway; results are filtered")
+        .supports(SERVER_READ | CACHED | FILTERING)
+        .params(INSTANCE_PARAMS)
+        .returns("An array of objects with `Node`, `Service` and `Checks`."),
+];
 
 encodings! {
     CHECKS: IndexedHealthChecks, reply => &reply.health_checks;

@@ -3,6 +3,7 @@
 use crate::call::Call;
 use crate::decode::bodies::KEYRING;
 use crate::decode::shape::{FieldType, go_quote};
+use crate::openapi::operation::{Operation, Param};
 use crate::params::parse_bool;
 use crate::response::ApiResponse;
 use crate::routes::routes;
@@ -15,6 +16,37 @@ use tribune_types::{Error, QueryOptions, Result, StringMap, validate};
 routes! {
     "/v1/operator/keyring" "GET,POST,PUT,DELETE" keyring;
 }
+
+const RELAY_FACTOR: Param = Param::integer(
+    "relay-factor",
+    "The number of other members, from 0 to 5, through which each member also relays its response.",
+);
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/operator/keyring", "List gossip encryption keys")
+        .acls("`keyring:read`")
+        .params(&[RELAY_FACTOR, Param::boolean("local-only", "Queries only the LAN pool of the local datacenter.")])
+        .returns(
+            "An array with one object per gossip pool: `WAN`, `Datacenter`, `NumNodes`, and `Keys` \
+             and `PrimaryKeys`, which map each key to the number of members that have it.",
+        ),
+    Operation::post("/v1/operator/keyring", "Install a gossip encryption key")
+        .about("Adds the key to every member of all pools.")
+        .acls("`keyring:write`")
+        .params(&[RELAY_FACTOR])
+        .json("KeyringRequest", &KEYRING, "`Key` is the key in base64."),
+    Operation::put("/v1/operator/keyring", "Change the primary gossip encryption key")
+        .about("Members encrypt with the primary key. It must already be installed.")
+        .acls("`keyring:write`")
+        .params(&[RELAY_FACTOR])
+        .json("KeyringRequest", &KEYRING, "`Key` is the key in base64."),
+    Operation::delete("/v1/operator/keyring", "Remove a gossip encryption key")
+        .about("The primary key cannot be removed.")
+        .acls("`keyring:write`")
+        .params(&[RELAY_FACTOR])
+        .json("KeyringRequest", &KEYRING, "`Key` is the key in base64."),
+];
 
 /// Maximum number of members that relay a response.
 const MAX_RELAY: i64 = 5;

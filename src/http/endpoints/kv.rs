@@ -3,9 +3,10 @@
 use crate::call::Call;
 use crate::encodings::{Encodings, encodings};
 use crate::json::Style;
+use crate::openapi::operation::{DATACENTER, Operation, Param, SERVER_READ};
 use crate::params::parse_uint;
 use crate::response::{ApiResponse, PLAIN};
-use crate::routes::{NAMES, NS, READ, REPEATS, VERBATIM, routes};
+use crate::routes::{NAMES, NS, READ, VERBATIM, routes};
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue, X_CONTENT_TYPE_OPTIONS};
@@ -19,8 +20,71 @@ use tribune_types::bounds::VALUE_BYTES;
 use tribune_types::{Blob, DirEntry, Error, KvOp, KvRequest, Result};
 
 routes! {
-    "/v1/kv/" "GET,PUT,DELETE" kv, READ | NS | VERBATIM | NAMES | REPEATS;
+    "/v1/kv/" "GET,PUT,DELETE" kv, READ | NS | VERBATIM | NAMES;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/kv/{key}", "Read or list keys")
+        .acls(
+            "`key:read`; lists are filtered, and need `key:list` on the prefix if \
+             `acl.enable_key_list_policy` is set",
+        )
+        .supports(SERVER_READ)
+        .params(&[
+            Param::path(
+                "key",
+                "The key, or with `recurse` or `keys` a prefix, which may be empty. It may contain \
+                 slashes.",
+            ),
+            Param::flag("recurse", "Returns all entries under the prefix."),
+            Param::flag("raw", "Returns the value without JSON or base64. Ignored with `recurse` and `keys`."),
+            Param::flag("keys", "Returns only the names of the keys under the prefix."),
+            Param::string("separator", "With `keys`, lists names only up to the first separator after the prefix."),
+            Param::string(
+                "contains",
+                "With `keys`, searches for names that contain all of these words, ignoring case. \
+                 Returns at most 1000 keys. Consul does not have this parameter.",
+            ),
+        ])
+        .returns(
+            "An array of entries with `Key`, `Value` in base64, `Flags`, `Session`, `LockIndex`, \
+             `CreateIndex` and `ModifyIndex`. With `keys`, an array of strings. With `raw`, the \
+             value itself.",
+        )
+        .statuses(&[(404, "No key matches. The response has an index, so a client can block until one exists.")]),
+    Operation::put("/v1/kv/{key}", "Write a key")
+        .about("`cas`, `acquire` and `release` are mutually exclusive.")
+        .acls("`key:write` on the key")
+        .supports(DATACENTER)
+        .params(&[
+            Param::path("key", "The key. It may contain slashes."),
+            Param::integer("flags", "An unsigned 64-bit number to store with the value."),
+            Param::integer(
+                "cas",
+                "Check-and-set: writes only if this is the key's `ModifyIndex`. 0 writes only if \
+                 the key does not exist.",
+            ),
+            Param::string("acquire", "Writes only if this session can lock the key or already holds the lock."),
+            Param::string("release", "Writes only if this session holds the lock, and releases it."),
+        ])
+        .binary("The value, stored as it is.")
+        .body_is_optional()
+        .returns("`true`, or `false` if `cas`, `acquire` or `release` failed.")
+        .statuses(&[(413, "The value is larger than `limits.kv_max_value_size`.")]),
+    Operation::delete("/v1/kv/{key}", "Delete keys")
+        .acls("`key:write` on the key, or with `recurse` on everything under the prefix")
+        .supports(DATACENTER)
+        .params(&[
+            Param::path("key", "The key, or with `recurse` a prefix, which may be empty. It may contain slashes."),
+            Param::flag("recurse", "Deletes all keys under the prefix."),
+            Param::integer(
+                "cas",
+                "Deletes only if this is the key's `ModifyIndex`. Cannot be combined with `recurse`.",
+            ),
+        ])
+        .returns("`true`, even if the key did not exist, or `false` if `cas` failed."),
+];
 
 encodings! {
     ENTRIES: IndexedDirEntries, reply => &reply.entries;

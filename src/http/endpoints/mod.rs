@@ -17,6 +17,7 @@ pub(crate) mod intentions;
 pub(crate) mod keyring;
 pub(crate) mod kv;
 pub(crate) mod metrics_proxy;
+pub(crate) mod openapi;
 pub(crate) mod operator;
 pub(crate) mod pages;
 pub(crate) mod peering;

@@ -4,6 +4,7 @@ use crate::call::{Call, consistency};
 use crate::decode::bodies::AUTOPILOT;
 use crate::decode::{self, shape::FieldType};
 use crate::middleware::upload::BODY_LIMIT;
+use crate::openapi::operation::{DATACENTER, Operation, Param, SERVER_READ, STALE};
 use crate::params::parse_uint;
 use crate::response::ApiResponse;
 use crate::routes::{EFFECTIVE, PARTITION, READ, routes};
@@ -33,6 +34,100 @@ routes! {
     "/v1/operator/replication/resume" "POST" resume_replication;
     "/v1/operator/usage" "GET" usage, READ | EFFECTIVE;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/operator/raft/configuration", "Read the Raft configuration")
+        .acls("`operator:read`")
+        .supports(DATACENTER)
+        .params(&[STALE])
+        .returns(
+            "An object with `Index` and `Servers`, each with `ID`, `Node`, `Address`, `Leader` and \
+             `Voter`.",
+        ),
+    Operation::delete("/v1/operator/raft/peer", "Remove a Raft peer")
+        .about("Exactly one of `id` and `address` is required.")
+        .acls("`operator:write`")
+        .supports(DATACENTER)
+        .params(&[
+            Param::string("id", "The server's ID."),
+            Param::string("address", "The server's RPC address as `ip:port`."),
+        ]),
+    Operation::get("/v1/operator/raft/recovery", "Plan an outage recovery")
+        .about(
+            "The request must go directly to a surviving server. It fails if the cluster has a \
+             leader or can elect one. Consul does not have this endpoint.",
+        )
+        .acls("`operator:write`")
+        .params(&[Param::list(
+            "server",
+            "The node name or ID of a surviving server. Defaults to the reachable servers.",
+        )])
+        .returns("The recovery plan."),
+    Operation::put("/v1/operator/raft/recovery", "Prepare an outage recovery")
+        .about(
+            "Writes `peers.json` on the server that receives the request. The file takes effect \
+             when that server restarts. Consul does not have this endpoint.",
+        )
+        .acls("`operator:write`")
+        .params(&[Param::list("server", "The node name or ID of a surviving server.").required()])
+        .returns("The recovery plan."),
+    Operation::post("/v1/operator/raft/transfer-leader", "Transfer Raft leadership")
+        .acls("`operator:write`")
+        .supports(DATACENTER)
+        .params(&[Param::string("id", "The ID of the server that should lead. By default, the leader chooses one.")])
+        .returns("An object whose `Success` is `true`."),
+    Operation::post("/v1/operator/raft/verify", "Verify the replicas")
+        .about(
+            "Compares the state of all servers at the same Raft index. Consul does not have this \
+             endpoint.",
+        )
+        .acls("`operator:write`")
+        .supports(DATACENTER)
+        .returns(
+            "An object with the Raft `Index` of the comparison and a result for each of the \
+             `Servers`.",
+        ),
+    Operation::get("/v1/operator/autopilot/configuration", "Read the Autopilot configuration")
+        .acls("`operator:read`")
+        .supports(DATACENTER)
+        .params(&[STALE])
+        .returns("An object with the fields that `PUT` accepts."),
+    Operation::put("/v1/operator/autopilot/configuration", "Update the Autopilot configuration")
+        .acls("`operator:write`")
+        .supports(DATACENTER)
+        .params(&[Param::integer("cas", "Writes only if this is the configuration's `ModifyIndex`.")])
+        .json("AutopilotConfiguration", &AUTOPILOT, "Replaces the whole configuration.")
+        .returns("`true`, or `false` if `cas` failed."),
+    Operation::get("/v1/operator/autopilot/health", "Read server health")
+        .acls("`operator:read`")
+        .supports(DATACENTER)
+        .returns(
+            "All servers are healthy. The body is an object with `Healthy`, `FailureTolerance` and \
+             `Servers`.",
+        )
+        .statuses(&[(429, "A server is unhealthy. The body is the same as for 200.")]),
+    Operation::get("/v1/operator/autopilot/state", "Read the Autopilot state")
+        .acls("`operator:read`")
+        .supports(DATACENTER)
+        .returns("An object with `Healthy`, `FailureTolerance`, `Leader`, `Voters`, and `Servers` by ID."),
+    Operation::post("/v1/operator/replication/resume", "Resume replication")
+        .about(
+            "Lets a secondary datacenter replicate again after it paused because the state of the \
+             primary datacenter went backwards. Consul does not have this endpoint.",
+        )
+        .acls("`operator:write`")
+        .supports(DATACENTER)
+        .returns("An object whose `Resumed` reports whether replication was paused."),
+    Operation::get("/v1/operator/usage", "Read usage counts")
+        .acls("`operator:read`")
+        .supports(SERVER_READ)
+        .params(&[Param::flag("global", "Includes every other datacenter that responds.")])
+        .returns(
+            "An object whose `Usage` maps datacenters to their numbers of nodes, services and \
+             instances.",
+        ),
+];
 
 fn request(call: &Call<'_>) -> DcRequest {
     DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() }

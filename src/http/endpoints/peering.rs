@@ -6,6 +6,7 @@ use crate::decode::decode;
 use crate::decode::shape::{FieldType, Shape};
 use crate::encodings::encodings;
 use crate::middleware::upload::BODY_LIMIT;
+use crate::openapi::operation::{BLOCKING, DATACENTER, Operation, Param, SERVER_READ};
 use crate::response::ApiResponse;
 use crate::routes::{NS, READ, routes};
 use serde::Serialize;
@@ -27,6 +28,54 @@ routes! {
     "/v1/peerings" "GET" peerings, READ | NS;
     "/v1/internal/peers" "GET" for_proxies, READ | NS;
 }
+
+const NAME: Param = Param::path("name", "The local name of the peer.");
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::post("/v1/peering/token", "Generate a peering token")
+        .about("The other cluster passes the token to `/v1/peering/establish`.")
+        .acls("`peering:write`")
+        .supports(DATACENTER)
+        .json(
+            "PeeringTokenRequest",
+            &PEERING_TOKEN,
+            "`PeerName` is required. `ServerExternalAddresses` replaces the servers' own addresses \
+             in the token.",
+        )
+        .returns("An object with the `PeeringToken`."),
+    Operation::post("/v1/peering/establish", "Establish a peering")
+        .acls("`peering:write`")
+        .supports(DATACENTER)
+        .json("PeeringEstablishRequest", &PEERING_ESTABLISH, "`PeerName` and `PeeringToken` are required.")
+        .returns("An empty object.")
+        .statuses(&[(403, "The other cluster rejected the peering token, or the caller lacks permission.")]),
+    Operation::get("/v1/peerings", "List peerings")
+        .about("The leader always serves this read.")
+        .acls("`peering:read`")
+        .supports(DATACENTER | BLOCKING)
+        .returns("An array of peerings."),
+    Operation::get("/v1/peering/{name}", "Read a peering")
+        .about("The leader always serves this read.")
+        .acls("`peering:read`")
+        .supports(DATACENTER | BLOCKING)
+        .params(&[NAME])
+        .returns(
+            "An object with `ID`, `Name`, `State`, `PeerServerAddresses`, `StreamStatus` and \
+             `Remote`.",
+        )
+        .statuses(&[(404, "The peering does not exist.")]),
+    Operation::delete("/v1/peering/{name}", "Delete a peering")
+        .about("Marks the peering for deletion. The leader then removes the imported data.")
+        .acls("`peering:write`")
+        .supports(DATACENTER)
+        .params(&[NAME]),
+    Operation::get("/v1/internal/peers", "List the trust bundles of peers")
+        .about("The built-in proxy uses this internal endpoint. Consul does not have it.")
+        .acls("`service:write` on any service; results are filtered")
+        .supports(SERVER_READ)
+        .returns("An array of peers with `Name`, `TrustDomain` and their root certificates."),
+];
 
 encodings! {
     ALL: IndexedPeerings, reply => reply.peerings.iter().map(PeeringView::of).collect::<Vec<_>>();

@@ -5,6 +5,7 @@ use crate::decode::bodies::PREPARED_QUERY;
 use crate::decode::shape::{FieldType, go_quote};
 use crate::encodings::encodings;
 use crate::endpoints::translate::translate;
+use crate::openapi::operation::{CACHED, CONSISTENCY, DATACENTER, Operation, Param, SERVER_READ};
 use crate::params::parse_bool;
 use crate::response::ApiResponse;
 use crate::routes::{EFFECTIVE, META, NS, OWN_METHODS, READ, routes};
@@ -24,6 +25,71 @@ routes! {
     "/v1/query" "GET,POST" queries, READ | EFFECTIVE | META | NS;
     "/v1/query/" "GET,PUT,DELETE" query, EFFECTIVE | META | NS | OWN_METHODS;
 }
+
+const QUERY_ID: Param = Param::path("id", "The ID of the prepared query.");
+const QUERY: Param = Param::path("query", "The ID or name of a prepared query, or a name that matches a template.");
+const UNKNOWN_QUERY: (u16, &str) = (404, "No such query exists.");
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/query", "List prepared queries")
+        .acls("`query:read`; results are filtered")
+        .supports(SERVER_READ)
+        .returns(
+            "An array of prepared queries. Their tokens are redacted unless the caller has `acl:write`.",
+        ),
+    Operation::post("/v1/query", "Create a prepared query")
+        .acls("`query:write` on the query's name")
+        .supports(DATACENTER)
+        .json(
+            "PreparedQuery",
+            &PREPARED_QUERY,
+            "`Service.Service` is required. A query without a `Name` or a template needs a \
+             `Session` instead of a permission.",
+        )
+        .returns("An object with the `ID` of the query."),
+    Operation::get("/v1/query/{id}", "Read a prepared query")
+        .acls("`query:read` on the query's name")
+        .supports(SERVER_READ)
+        .params(&[QUERY_ID])
+        .returns("An array with the query.")
+        .statuses(&[UNKNOWN_QUERY]),
+    Operation::put("/v1/query/{id}", "Update a prepared query")
+        .acls("`query:write` on the old and the new name")
+        .supports(DATACENTER)
+        .params(&[QUERY_ID])
+        .json("PreparedQuery", &PREPARED_QUERY, "Replaces the whole definition."),
+    Operation::delete("/v1/query/{id}", "Delete a prepared query")
+        .acls("`query:write` on the query's name")
+        .supports(DATACENTER)
+        .params(&[QUERY_ID]),
+    Operation::get("/v1/query/{query}/execute", "Execute a prepared query")
+        .acls(
+            "`node:read` and `service:read`, of the query's own token if it has one; results are filtered",
+        )
+        .supports(DATACENTER | CONSISTENCY | CACHED)
+        .params(&[
+            QUERY,
+            Param::string(
+                "near",
+                "Sorts by estimated round-trip time from this node. `_agent` is the agent's node, \
+                 and `_ip` the node with the client's address or the one in `X-Forwarded-For`.",
+            ),
+            Param::integer("limit", "The maximum number of instances."),
+            Param::boolean("connect", "Returns only instances that accept mesh connections."),
+        ])
+        .returns(
+            "An object with `Service`, `Nodes` in the format of `/v1/health/service/{service}`, \
+             `DNS`, the `Datacenter` that had results, and the number of `Failovers`.",
+        )
+        .statuses(&[UNKNOWN_QUERY]),
+    Operation::get("/v1/query/{query}/explain", "Explain a prepared query")
+        .acls("`query:read` on the query's name")
+        .supports(DATACENTER | CONSISTENCY)
+        .params(&[QUERY])
+        .returns("An object whose `Query` is the matching query, with its template expanded.")
+        .statuses(&[UNKNOWN_QUERY]),
+];
 
 encodings! {
     QUERIES: IndexedPreparedQueries, reply => &reply.queries;

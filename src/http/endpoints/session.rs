@@ -4,6 +4,7 @@ use crate::call::Call;
 use crate::decode::bodies::SESSION_CREATE;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
+use crate::openapi::operation::{DATACENTER, NODE_NAME, Operation, Param, SERVER_READ};
 use crate::response::ApiResponse;
 use crate::routes::{META, NS, READ, routes};
 use serde::Deserialize;
@@ -20,6 +21,54 @@ routes! {
     "/v1/session/list" "GET" list, READ | NS | META;
     "/v1/session/renew/" "PUT" renew, NS;
 }
+
+const SESSION_ID: Param = Param::path("id", "The session ID.");
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::put("/v1/session/create", "Create a session")
+        .acls("`session:write` on the session's node")
+        .supports(DATACENTER)
+        .json(
+            "SessionDefinition",
+            &SESSION_CREATE,
+            "`Node` defaults to the agent's node, `LockDelay` to 15 seconds, `NodeChecks` to \
+             `serfHealth`, and `Behavior` to `release`; the alternative is `delete`. A session \
+             with a `TTL` must be renewed.",
+        )
+        .body_is_optional()
+        .returns("An object with the `ID` of the session."),
+    Operation::put("/v1/session/destroy/{id}", "Destroy a session")
+        .about("Releases or deletes the keys that the session has locked, according to its `Behavior`.")
+        .acls("`session:write` on the session's node")
+        .supports(DATACENTER)
+        .params(&[SESSION_ID])
+        .returns("`true`."),
+    Operation::put("/v1/session/renew/{id}", "Renew a session")
+        .about("Restarts the TTL.")
+        .acls("`session:write` on the session's node")
+        .supports(DATACENTER)
+        .params(&[SESSION_ID])
+        .returns("An array with the session.")
+        .statuses(&[(404, "The session does not exist.")]),
+    Operation::get("/v1/session/info/{id}", "Read a session")
+        .acls("`session:read`; results are filtered")
+        .supports(SERVER_READ)
+        .params(&[SESSION_ID])
+        .returns("An array with the session, or an empty array if it does not exist."),
+    Operation::get("/v1/session/node/{node}", "List the sessions of a node")
+        .acls("`session:read`; results are filtered")
+        .supports(SERVER_READ)
+        .params(&[NODE_NAME])
+        .returns("An array of sessions."),
+    Operation::get("/v1/session/list", "List sessions")
+        .acls("`session:read`; results are filtered")
+        .supports(SERVER_READ)
+        .returns(
+            "An array of sessions with `ID`, `Name`, `Node`, `LockDelay`, `Behavior`, `TTL`, \
+             `NodeChecks` and `ServiceChecks`.",
+        ),
+];
 
 encodings! {
     SESSIONS: IndexedSessions, reply => &reply.sessions;

@@ -2,6 +2,7 @@
 
 use crate::call::Call;
 use crate::middleware::upload::Upload;
+use crate::openapi::operation::{DATACENTER, Operation, STALE};
 use crate::response::ApiResponse;
 use crate::routes::{READ, routes};
 use futures::{StreamExt, stream};
@@ -14,6 +15,23 @@ use tribune_types::{Error, Result};
 routes! {
     "/v1/snapshot" "GET,PUT" snapshot, READ;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/snapshot", "Save a snapshot")
+        .acls("`acl:write`")
+        .supports(DATACENTER)
+        .params(&[STALE])
+        .returns_as(
+            "application/x-gzip",
+            "A gzip-compressed tar archive of the server state. `X-Consul-Index` is its Raft index.",
+        ),
+    Operation::put("/v1/snapshot", "Restore a snapshot")
+        .about("Replaces the entire server state of the datacenter, including ACL tokens.")
+        .acls("`acl:write`")
+        .supports(DATACENTER)
+        .binary("An archive from `GET /v1/snapshot`, saved by Tribune or Consul."),
+];
 
 /// Content type of an archive.
 pub const ARCHIVE: HeaderValue = HeaderValue::from_static("application/x-gzip");

@@ -4,6 +4,7 @@ use crate::call::{self, Call};
 use crate::decode::{self, bodies};
 use crate::endpoints::kv::too_large;
 use crate::json::NullTags;
+use crate::openapi::operation::{CONSISTENCY, DATACENTER, Operation};
 use crate::response::ApiResponse;
 use crate::routes::{READ, routes};
 use hyper::StatusCode;
@@ -21,6 +22,35 @@ use tribune_types::{Blob, DirEntry, Error, HealthCheck, KvOp, Node, NodeService,
 routes! {
     "/v1/txn" "PUT" txn, READ;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[Operation::put("/v1/txn", "Run a transaction")
+    .about(
+        "Applies up to 128 operations atomically. Consistency modes apply only if all operations \
+         are reads.",
+    )
+    .acls(
+        "`key:read`, `key:write`, `node:read`, `node:write`, `service:read` or `service:write`, \
+         depending on each operation; `key:list` for `get-tree` if `acl.enable_key_list_policy` is \
+         set",
+    )
+    .supports(DATACENTER | CONSISTENCY)
+    .json_array(
+        &bodies::TXN,
+        "Each operation sets one of `KV`, `Node`, `Service` and `Check`. The verbs for `KV` are \
+         `set`, `cas`, `lock`, `unlock`, `get`, `get-or-empty`, `get-tree`, `check-index`, \
+         `check-session`, `check-not-exists`, `delete`, `delete-tree` and `delete-cas`. The verbs \
+         for the others are `get`, `set`, `cas`, `delete` and `delete-cas`.",
+    )
+    .returns("An object whose `Results` array has the entries that were read or written.")
+    .statuses(&[
+        (
+            409,
+            "An operation failed or was denied, and nothing was written. `Errors` lists `OpIndex` \
+             and `What` for each failure.",
+        ),
+        (413, "The body, a value or the number of operations exceeds its limit."),
+    ])];
 
 /// One operation in the request body.
 #[derive(Default, Deserialize)]

@@ -4,6 +4,7 @@ use crate::call::Call;
 use crate::encodings::encodings;
 use crate::endpoints::summaries::{Summary, summaries};
 use crate::json::NullTags;
+use crate::openapi::operation::{FILTERING, GATEWAY, NODE_NAME, Operation, PEER, Param, SERVER_READ, SERVICE};
 use crate::response::ApiResponse;
 use crate::routes::{FILTER, META, NS, READ, VERBATIM, routes};
 use serde::Serialize;
@@ -36,6 +37,93 @@ routes! {
     "/v1/internal/ui/gateway-intentions/" "GET" gateway_intentions, READ | NS | META;
     "/v1/internal/ui/service-topology/" "GET" topology, READ | NS | META;
 }
+
+/// The API reference for [`ROUTES`].
+pub static OPERATIONS: &[Operation] = &[
+    Operation::get("/v1/internal/ui/nodes", "List node summaries")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | FILTERING)
+        .returns(
+            "An array of nodes with their `Services` and `Checks`, including nodes imported from \
+             peers.",
+        ),
+    Operation::get("/v1/internal/ui/node/{node}", "Read a node summary")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ)
+        .params(&[NODE_NAME, PEER])
+        .returns("The node with its `Services` and `Checks`.")
+        .statuses(&[(404, "The node does not exist.")]),
+    Operation::get("/v1/internal/ui/services", "List service summaries")
+        .about(
+            "A filter selects among the instances, with the fields of \
+             `/v1/health/service/{service}`.",
+        )
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ | FILTERING)
+        .params(&[PEER])
+        .returns("An array of services with their tags, nodes, and numbers of instances and checks."),
+    Operation::get("/v1/internal/ui/exported-services", "List the services exported to a peer")
+        .acls("`service:read`; results are filtered")
+        .supports(SERVER_READ)
+        .params(&[Param::string("peer", "The name of the peer.")])
+        .returns("An array of service summaries without instances."),
+    Operation::get("/v1/internal/ui/keys/{prefix}", "List a KV directory")
+        .about("Values are not included. Consul does not have this endpoint.")
+        .acls(
+            "`key:read`; results are filtered, and `key:list` is needed if \
+             `acl.enable_key_list_policy` is set",
+        )
+        .supports(SERVER_READ)
+        .params(&[
+            Param::path("prefix", "The directory, with a trailing slash. It is empty for the root."),
+            Param::string("session", "Lists only the keys that this session has locked."),
+        ])
+        .returns(
+            "An array of keys and directories with `Key`, `Count`, `Size`, `Flags`, `Session` and \
+             `ModifyIndex`.",
+        ),
+    Operation::get("/v1/internal/ui/overview", "Read the datacenter overview")
+        .about(
+            "Reports what is failing, since when, and what it affects. Consul does not have this \
+             endpoint.",
+        )
+        .acls(
+            "`node:read` and `service:read`, and `operator:read` for the servers; results are \
+             filtered",
+        )
+        .supports(SERVER_READ)
+        .returns("An object with `Datacenter`, `Servers`, `Nodes`, `Services` and `Problems`."),
+    Operation::get("/v1/internal/ui/since", "List the times of status changes")
+        .about("Exactly one of `node` and `service` is required. Consul does not have this endpoint.")
+        .acls("`node:read` and `service:read`; results are filtered")
+        .supports(SERVER_READ)
+        .params(&[
+            Param::string("node", "Selects the checks of this node."),
+            Param::string("service", "Selects the checks of this service."),
+        ])
+        .returns("An array of objects with `Node`, `CheckID` and `Since`."),
+    Operation::get("/v1/internal/ui/gateway-services-nodes/{gateway}", "List the service summaries of a gateway")
+        .acls("`service:read` on the gateway; results are filtered by `service:read`")
+        .supports(SERVER_READ)
+        .params(&[GATEWAY])
+        .returns("An array of service summaries with their addresses at the gateway."),
+    Operation::get("/v1/internal/ui/gateway-intentions/{gateway}", "List the intentions of a gateway")
+        .acls("`service:read` on the gateway; results are filtered by `intention:read`")
+        .supports(SERVER_READ)
+        .params(&[GATEWAY])
+        .returns("An array of the intentions that apply to the services linked to the gateway."),
+    Operation::get("/v1/internal/ui/service-topology/{service}", "Read the topology of a service")
+        .acls("`service:read` on the service; results are filtered by `service:read`")
+        .supports(SERVER_READ)
+        .params(&[
+            SERVICE,
+            Param::string("kind", "Empty for an ordinary service, or `ingress-gateway` or `api-gateway`.").required(),
+        ])
+        .returns(
+            "An object with `Protocol`, `TransparentProxy`, `Upstreams`, `Downstreams` and \
+             `FilteredByACLs`.",
+        ),
+];
 
 encodings! {
     NODES: IndexedNodeDump, reply => {

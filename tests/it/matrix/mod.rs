@@ -5,6 +5,7 @@ mod agents;
 mod compare;
 mod fixtures;
 mod hidden;
+mod openapi;
 mod page;
 pub mod table;
 
