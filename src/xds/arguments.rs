@@ -2,7 +2,8 @@
 //! Go-style durations, and shorthands for some messages.
 
 use crate::clusters::seconds;
-use crate::schema::{self, Field, Shape, Type};
+use crate::schema;
+use prost_reflect::{FieldDescriptor, Kind};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 use tribune_mesh::entries::extensions::Arguments;
@@ -16,56 +17,51 @@ pub fn copy(given: Arguments<'_>, names: &[(&str, &str)], kind: &str, to: &mut V
     for (argument, name) in names {
         let part = given.field(argument);
         if part.is_set() {
-            let field = fields(kind).iter().find(|field| field.name == *name);
+            let field = schema::find(kind).and_then(|message| message.get_field_by_name(name));
             let field = field.ok_or_else(|| format!("{kind} has no field {name}"))?;
-            to[*name] = field_value(field, part.0).map_err(|reason| format!("{argument}: {reason}"))?;
+            to[*name] = field_value(&field, part.0).map_err(|reason| format!("{argument}: {reason}"))?;
         }
     }
     Ok(())
 }
 
-fn fields(kind: &str) -> &'static [Field] {
-    match schema::find(kind) {
-        Some(Type::Message(fields)) => fields,
-        _ => &[],
-    }
-}
-
 /// Converts the value of a singular, repeated or map field.
-fn field_value(field: &Field, value: &Value) -> Result<Value, String> {
-    match (field.shape, value) {
-        (Shape::List, Value::Array(items)) => items.iter().map(|item| message(field.kind, item)).collect(),
+fn field_value(field: &FieldDescriptor, value: &Value) -> Result<Value, String> {
+    let kind = schema::element_kind(field);
+    match value {
+        Value::Array(items) if field.is_list() => items.iter().map(|item| message(&kind, item)).collect(),
         // A single HCL block counts as a one-element list.
-        (Shape::List, single) => Ok(json!([message(field.kind, single)?])),
-        (Shape::Map(_), Value::Object(entries)) => {
-            let entry = |(key, value): (&String, &Value)| Ok((key.clone(), message(field.kind, value)?));
+        single if field.is_list() => Ok(json!([message(&kind, single)?])),
+        Value::Object(entries) if field.is_map() => {
+            let entry = |(key, value): (&String, &Value)| Ok((key.clone(), message(&kind, value)?));
             entries.iter().map(entry).collect::<Result<Map<_, _>, String>>().map(Value::Object)
         }
-        _ => message(field.kind, value),
+        _ => message(&kind, value),
     }
 }
 
-fn message(kind: &str, value: &Value) -> Result<Value, String> {
-    match (kind, value) {
+fn message(kind: &Kind, value: &Value) -> Result<Value, String> {
+    let Kind::Message(descriptor) = kind else { return Ok(value.clone()) };
+    let has_fields = !schema::is_well_known(descriptor) && descriptor.fields().len() > 0;
+    match (descriptor.full_name(), value) {
         ("google.protobuf.Duration", _) => {
             let time = value.as_str().and_then(|text| text.parse::<GoDuration>().ok()).filter(|time| time.0 >= 0);
             let time = time.ok_or_else(|| format!("{value} is not a duration"))?;
             Ok(seconds(Duration::from_nanos(time.0.unsigned_abs())).into())
         }
         ("envoy.type.matcher.v3.ListStringMatcher", Value::Array(_) | Value::Object(_)) => {
-            let patterns =
-                Field { number: 1, name: "patterns", shape: Shape::List, kind: "envoy.type.matcher.v3.StringMatcher" };
+            let patterns = descriptor.get_field_by_name("patterns").expect("a field of ListStringMatcher");
             Ok(json!({ "patterns": field_value(&patterns, value)? }))
         }
         ("envoy.type.matcher.v3.RegexMatcher", Value::String(pattern)) => Ok(json!({ "regex": pattern })),
         ("opentelemetry.proto.common.v1.AnyValue", _) => Ok(any(value)),
         ("opentelemetry.proto.common.v1.KeyValueList", Value::Object(entries)) => Ok(pairs(entries)),
-        (_, Value::Object(given)) if !fields(kind).is_empty() => {
+        (_, Value::Object(given)) if has_fields => {
             let entry = |(key, value): (&String, &Value)| {
                 let canonical = key.replace('_', "");
-                let is_match = |field: &&Field| field.name.replace('_', "").eq_ignore_ascii_case(&canonical);
-                let field = fields(kind).iter().find(is_match).ok_or_else(|| format!("{key} is unknown"))?;
-                Ok((field.name.to_owned(), field_value(field, value).map_err(|reason| format!("{key}: {reason}"))?))
+                let is_match = |field: &FieldDescriptor| field.name().replace('_', "").eq_ignore_ascii_case(&canonical);
+                let field = descriptor.fields().find(is_match).ok_or_else(|| format!("{key} is unknown"))?;
+                Ok((field.name().to_owned(), field_value(&field, value).map_err(|reason| format!("{key}: {reason}"))?))
             };
             given.iter().map(entry).collect::<Result<Map<_, _>, String>>().map(Value::Object)
         }
@@ -99,6 +95,7 @@ mod tests {
     #[test]
     fn arguments_convert_to_valid_envoy_messages() {
         let (retries, values) = ("envoy.config.core.v3.RetryPolicy", "opentelemetry.proto.common.v1.KeyValueList");
+        let convert = |name, value: &Value| message(&Kind::Message(schema::find(name).expect("a known type")), value);
         let matchers = "envoy.type.matcher.v3.ListStringMatcher";
         for (kind, given, expected) in [
             (
@@ -121,12 +118,12 @@ mod tests {
                 ] }),
             ),
         ] {
-            let converted = message(kind, &given).expect("a message");
+            let converted = convert(kind, &given).expect("a message");
             assert_eq!(converted, expected);
             assert!(encode(kind, &converted).is_ok_and(|bytes| !bytes.is_empty()), "{converted}");
         }
-        assert_eq!(message(retries, &json!({ "Retries": 3 })), Err("Retries is unknown".to_owned()));
-        let wrong = message(retries, &json!({ "RetryBackOff": { "BaseInterval": 3 } }));
+        assert_eq!(convert(retries, &json!({ "Retries": 3 })), Err("Retries is unknown".to_owned()));
+        let wrong = convert(retries, &json!({ "RetryBackOff": { "BaseInterval": 3 } }));
         assert_eq!(wrong, Err("RetryBackOff: BaseInterval: 3 is not a duration".to_owned()));
     }
 }

@@ -53,6 +53,9 @@ impl Budget {
 }
 
 /// Estimates the memory that a clone of a value allocates.
+///
+/// `Shaped::heap_bytes` in `mesh` charges every object for at least eleven slots. That would
+/// overestimate Envoy messages several times, because most of them have one or two fields.
 pub fn heap_bytes(value: &Value) -> usize {
     match value {
         Value::String(string) => string.len(),

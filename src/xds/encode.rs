@@ -1,14 +1,22 @@
-//! Encodes Envoy messages from their JSON form, as used in its documentation and `config_dump`,
-//! into the protobuf wire format (<https://protobuf.dev/programming-guides/encoding/>,
-//! <https://protobuf.dev/programming-guides/json/>).
+//! Converts Envoy messages from their JSON form, as used in its documentation and `config_dump`, to
+//! protobuf (<https://protobuf.dev/programming-guides/json/>).
 //!
-//! The encoder is driven by a schema table, so users can supply their own JSON and no code is
-//! generated per message.
+//! The conversion is driven by Envoy's descriptors, so users can supply their own JSON and no code
+//! is generated per message.
+//!
+//! Fields are looked up with `prost-reflect` and written with `prost`, in the order of the JSON.
+//! Deserializing a [`prost_reflect::DynamicMessage`] would be shorter, but it encodes maps in
+//! random order, also inside an `Any`, and resource versions are hashes of the encoding. It would
+//! also hold a second tree in memory that the budgets do not account for, and its errors have no
+//! field path.
 
-use crate::schema::{self, Field, Shape, Type};
+use crate::schema;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use prost::{Message, encoding};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, prost_types};
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 use std::fmt;
 
 /// The JSON key for the type URL of an `Any`.
@@ -33,6 +41,10 @@ impl Invalid {
         Invalid { path: Vec::new(), message: message.into() }
     }
 
+    fn unknown_type(name: &str) -> Invalid {
+        Invalid::new(format!("unknown type {name:?}"))
+    }
+
     fn within(mut self, name: &str) -> Invalid {
         self.path.push(name.to_owned());
         self
@@ -53,251 +65,211 @@ impl std::error::Error for Invalid {}
 
 type Result<T> = std::result::Result<T, Invalid>;
 
-/// Encodes JSON as the named message type.
+/// Encodes JSON as the named message type. The same input always produces the same bytes.
 ///
 /// # Errors
 /// Returns an error with the path of an unknown field or invalid value.
 pub fn encode(name: &str, value: &Value) -> Result<Vec<u8>> {
-    message(name, value, 0)
+    encode_message(&find_type(name)?, value, 0)
 }
 
 /// Rewrites all field names of a message to their snake_case schema names, so that callers can look
-/// them up.
+/// them up. Messages of unknown types are left as they are.
 ///
 /// # Errors
 /// Returns an error for an unknown field.
 pub fn canonicalize(name: &str, value: &Value) -> Result<Value> {
-    if name == "google.protobuf.Any" {
-        let name = value[TYPE_KEY].as_str().and_then(|url| url.rsplit_once('/')).map_or("", |(_, name)| name);
-        return canonicalize(name, value);
-    }
-    let Some(Type::Message(fields)) = schema::find(name).filter(|_| !value.is_null()) else {
+    canonicalize_message(schema::find(name).as_ref(), value)
+}
+
+fn canonicalize_message(message: Option<&MessageDescriptor>, value: &Value) -> Result<Value> {
+    let message = match message {
+        Some(any) if any.full_name() == "google.protobuf.Any" => packed_type_name(value).and_then(schema::find),
+        other => other.cloned(),
+    };
+    let Some(message) = message.filter(|message| !schema::is_well_known(message) && !value.is_null()) else {
         return Ok(value.clone());
     };
-    // Callers assign to fields of the result, which would panic on anything but an object or null.
-    let given = object(value)?;
-    let field = |(key, value): (&String, &Value)| {
+    let rename = |(key, value): (&String, &Value)| {
         if key == TYPE_KEY {
             return Ok((key.clone(), value.clone()));
         }
-        let field = fields.iter().find(|field| is_field_key(field.name, key));
-        let field = field.ok_or_else(|| Invalid::new(format!("{name} has no field {key:?}")))?;
-        let value = match (field.shape, value) {
-            (Shape::List, Value::Array(items)) => {
-                items.iter().map(|item| canonicalize(field.kind, item)).collect::<Result<Vec<_>>>()?.into()
-            }
-            (Shape::Map(_), Value::Object(entries)) => {
-                let entries = entries.iter().map(|(key, value)| Ok((key.clone(), canonicalize(field.kind, value)?)));
+        let field = find_field(&message, key)?;
+        let kind = schema::element_kind(&field);
+        let element = |value| canonicalize_message(kind.as_message(), value);
+        let value = match value {
+            Value::Array(items) if field.is_list() => items.iter().map(element).collect::<Result<_>>()?,
+            Value::Object(entries) if field.is_map() => {
+                let entries = entries.iter().map(|(key, value)| Ok((key.clone(), element(value)?)));
                 Value::Object(entries.collect::<Result<_>>()?)
             }
-            _ => canonicalize(field.kind, value)?,
+            _ => element(value)?,
         };
-        Ok((field.name.to_owned(), value))
+        Ok((field.name().to_owned(), value))
     };
-    given.iter().map(field).collect::<Result<_>>().map(Value::Object)
+    // Callers assign to fields of the result, which would panic on anything but an object or null.
+    object(value)?.iter().map(rename).collect::<Result<_>>().map(Value::Object)
 }
 
-/// A protobuf wire type.
-#[derive(Clone, Copy)]
-enum Wire {
-    Varint = 0,
-    Fixed64 = 1,
-    Length = 2,
-    Fixed32 = 5,
+fn find_type(name: &str) -> Result<MessageDescriptor> {
+    schema::find(name).ok_or_else(|| Invalid::unknown_type(name))
 }
 
-fn varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
+/// Returns the field that a JSON key names, as in `connect_timeout` or `connectTimeout`.
+fn find_field(message: &MessageDescriptor, key: &str) -> Result<FieldDescriptor> {
+    let field = message.get_field_by_name(key).or_else(|| message.get_field_by_json_name(key));
+    field.ok_or_else(|| Invalid::new(format!("{} has no field {key:?}", message.full_name())))
 }
 
-fn tag(number: u32, wire: Wire, out: &mut Vec<u8>) {
-    varint(u64::from(number) << 3 | wire as u64, out);
-}
-
-/// Writes a length-delimited field.
-fn delimited(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
-    tag(number, Wire::Length, out);
-    varint(bytes.len() as u64, out);
-    out.extend_from_slice(bytes);
+/// Returns the name of the message type in an `Any`.
+fn packed_type_name(any: &Value) -> Option<&str> {
+    any[TYPE_KEY].as_str()?.rsplit('/').next()
 }
 
 fn object(value: &Value) -> Result<&Map<String, Value>> {
     value.as_object().ok_or_else(|| Invalid::new(format!("expected an object, got {value}")))
 }
 
-fn message(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
-    if depth > MAX_DEPTH {
-        return Err(Invalid::new("message is nested too deeply"));
+fn check_depth(depth: usize) -> Result<()> {
+    if depth > MAX_DEPTH { Err(Invalid::new("message is nested too deeply")) } else { Ok(()) }
+}
+
+fn encode_message(message: &MessageDescriptor, value: &Value, depth: usize) -> Result<Vec<u8>> {
+    check_depth(depth)?;
+    if schema::is_well_known(message) {
+        return encode_well_known(message, value, depth);
     }
-    if let Some(short) = name.strip_prefix("google.protobuf.") {
-        return well_known(short, value, depth);
-    }
-    let Some(Type::Message(fields)) = schema::find(name) else {
-        return Err(Invalid::new(format!("unknown type {name:?}")));
-    };
     let mut out = Vec::new();
     for (key, value) in object(value)?.iter().filter(|(key, value)| *key != TYPE_KEY && !value.is_null()) {
-        let field = fields.iter().find(|field| is_field_key(field.name, key));
-        let field = field.ok_or_else(|| Invalid::new(format!("{name} has no field {key:?}")))?;
-        put(field, value, depth, &mut out).map_err(|error| error.within(key))?;
+        append_field(&find_field(message, key)?, value, depth, &mut out).map_err(|error| error.within(key))?;
     }
     Ok(out)
 }
 
-/// Returns whether a JSON key names a field, as in `connect_timeout` or `connectTimeout`.
-fn is_field_key(name: &str, key: &str) -> bool {
-    name == key || {
-        let mut after_underscore = false;
-        let camel = name.chars().filter_map(|letter| {
-            let upper = std::mem::replace(&mut after_underscore, letter == '_');
-            (letter != '_').then(|| if upper { letter.to_ascii_uppercase() } else { letter })
-        });
-        camel.eq(key.chars())
-    }
-}
-
-fn put(field: &Field, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
-    match field.shape {
-        Shape::Single => single(field.number, field.kind, value, depth, out),
-        Shape::List => {
-            let items = value.as_array().ok_or_else(|| Invalid::new(format!("expected a list, got {value}")))?;
-            // Decoders accept repeated numbers both unpacked and packed.
-            items.iter().try_for_each(|item| single(field.number, field.kind, item, depth, out))
+fn append_field(field: &FieldDescriptor, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+    let (number, kind) = (field.number(), field.kind());
+    if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
+        for (key, value) in object(value)? {
+            let mut bytes = Vec::new();
+            append_field(&entry.map_entry_key_field(), &key.as_str().into(), depth, &mut bytes)?;
+            append_field(&entry.map_entry_value_field(), value, depth, &mut bytes)
+                .map_err(|error| error.within(key))?;
+            encoding::bytes::encode(number, &bytes, out);
         }
-        Shape::Map(key_kind) => {
-            for (key, value) in object(value)? {
-                let mut entry = Vec::new();
-                single(1, key_kind, &Value::String(key.clone()), depth, &mut entry)?;
-                single(2, field.kind, value, depth, &mut entry).map_err(|error| error.within(key))?;
-                delimited(field.number, &entry, out);
-            }
-            Ok(())
-        }
+        return Ok(());
     }
-}
-
-fn single(number: u32, kind: &str, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
-    let wrong = || Invalid::new(format!("expected {kind}, got {value}"));
-    // JSON represents 64-bit integers and map keys as strings.
-    let text = match value {
-        Value::Number(number) => number.to_string(),
-        Value::Bool(yes) => yes.to_string(),
-        Value::String(text) => text.clone(),
-        _ => String::new(),
+    // Decoders accept repeated numbers both unpacked and packed.
+    let items = if field.is_list() {
+        value.as_array().ok_or_else(|| Invalid::new(format!("expected a list, got {value}")))?
+    } else {
+        std::slice::from_ref(value)
     };
-    match kind {
-        "string" => delimited(number, value.as_str().ok_or_else(wrong)?.as_bytes(), out),
-        "bytes" => delimited(number, &BASE64.decode(value.as_str().ok_or_else(wrong)?).map_err(|_| wrong())?, out),
-        "bool" => {
-            tag(number, Wire::Varint, out);
-            varint(text.parse::<bool>().map_err(|_| wrong())?.into(), out);
+    for item in items {
+        match &kind {
+            Kind::Message(message) => encoding::bytes::encode(number, &encode_message(message, item, depth + 1)?, out),
+            _ => append_scalar(number, &kind, item, out)
+                .ok_or_else(|| Invalid::new(format!("expected {kind:?}, got {item}")))?,
         }
-        "uint32" | "uint64" => {
-            let max = if kind == "uint32" { u32::MAX.into() } else { u64::MAX };
-            tag(number, Wire::Varint, out);
-            varint(text.parse().ok().filter(|value| *value <= max).ok_or_else(wrong)?, out);
-        }
-        "int32" | "int64" => {
-            let value: i64 = text.parse().map_err(|_| wrong())?;
-            if kind == "int32" && i32::try_from(value).is_err() {
-                return Err(wrong());
-            }
-            tag(number, Wire::Varint, out);
-            varint(value.cast_unsigned(), out);
-        }
-        "float" => {
-            tag(number, Wire::Fixed32, out);
-            out.extend_from_slice(&text.parse::<f32>().map_err(|_| wrong())?.to_le_bytes());
-        }
-        "double" => {
-            tag(number, Wire::Fixed64, out);
-            out.extend_from_slice(&text.parse::<f64>().map_err(|_| wrong())?.to_le_bytes());
-        }
-        name => match schema::find(name) {
-            Some(Type::Enum(values)) => {
-                let known = values.iter().find(|(name, _)| *name == text).map(|(_, value)| *value);
-                let value = known.or_else(|| text.parse().ok()).ok_or_else(wrong)?;
-                tag(number, Wire::Varint, out);
-                varint(value.into(), out);
-            }
-            _ => delimited(number, &message(name, value, depth + 1)?, out),
-        },
     }
     Ok(())
 }
 
-/// Encodes a well-known type, which has a special JSON form.
-fn well_known(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
-    let mut out = Vec::new();
-    match name {
-        "Any" => {
-            let url = object(value)?.get(TYPE_KEY).and_then(Value::as_str);
-            let url = url.ok_or_else(|| Invalid::new(format!("{TYPE_KEY:?} is missing")))?;
-            let name = url.rsplit_once('/').map_or(url, |(_, name)| name);
-            let inner = match name.strip_prefix("google.protobuf.") {
-                Some(known) => well_known(known, &value["value"], depth + 1),
-                None => message(name, value, depth + 1),
-            };
-            delimited(1, format!("{TYPE_PREFIX}{name}").as_bytes(), &mut out);
-            delimited(2, &inner?, &mut out);
+/// Appends a scalar or an enum value, or returns `None` if it is not of this kind. Numbers and
+/// booleans may be quoted.
+fn append_scalar(number: u32, kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Option<()> {
+    let literal = match value {
+        Value::String(string) => Cow::Borrowed(string),
+        Value::Number(_) | Value::Bool(_) if !matches!(kind, Kind::String | Kind::Bytes) => {
+            Cow::Owned(value.to_string())
         }
-        "Duration" => {
-            let wrong = || Invalid::new(format!("expected a duration like \"1.5s\", got {value}"));
-            let text = value.as_str().and_then(|text| text.strip_suffix('s')).ok_or_else(wrong)?;
-            let (seconds, rest) = text.split_once('.').unwrap_or((text, ""));
-            let seconds: u64 = seconds.parse().map_err(|_| wrong())?;
-            let nanos: u64 = format!("{rest:0<9}").parse().map_err(|_| wrong())?;
-            if rest.len() > 9 {
-                return Err(wrong());
-            }
-            for (number, part) in [(1, seconds), (2, nanos)].into_iter().filter(|(_, part)| *part > 0) {
-                tag(number, Wire::Varint, &mut out);
-                varint(part, &mut out);
-            }
+        _ => return None,
+    };
+    match kind {
+        Kind::String => encoding::string::encode(number, &literal, out),
+        Kind::Bytes => encoding::bytes::encode(number, &BASE64.decode(literal.as_bytes()).ok()?, out),
+        Kind::Bool => encoding::bool::encode(number, &literal.parse().ok()?, out),
+        Kind::Int32 => encoding::int32::encode(number, &literal.parse().ok()?, out),
+        Kind::Int64 => encoding::int64::encode(number, &literal.parse().ok()?, out),
+        Kind::Uint32 => encoding::uint32::encode(number, &literal.parse().ok()?, out),
+        Kind::Uint64 => encoding::uint64::encode(number, &literal.parse().ok()?, out),
+        Kind::Sint32 => encoding::sint32::encode(number, &literal.parse().ok()?, out),
+        Kind::Sint64 => encoding::sint64::encode(number, &literal.parse().ok()?, out),
+        Kind::Fixed32 => encoding::fixed32::encode(number, &literal.parse().ok()?, out),
+        Kind::Fixed64 => encoding::fixed64::encode(number, &literal.parse().ok()?, out),
+        Kind::Sfixed32 => encoding::sfixed32::encode(number, &literal.parse().ok()?, out),
+        Kind::Sfixed64 => encoding::sfixed64::encode(number, &literal.parse().ok()?, out),
+        Kind::Float => encoding::float::encode(number, &literal.parse().ok()?, out),
+        Kind::Double => encoding::double::encode(number, &literal.parse().ok()?, out),
+        Kind::Enum(values) => {
+            let named = values.get_value_by_name(&literal).map(|value| value.number());
+            let value = named.or_else(|| literal.parse().ok().filter(|value| *value >= 0))?;
+            encoding::int32::encode(number, &value, out);
         }
-        "Struct" => {
-            for (key, value) in object(value)? {
-                let mut entry = Vec::new();
-                delimited(1, key.as_bytes(), &mut entry);
-                delimited(2, &any_json(value, depth + 1)?, &mut entry);
-                delimited(1, &entry, &mut out);
-            }
-        }
-        "Value" => out = any_json(value, depth)?,
-        "Empty" => {}
-        wrapper => {
-            let kind = wrapper.strip_suffix("Value").map(str::to_ascii_lowercase);
-            let kinds = ["bool", "string", "bytes", "uint32", "uint64", "int32", "int64", "float", "double"];
-            let kind = kind.filter(|kind| kinds.contains(&kind.as_str()));
-            single(1, &kind.ok_or_else(|| Invalid::new(format!("unknown type {name:?}")))?, value, depth, &mut out)?;
-        }
+        Kind::Message(_) => return None,
     }
+    Some(())
+}
+
+/// Encodes a well-known type, which has a special JSON form.
+fn encode_well_known(message: &MessageDescriptor, value: &Value, depth: usize) -> Result<Vec<u8>> {
+    Ok(match message.name() {
+        "Any" => encode_any(value, depth)?,
+        "Duration" => {
+            let invalid = || Invalid::new(format!("expected a duration like \"1.5s\", got {value}"));
+            value.as_str().and_then(parse_duration).ok_or_else(invalid)?.encode_to_vec()
+        }
+        "Struct" => to_struct(object(value)?, depth)?.encode_to_vec(),
+        "Value" => to_value(value, depth)?.encode_to_vec(),
+        "Empty" => Vec::new(),
+        name => {
+            // Of the remaining types, only the wrappers such as `UInt32Value` have this field.
+            let wrapped = message.get_field_by_name("value").ok_or_else(|| Invalid::unknown_type(name))?;
+            let mut out = Vec::new();
+            append_field(&wrapped, value, depth, &mut out)?;
+            out
+        }
+    })
+}
+
+fn encode_any(any: &Value, depth: usize) -> Result<Vec<u8>> {
+    object(any)?;
+    let name = packed_type_name(any).ok_or_else(|| Invalid::new(format!("{TYPE_KEY:?} is missing")))?;
+    let message = find_type(name)?;
+    let content = if schema::is_well_known(&message) { &any["value"] } else { any };
+    let mut out = Vec::new();
+    encoding::string::encode(1, &format!("{TYPE_PREFIX}{name}"), &mut out);
+    encoding::bytes::encode(2, &encode_message(&message, content, depth + 1)?, &mut out);
     Ok(out)
 }
 
-/// Encodes a `google.protobuf.Value`.
-fn any_json(value: &Value, depth: usize) -> Result<Vec<u8>> {
-    if depth > MAX_DEPTH {
-        return Err(Invalid::new("message is nested too deeply"));
-    }
-    let mut out = Vec::new();
-    match value {
-        Value::Null => out.extend([8, 0]),
-        Value::Number(_) => single(2, "double", value, depth, &mut out)?,
-        Value::String(_) => single(3, "string", value, depth, &mut out)?,
-        Value::Bool(_) => single(4, "bool", value, depth, &mut out)?,
-        Value::Object(_) => delimited(5, &well_known("Struct", value, depth + 1)?, &mut out),
+/// Parses a duration such as `1.5s`. Negative durations are invalid, because Envoy would reject the
+/// whole update.
+fn parse_duration(duration: &str) -> Option<prost_types::Duration> {
+    let number = duration.strip_suffix('s')?;
+    let (seconds, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let seconds = seconds.parse::<u64>().ok()?.try_into().ok()?;
+    let nanos = format!("{fraction:0<9}").parse::<u32>().ok()?.try_into().ok()?;
+    (fraction.len() <= 9).then_some(prost_types::Duration { seconds, nanos })
+}
+
+fn to_struct(fields: &Map<String, Value>, depth: usize) -> Result<prost_types::Struct> {
+    let fields = fields.iter().map(|(key, value)| Ok((key.clone(), to_value(value, depth + 1)?)));
+    Ok(prost_types::Struct { fields: fields.collect::<Result<_>>()? })
+}
+
+fn to_value(value: &Value, depth: usize) -> Result<prost_types::Value> {
+    use prost_types::value::Kind;
+    check_depth(depth)?;
+    let kind = match value {
+        Value::Null => Kind::NullValue(0),
+        Value::Bool(boolean) => Kind::BoolValue(*boolean),
+        Value::Number(number) => Kind::NumberValue(number.as_f64().unwrap_or_default()),
+        Value::String(string) => Kind::StringValue(string.clone()),
+        Value::Object(fields) => Kind::StructValue(to_struct(fields, depth + 1)?),
         Value::Array(items) => {
-            let mut list = Vec::new();
-            for item in items {
-                delimited(1, &any_json(item, depth + 1)?, &mut list);
-            }
-            delimited(6, &list, &mut out);
+            let values = items.iter().map(|item| to_value(item, depth + 1)).collect::<Result<_>>()?;
+            Kind::ListValue(prost_types::ListValue { values })
         }
-    }
-    Ok(out)
+    };
+    Ok(kind.into())
 }

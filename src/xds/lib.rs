@@ -12,7 +12,7 @@
 //! | `extensions` | access logs, escape hatches and Envoy extensions |
 //! | `arguments` | conversion of extension arguments into Envoy messages |
 //! | `names` | resource names |
-//! | `schema`, `encode` | JSON to protobuf encoding, driven by a schema table |
+//! | `schema`, `encode` | JSON to protobuf encoding, driven by Envoy's descriptors |
 //! | `budget` | memory budgets for the resources of one proxy |
 //! | `resources` | translation of a whole state, with versions and caching |
 //! | `delta`, `messages` | the delta xDS protocol |

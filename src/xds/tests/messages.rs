@@ -1,6 +1,8 @@
 //! Tests for the JSON to protobuf encoder.
 
-use crate::encode::encode;
+use crate::encode::{canonicalize, encode};
+use crate::schema;
+use prost_reflect::DynamicMessage;
 use serde_json::{Value, json};
 
 #[test]
@@ -39,6 +41,7 @@ fn messages_encode_to_the_protobuf_wire_format() {
 fn errors_include_the_field_path() {
     let address = "envoy.config.core.v3.Address";
     let deep = (0..100).fold(json!({}), |inner, _| json!({ "a": inner }));
+    let negated = (0..100).fold(json!({}), |inner, _| json!({ "not_id": inner }));
     let cases = [
         (address, json!([]), "expected an object, got []"),
         (address, json!({ "sock": 1 }), "envoy.config.core.v3.Address has no field \"sock\""),
@@ -54,6 +57,12 @@ fn errors_include_the_field_path() {
             "socket_address.protocol: expected envoy.config.core.v3.SocketAddress.Protocol, got \"SCTP\"",
         ),
         ("google.protobuf.Duration", json!("5m"), "expected a duration like \"1.5s\", got \"5m\""),
+        ("google.protobuf.Duration", json!("-1s"), "expected a duration like \"1.5s\", got \"-1s\""),
+        (
+            "envoy.config.rbac.v3.Principal",
+            negated,
+            &format!("{}: message is nested too deeply", ["not_id"; 65].join(".")),
+        ),
         ("google.protobuf.Any", json!({}), "\"@type\" is missing"),
         ("google.protobuf.Any", json!({ "@type": "x/other.Thing" }), "unknown type \"other.Thing\""),
         ("google.protobuf.Struct", deep, "message is nested too deeply"),
@@ -61,4 +70,42 @@ fn errors_include_the_field_path() {
     for (name, value, text) in cases {
         assert_eq!(encode(name, &value).map_err(|error| error.to_string()), Err(text.to_owned()));
     }
+}
+
+#[test]
+fn maps_encode_deterministically_inside_any() {
+    let entries = |value: Value| (0..50).map(|number| (format!("key{number}"), value.clone())).collect::<Value>();
+    let any = json!({
+        "@type": "type.googleapis.com/envoy.config.core.v3.Metadata",
+        "filter_metadata": entries(entries(json!(1))),
+    });
+    let first = encode("google.protobuf.Any", &any).expect("valid");
+    assert_eq!(encode("google.protobuf.Any", &any), Ok(first));
+}
+
+#[test]
+fn default_values_are_sent_where_presence_matters() {
+    let decode = |name, value: Value| {
+        let bytes = encode(name, &value).expect("valid");
+        DynamicMessage::decode(schema::find(name).expect("a known type"), &bytes[..]).expect("a message")
+    };
+    let cluster =
+        decode("envoy.config.cluster.v3.Cluster", json!({ "type": "STATIC", "max_requests_per_connection": 0 }));
+    assert!(cluster.has_field_by_name("type") && cluster.has_field_by_name("max_requests_per_connection"));
+    assert!(decode("envoy.type.matcher.v3.StringMatcher", json!({ "exact": "" })).has_field_by_name("exact"));
+    assert!(decode("envoy.config.route.v3.VirtualHost", json!({ "domains": [""] })).has_field_by_name("domains"));
+}
+
+#[test]
+fn canonicalize_renames_fields_inside_any() {
+    for url in ["type.googleapis.com/envoy.config.core.v3.SocketAddress", "envoy.config.core.v3.SocketAddress"] {
+        let renamed = canonicalize("google.protobuf.Any", &json!({ "@type": url, "portValue": 1 }));
+        assert_eq!(renamed, Ok(json!({ "@type": url, "port_value": 1 })));
+    }
+}
+
+#[test]
+fn canonicalize_terminates_on_an_any_inside_an_any() {
+    let any = json!({ "@type": "type.googleapis.com/google.protobuf.Any" });
+    assert_eq!(canonicalize("google.protobuf.Any", &any), Ok(any));
 }
