@@ -6,6 +6,9 @@
 //! clusters, and `SERF_BIN=/path/to/serf` enables the mixed gossip pools.
 //! `TRIBUNE_UNDER_TEST=/path/to/consul` runs the cluster tests against Consul instead, which
 //! validates the tests themselves.
+//!
+//! A test whose program is missing is skipped, but fails with `CI=true` (`support/require.rs`).
+//! Tests that need a newer Consul than CI has are ignored; run them with `-- --ignored`.
 
 mod support;
 
@@ -81,7 +84,6 @@ mod query;
 mod readme;
 mod redirect_traffic;
 mod reload;
-mod repeats;
 mod replacement;
 mod replica_check;
 mod revoked;

@@ -38,7 +38,8 @@ async fn port_in_use_error_matches_consul() {
 #[tokio::test]
 async fn pools_join_over_ipv6() {
     if UdpSocket::bind("[::1]:0").await.is_err() {
-        eprintln!("skipped: there is no ::1 here");
+        assert!(!std::env::var("CI").is_ok_and(|value| value == "true"), "::1 is required with CI=true");
+        eprintln!("skipped: ::1 is not available");
         return;
     }
     let [a, b] = cluster("::1", |config| config).await;
