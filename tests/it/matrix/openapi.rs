@@ -65,6 +65,8 @@ fn blocks(fixtures: &Fixtures, row: &Row, header: &str, param: &str) -> bool {
 #[test]
 fn agent_serves_the_document_and_supports_the_features_in_it() {
     let fixtures = Fixtures::start();
+    // The table expects an earlier write to have created this peering.
+    fixtures.manage("POST", "/v1/peering/token", r#"{"PeerName": "east"}"#);
     let served = fixtures.server.send_with("GET", "/v1/openapi.json", &[], "").text();
     assert!(served == checked_in(), "the agent serves a document that differs from docs/openapi.json");
     let document: Value = serde_json::from_str(&served).unwrap();

@@ -175,7 +175,12 @@ const TXN: Row = Row { method: "PUT", route: "/v1/txn", kind: Enforcement::Faile
 pub const GROUPS: &[Group] = &[
     Group {
         title: "Status",
-        rows: &[open("GET", "/v1/status/leader"), open("GET", "/v1/status/peers"), open("GET", "/v1/agent/version"), open("GET", "/v1/openapi.json")],
+        rows: &[
+            open("GET", "/v1/status/leader"),
+            open("GET", "/v1/status/peers"),
+            open("GET", "/v1/agent/version"),
+            open("GET", "/v1/openapi.json"),
+        ],
     },
     Group {
         title: "Agent",
