@@ -63,7 +63,7 @@ impl<T: Filterable> Filter<T> {
         Filter::compile(text).map_err(parse_error)
     }
 
-    /// Parses an expression as [`Filter::parse`] does, for callers that report the error themselves.
+    /// Parses an expression as [`Filter::parse`] does, but returns the typed error.
     ///
     /// # Errors
     /// Returns an error if the expression is malformed, too large or does not fit `T`.
