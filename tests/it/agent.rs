@@ -44,7 +44,8 @@ fn idle_server_uses_little_anonymous_memory() {
     let agent = server().start();
     agent.put_ok("/v1/kv/a", "b");
     let anonymous_mib = agent.memory("RssAnon");
-    assert!(anonymous_mib < 16, "{anonymous_mib} MiB");
+    // The bound allows for the huge pages that some kernels map before `main`.
+    assert!(anonymous_mib < 24, "{anonymous_mib} MiB");
 }
 
 #[test]
