@@ -35,9 +35,7 @@ pub static OPERATIONS: &[Operation] = &[
     Operation::get("/v1/query", "List prepared queries")
         .acls("`query:read`; results are filtered")
         .supports(SERVER_READ)
-        .returns(
-            "An array of prepared queries. Their tokens are redacted unless the caller has `acl:write`.",
-        ),
+        .returns("An array of prepared queries. Their tokens are redacted unless the caller has `acl:write`."),
     Operation::post("/v1/query", "Create a prepared query")
         .acls("`query:write` on the query's name")
         .supports(DATACENTER)
@@ -64,9 +62,7 @@ pub static OPERATIONS: &[Operation] = &[
         .supports(DATACENTER)
         .params(&[QUERY_ID]),
     Operation::get("/v1/query/{query}/execute", "Execute a prepared query")
-        .acls(
-            "`node:read` and `service:read`, of the query's own token if it has one; results are filtered",
-        )
+        .acls("`node:read` and `service:read`, of the query's own token if it has one; results are filtered")
         .supports(DATACENTER | CONSISTENCY | CACHED)
         .params(&[
             QUERY,
