@@ -13,6 +13,7 @@ use std::time::Duration;
 use tribune::gossip::swim::{
     Config, Delegate, Dial, Exchange, Node, Output, State, Swim, Time, Timing, push_pull_interval, suspicion_timeout,
 };
+use tribune::gossip::{AdmissionError, ExchangeError, ReadError};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
