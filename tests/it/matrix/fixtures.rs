@@ -68,11 +68,11 @@ fn start(agent: AgentBuilder) -> TestAgent {
 }
 
 /// Creates a management token that expires soon, and returns its accessor and secret. The API does
-/// not accept less than a minute, so for Tribune the time is edited in a snapshot.
-fn short_lived_token(server: &TestAgent, is_tribune: bool) -> (String, String) {
+/// not accept less than a minute, so `expire_early` edits the time in a snapshot and restores it.
+fn short_lived_token(server: &TestAgent, expire_early: bool) -> (String, String) {
     let body = r#"{"Policies": [{"Name": "global-management"}], "ExpirationTTL": "61s"}"#;
     let token = managed(server, "PUT", "/v1/acl/token", body).expect("a token");
-    if is_tribune {
+    if expire_early {
         let headers = [("X-Consul-Token", MANAGEMENT)];
         let original: Timestamp = serde_json::from_value(token["ExpirationTime"].clone()).expect("a time");
         let earlier = Timestamp::now().plus(GoDuration::secs(2));
@@ -94,14 +94,19 @@ impl Fixtures {
 
     /// Like [`Fixtures::start`], with extra settings for the `acl` block.
     pub fn with(acl: &str) -> Fixtures {
-        Fixtures::of(&under_test(), acl)
+        Fixtures::build(&under_test(), acl, !testing_consul())
     }
 
     /// Like [`Fixtures::with`], for any binary. For Consul, features that 1.8 lacks are left out.
+    /// No snapshot is restored, because that would advance the event clock of only one side.
     pub fn of(binary: &str, acl: &str) -> Fixtures {
+        Fixtures::build(binary, acl, false)
+    }
+
+    fn build(binary: &str, acl: &str, expire_early: bool) -> Fixtures {
         let tokens = format!(r#"{acl} tokens {{ master = "{MANAGEMENT}", agent = "{MANAGEMENT}" }}"#);
         let server = start(member_of(binary, "node1").server_of(1).hcl(&settings(&tokens)));
-        let expired = short_lived_token(&server, binary == BINARY);
+        let expired = short_lived_token(&server, expire_early);
         let tokens = format!(
             r#"{acl} enable_token_replication = true
             tokens {{ replication = "{MANAGEMENT}", agent = "{MANAGEMENT}" }}"#
