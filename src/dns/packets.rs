@@ -182,7 +182,7 @@ fn peer_of(message: &RecvMsg<SockaddrStorage>) -> Option<UdpPeer> {
     });
     let local_ip = message.cmsgs().ok()?.find_map(|part| match part {
         ControlMessageOwned::Ipv4PacketInfo(info) => {
-            // Only Linux fills in the local address. It differs from the destination for broadcasts.
+            // Only Linux fills in the local address; the destination may be a broadcast address.
             let local = if cfg!(target_os = "linux") { info.ipi_spec_dst } else { info.ipi_addr };
             Some(local.s_addr.to_ne_bytes().into())
         }

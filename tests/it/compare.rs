@@ -707,8 +707,8 @@ fn prepared() -> Option<[TestAgent; 2]> {
     Some(agents)
 }
 
-/// Summarizes a DNS response: rcode, AA flag, the sorted answer section and the size of the authority
-/// section.
+/// Summarizes a DNS response: rcode, AA flag, the sorted answer section and the size of the
+/// authority section.
 fn dns_shape(agent: &TestAgent, name: &str, kind: RecordType) -> String {
     let mut query = Message::new(7, MessageType::Query, OpCode::Query);
     query.add_query(Query::query(Name::from_ascii(name).expect("a name"), kind));

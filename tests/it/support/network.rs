@@ -2,7 +2,7 @@
 //! shared bridge, and is partitioned by moving it to a second bridge, the island. The test runs in
 //! a namespace that reaches both bridges and has private mounts.
 //!
-//! Requires root, `unshare`, `nsenter` and `ip`. Without them, the tests are skipped, or fail in CI.
+//! Requires root, `unshare`, `nsenter` and `ip`. Without them, the tests call [`super::skip`].
 
 use std::process::{Child, Command, Stdio};
 
