@@ -18,7 +18,7 @@ impl GatewayTransport for Tunnels {
 
     fn connect<'a>(&'a self, member: &'a str, traffic: TrafficKind) -> BoxFuture<'a, std::io::Result<AnyStream>> {
         Box::pin(async move {
-            let pool = self.0.lock().get(member).cloned().ok_or(std::io::ErrorKind::NotFound)?;
+            let pool = self.0.lock().get(member).cloned().ok_or_else(|| std::io::Error::other("unknown member"))?;
             let (near, far) = tokio::io::duplex(1 << 16);
             tokio::spawn(async move { pool.serve(Box::new(far), pool.address(), traffic).await });
             Ok(Box::new(near) as AnyStream)
