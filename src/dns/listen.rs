@@ -85,7 +85,7 @@ async fn until_stopped(mut tasks: JoinSet<()>, mut stop: watch::Receiver<bool>) 
 
 async fn udp_loop<S: Source>(packets: Arc<BatchSocket>, source: S, waiting: Arc<Semaphore>) {
     let (mut buffer, mut queries, mut responses) = (BatchSocket::new_buffer(), Vec::new(), Vec::new());
-    // Every query clones this `Arc`. Each loop has its own, to avoid contention on the reference
+    // Every query clones this `Arc`. Each loop has its own, to avoid contention on its reference
     // count.
     let source = Arc::new(source);
     while packets.receive(&mut buffer, &mut queries).await.is_ok() {
