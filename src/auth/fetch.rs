@@ -103,16 +103,34 @@ pub(super) fn client_with_timeouts(
 /// # Errors
 /// Returns an error if the request fails or the response is too large.
 pub(super) async fn send(request: reqwest::RequestBuilder) -> Result<(u16, Vec<u8>), FetchError> {
-    let mut response = request.send().await?;
+    let mut response = request.send().await.map_err(redact_error)?;
     let status = response.status().as_u16();
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
+    while let Some(chunk) = response.chunk().await.map_err(redact_error)? {
         if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
             return Err(FetchError::TooLarge);
         }
         body.extend_from_slice(&chunk);
     }
     Ok((status, body))
+}
+
+/// Removes the user info and the query, which can contain credentials, from a URL.
+pub(super) fn redact_url(url: &str) -> String {
+    let url = url.split(['?', '#']).next().unwrap_or(url);
+    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let authority = rest.split('/').next().unwrap_or(rest);
+    let host = authority.rfind('@').map_or(0, |at| at + 1);
+    format!("{scheme}://{}", &rest[host..])
+}
+
+/// Applies [`redact_url`] to the URL in an error.
+fn redact_error(error: reqwest::Error) -> reqwest::Error {
+    let url = error.url().and_then(|url| reqwest::Url::parse(&redact_url(url.as_str())).ok());
+    match url {
+        Some(url) => error.with_url(url),
+        None => error.without_url(),
+    }
 }
 
 /// Shared client that trusts the system roots.
@@ -217,5 +235,14 @@ mod tests {
         for bad in ["x", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"] {
             assert!(client(bad).is_err(), "{bad}");
         }
+    }
+
+    #[tokio::test]
+    async fn errors_contain_no_credentials_from_the_url() {
+        assert_eq!(redact_url("https://joe:secret@host/a@b?key=secret"), "https://host/a@b");
+        assert_eq!(redact_url("https://host"), "https://host");
+        let error = get("http://joe:secret@127.0.0.1:1/keys?key=secret", &[]).await.expect_err("a closed port");
+        let message = error.to_string();
+        assert!(message.contains("127.0.0.1:1/keys") && !message.contains("secret"), "{message}");
     }
 }

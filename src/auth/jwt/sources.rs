@@ -128,7 +128,7 @@ impl Discovery {
     fn parse(body: &[u8], url: &str) -> Result<Discovery, JwksError> {
         let found: Discovery = serde_json::from_slice(body).map_err(JwksError::Discovery)?;
         if found.issuer.trim_end_matches('/') != url.trim_end_matches('/') {
-            return Err(JwksError::IssuerMismatch { expected: url.to_owned(), found: found.issuer });
+            return Err(JwksError::IssuerMismatch { expected: fetch::redact_url(url), found: found.issuer });
         }
         Ok(found)
     }
@@ -268,7 +268,7 @@ impl RemoteJwks {
     async fn get(&self, url: &str) -> Result<Vec<u8>, JwksError> {
         match fetch::send(self.http.get(url)).await? {
             (200, body) => Ok(body),
-            (status, _) => Err(JwksError::Status { url: url.to_owned(), status }),
+            (status, _) => Err(JwksError::Status { url: fetch::redact_url(url), status }),
         }
     }
 }
