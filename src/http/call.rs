@@ -54,7 +54,8 @@ static AGE: HeaderName = HeaderName::from_static("age");
 /// Typical number of headers in the response to a read.
 const RESPONSE_HEADER_CAPACITY: usize = 12;
 
-/// Maximum length of the path and query of a `?cached` request, in bytes. The cache holds on to the arguments of each entry.
+/// Maximum length of the path and query of a `?cached` request, in bytes. The cache retains the
+/// arguments of each entry.
 const MAX_CACHED_TARGET_BYTES: usize = 4 << 10;
 
 const TOO_MANY_BODIES: &str = "Too many request bodies in flight, please try again later";
@@ -538,7 +539,8 @@ pub fn record_decode_limit(reason: String) -> String {
 
 /// Redacts the request's tokens from a log message, since some errors echo request parameters.
 pub fn without_secrets<'t>(parts: &Parts, text: &'t str) -> Cow<'t, str> {
-    let query = parts.uri.query().unwrap_or("").split('&').filter_map(|pair| pair.split_once('='));
+    let query = parts.uri.query().unwrap_or("");
+    let query = query.split('&').chain(query.split(['&', ';'])).filter_map(|pair| pair.split_once('='));
     let params = query.filter(|(name, _)| unescape(name) == "token").flat_map(|(_, value)| {
         let decoded = unescape(value).into_owned();
         [value.to_owned(), decoded]
@@ -554,11 +556,31 @@ pub fn without_secrets<'t>(parts: &Parts, text: &'t str) -> Cow<'t, str> {
 
 /// Returns the URI with the token redacted, for logging.
 pub fn redact(uri: &hyper::Uri) -> String {
-    let suspect = |query: &&str| query.contains("token") || query.contains('%');
-    let Some(query) = uri.query().filter(suspect) else { return uri.to_string() };
-    let pairs = query.split('&').map(|pair| match pair.split_once('=') {
-        Some((name, _)) if unescape(name) == "token" => "token=<hidden>",
-        _ => pair,
-    });
-    format!("{}?{}", uri.path(), pairs.collect::<Vec<_>>().join("&"))
+    let path = match token_in_path(uri.path()) {
+        Some(id) => format!("{TOKEN_PATH}<hidden>{}", &uri.path()[TOKEN_PATH.len() + id.len()..]),
+        None => uri.path().to_owned(),
+    };
+    let Some(query) = uri.query() else { return path };
+    let pairs: Vec<String> = query.split('&').map(redact_pair).collect();
+    format!("{path}?{}", pairs.join("&"))
+}
+
+/// The path below which tokens are addressed by accessor ID.
+const TOKEN_PATH: &str = "/v1/acl/token/";
+
+/// Returns the token ID in a path. It should be an accessor ID, but may be a secret ID by mistake.
+fn token_in_path(path: &str) -> Option<&str> {
+    path.strip_prefix(TOKEN_PATH)?.split('/').next().filter(|id| !id.is_empty() && *id != "self")
+}
+
+/// Redacts a query parameter from `token=` on. Some clients separate parameters with `;`.
+fn redact_pair(pair: &str) -> String {
+    let mut start = 0;
+    for part in pair.split(';') {
+        if part.split_once('=').is_some_and(|(name, _)| unescape(name) == "token") {
+            return format!("{}token=<hidden>", &pair[..start]);
+        }
+        start += part.len() + 1;
+    }
+    pair.to_owned()
 }

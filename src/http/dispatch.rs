@@ -59,9 +59,11 @@ pub async fn fallback(request: Request) -> Result<Response, Infallible> {
 /// Redirects to `path`, preserving the query. Writes get a 307, because clients follow a 301 with
 /// GET and would silently lose the write.
 pub fn redirect(parts: &Parts, path: &str) -> Response {
+    // Browsers treat a backslash as a slash, so `/\host` would redirect to another site.
+    let path = path.replace('\\', "%5C");
     let target = match parts.uri.query() {
         Some(query) => format!("{path}?{query}"),
-        None => path.to_owned(),
+        None => path,
     };
     let mut headers = HeaderMap::new();
     if let Ok(location) = HeaderValue::from_str(&target) {
@@ -190,5 +192,27 @@ mod tests {
         assert!(may_write(&settings, Some(local)));
         assert!(!may_write(&settings, "10.0.0.1:1".parse().ok()));
         assert!(!may_write(&settings, None));
+    }
+
+    #[test]
+    fn redirect_escapes_backslashes() {
+        let (parts, ()) = hyper::Request::new(()).into_parts();
+        let response = redirect(&parts, "/\\evil.com");
+        assert_eq!(response.headers()[header::LOCATION], "/%5Cevil.com");
+    }
+
+    #[test]
+    fn logged_urls_contain_no_tokens() {
+        for (uri, logged) in [
+            ("/v1/kv/a?x=1&token=SECRET&y", "/v1/kv/a?x=1&token=<hidden>&y"),
+            ("/v1/kv/a?x=1;token=SECRET", "/v1/kv/a?x=1;token=<hidden>"),
+            ("/v1/kv/a?%74oken=SEC;RET", "/v1/kv/a?token=<hidden>"),
+            ("/v1/kv/a?x=1;y=2", "/v1/kv/a?x=1;y=2"),
+            ("/v1/acl/token/SECRET", "/v1/acl/token/<hidden>"),
+            ("/v1/acl/token/SECRET/clone?dc=a", "/v1/acl/token/<hidden>/clone?dc=a"),
+            ("/v1/acl/token/self", "/v1/acl/token/self"),
+        ] {
+            assert_eq!(redact(&hyper::Uri::from_static(uri)), logged);
+        }
     }
 }
