@@ -14,7 +14,7 @@ use tribune_types::{ErrorKind, Timestamp};
 /// The `health` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["health"],
-    "Shows what is failing, why and since when",
+    "Show what is failing, why and since when",
     "Usage: {program} health [options] [SERVICE]
 
   Shows the health of the servers and services in the datacenter. Lists every
@@ -27,7 +27,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
 
   Exits with code 2 if a check is critical or a server is unhealthy, so that
   scripts can wait for recovery. Warnings and maintenance mode do not count.
-  With SERVICE, only its instances and their nodes count.
+  With SERVICE, only its instances and their nodes count. Exits with code 1 if
+  the token cannot read any server, service or check.
 
       $ until {program} health web >/dev/null; do sleep 1; done",
 );
@@ -43,6 +44,15 @@ pub struct Flags {
     api: Api<Server, ()>,
 }
 
+/// The error for an overview that [`is_empty`].
+const NOTHING_VISIBLE: &str = "Error! No servers, services or checks are visible. If ACLs are enabled, use a token with \
+    operator:read, node:read and service:read";
+
+/// Returns whether the overview contains nothing from which health could be judged.
+fn is_empty(overview: &Overview) -> bool {
+    overview.servers.is_none() && overview.services.is_empty() && overview.problems.is_empty()
+}
+
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let client = connect(cx, &self.api)?;
@@ -50,6 +60,9 @@ impl Run for Flags {
             cx.block_on(read(&client, self.api.server.params())).or_exit("Error reading the health overview")?;
         if let Some(service) = self.args.first() {
             filter_to_service(&mut overview, service)?;
+        }
+        if has_leader && is_empty(&overview) {
+            return Err(Exit::error(NOTHING_VISIBLE));
         }
         if !self.format.json(cx, &overview)? {
             cx.output(render(&overview, has_leader, Timestamp::now()));
@@ -105,7 +118,9 @@ fn render(overview: &Overview, has_leader: bool, now: Timestamp) -> String {
         page.line("");
         page.problem(problem);
     }
+    let is_partial = overview.servers.is_none() || overview.services.is_empty();
     let end = match (overview.more_problems, overview.problems.is_empty() && faults.is_empty()) {
+        (0, true) if has_leader && is_partial => "No problems are visible to your token.".to_owned(),
         (0, true) if has_leader => "No problems found.".to_owned(),
         (0, _) => String::new(),
         (more, _) => format!("and {more} more problems"),
@@ -148,7 +163,7 @@ impl Page {
 
     fn servers(&mut self, datacenter: &str, servers: Option<&ServerSummary>, has_leader: bool) {
         let known = servers.map(|ServerSummary { total, healthy, leader, leader_since, .. }| {
-            let leads = format!(", {leader} is leader{}", self.duration_since(" ", *leader_since));
+            let leads = format!(", led by {leader}{}", self.duration_since(" ", *leader_since));
             format!("{healthy} of {} healthy{}", count(*total, "server"), if has_leader { &leads } else { LAST_KNOWN })
         });
         let known = known.unwrap_or_else(|| "server health is unavailable, or your token cannot read it".to_owned());
@@ -203,11 +218,11 @@ impl Page {
             self.line(&format!("          and {} more checks", check_count - problem.places.len()));
         }
         if service.is_empty() && !problem.affects.is_empty() {
-            let affected = |one: &AffectedService| format!("{} {} of {}", one.service, one.down, one.total);
+            let affected =
+                |one: &AffectedService| format!("{} ({} of {})", one.service, one.down, count(one.total, "instance"));
             let mut affected: Vec<String> = problem.affects.iter().map(affected).collect();
             affected.extend((problem.more_affected > 0).then(|| format!("{} more services", problem.more_affected)));
-            let verb = if status == "critical" { "takes down" } else { "affects" };
-            self.line(&format!("          {verb} {}", affected.join(", ")));
+            self.line(&format!("          affects {}", affected.join(", ")));
         }
     }
 }
@@ -275,7 +290,7 @@ mod tests {
             services: vec![web],
             ..Overview::default()
         };
-        let expected = "dc1: 2 of 3 servers healthy, s1 is leader for 2 days
+        let expected = "dc1: 2 of 3 servers healthy, led by s1 for 2 days
 If another server fails, the cluster will lose quorum and writes will fail.
 2 of 4 instances healthy, 2 with warnings, 1 critical, 1 in maintenance
 maintenance  web on web-9: a new disk
@@ -285,7 +300,7 @@ fault     dc9 is unknown
 
 critical  Disk usage, for 14 min
           db-1: [2Jfull
-          takes down db 1 of 1, web 1 of 3
+          affects db (1 of 1 instance), web (1 of 3 instances)
 
 warning   web, 2 of 3 instances: latency
           web-1: no output
@@ -305,7 +320,15 @@ warning   web, 2 of 3 instances: latency
         for has_leader in [true, false] {
             let calm = render(&overview, has_leader, now);
             assert_eq!(calm.contains("No cluster leader"), !has_leader, "{calm}");
-            assert_eq!(calm.ends_with("No problems found."), has_leader, "{calm}");
+            assert_eq!(calm.ends_with("No problems are visible to your token."), has_leader, "{calm}");
         }
+    }
+
+    #[test]
+    fn overview_without_servers_services_or_problems_is_empty() {
+        assert!(is_empty(&Overview::default()));
+        assert!(!is_empty(&Overview { servers: Some(ServerSummary::default()), ..Overview::default() }));
+        assert!(!is_empty(&Overview { services: vec![ServiceHealth::default()], ..Overview::default() }));
+        assert!(!is_empty(&Overview { problems: vec![Problem::default()], ..Overview::default() }));
     }
 }
