@@ -228,8 +228,8 @@ impl Context {
         Context { program, colour: false, out: RefCell::new(out), err: RefCell::new(err), runtime: OnceCell::new() }
     }
 
-    /// Writes a line to stdout. Control characters are removed with [`strip_control_chars`], because output
-    /// can contain untrusted names.
+    /// Writes a line to stdout. Control characters are removed with [`strip_control_chars`],
+    /// because output can contain untrusted names.
     pub fn output(&self, text: impl AsRef<str>) {
         write_line(&mut **self.out.borrow_mut(), strip_control_chars(text.as_ref()).as_bytes(), b"\n");
     }
@@ -255,7 +255,7 @@ impl Context {
             let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
             built.expect("failed to create the tokio runtime")
         });
-        // boxed, so that the runtime's loop is compiled once for each output and not for each future
+        // Boxed, so that the runtime's loop is compiled once per output type, not once per future.
         let future: Pin<Box<dyn Future<Output = F::Output> + '_>> = Box::pin(future);
         runtime.block_on(future)
     }

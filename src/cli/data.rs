@@ -5,7 +5,7 @@ use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use tribune_client::os_text;
 
-/// Loads a type 1 argument, byte for byte.
+/// Loads a data argument byte for byte: `@file`, `-` for stdin, or a literal value.
 ///
 /// # Errors
 /// Returns an error if the file or stdin cannot be read.
@@ -17,7 +17,7 @@ pub fn load(argument: &OsStr) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Loads a type 2 argument: the path of a file, or `-` for stdin.
+/// Loads a file argument: the path of a file, or `-` for stdin.
 ///
 /// # Errors
 /// Returns an error if the argument is empty, or if the file or stdin cannot be read.

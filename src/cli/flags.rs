@@ -149,7 +149,7 @@ pub struct Format {
 }
 
 impl Format {
-    /// Prints `found` as JSON if that format is selected, and returns whether it did.
+    /// Prints `value` as JSON if that format is selected, and returns whether it did.
     ///
     /// # Errors
     /// Returns an error if the format is unknown.

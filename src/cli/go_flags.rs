@@ -87,9 +87,16 @@ pub fn with_go_semantics(arg: Arg) -> Arg {
     if left_out { arg.required(false).default_value(zero) } else { arg }
 }
 
-/// Adjusts a flag for help output, where a boolean is shown without a value.
+/// Adjusts a flag for help output, where a boolean is shown without a value and a duration as
+/// `DURATION`.
 pub fn for_help(arg: Arg) -> Arg {
-    if has_type::<bool>(&arg) { arg.action(ArgAction::SetTrue) } else { arg }
+    if has_type::<bool>(&arg) {
+        arg.action(ArgAction::SetTrue)
+    } else if has_type::<GoDuration>(&arg) {
+        arg.value_name("DURATION")
+    } else {
+        arg
+    }
 }
 
 #[cfg(test)]

@@ -299,13 +299,14 @@ mod tests {
         assert!(out.contains("\n  -separator <STRING>\n     ") && out.contains("[default: /]\n"), "{out}");
         assert!(out.ends_with("\n") && !out.ends_with("\n\n") && !out.contains("ignored"));
         assert!(outcome(&["agent", "-h"]).1.contains("\n  -server\n"), "boolean flags show no value");
+        assert!(outcome(&["lock", "-h"]).1.contains("\n  -timeout <DURATION>\n"));
     }
 
     #[test]
     fn a_group_lists_its_children_on_stderr() {
         let (code, out, err) = outcome(&["kv"]);
         assert_eq!((code, out.as_str()), (1, ""));
-        assert!(err.contains("\n\nSubcommands:\n  delete  Removes data"), "{err}");
+        assert!(err.contains("\n\nSubcommands:\n  delete  Remove data"), "{err}");
     }
 
     #[test]
@@ -362,6 +363,8 @@ mod tests {
             assert!(parent.is_empty() || commands::ALL.iter().any(|c| c.path == parent), "{command:?} has no parent");
             assert!(command.usage.starts_with(&format!("Usage: {{program}} {}", command.name())), "{command:?}");
             assert!(!command.synopsis.is_empty(), "{command:?}");
+            let verb = command.synopsis.split([' ', ',']).next().unwrap_or_default();
+            assert!(!verb.ends_with('s') && !command.synopsis.ends_with('.'), "not an imperative: {command:?}");
         }
     }
 }

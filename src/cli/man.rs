@@ -9,8 +9,8 @@ use clap_mangen::roff::{Roff, bold, roman};
 /// Environment variables that all API commands read, in addition to those of their flags.
 pub(crate) const CLIENT_ENVIRONMENT: &[(&str, &str)] = &[
     ("CONSUL_HTTP_AUTH", "User and password for HTTP basic authentication, separated by a colon."),
-    ("CONSUL_HTTP_SSL", "true selects HTTPS when the address names no scheme."),
-    ("CONSUL_HTTP_SSL_VERIFY", "false accepts any certificate of the agent."),
+    ("CONSUL_HTTP_SSL", "Set to true to use HTTPS when the address has no scheme."),
+    ("CONSUL_HTTP_SSL_VERIFY", "Set to false to skip verification of the agent's certificate."),
 ];
 
 /// The summary on the program's own page.
@@ -19,7 +19,7 @@ const ABOUT: &str = "Service registry, health checks, key/value store and servic
 /// A command name and the rows it adds to a section.
 type Rows = (&'static str, &'static [(&'static str, &'static str)]);
 
-/// Variables that single commands read.
+/// Environment variables that individual commands read.
 pub(crate) const ENVIRONMENT: &[Rows] = &[
     (
         "agent",
@@ -36,7 +36,7 @@ pub(crate) const ENVIRONMENT: &[Rows] = &[
     ("watch", &[("SHELL", "Shell that runs the child; /bin/sh by default.")]),
 ];
 
-/// Files of single commands; the empty name is the program's own page.
+/// Files that individual commands use. The empty name is the program's own page.
 const FILES: &[Rows] = &[
     (
         "",
@@ -57,7 +57,7 @@ const FILES: &[Rows] = &[
     ),
 ];
 
-/// Exit statuses of single commands, besides 0 and 1 as [`exit_status`] gives them.
+/// Exit statuses of individual commands. A row for 0 or 1 replaces the default that `page` lists.
 pub(crate) const EXIT_STATUS: &[Rows] = &[
     ("", &[("127", "There is no such command.")]),
     (
@@ -177,7 +177,7 @@ mod tests {
             for section in ["NAME", "SYNOPSIS", "DESCRIPTION", "\"EXIT STATUS\"", "\"SEE ALSO\""] {
                 assert!(text.contains(&format!("\n.SH {section}\n")), "{name} has no {section}\n{text}");
             }
-            // the form that whatis, apropos and lintian read (man-pages(7)): `name \- what it is`
+            // The form that whatis, apropos and lintian read (man-pages(7)): `name \- what it is`.
             let about = text.split_once(".SH NAME\n").and_then(|(_, rest)| rest.lines().next());
             let (called, about) = about.and_then(|line| line.split_once(" \\- ")).unwrap_or_default();
             assert_eq!(format!("{}.1", called.replace("\\-", "-")), name, "{text}");
@@ -190,7 +190,7 @@ mod tests {
         let command = ALL.iter().find(|command| command.path == ["kv", "get"]);
         let text = page("tribune", command.copied(), DateTime::UNIX_EPOCH).expect("a text");
         for part in [
-            "\ntribune\\-kv\\-get \\- Retrieves or lists data from the KV store\n",
+            "\ntribune\\-kv\\-get \\- Retrieve or list data from the KV store\n",
             "\ntribune kv get [options] [KEY_OR_PREFIX]\n",
             "\\fB\\-separator\\fR",
             "$ tribune kv get \\-recurse foo\n",

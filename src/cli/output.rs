@@ -11,12 +11,12 @@ pub fn strip_control_chars(text: &str) -> Cow<'_, str> {
     if text.contains(is_unsafe) { Cow::Owned(text.replace(is_unsafe, "")) } else { Cow::Borrowed(text) }
 }
 
-/// Formats a table in layout A, with two spaces between columns.
+/// Formats a table with two spaces between columns (layout A in the spec).
 pub fn columns(rows: &[Vec<String>]) -> String {
     table(rows, 2)
 }
 
-/// Formats a table in layout B, with six spaces between columns.
+/// Formats a table with six spaces between columns (layout B in the spec).
 pub fn wide_columns(rows: &[Vec<String>]) -> String {
     table(rows, 6)
 }
@@ -56,7 +56,7 @@ pub fn json(value: &impl Serialize, indent: &str) -> String {
         [("<", "\\u003c"), (">", "\\u003e"), ("&", "\\u0026"), ("\u{2028}", "\\u2028"), ("\u{2029}", "\\u2029")];
     let text =
         escapes.iter().fold(text, |text, (from, to)| if text.contains(from) { text.replace(from, to) } else { text });
-    // the other control characters are escaped already
+    // serde_json escapes the other control characters, but not DEL and the C1 range.
     let is_bare = |ch: char| ('\u{7f}'..='\u{9f}').contains(&ch);
     if !text.contains(is_bare) {
         return text;

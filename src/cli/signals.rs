@@ -12,7 +12,8 @@ const SHUTDOWN: [Signal; 4] = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, 
 pub(crate) struct ShutdownSignals(Vec<(Signal, unix::Signal)>);
 
 impl ShutdownSignals {
-    /// Handles SIGINT, SIGTERM, SIGHUP, SIGQUIT and the `extra` signals. SIGHUP stays ignored under `nohup`.
+    /// Handles SIGINT, SIGTERM, SIGHUP, SIGQUIT and the `extra` signals. SIGHUP stays ignored under
+    /// `nohup`.
     pub(crate) fn listen(extra: &[Signal]) -> std::io::Result<ShutdownSignals> {
         let signals = SHUTDOWN.iter().chain(extra).filter(|signal| **signal != Signal::SIGHUP || !is_ignored(**signal));
         let handlers = signals.map(|signal| Ok((*signal, unix::signal(SignalKind::from_raw(*signal as i32))?)));

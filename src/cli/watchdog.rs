@@ -1,7 +1,7 @@
 //! Kills a child if this process dies without cleaning up, for example from SIGKILL.
 //!
-//! `PR_SET_PDEATHSIG` would need `unsafe` and would not reach the child's own children. Instead a shell waits on a pipe,
-//! which the kernel closes when this process dies.
+//! `PR_SET_PDEATHSIG` would need `unsafe` and would not reach the child's own children. Instead a
+//! shell waits on a pipe, which the kernel closes when this process dies.
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
@@ -14,7 +14,8 @@ const SCRIPT: &str = r#"trap '' HUP INT QUIT TERM; read -r target && ! read -r _
 pub(crate) struct Watchdog(Child);
 
 impl Watchdog {
-    /// Starts the shell in its own process group, so that a signal to this process's group does not reach it.
+    /// Starts the shell in its own process group, so that a signal to this process's group does not
+    /// reach it.
     pub(crate) fn start() -> io::Result<Watchdog> {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", SCRIPT]).env_clear().process_group(0);
@@ -35,7 +36,7 @@ impl Watchdog {
 
 impl Drop for Watchdog {
     fn drop(&mut self) {
-        // `wait` closes the pipe first
+        // `wait` closes the pipe first.
         let _ = self.0.wait();
     }
 }

@@ -15,7 +15,7 @@ use tribune_types::GoDuration;
 /// Starts an agent.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["agent"],
-    "Runs a Tribune agent",
+    "Run a Tribune agent",
     "Usage: {program} agent [options]
 
   Runs an agent in the foreground until it is interrupted. An agent represents
@@ -109,11 +109,11 @@ pub struct Flags {
     /// Gossip encryption key, base64-encoded.
     #[arg(long)]
     encrypt: Option<String>,
-    /// Port of gRPC without TLS.
+    /// Port of the plaintext gRPC API.
     #[arg(long)]
     #[serde(rename = "ports.grpc")]
     grpc_port: Option<i64>,
-    /// Port of gRPC with TLS.
+    /// Port of the gRPC API with TLS.
     #[arg(long)]
     #[serde(rename = "ports.grpc_tls")]
     grpc_tls_port: Option<i64>,
@@ -221,7 +221,7 @@ pub struct Flags {
     #[arg(long)]
     #[serde(rename = "serf_lan")]
     serf_lan_bind: Option<String>,
-    /// Port of LAN gossip.
+    /// Port for LAN gossip.
     #[arg(long)]
     #[serde(rename = "ports.serf_lan")]
     serf_lan_port: Option<i64>,
@@ -232,7 +232,7 @@ pub struct Flags {
     #[arg(long)]
     #[serde(rename = "serf_wan")]
     serf_wan_bind: Option<String>,
-    /// Port of WAN gossip.
+    /// Port for WAN gossip.
     #[arg(long)]
     #[serde(rename = "ports.serf_wan")]
     serf_wan_port: Option<i64>,

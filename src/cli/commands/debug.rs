@@ -22,7 +22,7 @@ use tribune_types::operator::RaftConfiguration;
 /// The `debug` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["debug"],
-    "Records a debugging archive for operators",
+    "Record a debugging archive for operators",
     "Usage: {program} debug [options]
 
   Monitors an agent for a period and captures its configuration, host and
@@ -40,7 +40,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Pack the files into one archive.
+    /// Pack the files into one archive unless -archive=false is given.
     #[arg(long, default_value = "true")]
     archive: bool,
     /// What to capture: metrics, logs, pprof, host, agent or members. Defaults to all. May be

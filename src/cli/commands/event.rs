@@ -15,8 +15,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
     "Fire a new event",
     "Usage: {program} event [options] [payload]
 
-  Sends a user event to the agents of a datacenter. It has a name and, if
-  given, a payload; filters choose the agents by node name, service and tag.",
+  Sends a user event to the agents of a datacenter. An event has a name and
+  an optional payload. Filters select agents by node name, service and tag.",
 );
 
 /// Command-line flags and arguments.
@@ -31,7 +31,7 @@ pub struct Flags {
     /// Regular expression for services that a node must run.
     #[arg(long, value_parser = non_empty, add = NameSource::Services.completer())]
     service: Option<String>,
-    /// Regular expression for tags of such a service; needs -service.
+    /// Regular expression for a tag that the service must have. Requires -service.
     #[arg(long, value_parser = non_empty)]
     tag: Option<String>,
     args: Vec<OsString>,

@@ -19,11 +19,11 @@ use tribune_types::{Blob, GoDuration};
 /// The `exec` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["exec"],
-    "Executes a command on cluster nodes",
+    "Execute a command on cluster nodes",
     "Usage: {program} exec [options] [-|command...]
 
   Runs a command on the nodes of a datacenter and prints their output.
-  Regular expressions choose the nodes by name, service and tag. With the
+  Regular expressions select the nodes by name, service and tag. With the
   command '-' a script is read from standard input.
 
   Agents take part only when their configuration has
@@ -42,10 +42,10 @@ pub struct Flags {
     /// Regular expression for services that a node must run.
     #[arg(long, value_parser = non_empty, add = NameSource::Services.completer())]
     service: Option<String>,
-    /// Run the command through a shell.
+    /// Run the command through a shell unless -shell=false is given.
     #[arg(long, default_value = "true")]
     shell: bool,
-    /// Regular expression for tags of such a service; needs -service.
+    /// Regular expression for a tag that the service must have. Requires -service.
     #[arg(long, value_parser = non_empty)]
     tag: Option<String>,
     /// Print progress details.

@@ -9,7 +9,7 @@ use tribune_client::{Params, Path};
 /// The `force-leave` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["force-leave"],
-    "Forces a member of the cluster to enter the \"left\" state",
+    "Force a member of the cluster to enter the \"left\" state",
     "Usage: {program} force-leave [options] name
 
   Marks a member of the cluster as left, so that the cluster stops trying to
@@ -23,7 +23,7 @@ pub struct Flags {
     /// Remove the member from the member list immediately.
     #[arg(long)]
     prune: bool,
-    /// Only in the WAN pool, where members are named NODE.DATACENTER.
+    /// Apply only to the WAN pool, where members are named NODE.DATACENTER.
     #[arg(long)]
     wan: bool,
     #[arg(add = NameSource::Members.completer())]

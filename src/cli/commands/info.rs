@@ -9,7 +9,7 @@ use tribune_client::Params;
 /// The `info` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["info"],
-    "Provides debugging information for operators.",
+    "Show debugging information about an agent",
     "Usage: {program} info [options]
 
   Prints the statistics of the agent, by section.",

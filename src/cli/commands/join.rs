@@ -8,7 +8,7 @@ use tribune_client::{Params, Path};
 /// The `join` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["join"],
-    "Joins the agent to a cluster",
+    "Join the agent to a cluster",
     "Usage: {program} join [options] address ...
 
   Makes a running agent join a cluster through at least one of its members.",

@@ -8,7 +8,7 @@ use rand::Rng;
 /// Prints 32 random bytes in base64 (`spec/cli.md` 17).
 pub static COMMAND: Command = Command::new::<Flags>(
     &["keygen"],
-    "Generates a new encryption key",
+    "Generate a new encryption key",
     "Usage: {program} keygen
 
   Generates a new 32-byte encryption key that can be used to configure the

@@ -12,7 +12,7 @@ use tribune_types::secret::hidden;
 /// The `keyring` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["keyring"],
-    "Manages gossip layer encryption keys",
+    "Manage gossip layer encryption keys",
     "Usage: {program} keyring [options]
 
   Lists, installs and removes gossip encryption keys, and sets the primary key.

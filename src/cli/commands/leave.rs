@@ -8,7 +8,7 @@ use tribune_client::Params;
 /// The `leave` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["leave"],
-    "Gracefully leaves the cluster and shuts down",
+    "Leave the cluster gracefully and shut down",
     "Usage: {program} leave [options]
 
   Makes the agent leave the cluster gracefully and shut down.",

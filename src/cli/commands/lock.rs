@@ -21,7 +21,7 @@ use tribune_types::GoDuration;
 /// The `lock` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["lock"],
-    "Execute a command holding a lock",
+    "Execute a command while holding a lock",
     "Usage: {program} lock [options] prefix child...
 
   Acquires a lock under a KV prefix and runs a child process while holding it.
@@ -42,8 +42,7 @@ pub struct Flags {
     /// Exit with 2 if the child fails.
     #[arg(long)]
     child_exit_code: bool,
-    /// Number of retries, 1 second apart, when monitoring the held lock fails. The default is 3; 0
-    /// disables retries.
+    /// Number of retries, 1 second apart, when monitoring the held lock fails. 0 disables retries.
     #[arg(long, default_value = "3")]
     monitor_retry: i64,
     /// Maximum number of holders. A value above 1 uses a semaphore.
@@ -55,7 +54,7 @@ pub struct Flags {
     /// Pass standard input to the child.
     #[arg(long)]
     pass_stdin: bool,
-    /// Run the child through a shell ($SHELL or /bin/sh).
+    /// Run the child through a shell ($SHELL or /bin/sh) unless -shell=false is given.
     #[arg(long, default_value = "true")]
     shell: bool,
     /// Maximum time to wait for the lock, such as "1s" or "3h". The default, 0, waits forever.
@@ -193,7 +192,8 @@ async fn guard(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
 }
 
 /// Runs the child until it exits, the lock is lost or a signal arrives. Returns true if the child
-/// failed on its own.
+/// could not be started or exited with an error, and false if it succeeded or was terminated by
+/// this command.
 async fn run_child(plan: &Plan<'_>, lock: &impl Exclusion, held: &Held, signals: &mut Signals) -> bool {
     if held.left() <= GRACE {
         plan.cx.error("The lock was confirmed too late to start the child");
@@ -222,7 +222,8 @@ async fn run_child(plan: &Plan<'_>, lock: &impl Exclusion, held: &Held, signals:
     failed
 }
 
-/// Waits for the child, or ends it when the lock is lost or a signal arrives. Returns whether it failed by itself.
+/// Waits for the child, or terminates it when the lock is lost or a signal arrives. Returns true
+/// only if it exited with an error before either happened.
 async fn supervise(
     plan: &Plan<'_>,
     lock: &impl Exclusion,

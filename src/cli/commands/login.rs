@@ -16,7 +16,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
     "Log in with an auth method",
     "Usage: {program} login [options]
 
-  Exchanges the credential of another system for a token and writes the token
+  Exchanges a credential from another system for a token and writes the token
   to a file. {program} logout destroys it when it is no longer needed.
 
       $ {program} login -method=minikube \\
@@ -33,7 +33,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// AWS access key ID; with -aws-auto-bearer-token.
+    /// AWS access key ID. Used with -aws-auto-bearer-token.
     #[arg(long)]
     aws_access_key_id: String,
     /// Build the bearer token from AWS credentials.
@@ -42,19 +42,19 @@ pub struct Flags {
     /// Include a signed request that lets the server look up the IAM role or user.
     #[arg(long)]
     aws_include_entity: bool,
-    /// AWS region; with -aws-auto-bearer-token. The default is that of the profile.
+    /// AWS region. Used with -aws-auto-bearer-token. The default is that of the profile.
     #[arg(long, env = "AWS_REGION")]
     aws_region: String,
-    /// AWS secret access key; with -aws-auto-bearer-token.
+    /// AWS secret access key. Used with -aws-auto-bearer-token.
     #[arg(long)]
     aws_secret_access_key: String,
     /// Value of the server ID header that the auth method requires.
     #[arg(long)]
     aws_server_id_header_value: String,
-    /// AWS session token; with -aws-auto-bearer-token.
+    /// AWS session token. Used with -aws-auto-bearer-token.
     #[arg(long)]
     aws_session_token: String,
-    /// URL of STS; with -aws-auto-bearer-token.
+    /// URL of STS. Used with -aws-auto-bearer-token.
     #[arg(long, value_name = "URL")]
     aws_sts_endpoint: String,
     /// File that contains the bearer token.

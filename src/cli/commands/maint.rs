@@ -11,7 +11,7 @@ use tribune_client::{Client, Params, Path};
 /// The `maint` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["maint"],
-    "Controls node or service maintenance mode",
+    "Control node or service maintenance mode",
     "Usage: {program} maint [options]
 
   Enables or disables maintenance mode for the agent's node or one of its

@@ -14,7 +14,7 @@ use tribune_codec::value::null_default;
 /// The `members` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["members"],
-    "Lists the members of the cluster",
+    "List the members of the cluster",
     "Usage: {program} members [options]
 
   Lists the members of the cluster as seen by the agent.",
@@ -75,7 +75,7 @@ impl Member {
         }
     }
 
-    /// Fills in partition and segment, which community members do not carry.
+    /// Fills in the partition and segment tags, which community edition members do not carry.
     fn complete(&mut self, all_segments: bool) {
         if self.tag("ap").is_empty() {
             self.tags.insert("ap".into(), "default".into());

@@ -39,7 +39,8 @@ pub mod watch;
 use crate::{Command, go_flags};
 use tribune_client::{Client, Params};
 
-/// Every command, groups included; order does not matter. Dispatch, help, completion and manual pages come from it.
+/// Every command, including groups, in any order. Dispatch, help, completion and man pages are
+/// generated from this table.
 pub static ALL: &[&Command] = &[
     &acl::COMMAND,
     &acl::auth_method::COMMAND,

@@ -8,7 +8,7 @@ use tribune_client::Params;
 /// The `reload` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["reload"],
-    "Triggers the agent to reload configuration files",
+    "Reload the agent's configuration files",
     "Usage: {program} reload
 
   Makes the agent read its configuration files again, as SIGHUP does.",

@@ -11,7 +11,7 @@ use tribune_types::coordinate::{Coordinate, DatacenterMap, NodeCoordinate};
 /// The `rtt` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["rtt"],
-    "Estimates network round trip time between nodes",
+    "Estimate network round trip time between nodes",
     "Usage: {program} rtt [options] node1 [node2]
 
   Estimates the round trip time between two nodes from their network

@@ -11,13 +11,13 @@ use tribune_config::{self as config, Load};
 /// Checks configuration files.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["validate"],
-    "Validate config files/directories",
+    "Validate configuration files and directories",
     "Usage: {program} validate [options] FILE_OR_DIRECTORY...
 
   Loads configuration files and directories as an agent would, and reports
-  anything that would prevent startup, with the offending line. This includes
-  missing files and disallowed script checks. Pass the complete set of files:
-  a fragment that lacks a required value is rejected.
+  anything that would prevent startup, with the offending line where known.
+  This includes missing files and disallowed script checks. Pass the complete
+  set of files: a fragment that lacks a required value is rejected.
 
   The exit code is 0 for a valid configuration and 1 otherwise.",
 );

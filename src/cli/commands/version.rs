@@ -9,7 +9,7 @@ use tribune_types::version::{BUILD_DATE, COMPATIBLE, OWN, PROTOCOL, PROTOCOL_RAN
 /// The `version` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["version"],
-    "Prints the Tribune version",
+    "Print the Tribune version",
     "Usage: {program} version [options]
 
   Prints the version and revision of this binary, the Consul version that it
@@ -19,7 +19,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Output format: {pretty|json}.
+    /// Output format: pretty or json.
     #[arg(long, default_value = "pretty", add = one_of(&["json", "pretty"]))]
     format: String,
 }

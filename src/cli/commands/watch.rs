@@ -28,31 +28,31 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Filter expression; for services, nodes, service and checks.
+    /// Filter expression. Used with the types services, nodes, service and checks.
     #[arg(long, value_name = "EXPRESSION", value_parser = non_empty)]
     filter: Option<String>,
-    /// Key to watch; for key.
+    /// Key to watch. Required with -type=key.
     #[arg(long, add = NameSource::Keys.completer(), value_parser = non_empty)]
     key: Option<String>,
-    /// Name of the events to watch; for event.
+    /// Name of the events to watch. Used with -type=event.
     #[arg(long, add = NameSource::Events.completer(), value_parser = non_empty)]
     name: Option<String>,
-    /// Only passing instances, [true|false]; for service.
-    #[arg(long, value_name = "[true|false]", add = one_of(&["false", "true"]))]
+    /// Whether to include only passing instances: true or false. Used with -type=service.
+    #[arg(long, value_name = "BOOL", add = one_of(&["false", "true"]))]
     passingonly: String,
-    /// Prefix of the keys to watch; for keyprefix.
+    /// Prefix of the keys to watch. Required with -type=keyprefix.
     #[arg(long, add = NameSource::Keys.completer(), value_parser = non_empty)]
     prefix: Option<String>,
-    /// Service to watch; for service, optional for checks.
+    /// Service to watch. Required with -type=service, optional with -type=checks.
     #[arg(long, add = NameSource::Services.completer(), value_parser = non_empty)]
     service: Option<String>,
-    /// Run the child through a shell.
+    /// Run the child through a shell unless -shell=false is given.
     #[arg(long, default_value = "true")]
     shell: bool,
-    /// State of the checks to watch; for checks.
+    /// State of the checks to watch. Used with -type=checks.
     #[arg(long, add = one_of(&["any", "critical", "passing", "warning"]), value_parser = non_empty)]
     state: Option<String>,
-    /// Tag that instances must have; for service. May be repeated.
+    /// Tag that instances must have. Used with -type=service. May be repeated.
     #[arg(long)]
     tag: Vec<String>,
     /// Watch type: key, keyprefix, services, nodes, service, checks or event.

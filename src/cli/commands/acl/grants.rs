@@ -60,7 +60,7 @@ pub(super) struct Templates {
     /// Name of a templated policy.
     #[arg(long, add = NameSource::Templates.completer())]
     templated_policy: String,
-    /// File with templated policies and their variables, HCL or JSON.
+    /// File with templated policies and their variables, in HCL or JSON.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     templated_policy_file: String,
     /// Variable of the templated policy, as VariableName:Value. May be repeated. Used with -templated-policy.
@@ -89,7 +89,7 @@ pub(super) struct TemplateChange {
     /// Name of a templated policy to add.
     #[arg(long, add = NameSource::Templates.completer())]
     append_templated_policy: String,
-    /// File with templated policies to add, HCL or JSON.
+    /// File with templated policies to add, in HCL or JSON.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     append_templated_policy_file: String,
     /// Name of a templated policy that replaces the old ones.

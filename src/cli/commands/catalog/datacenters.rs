@@ -8,7 +8,7 @@ use tribune_client::Params;
 /// The `catalog datacenters` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["catalog", "datacenters"],
-    "Lists all known datacenters for this agent",
+    "List all known datacenters for this agent",
     "Usage: {program} catalog datacenters [options]
 
   Lists the datacenters known to the servers, nearest first.

@@ -15,15 +15,15 @@ pub static COMMAND: Command = Command::group(
   Lists the contents of the catalog. See each subcommand's help for more
   examples.
 
-  All datacenters:
+  List all datacenters:
 
       $ {program} catalog datacenters
 
-  All nodes:
+  List all nodes:
 
       $ {program} catalog nodes
 
-  All services:
+  List all services:
 
       $ {program} catalog services",
 );

@@ -15,18 +15,18 @@ use tribune_codec::value::null_default;
 /// The `catalog nodes` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["catalog", "nodes"],
-    "Lists all nodes in the given datacenter",
+    "List all nodes in the given datacenter",
     "Usage: {program} catalog nodes [options]
 
   Lists the nodes of a datacenter.
 
       $ {program} catalog nodes
 
-  With their tagged addresses and metadata:
+  Include their tagged addresses and metadata:
 
       $ {program} catalog nodes -detailed
 
-  Only those that run a service, the nearest to a node first:
+  List the nodes that run a service, sorted by distance from a node:
 
       $ {program} catalog nodes -service=redis -near=web1",
 );
@@ -37,17 +37,17 @@ pub struct Flags {
     /// Print tagged addresses and metadata as well.
     #[arg(long)]
     detailed: bool,
-    /// Filter expression that a node must match; @FILE and - (stdin) are read.
+    /// Filter expression that a node must match. @file reads it from a file, - from stdin.
     #[arg(long, value_name = "EXPRESSION")]
     filter: String,
     /// Sort by round-trip time from this node. Use _agent for the queried agent's node.
     #[arg(long, value_parser = non_empty, add = NameSource::Nodes.completer())]
     near: Option<String>,
     /// Metadata key=value that a node must have. May be repeated.
-    #[arg(long, value_parser = pair, value_name = "key=value")]
+    #[arg(long, value_parser = pair, value_name = "KEY=VALUE")]
     node_meta: Vec<Pair>,
     /// The ID or name of a service; only nodes that run it are listed.
-    #[arg(long, value_parser = non_empty, value_name = "ID OR NAME", add = NameSource::Services.completer())]
+    #[arg(long, value_parser = non_empty, value_name = "ID_OR_NAME", add = NameSource::Services.completer())]
     service: Option<String>,
     args: Vec<String>,
     #[command(flatten)]

@@ -14,14 +14,14 @@ use tribune_codec::value::null_default;
 /// The `catalog services` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["catalog", "services"],
-    "Lists all registered services in a datacenter",
+    "List all registered services in a datacenter",
     "Usage: {program} catalog services [options]
 
   Lists the names of the services of a datacenter.
 
       $ {program} catalog services
 
-  With their tags, or only those of a node:
+  Include their tags, or list only the services of one node:
 
       $ {program} catalog services -tags
       $ {program} catalog services -node=web1",
@@ -31,10 +31,10 @@ pub static COMMAND: Command = Command::new::<Flags>(
 #[derive(clap::Args)]
 pub struct Flags {
     /// The ID or name of a node; only its services are listed.
-    #[arg(long, value_parser = non_empty, value_name = "ID OR NAME", add = NameSource::Nodes.completer())]
+    #[arg(long, value_parser = non_empty, value_name = "ID_OR_NAME", add = NameSource::Nodes.completer())]
     node: Option<String>,
     /// Metadata key=value that the node of a service must have. May be repeated.
-    #[arg(long, value_parser = pair, value_name = "key=value")]
+    #[arg(long, value_parser = pair, value_name = "KEY=VALUE")]
     node_meta: Vec<Pair>,
     /// Print each service's tags.
     #[arg(long)]

@@ -20,7 +20,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} config delete -kind service-defaults -name web
       $ {program} config delete -filename web.hcl
 
-  Only if it has not changed since index 123:
+  Delete the entry only if it has not changed since index 123:
 
       $ {program} config delete -kind service-defaults -name web -cas -modify-index=123",
 );

@@ -59,7 +59,7 @@ fn name_or_only<'n>(kind: &str, name: &'n str) -> &'n str {
     }
 }
 
-/// Returns a hint that lists the valid kinds, or an empty string if `given` is valid.
+/// Returns a hint that lists the valid kinds, or an empty string if `kind` is valid.
 fn kinds(given: &str) -> String {
     match Kind::parse(given) {
         Ok(_) => String::new(),

@@ -17,7 +17,7 @@ use tribune_mesh::intention::{Intention, NameError, plain_name};
 /// The `connect expose` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "expose"],
-    "Expose a Connect-enabled service through an Ingress gateway",
+    "Expose a mesh service through an ingress gateway",
     "Usage: {program} connect expose [options]
 
   Exposes a service to clients outside the mesh on a port of an ingress

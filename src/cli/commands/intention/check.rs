@@ -14,7 +14,7 @@ use tribune_mesh::intention::{Intention, plain_name};
 /// The `intention check` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "check"],
-    "Check whether a connection between two services is allowed.",
+    "Check whether a connection between two services is allowed",
     "Usage: {program} intention check [options] SRC DST
 
   Prints whether service SRC may connect to service DST. Exits with code 0 if

@@ -12,7 +12,7 @@ use tribune_mesh::intention::{Intention, plain_name};
 /// The `intention create` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "create"],
-    "Create intentions for service connections.",
+    "Create intentions for service connections",
     "Usage: {program} intention create [options] SRC DST
        {program} intention create [options] -file FILE...
 
@@ -40,8 +40,8 @@ pub struct Flags {
     /// Treat the arguments as JSON files that contain intentions.
     #[arg(long)]
     file: bool,
-    /// Metadata of the intention, key=value. May be repeated.
-    #[arg(long, value_parser = pair, value_name = "key=value")]
+    /// Metadata of the intention, as key=value. May be repeated.
+    #[arg(long, value_parser = pair, value_name = "KEY=VALUE")]
     meta: Vec<Pair>,
     /// Overwrite an existing intention with the same source and destination.
     #[arg(long)]

@@ -10,7 +10,7 @@ use tribune_client::Method;
 /// The `intention delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "delete"],
-    "Delete an intention.",
+    "Delete an intention",
     "Usage: {program} intention delete [options] SRC DST
        {program} intention delete [options] ID
 

@@ -13,7 +13,7 @@ use tribune_mesh::intention::Intention;
 /// The `intention get` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "get"],
-    "Show information about an intention.",
+    "Show information about an intention",
     "Usage: {program} intention get [options] SRC DST
        {program} intention get [options] ID
 

@@ -11,7 +11,7 @@ use tribune_mesh::intention::Intention;
 /// The `intention list` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "list"],
-    "List intentions.",
+    "List intentions",
     "Usage: {program} intention list [options]
 
   Prints all intentions. Those that were written as config entries have no ID.",

@@ -12,7 +12,7 @@ use tribune_mesh::intention::Intention;
 /// The `intention match` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "match"],
-    "Show intentions that match a source or destination.",
+    "Show intentions that match a source or destination",
     "Usage: {program} intention match [options] SRC|DST
 
   Prints the intentions that match a destination service, or a source service

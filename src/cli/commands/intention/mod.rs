@@ -19,7 +19,7 @@ pub const EXACT: &str = "/v1/connect/intentions/exact";
 /// The `intention` command group.
 pub static COMMAND: Command = Command::group(
     &["intention"],
-    "Interact with Connect service intentions",
+    "Manage service mesh intentions",
     "Usage: {program} intention <subcommand> [options] [args]
 
   Manages intentions, which control the services that may connect to each

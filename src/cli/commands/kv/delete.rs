@@ -10,7 +10,7 @@ use tribune_client::Params;
 /// The `kv delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "delete"],
-    "Removes data from the KV store",
+    "Remove data from the KV store",
     "Usage: {program} kv delete [options] KEY_OR_PREFIX
 
   Deletes a key. It is not an error if the key does not exist. With -recurse,
@@ -19,7 +19,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} kv delete foo
       $ {program} kv delete -recurse foo/
 
-  Only if the key has not changed since index 844:
+  Delete the key only if it has not changed since index 844:
 
       $ {program} kv delete -cas -modify-index=844 foo",
 );

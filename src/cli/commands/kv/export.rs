@@ -14,7 +14,7 @@ use tribune_client::kv::KvPair;
 /// The `kv export` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "export"],
-    "Exports a tree from the KV store as JSON",
+    "Export a tree from the KV store as JSON",
     "Usage: {program} kv export [KEY_OR_PREFIX]
 
   Prints all keys below a prefix, with flags and values, as JSON. Values are

@@ -14,7 +14,7 @@ use tribune_client::kv::KvPair;
 /// The `kv get` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "get"],
-    "Retrieves or lists data from the KV store",
+    "Retrieve or list data from the KV store",
     "Usage: {program} kv get [options] [KEY_OR_PREFIX]
 
   Prints the value of a key. A key that does not exist is an error; a key
@@ -27,7 +27,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 
       $ {program} kv get -detailed foo
 
-  All keys and values below a prefix, or the keys alone:
+  List all keys and values below a prefix, or only the keys:
 
       $ {program} kv get -recurse foo
       $ {program} kv get -keys foo

@@ -12,7 +12,7 @@ use tribune_client::Params;
 /// The `kv import` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "import"],
-    "Imports a tree stored as JSON to the KV store",
+    "Import a tree stored as JSON into the KV store",
     "Usage: {program} kv import [DATA]
 
   Writes the keys of a JSON export. DATA is the JSON itself, @FILE for the

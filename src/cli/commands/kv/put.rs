@@ -11,17 +11,17 @@ use tribune_client::Params;
 /// The `kv put` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "put"],
-    "Sets or updates data in the KV store",
+    "Set or update data in the KV store",
     "Usage: {program} kv put [options] KEY [DATA]
 
-  Writes a value to a key. DATA is the text itself, @FILE for the content of
+  Writes a value to a key. DATA is the value itself, @FILE for the content of
   a file, or - for stdin; without it the value is empty.
 
       $ {program} kv put webapp/conf/count 5
       $ {program} kv put webapp/conf/all @config.json
       $ uptime | {program} kv put webapp/uptime -
 
-  Only if the key has not changed since index 844:
+  Write the key only if it has not changed since index 844:
 
       $ {program} kv put -cas -modify-index=844 webapp/conf/count 6
 

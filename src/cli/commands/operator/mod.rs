@@ -10,7 +10,7 @@ use crate::Command;
 /// The `operator` command group.
 pub static COMMAND: Command = Command::group(
     &["operator"],
-    "Provides cluster-level tools for operators",
+    "Administer the cluster",
     "Usage: {program} operator <subcommand> [options]
 
   Cluster administration tools for Raft, Autopilot and usage statistics. If

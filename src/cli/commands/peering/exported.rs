@@ -10,7 +10,7 @@ use crate::{Command, Context, Exit, Run};
 /// The `peering exported-services` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["peering", "exported-services"],
-    "Lists exported services to a peer",
+    "List the services exported to a peer",
     "Usage: {program} peering exported-services [options]
 
   Lists the services exported to a peer.

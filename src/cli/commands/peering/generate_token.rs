@@ -27,8 +27,8 @@ pub struct Flags {
     /// Local name for the peer.
     #[arg(long)]
     name: String,
-    /// Metadata of the peering, key=value. May be repeated.
-    #[arg(long, value_parser = pair, value_name = "key=value")]
+    /// Metadata of the peering, as key=value. May be repeated.
+    #[arg(long, value_parser = pair, value_name = "KEY=VALUE")]
     meta: Vec<Pair>,
     /// Comma-separated addresses that the peer dials instead of the servers' own, such as a load
     /// balancer's.

@@ -10,7 +10,7 @@ use tribune_client::{Params, Path};
 /// The `services deregister` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["services", "deregister"],
-    "Deregister services with the local agent",
+    "Deregister services from the local agent",
     "Usage: {program} services deregister [options] [FILE...]
 
   Deregisters a service by ID, or the services defined in agent configuration

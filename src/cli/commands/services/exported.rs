@@ -12,14 +12,14 @@ use tribune_messages::mesh::ResolvedExport;
 /// The `services exported-services` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["services", "exported-services"],
-    "Lists exported services",
+    "List exported services",
     "Usage: {program} services exported-services [options]
 
   Lists the services exported to peers, and their consumers.
 
       $ {program} services exported-services
 
-  Only those exported to one peer:
+  List only the services exported to one peer:
 
       $ {program} services exported-services -filter='\"east\" in Consumers.Peers'",
 );

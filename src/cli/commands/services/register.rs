@@ -39,8 +39,8 @@ pub struct Flags {
     /// Kind of the service.
     #[arg(long)]
     kind: String,
-    /// Metadata of the service, key=value. May be repeated.
-    #[arg(long, value_parser = pair, value_name = "key=value")]
+    /// Metadata of the service, as key=value. May be repeated.
+    #[arg(long, value_parser = pair, value_name = "KEY=VALUE")]
     meta: Vec<Pair>,
     /// Name of the service.
     #[arg(long, add = NameSource::Services.completer())]
@@ -55,7 +55,7 @@ pub struct Flags {
     #[arg(long)]
     tag: Vec<String>,
     /// Tagged address, as name=host:port. May be repeated.
-    #[arg(long, value_parser = pair, value_name = "name=host:port")]
+    #[arg(long, value_parser = pair, value_name = "NAME=HOST:PORT")]
     tagged_address: Vec<Pair>,
     #[arg(value_hint = ValueHint::AnyPath)]
     args: Vec<String>,

@@ -16,7 +16,7 @@ use tribune_raft::archive::{Records, State, type_name};
 /// The `snapshot decode` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["snapshot", "decode"],
-    "Decodes a snapshot file as JSON",
+    "Decode a snapshot file as JSON",
     "Usage: {program} snapshot decode [options] FILE
 
   Prints every record of a snapshot file as one line of JSON, with its type.

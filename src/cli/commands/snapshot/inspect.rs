@@ -14,7 +14,7 @@ use tribune_raft::archive::{self, Inspection, KvOptions, Meta, TypeStat};
 /// The `snapshot inspect` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["snapshot", "inspect"],
-    "Displays information about a snapshot file",
+    "Display information about a snapshot file",
     "Usage: {program} snapshot inspect [options] FILE
 
   Verifies a snapshot file and summarizes its contents by record type. A file
@@ -31,16 +31,16 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Output format: {pretty|json}.
+    /// Output format: pretty or json.
     #[arg(long, default_value = "pretty", add = one_of(&["json", "pretty"]))]
     format: String,
-    /// Number of key segments to group by; with -kvdetails.
+    /// Number of key segments to group by. Used with -kvdetails.
     #[arg(long, default_value = "2")]
     kvdepth: i64,
     /// Also print KV space usage.
     #[arg(long)]
     kvdetails: bool,
-    /// Count only keys with this prefix; with -kvdetails.
+    /// Count only keys with this prefix. Used with -kvdetails.
     #[arg(long, add = NameSource::Keys.completer())]
     kvfilter: String,
     #[arg(num_args = 0..=1, value_hint = ValueHint::AnyPath)]

@@ -15,7 +15,7 @@ use tribune_client::os_text;
 /// The `snapshot` command group.
 pub static COMMAND: Command = Command::group(
     &["snapshot"],
-    "Saves, restores and inspects snapshots of server state",
+    "Save, restore and inspect snapshots of server state",
     "Usage: {program} snapshot <subcommand> [options] [args]
 
   Saves the server state to a file, restores it, and inspects snapshot files.

@@ -11,7 +11,7 @@ use tribune_client::{Body, Params};
 /// The `snapshot restore` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["snapshot", "restore"],
-    "Restores snapshot of server state",
+    "Restore a snapshot of server state",
     "Usage: {program} snapshot restore [options] FILE
 
   Replaces the entire server state with a snapshot. The set of servers does not

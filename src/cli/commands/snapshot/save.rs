@@ -17,7 +17,7 @@ use tribune_raft::archive;
 /// The `snapshot save` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["snapshot", "save"],
-    "Saves snapshot of server state",
+    "Save a snapshot of server state",
     "Usage: {program} snapshot save [options] FILE
 
   Saves a point-in-time snapshot of all server state, including KV entries, the
@@ -29,7 +29,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 
       $ {program} snapshot save -stale backup.snap
 
-  To the standard output:
+  Write the snapshot to standard output:
 
       $ {program} snapshot save - | ssh backup 'cat >consul.snap'",
 );
@@ -104,6 +104,9 @@ fn verify(file: &mut File) -> Result<(), String> {
 /// `-append-filename`.
 fn with_details(cx: &Context, client: &Client, file: PathBuf, details: &str) -> Result<PathBuf, Exit> {
     let includes = |what: &str| details.split(',').any(|word| word.trim() == what);
+    for detail in unknown_details(details) {
+        cx.error(format!("WARNING: ignoring unknown -append-filename value {detail:?}; use version or dc"));
+    }
     let mut suffix = String::new();
     if includes("version") {
         let failure = "Error fetching version of Consul agent Leader";
@@ -125,4 +128,20 @@ fn with_details(cx: &Context, client: &Client, file: PathBuf, details: &str) -> 
     let stem = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
     let extension = file.extension().map(|text| format!(".{}", text.to_string_lossy())).unwrap_or_default();
     Ok(file.with_file_name(format!("{stem}{suffix}{extension}")))
+}
+
+/// Returns the values of `-append-filename` that are not supported.
+fn unknown_details(details: &str) -> Vec<&str> {
+    details.split(',').map(str::trim).filter(|detail| !matches!(*detail, "" | "version" | "dc")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_append_filename_values_are_found() {
+        assert!(unknown_details("").is_empty());
+        assert_eq!(unknown_details("version, bogus, dc"), ["bogus"]);
+    }
 }

@@ -7,7 +7,7 @@ use tribune_tls::x509::{Key, Request, Usage, encode_pem};
 /// The `tls ca` command group.
 pub static COMMAND: Command = Command::group(
     &["tls", "ca"],
-    "Helpers for CAs",
+    "Create a CA for TLS",
     "Usage: {program} tls ca <subcommand> [options]
 
   Creates the CA that signs a cluster's certificates.",
@@ -38,7 +38,7 @@ pub struct Flags {
     #[arg(long)]
     cluster_id: String,
     /// Common name of the CA. Defaults to "Consul Agent CA" and the serial number.
-    #[arg(long, value_name = "Consul Agent CA")]
+    #[arg(long, value_name = "NAME")]
     common_name: String,
     /// Number of days for which the CA is valid.
     #[arg(long, default_value = "1825")]

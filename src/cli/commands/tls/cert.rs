@@ -15,7 +15,7 @@ const LAST_NUMBER: u32 = 10_000;
 /// The `tls cert` command group.
 pub static COMMAND: Command = Command::group(
     &["tls", "cert"],
-    "Helpers for certificates",
+    "Create TLS certificates",
     "Usage: {program} tls cert <subcommand> [options]
 
   Creates certificates signed by a CA from `tls ca create`.",

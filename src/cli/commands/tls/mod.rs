@@ -17,7 +17,7 @@ const MAX_DAYS: i64 = 36_525;
 /// The `tls` command group.
 pub static COMMAND: Command = Command::group(
     &["tls"],
-    "Builtin helpers for creating CAs and certificates",
+    "Create CAs and certificates for TLS",
     "Usage: {program} tls <subcommand> <subcommand> [options]
 
   Creates what a cluster needs for TLS: a private CA, and certificates for

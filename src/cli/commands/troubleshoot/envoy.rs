@@ -174,7 +174,7 @@ impl Dump {
         is_known.then_some((all, healthy))
     }
 
-    /// Sums the counters whose names end with `ending`.
+    /// Sums the counters whose names end with `suffix`.
     pub fn count(&self, ending: &str) -> u64 {
         let counters = self.stats.iter().filter(|row| text(row, "name").ends_with(ending));
         counters.filter_map(|row| row["value"].as_u64()).sum()

@@ -10,7 +10,7 @@ use crate::Command;
 /// The `troubleshoot` command group.
 pub static COMMAND: Command = Command::group(
     &["troubleshoot"],
-    "Provides tools to troubleshoot the service mesh configuration",
+    "Troubleshoot ports and the service mesh",
     "Usage: {program} troubleshoot <subcommand> [options]
 
   Diagnoses connectivity problems. Check which ports of a host are open:

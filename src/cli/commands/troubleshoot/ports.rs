@@ -10,7 +10,7 @@ use tokio::time::timeout;
 /// The `troubleshoot ports` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["troubleshoot", "ports"],
-    "Prints open and closed ports on a host",
+    "Print open and closed ports on a host",
     "Usage: {program} troubleshoot ports [options]
 
   Connects to the ports of an agent and reports which of them are open.

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 /// The `troubleshoot proxy` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["troubleshoot", "proxy"],
-    "Troubleshoots service mesh issues from the current Envoy instance",
+    "Troubleshoot service mesh issues from the current Envoy instance",
     "Usage: {program} troubleshoot proxy [options]
 
   Checks the path from an Envoy to an upstream: certificates, rejected

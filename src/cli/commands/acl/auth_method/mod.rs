@@ -19,7 +19,7 @@ pub static COMMAND: Command = Command::group(
     "Manage ACL auth methods",
     "Usage: {program} acl auth-method <subcommand> [options] [args]
 
-  Auth methods let programs exchange a credential of another system for a
+  Auth methods let programs exchange a credential from another system for a
   token. Examples:
 
       $ {program} acl auth-method create -type jwt -name ci -config @ci.json
@@ -38,7 +38,7 @@ pub(crate) struct Config {
     /// Address of the Kubernetes API server.
     #[arg(long)]
     kubernetes_host: String,
-    /// CA certificate of the Kubernetes API server, PEM. @file reads it from a file, - from stdin.
+    /// CA certificate of the Kubernetes API server, in PEM. @file reads it from a file, - from stdin.
     #[arg(long)]
     kubernetes_ca_cert: String,
     /// JWT of a service account that may review tokens at the Kubernetes API server.

@@ -34,7 +34,7 @@ pub struct Flags {
     /// Name of the new policy. This flag is required.
     #[arg(long)]
     name: String,
-    /// The rules, HCL or JSON. @file reads them from a file, - from stdin.
+    /// Rules in HCL or JSON. @file reads them from a file, - from stdin.
     #[arg(long)]
     rules: String,
     /// Datacenter in which the policy is valid. Defaults to all. May be repeated.

@@ -40,7 +40,7 @@ pub struct Flags {
     /// Replace all fields instead of merging; omitted fields are cleared.
     #[arg(long)]
     no_merge: bool,
-    /// The rules, HCL or JSON. @file reads them from a file, - from stdin.
+    /// Rules in HCL or JSON. @file reads them from a file, - from stdin.
     #[arg(long)]
     rules: Option<String>,
     /// Datacenter in which the policy is valid. Defaults to all. May be repeated.

@@ -26,13 +26,13 @@ pub static COMMAND: Command = Command::new::<Flags>(
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// File with one templated policy and its variables, HCL or JSON.
+    /// File with one templated policy and its variables, in HCL or JSON.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     file: String,
     /// Name of the templated policy.
     #[arg(long, add = NameSource::Templates.completer())]
     name: String,
-    /// Variable of the templated policy, as VariableName:Value. May be repeated. Used with -templated-policy.
+    /// Variable of the templated policy, as VariableName:Value. May be repeated. Used with -name.
     #[arg(long)]
     var: Vec<String>,
     #[command(flatten)]

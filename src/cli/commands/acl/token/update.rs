@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn links_are_replaced_added_or_left_alone() {
-        // Given, appended, merge, result.
+        // Each case is (replacements, appended, merge, expected).
         type Names = &'static [&'static str];
         let cases: [(Names, Names, bool, Names); 4] = [
             (&[], &[], false, &["a"]),

@@ -10,7 +10,7 @@ use serde_json::Value;
 /// The `connect ca get-config` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "ca", "get-config"],
-    "Display the current Connect Certificate Authority (CA) configuration",
+    "Display the current CA configuration",
     "Usage: {program} connect ca get-config [options]
 
   Prints the configuration of the certificate authority.",

@@ -10,7 +10,7 @@ use tribune_client::{Body, Params, os_text};
 /// The `connect ca set-config` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "ca", "set-config"],
-    "Modify the current Connect CA configuration",
+    "Modify the current CA configuration",
     "Usage: {program} connect ca set-config [options]
 
   Sets the CA configuration from a JSON file in the format of get-config. A new

@@ -1,4 +1,5 @@
-//! `connect envoy`: starts an Envoy that gets its configuration from the agent (`spec/cli.md` 13.2, `spec/mesh.md` 12).
+//! `connect envoy`: starts an Envoy that gets its configuration from the agent (`spec/cli.md` 13.2,
+//! `spec/mesh.md` 12).
 
 mod agent;
 mod bootstrap;
@@ -21,7 +22,7 @@ use tribune_client::Client;
 /// The `connect envoy` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "envoy"],
-    "Runs or Configures Envoy as a Connect proxy",
+    "Run or configure Envoy as a service mesh proxy",
     "Usage: {program} connect envoy [options] [-- pass-through options]
 
   Generates a bootstrap configuration that points Envoy at the agent's xDS
@@ -101,7 +102,7 @@ pub struct Flags {
     /// ID of the proxy's registration.
     #[arg(long, env = "CONNECT_PROXY_ID", add = NameSource::ServiceIds.completer())]
     proxy_id: Option<String>,
-    /// Register the gateway with the local agent first; with -gateway.
+    /// Register the gateway with the local agent first. Used with -gateway.
     #[arg(long)]
     register: bool,
     /// Service name of the gateway. Defaults to its kind.

@@ -41,7 +41,7 @@ pub async fn serve(listener: TcpListener) {
                 let _ = timeout(REQUEST_TIMEOUT, serve_scrape(stream)).await;
                 drop(permit);
             })),
-            // out of file descriptors, most likely
+            // Most likely out of file descriptors.
             Err(_) => sleep(Duration::from_millis(100)).await,
         }
     }

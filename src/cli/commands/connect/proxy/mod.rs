@@ -25,14 +25,14 @@ use tribune_telemetry::logging;
 /// The `connect proxy` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "proxy"],
-    "Runs the built-in service mesh proxy",
+    "Run the built-in service mesh proxy",
     "Usage: {program} connect proxy [options]
 
   Runs the built-in proxy until it is interrupted. It accepts inbound mesh
   connections for a service, proxies the service's upstreams, or both. The
   token needs service:write on the service.
 
-  For a service that is registered with a sidecar_service:
+  Run the proxy of a service that is registered with a sidecar_service:
 
       $ {program} connect proxy -sidecar-for web
 
@@ -75,7 +75,7 @@ pub struct Flags {
     /// ID of the proxy's registration on the local agent.
     #[arg(long, env = "CONNECT_PROXY_ID", add = NameSource::ServiceIds.completer())]
     proxy_id: Option<String>,
-    /// Register the proxy with the local agent for as long as it runs; with -service and -listen.
+    /// Register the proxy with the local agent for as long as it runs. Used with -service and -listen.
     #[arg(long)]
     register: bool,
     /// Suffix for the registered ID, to distinguish several proxies of one service.

@@ -24,7 +24,7 @@ pub struct Registration {
     body: Value,
 }
 
-/// A registration that is maintained until [`Registered::end`].
+/// A registration that is maintained until [`Registered::deregister`].
 pub struct Registered {
     id: String,
     client: Client,

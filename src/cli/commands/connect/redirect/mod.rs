@@ -16,7 +16,7 @@ use tribune_proxycfg::OUTBOUND_PORT;
 /// The `connect redirect-traffic` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "redirect-traffic"],
-    "Applies iptables rules for traffic redirection",
+    "Apply iptables rules for traffic redirection",
     "Usage: {program} connect redirect-traffic [options]
 
   Redirects this machine's outbound TCP connections to its transparent proxy,

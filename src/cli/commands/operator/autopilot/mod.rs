@@ -12,7 +12,7 @@ const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
 /// The `operator autopilot` command group.
 pub static COMMAND: Command = Command::group(
     &["operator", "autopilot"],
-    "Provides tools for modifying Autopilot configuration",
+    "Inspect and modify the Autopilot configuration",
     "Usage: {program} operator autopilot <subcommand> [options]
 
   Shows and changes the Autopilot settings: dead server cleanup, promotion of

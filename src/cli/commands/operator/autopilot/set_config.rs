@@ -20,14 +20,14 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Whether failed servers are removed when a new one joins; true|false.
+    /// Whether to remove failed servers when a new one joins: true or false.
     #[arg(long, value_name = "true|false")]
     cleanup_dead_servers: Option<bool>,
-    /// (Enterprise-only) Stored but has no effect; true|false.
+    /// (Enterprise-only) Stored but has no effect.
     #[arg(long, value_name = "true|false")]
     disable_upgrade_migration: Option<bool>,
     /// Maximum time without leader contact before a server is unhealthy, such as 200ms.
-    #[arg(long, value_name = "200MS")]
+    #[arg(long)]
     last_contact_threshold: Option<GoDuration>,
     /// Maximum number of log entries that a healthy server may trail the leader by.
     #[arg(long)]
@@ -39,7 +39,7 @@ pub struct Flags {
     #[arg(long)]
     redundancy_zone_tag: Option<String>,
     /// How long a new server must be healthy before it becomes a voter, such as 10s.
-    #[arg(long, value_name = "10S")]
+    #[arg(long)]
     server_stabilization_time: Option<GoDuration>,
     /// (Enterprise-only) Stored but has no effect.
     #[arg(long)]

@@ -24,7 +24,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Output format: {pretty|json}.
+    /// Output format: pretty or json.
     #[arg(long, default_value = "pretty", add = one_of(&["json", "pretty"]))]
     format: String,
     #[command(flatten)]

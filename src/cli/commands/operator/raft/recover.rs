@@ -14,8 +14,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
     "Recover a cluster that has permanently lost its quorum",
     "Usage: {program} operator raft recover [options]
 
-  Prepares the recovery of a cluster whose majority of servers is gone for
-  good. Run it against a surviving server. It shows the last log index of each
+  Prepares the recovery of a cluster that has permanently lost most of its
+  servers. Run it against a surviving server. It shows the last log index of each
   reachable server and the raft/peers.json that it would write, and changes
   nothing:
 
@@ -38,7 +38,7 @@ in a survivor's log become committed. The lost servers must never start again wi
 #[derive(clap::Args)]
 pub struct Flags {
     /// Comma-separated node names or IDs of the servers that survive. The default is all reachable servers.
-    #[arg(long, value_name = "names", value_parser = non_empty)]
+    #[arg(long, value_name = "NAME,...", value_parser = non_empty)]
     servers: Option<String>,
     /// Write the file instead of only showing it. Requires -servers.
     #[arg(long)]

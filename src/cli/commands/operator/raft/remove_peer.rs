@@ -19,8 +19,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
 /// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Address of the server, ip:port.
-    #[arg(long, value_name = "ip:port", add = NameSource::PeerAddresses.completer())]
+    /// Address of the server, as ip:port.
+    #[arg(long, value_name = "IP:PORT", add = NameSource::PeerAddresses.completer())]
     address: String,
     /// Node ID of the server.
     #[arg(long, add = NameSource::PeerIds.completer())]

@@ -16,8 +16,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
     "Display service instance usage information",
     "Usage: {program} operator usage instances [options]
 
-  Prints how many services, instances and nodes there are; mesh instances by
-  kind.",
+  Prints how many services, instances and nodes there are, and the number of
+  mesh instances of each kind.",
 );
 
 /// Command-line flags and arguments.

@@ -7,7 +7,7 @@ use crate::Command;
 /// The `operator usage` command group.
 pub static COMMAND: Command = Command::group(
     &["operator", "usage"],
-    "Provides cluster-level usage information",
+    "Show usage information for the cluster",
     "Usage: {program} operator usage <subcommand> [options]
 
   Prints how many services and instances are registered.",
