@@ -149,7 +149,7 @@ impl Weight {
         self.0 as f64 / 100.0
     }
 
-    /// Returns this weight as a fraction of `whole`.
+    /// Returns this share of `whole`: 50% of 50% is 25%.
     pub fn of(self, whole: Weight) -> Weight {
         Weight((self.0 as f64 * whole.0 as f64 / Weight::ALL.0 as f64).round() as i64)
     }
@@ -294,8 +294,12 @@ impl Validate for ServiceSplitter {
             }
         }
         let sum = Weight(self.splits.iter().fold(0_i64, |sum, split| sum.saturating_add(split.weight.0)));
-        if sum != Weight::ALL || self.splits.iter().any(|split| split.weight.0 < 0) {
+        if sum != Weight::ALL {
             return Err(SplitterError::InvalidWeights(sum));
+        }
+        // With a sum of 100, a weight above 100 implies a negative one.
+        if let Some(split) = self.splits.iter().find(|split| split.weight.0 < 0) {
+            return Err(SplitterError::WeightOutOfRange(split.weight));
         }
         Ok(())
     }
@@ -400,7 +404,10 @@ pub enum SplitterError {
         /// The partition.
         partition: String,
     },
-    /// A weight is negative, or this sum is not 100.
+    /// The weights have this sum instead of 100.
     #[error("the sum of all split weights must be 100, not {:.6}", _0.percent())]
     InvalidWeights(Weight),
+    /// This weight is negative.
+    #[error("a split weight must be between 0 and 100, not {}", _0.percent())]
+    WeightOutOfRange(Weight),
 }

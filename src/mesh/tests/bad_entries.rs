@@ -133,7 +133,7 @@ const CASES: Cases = &[
             (r#"{"Name":"a","Splits":[{"Weight":99}]}"#, "the sum of all split weights must be 100, not 99"),
             (
                 r#"{"Name":"a","Splits":[{"Weight":-10,"Service":"b"},{"Weight":110}]}"#,
-                "the sum of all split weights must be 100",
+                "a split weight must be between 0 and 100, not -10",
             ),
             (
                 r#"{"Name":"a","Splits":[{"Weight":50},{"Weight":50,"Service":"a"}]}"#,
