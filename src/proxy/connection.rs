@@ -87,7 +87,8 @@ fn is_same_host(raw: &Raw) -> bool {
     matches!((stream.peer_addr(), stream.local_addr()), (Ok(from), Ok(to)) if is_same_ip_or_loopback(from.ip(), to.ip()))
 }
 
-/// Matches a source address as Envoy's `SAME_IP_OR_LOOPBACK` does. Only 127.0.0.1 and ::1 count as loopback.
+/// Matches a source address as Envoy's `SAME_IP_OR_LOOPBACK` does. Only 127.0.0.1 and ::1 count as
+/// loopback.
 fn is_same_ip_or_loopback(from: IpAddr, to: IpAddr) -> bool {
     let from = from.to_canonical();
     from == to.to_canonical() || from == Ipv4Addr::LOCALHOST || from == Ipv6Addr::LOCALHOST
@@ -234,17 +235,22 @@ pub async fn until_denied(
     }
 }
 
-/// Records a denial in the metrics, the log and the audit log. `what` is an operation and a status,
-/// such as `connection refused`.
+/// Records a denial in the metrics, the log and the audit log. `what` is an operation and a
+/// status, such as `connection refused`.
 pub fn report_denied(downstream: &Downstream, rule: &str, what: &str) {
     let [proxy, listener] = downstream.labels();
     metrics::counter_labels("proxy.denied", 1, &[proxy, listener, ("rule", rule)]);
     if !downstream.shared.denial_throttle.allow() {
         return;
     }
-    tracing::warn!(target: "proxy", proxy = proxy.1, listener = listener.1, caller = %downstream.name, rule, "{what}");
-    let (Some(auditor), Some(caller)) = (audit::current(), &downstream.caller) else { return };
     let (operation, status) = what.split_once(' ').unwrap_or((what, "refused"));
+    // In a log, "connection refused" would read like a TCP error.
+    let outcome = if status == "closed" { "denied and closed" } else { "denied" };
+    tracing::warn!(
+        target: "proxy", proxy = proxy.1, listener = listener.1, caller = %downstream.name, rule,
+        "{operation} {outcome}"
+    );
+    let (Some(auditor), Some(caller)) = (audit::current(), &downstream.caller) else { return };
     let request = audit::Request {
         operation: operation.to_owned(),
         endpoint: downstream.credentials().map_or_else(String::new, |own| own.id.uri()),
