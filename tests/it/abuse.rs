@@ -136,7 +136,7 @@ fn snapshot_with_an_oversized_record_is_rejected() {
     let agent = dev_with_metrics().start();
     agent.put_ok("/v1/kv/kept", "1");
     let saved = agent.get("/v1/snapshot").body;
-    // the header of the state, then a key whose value claims 4 GiB
+    // The state header, then a key whose value declares a length of 4 GiB.
     let mut state = b"\x81\xa9LastIndex\x09".to_vec();
     state.extend(b"\x02\x81\xa5Value\xdb\xff\xff\xff\xff some bytes");
     let before = agent.memory("VmRSS");

@@ -1,4 +1,5 @@
-//! The catalog shows a failing check as critical even when the check has lost its token or its file.
+//! The catalog shows a failing check as critical even when the check has lost its token or its
+//! file.
 
 use crate::support::*;
 use serde_json::{Value, json};
@@ -44,7 +45,7 @@ fn status_updates_fall_back_to_the_agent_token() {
     agent.put_ok("/v1/agent/check/pass/up", "");
     wait_status(&agent, "up", "passing");
 
-    // node:write neither adds nor redefines a check of a service
+    // `node:write` can neither add nor redefine a service's check.
     for (field, value, status) in [("Output", "x", 200), ("CheckID", "new", 403), ("Notes", "x", 403)] {
         let mut check = catalog_check(&agent, "up");
         check[field] = json!(value);
@@ -53,7 +54,7 @@ fn status_updates_fall_back_to_the_agent_token() {
         assert_eq!(response.status, status, "{field}: {}", response.text());
     }
 
-    // nor does it update the check of a service that the token may not read
+    // Nor can it update the check of a service that the token may not read.
     let (_, denied) = agent.token(r#"node "node1" { policy = "write" } service "web" { policy = "deny" }"#);
     let mut check = catalog_check(&agent, "up");
     check["Output"] = json!("forged");
@@ -104,7 +105,7 @@ fn corrupt_check_file_makes_only_its_service_critical() {
     let sidecar_check = "service:api-sidecar-proxy:1";
     std::fs::write(file_of(&agent, "checks", "up"), "").expect("written");
     std::fs::write(file_of(&agent, "checks", sidecar_check), "{").expect("written");
-    // a data directory of an older version has no owner records
+    // A data directory from an older version has no owner records.
     std::fs::remove_file(file_of(&agent, "checks/owners", sidecar_check)).expect("removed");
     let unreadable = file_of(&agent, "checks", "db-up");
     std::fs::remove_file(&unreadable).and_then(|()| std::fs::create_dir(&unreadable)).expect("replaced");

@@ -70,7 +70,7 @@ fn health_command_reports_problems_and_sets_the_exit_code() {
     register("passing");
     wait_until("a healthy datacenter", || agent.cli(&["health"]).status.code() == Some(0));
     let healthy = ok(&agent.cli(&["health"]));
-    assert!(healthy.starts_with("dc1: 1 of 1 server healthy, node1 is leader for "), "{healthy}");
+    assert!(healthy.starts_with("dc1: 1 of 1 server healthy, led by node1 for "), "{healthy}");
     assert!(healthy.ends_with("2 of 2 instances healthy\n\nNo problems found.\n"), "{healthy}");
     register("critical");
     let broken = agent.cli(&["health", "web"]);

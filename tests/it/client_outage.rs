@@ -1,4 +1,5 @@
-//! A client agent that restarts while the servers are down uses the certificates and proxy inputs on its disk.
+//! A client agent that restarts while the servers are down uses the certificates and proxy inputs
+//! on its disk.
 
 use crate::auto_encrypt::{auto_encrypt_client_config, auto_encrypt_server_config};
 use crate::support::cluster::*;
@@ -51,7 +52,7 @@ fn sidecars_start_from_disk_and_enforce_intentions() {
     let mut cluster = cluster_with(1, |server| server.acl().hcl("connect { enabled = true }"));
     let mut agent = cluster.client("c1").acl().hcl(RUN).start();
     wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
-    // an HTTP check makes a proxy wait for the entries that may expose it
+    // An HTTP check makes a proxy wait for the config entries that may expose it.
     let check = json!({ "HTTP": format!("http://127.0.0.1:{}/", web_server("db")), "Interval": "1s" });
     set_intention(&agent, "*", "db", "allow");
     set_intention(&agent, "web", "db", "allow");
@@ -69,7 +70,7 @@ fn sidecars_start_from_disk_and_enforce_intentions() {
     assert!(cache_files(&agent).iter().all(|path| mode(path) == 0o600));
 
     cluster.servers[0].kill();
-    // the second restart shows that an outage does not use up the cache
+    // The second restart shows that an outage does not use up the cache.
     for _ in 0..2 {
         let denials = agent.log().matches("batch => db").count();
         agent.restart_no_wait();
@@ -85,7 +86,7 @@ fn sidecars_start_from_disk_and_enforce_intentions() {
     set_intention(&cluster.servers[0], "web", "db", "deny");
     wait_until("the new intention", || greeting(&from_web).is_none());
 
-    // with a server running, stored intentions are not used
+    // With a server running, stored intentions are not used.
     set_intention(&cluster.servers[0], "batch", "db", "allow");
     wait_reachable(&from_batch, "db");
     agent.kill();
@@ -159,7 +160,7 @@ fn sidecar_fails_closed_when_its_token_is_deleted() {
     assert_eq!(agent.delete(&register(&agent)).status, 200);
     fails_closed(&agent);
 
-    // a valid token brings it back; this one is deleted while the agent is stopped
+    // A valid token restores the sidecar. This one is deleted while the agent is stopped.
     let token = register(&agent);
     agent.kill();
     assert_eq!(cluster.servers[0].delete(&token).status, 200);

@@ -579,7 +579,7 @@ fn masked(value: Value, agent: &TestAgent) -> Value {
                     _ => (key.clone(), masked(value, agent)),
                 })
                 .collect();
-            // map keys are unordered in JSON; compare them sorted
+            // JSON object keys are unordered, so compare them sorted.
             let mut keys: Vec<_> = fields.into_iter().collect();
             keys.retain(|(key, _)| key != "consul-version");
             keys.sort_by(|a, b| a.0.cmp(&b.0));

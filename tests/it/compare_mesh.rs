@@ -19,7 +19,7 @@ const PROXIES: &[Request] = &[
     ("GET", "/v1/health/connect/web", ""),
     ("GET", "/v1/health/connect/web?passing", ""),
     ("GET", "/v1/health/connect/nope", ""),
-    // registered again without its sidecar, which stays
+    // Register the service again without its sidecar, which stays registered.
     ("PUT", "/v1/agent/service/register", r#"{"Name":"web","Port":8081}"#),
     ("GET", "/v1/agent/services", ""),
     (
@@ -74,13 +74,13 @@ const PROXIES: &[Request] = &[
         "/v1/agent/service/register",
         r#"{"Kind":"mesh-gateway","Name":"gw","Port":1,"Proxy":{"DestinationServiceName":"x"}}"#,
     ),
-    // queries
+    // Prepared queries.
     ("PUT", "/v1/agent/service/register", r#"{"Name":"native","Port":7000,"Connect":{"Native":true}}"#),
     ("POST", "/v1/query", r#"{"Name":"mesh","Service":{"Service":"native","Connect":true}}"#),
     ("GET", "/v1/query/mesh/execute", ""),
     ("POST", "/v1/query", r#"{"Name":"plain","Service":{"Service":"native"}}"#),
     ("GET", "/v1/query/plain/execute?connect=true", ""),
-    // the catalog
+    // Catalog registrations.
     (
         "PUT",
         "/v1/catalog/register",

@@ -168,7 +168,7 @@ fn cli_shows_root_expiry_and_rotates_the_root() {
     let rows = table(&agent.cli_ok(&["connect", "ca", "roots"]));
     let mut kinds: Vec<(&str, &str)> = rows.iter().map(|row| (row[0].as_str(), row[1].as_str())).collect();
     kinds.sort_unstable();
-    assert_eq!(kinds, [("root", "false"), ("root", "true"), ("cross-signed root", "true")]);
+    assert_eq!(kinds, [("cross-signed root", "true"), ("root", "false"), ("root", "true")]);
     agent.cli_ok(&["connect", "ca", "rotate"]);
     assert_ne!(roots(&agent)["ActiveRootID"], after, "rotation can be repeated");
 }

@@ -166,7 +166,7 @@ fn force_leave_wan_removes_a_server_of_another_datacenter() {
     wait_status(Some("alive"));
     far.kill();
     wait_status(Some("failed"));
-    // as in Consul, only -wan reaches into another datacenter
+    // As in Consul, only `-wan` reaches into another datacenter.
     for args in [&["force-leave", "n2.dc2"][..], &["force-leave", "-prune", "n2.dc2"], &["force-leave", "-wan", "n2"]] {
         assert!(stderr(&near.cli(args)).contains("No node found"), "{args:?}");
     }

@@ -175,5 +175,5 @@ fn dns_over_grpc_applies_the_callers_token() {
         (7, 3, 0, false),
         "the service is hidden without a token"
     );
-    assert_eq!(send_request(&token, vec![1, 2, 3]).expect_err("an invalid query"), "3 msg%20is%20no%20DNS%20question");
+    assert_eq!(send_request(&token, vec![1, 2, 3]).expect_err("an invalid query"), "3 msg%20is%20not%20a%20valid%20DNS%20query");
 }

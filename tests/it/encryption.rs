@@ -77,7 +77,7 @@ fn keys_are_rotated_across_the_cluster_and_survive_restarts() {
         wait_until("all servers in the WAN pool", || server.wan_members().len() == 3);
     }
     let server = &cluster.servers[cluster.follower()];
-    // three servers in the WAN pool, all four agents in the LAN pool
+    // Three servers in the WAN pool, and all four agents in the LAN pool.
     let everywhere = |key: &str| vec![format!("{key} [3/3]"), format!("{key} [4/4]")];
     assert_eq!(listed(server, &["-list"]), everywhere(&old));
     server.cli_ok(&["keyring", "-install", &new]);

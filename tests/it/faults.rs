@@ -188,7 +188,7 @@ fn nemesis(cluster: &mut Cluster, network: Option<&Network>, random: &mut StdRng
         let fault = *faults.choose(random).expect("some faults");
         let (Fault::Kill(size) | Fault::Pause(size) | Fault::Partition(size)) = fault;
         let mut victims: Vec<usize> = (0..count).collect();
-        // half of the time the leader is among them
+        // Half of the time, the leader is among the victims.
         let leader = cluster.leader_now().filter(|_| random.random()).unwrap_or(random.random_range(0..count));
         victims.rotate_left(leader);
         victims.truncate(size);

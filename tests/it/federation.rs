@@ -235,7 +235,7 @@ fn wait_for_fault(agent: &TestAgent, fault: &str, remedy: &str) {
 
 #[track_caller]
 fn wait_for_no_fault(agent: &TestAgent) {
-    wait_until("no fault", || health(agent).ends_with("Nothing is broken.\n"));
+    wait_until("no fault", || health(agent).ends_with("No problems found.\n"));
 }
 
 /// Registers an agent-run gateway from the page's definition.

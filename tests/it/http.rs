@@ -136,7 +136,7 @@ fn every_accepted_id_can_be_deregistered() {
         agent.put_ok(&format!("/v1/agent/service/maintenance/{id}?enable=true"), "");
         agent.put_ok(&format!("/v1/agent/service/deregister/{id}"), "");
     }
-    // old clients escape nothing
+    // Old clients do not escape IDs.
     agent.put_ok("/v1/agent/service/register", r#"{"ID":"http://x//../y","Name":"web"}"#);
     agent.put_ok("/v1/agent/service/deregister/http://x//../y", "");
     assert_eq!(agent.get("/v1/agent/services").json(), serde_json::json!({}));

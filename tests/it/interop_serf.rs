@@ -141,7 +141,7 @@ async fn serf_agents_and_tribune_pool_share_membership() {
     two.ready().await;
     let pool = Pool::start(config("ours")).await.unwrap();
 
-    // We join them, they join us.
+    // The pool joins one Serf agent, and the other Serf agent joins the pool.
     assert_eq!(pool.join(&[one.gossip()]).await, Ok(1));
     two.run(&["join", &format!("ours/{}", pool.address())])
         .or_else(|_| two.run(&["join", &pool.address().to_string()]))
@@ -301,7 +301,7 @@ async fn encryption_and_key_rotation_interoperate_with_serf() {
     one.until_status("ours", "alive").await;
     assert!(one.member("outsider").is_none());
 
-    // They install and use a key, we remove the old one.
+    // Serf installs and uses a new key, and Tribune removes the old one.
     let run = |arguments: &[&str]| tokio::task::block_in_place(|| one.run(arguments));
     run(&["keys", &format!("-install={}", KEYS[1])]).unwrap();
     assert_eq!(saved_keys(&ours), KEYS);

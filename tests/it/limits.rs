@@ -386,9 +386,11 @@ fn request_bodies_have_a_default_size_limit() {
 
 #[test]
 fn oversized_entries_are_rejected_before_raft_by_every_agent() {
-    // In a debug build, decoding these requests can keep the leader busy for longer than the short election timeout.
-    let cluster = cluster_with(3, |builder| builder.hcl("performance { raft_multiplier = 5 }"));
-    let client = cluster.client("c1").start();
+    // In a debug build, decoding these requests can keep the leader busy for longer than the short
+    // election and failure detection timeouts of the tests.
+    let slow = "performance { raft_multiplier = 5 }\ngossip_lan { suspicion_mult = 200 }";
+    let cluster = cluster_with(3, |builder| builder.hcl(slow));
+    let client = cluster.client("c1").hcl(slow).start();
     wait_until("the client agent", || client.try_put("/v1/kv/a", "x").is_ok_and(|response| response.status == 200));
     let follower = &cluster.servers[cluster.follower()];
     // These are short as JSON, but long once encoded with all their fields.

@@ -29,7 +29,7 @@ fn all_servers_return_but_a_removed_one_is_rejected() {
     }
     cluster.servers[..2].iter_mut().for_each(TestAgent::restart_member);
     cluster.leader();
-    // the last one finds a running cluster that still contains it
+    // The last server finds a running cluster that still contains it.
     cluster.servers[2].restart_member();
     assert_eq!(cluster.servers[2].read("a").as_deref(), Some("1"));
 

@@ -1,5 +1,6 @@
 //! Sends unusual HTTP/1.1 and HTTP/2 requests to public listeners and records what the application
-//! receives. The client holds a mesh certificate and writes raw bytes, as a compromised service would.
+//! receives. The client holds a mesh certificate and writes raw bytes, as a compromised service
+//! would.
 //!
 //! The tests that need Envoy run when `ENVOY_BIN` or `PATH` has it.
 
@@ -587,7 +588,8 @@ fn custom_envoy_listener_normalizes_paths_and_checks_upgrades() {
     });
     let proxy = json!({ "Config": { "envoy_public_listener_json": listener.to_string() } });
     let delivered = mesh.sidecar(connect_envoy, 21100, proxy).run(&cases());
-    // The generated listener would add this header, so its absence proves that the custom one is in use.
+    // The generated listener would add this header, so its absence proves that the custom one is in
+    // use.
     assert!(delivered.values().all(|request| request.values("x-forwarded-client-cert").is_empty()));
 }
 

@@ -1,4 +1,5 @@
-//! The mesh fails closed: agent restarts under Envoy, required extensions, socket paths and exposed checks.
+//! The mesh fails closed: agent restarts under Envoy, required extensions, socket paths and exposed
+//! checks.
 
 use crate::mesh_traffic::{StartProxy, gateway, scenarios};
 use crate::support::cluster::*;
@@ -129,7 +130,8 @@ fn proxy_process_does_not_listen_while_an_extension_is_required() {
     assert!(TcpStream::connect((agent.address.as_str(), 21000)).is_err());
 }
 
-/// Routes port 8081 of the API gateway `front` to the service `api`. Returns the address of that port.
+/// Routes port 8081 of the API gateway `front` to the service `api`. Returns the address of that
+/// port.
 fn route_api_gateway(agent: &TestAgent) -> String {
     service(agent, "api", web_server("api")).register(agent);
     for entry in [
@@ -257,7 +259,7 @@ fn api_registrations_use_sockets_below_the_allowed_directories_only() {
     agent.put_ok("/v1/agent/service/register", exposing(&agent.address, &allowed.join("web.sock")).to_string());
     let exposed = format!("{}:21600", agent.address);
     wait_until("the allowed socket is exposed", || status(&exposed, "/info") == Some(200));
-    // the proxy enforces the setting too, for registrations that were accepted earlier
+    // The proxy enforces the setting too, for registrations that were accepted earlier.
     set_directories(&[]);
     wait_until("a closed port", || status(&exposed, "/info").is_none());
     wait_until("the reason in `tribune health`", || stdout(&agent.cli(&["health"])).contains("may not use"));

@@ -1,5 +1,5 @@
-//! Loss of the quorum: a restarted server serves stale reads from its disk, and `operator raft recover` rebuilds the cluster
-//! as docs/operations.md describes.
+//! Loss of the quorum: a restarted server serves stale reads from its disk, and `operator raft
+//! recover` rebuilds the cluster as docs/operations.md describes.
 
 use crate::support::cluster::*;
 use crate::support::page::{Sandbox, command};
@@ -66,7 +66,8 @@ fn restarted_server_serves_stale_reads_without_a_quorum() {
     cluster.servers[leader].put_ok("/v1/catalog/register", web);
     client.wait_alive(4);
 
-    // With the third server down, the survivor must have the last write on disk before it is acknowledged.
+    // With the third server down, the survivor must have the last write on disk before it is
+    // acknowledged.
     cluster.servers[3 - leader - survivor].kill();
     write_with_token(&cluster.servers[leader], "app/key", "last");
     wait_until("the last write", || cluster.servers[survivor].get("/v1/kv/app/key?raw&stale").text() == "last");

@@ -1,4 +1,5 @@
-//! Cluster peering (`docs/mesh-peering.md`): the lifecycle of a peering, and untrusted or malicious peers.
+//! Cluster peering (`docs/mesh-peering.md`): the lifecycle of a peering, and untrusted or malicious
+//! peers.
 
 use crate::limits::dev_with_metrics;
 use crate::support::*;

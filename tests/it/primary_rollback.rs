@@ -74,7 +74,8 @@ fn replication_pauses_while_the_primary_is_empty_and_resumes_after_its_restore()
     assert_eq!(status["Running"], false);
     assert!(status["LastErrorMessage"].as_str().is_some_and(|error| error.contains("lost its state")), "{status}");
 
-    // the pause outlasts a restart of the secondary, also when the primary's indexes overtake the old ones
+    // The pause outlasts a restart of the secondary, even when the primary's indexes overtake the
+    // old ones.
     far.kill();
     for number in 0..100 {
         near.put_ok("/v1/kv/filler", number.to_string());
@@ -133,7 +134,7 @@ fn unrelated_writes_do_not_end_a_pause() {
     let (revoked, _) = near.token("");
     wait_replicated(&near, &far);
     snapshot(&near, "save");
-    // the rollback loses an entry and brings back a token
+    // The rollback loses a config entry and brings back a revoked token.
     assert_eq!(near.delete(&format!("/v1/acl/token/{revoked}")).status, 200);
     write_entry(&near, "new");
     wait_replicated(&near, &far);
@@ -186,7 +187,9 @@ fn resume_accepts_only_the_primary_that_exists_then() {
     wait_replicated(&near, &far);
 }
 
-/// The records are stored under the primary's name, so a new name leaves the secondary without any, like an upgrade.
+/// A secondary stores rollback-detection records (the primary's last known state) in its system
+/// metadata, keyed by the primary's name. After the primary is renamed it has no such records, as
+/// after an upgrade from a version that did not store them.
 #[test]
 fn secondary_without_records_recognizes_a_different_primary() {
     let (mut near, mut far) = federation();

@@ -21,7 +21,8 @@ fn cluster_id(server: &TestAgent) -> String {
     })
 }
 
-/// Kills a server and empties its data directory. A node ID that is kept moves to the configuration.
+/// Kills a server and empties its data directory. With `keep_node_id`, the node ID is moved to the
+/// configuration first.
 fn wipe(server: &mut TestAgent, keep_node_id: bool) {
     if keep_node_id {
         server.write_config("node-id.hcl", &format!("node_id = {:?}", node_id(server)));

@@ -1,4 +1,5 @@
-//! `operator raft verify`, and servers that are too old for their cluster. Faults are injected by editing snapshot files.
+//! `operator raft verify`, and servers that are too old for their cluster. Faults are injected by
+//! editing snapshot files.
 
 use crate::support::cluster::{Cluster, cluster, cluster_with};
 use crate::support::*;
@@ -8,7 +9,8 @@ use std::path::{Path, PathBuf};
 use tribune::raft::archive;
 use tribune::state::version::SUPPORTED;
 
-/// Runs a replica check; returns the exit status and the report, which is null if the command failed.
+/// Runs a replica check. Returns the exit status and the report, which is null if the command
+/// failed.
 pub fn verify(agent: &TestAgent) -> (i32, Value) {
     let output = agent.cli(&["operator", "raft", "verify", "-format=json"]);
     (output.status.code().expect("an exit status"), serde_json::from_slice(&output.stdout).unwrap_or_default())

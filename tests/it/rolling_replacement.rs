@@ -1,6 +1,8 @@
-//! Servers are replaced the way an autoscaling group does it: the old ones are terminated and never leave.
+//! Servers are replaced the way an autoscaling group does it: the old ones are terminated and never
+//! leave.
 //!
-//! `dead_server_timeout` keeps its default of five minutes, so every removal here is caused by a replacement.
+//! `dead_server_timeout` keeps its default of five minutes, so every removal here is caused by a
+//! replacement.
 
 use crate::support::cluster::*;
 use crate::support::page::{Sandbox, command};
@@ -33,7 +35,8 @@ fn leader_name(cluster: &Cluster) -> String {
     cluster.servers[cluster.leader()].name.clone()
 }
 
-/// Waits until the cluster has recorded its size: autopilot stores it together with the number of healthy servers.
+/// Waits until the cluster has recorded its size: autopilot stores it together with the number of
+/// healthy servers.
 #[track_caller]
 fn wait_healthy(cluster: &Cluster) {
     wait_until("autopilot to report all servers healthy", || {
@@ -96,7 +99,8 @@ fn three_servers_are_added_before_the_old_ones_are_terminated() {
     let mut cluster = cluster(3);
     cluster.servers[0].write("kept", "1");
     wait_healthy(&cluster);
-    // These announce no `bootstrap_expect`, so in the end only the replicated voter target knows the size.
+    // These servers announce no `bootstrap_expect`, so in the end only the replicated voter target
+    // holds the cluster size.
     for name in ["s4", "s5", "s6"] {
         add(&mut cluster, name, 0);
     }
@@ -118,7 +122,8 @@ fn cluster_that_grew_on_purpose_keeps_a_server_that_is_cut_off() {
     wait_healthy(&cluster);
     let leader = leader_name(&cluster);
     let followers: Vec<&str> = ["s1", "s2", "s3"].into_iter().filter(|name| *name != leader).collect();
-    // One replacement for two failures: the removal of one shows that autopilot has decided to keep the other.
+    // One replacement for two failures: the removal of one shows that autopilot has decided to keep
+    // the other.
     terminate(&mut cluster, followers[0]);
     terminate(&mut cluster, followers[1]);
     for name in &followers[..2] {

@@ -25,7 +25,7 @@ pub fn files(dir: &str, endings: &[&str]) -> Vec<PathBuf> {
     found
 }
 
-/// Every `spec/x.md 1.2` reference must name an existing file and section.
+/// Every reference to a section of the spec must name an existing file and section.
 #[test]
 fn spec_references_point_to_existing_sections() {
     let heading = Regex::new(r"(?m)^#+ (\d+(?:\.\d+)*)\.? ").unwrap();

@@ -130,7 +130,8 @@ fn client_moved_with_its_data_directory_does_not_bridge_the_clusters() {
 
 #[test]
 fn wiped_bootstrap_server_forms_a_second_cluster_until_it_is_reset() {
-    // The failure detector is too slow to notice the restart, so the others still send requests to that address.
+    // The failure detector is too slow to notice the restart, so the others still send requests to
+    // that address.
     let slow = "gossip_lan { suspicion_mult = 200 }";
     let mut cluster = cluster_with(3, |builder| builder.hcl(slow));
     let client = cluster.client("c1").hcl(slow).start();

@@ -68,7 +68,8 @@ fn assert_populated(server: &TestAgent, batch: &str) {
     assert!(tokens.as_array().expect("tokens").iter().any(|token| token["Description"] == batch));
 }
 
-/// Populates a cluster. The first two servers take a snapshot halfway, and the third has everything in its log.
+/// Populates a cluster. The first two servers take a snapshot halfway, and the third has everything
+/// in its log.
 fn populate_cluster(cluster: &Cluster) {
     wait_until("the CA", || !cluster.servers[0].try_get_json("/v1/connect/ca/roots")["Roots"][0].is_null());
     populate(&cluster.servers[0], BATCHES[0]);
@@ -88,7 +89,8 @@ fn assert_all_populated(cluster: &Cluster) {
 }
 
 fn write_fixture(previous: &str) {
-    // No other test uses these addresses, which the servers of the fixture dial until they have found each other.
+    // No other test uses these addresses, which the servers of the fixture dial until they have
+    // found each other.
     let builder = |number| member_of(previous, &format!("s{number}")).address(&format!("127.250.0.{number}"));
     let mut cluster = start_together((1..=3).map(builder).collect(), |it| with_settings(it.server_of(3)));
     populate_cluster(&cluster);
@@ -126,7 +128,8 @@ fn a_cluster_starts_on_data_directories_of_the_previous_format() {
     assert_replicas_equal(leader);
 }
 
-/// Restarts a server with another binary, as installing a package does, and waits until the cluster is healthy.
+/// Restarts a server with another binary, as installing a package does, and waits until the cluster
+/// is healthy.
 fn switch(cluster: &mut Cluster, number: usize, binary: &str) {
     let server = &mut cluster.servers[number];
     server.signal(Signal::SIGTERM);

@@ -48,8 +48,7 @@ fn all(watches: &[&str]) -> String {
     format!("watches = [{}]\n", watches.join(", "))
 }
 
-/// Returns a key watch whose handler runs the shell commands `more` and then appends a line to
-/// `file`.
+/// Returns a key watch whose handler runs the shell `commands` and then appends a line to `file`.
 fn watch(key: &str, file: &str, more: &str) -> String {
     format!(r#"{{ type = "key" key = "{key}" args = ["sh", "-c", "{more} echo run >>@/{file}"] }}"#)
 }

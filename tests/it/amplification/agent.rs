@@ -24,7 +24,8 @@ fn assert_rejected(response: &Response, message: &str) {
     assert_eq!((response.status, response.text().as_str()), (400, message));
 }
 
-/// Waits until the agent has `count` checks whose output starts with `prefix`, and returns these outputs.
+/// Waits until the agent has `count` checks whose output starts with `prefix`, and returns these
+/// outputs.
 #[track_caller]
 fn wait_for_outputs(agent: &TestAgent, count: usize, prefix: &str) -> Vec<String> {
     wait_for(&format!("{count} checks with the output {prefix:?}"), || {
@@ -71,7 +72,8 @@ fn alias_checks_share_the_query_of_a_node() {
     });
     assert!(client.memory("VmHWM") <= memory_before + MAX_GROWTH_MIB);
 
-    // A new alias does not get an outdated result, although a service without checks does not wake the shared query.
+    // A new alias does not get an outdated result, although a service without checks does not wake
+    // the shared query.
     update_node(json!({ "Service": { "ID": "new", "Service": "web" } }));
     let alias = json!({ "Name": "late", "AliasNode": "external", "AliasService": "new" });
     client.put_ok("/v1/agent/check/register", alias.to_string());

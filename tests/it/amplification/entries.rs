@@ -1,5 +1,6 @@
-//! Amplification tests for config entries and peer imports: a request of up to 1 MiB must not grow the agent's memory by more than
-//! 64 MiB, and an unauthorized request must not add a Raft log entry.
+//! Amplification tests for config entries and peer imports: a request of up to 1 MiB must not grow
+//! the agent's memory by more than 64 MiB, and an unauthorized request must not add a Raft log
+//! entry.
 
 use super::{LOG_ATTEMPTS, bounded, last_log_index};
 use crate::peering::{outgoing, raw_peer};
@@ -20,7 +21,8 @@ const LARGE_PATTERN: &str = r"\pL{4}";
 /// The second name that the service identity `web` may write.
 const SIDECAR: &str = "web-sidecar-proxy";
 
-/// Starts a server with default deny, and returns it with a token for the service `web` and its intentions.
+/// Starts a server with default deny, and returns it with a token for the service `web` and its
+/// intentions.
 fn server_and_token() -> (TestAgent, String) {
     let agent = server().acl().start();
     let (_, token) = agent.token(&format!(
@@ -37,7 +39,8 @@ fn write(agent: &TestAgent, token: &str, body: &Value) -> Response {
     bounded(agent, "write", || agent.send_as(token, "PUT", "/v1/config", body.to_string()))
 }
 
-/// Asserts that an action adds no log entry. The server also writes on its own, so one quiet attempt is enough.
+/// Asserts that an action adds no log entry. The server also writes on its own, so one attempt
+/// without a new entry is enough.
 #[track_caller]
 fn assert_not_logged(agent: &TestAgent, what: &str, mut action: impl FnMut()) {
     let is_quiet = |_| {
@@ -245,7 +248,8 @@ fn peer_imports_do_not_amplify() {
     let (token, mut client) = raw_peer(&runtime, &agent, "other");
     let field = |name: &str| token[name].as_str().expect("a string").to_owned();
     let secret = runtime.block_on(client.exchange(&field("PeerID"), &field("EstablishmentSecret"))).expect("a secret");
-    // Sends a service on a new stream, so every call is a reconnect. Returns the error, if it is rejected.
+    // Sends a service on a new stream, so every call is a reconnect. Returns the error, if it is
+    // rejected.
     let mut export = |what: &str, encoded: Vec<u8>| {
         assert!(encoded.len() <= MAX_BODY_BYTES, "{what}: {} bytes", encoded.len());
         let open = Open { peer_id: field("PeerID"), stream_secret: secret.clone(), remote: None };

@@ -1,4 +1,5 @@
-//! Untrusted input on the gRPC listeners: memory amplification, authorization order, deadlines and token revocation.
+//! Untrusted input on the gRPC listeners: memory amplification, authorization order, deadlines and
+//! token revocation.
 
 use super::{MAX_GROWTH_MIB, PeakMemory, last_log_index};
 use crate::support::tls::{TestCa, Validity, insecure_client};
@@ -119,7 +120,8 @@ fn field(number: u32, content: &[u8]) -> Vec<u8> {
     encoded
 }
 
-/// Messages of at most `size` bytes that are expensive to decode if field `number` is a list, a map, a message or a string.
+/// Returns messages of at most `size` bytes that are expensive to decode if field `number` is a
+/// list, a map, a message or a string.
 fn inputs(number: u32, size: usize) -> [(&'static str, Vec<u8>); 5] {
     let size = size - 16;
     let empty = field(number, &[]).repeat(size / 2);
@@ -136,7 +138,7 @@ fn inputs(number: u32, size: usize) -> [(&'static str, Vec<u8>); 5] {
     ]
 }
 
-/// Growth of the agent's peak resident memory during `work`, in MiB.
+/// Returns the growth of the agent's peak resident memory during `work`, in MiB.
 async fn growth(agent: &TestAgent, work: impl Future<Output = ()>) -> u64 {
     let peak = PeakMemory::reset(agent);
     work.await;
@@ -165,14 +167,15 @@ async fn no_grpc_request_amplifies_memory_or_writes_without_permission() {
         (Listener::Rpc, tribune_rpc::grpc_method_paths()),
         (Listener::Peering, peer_paths.to_vec()),
     ];
-    // above the default size limit, below it, and below the default value limit
+    // Above the default size limit, below it, and below the default value limit.
     let sizes = [1 << 20, 250 << 10, 8000];
     let messages: Vec<_> = (1..=8)
         .flat_map(|number| sizes.into_iter().flat_map(move |size| inputs(number, size).map(|input| (number, input))))
         .collect();
     for (listener, paths) in tables {
         for path in paths {
-            // The agent writes entries of its own after startup, so a change of the index counts only if it repeats.
+            // The agent writes entries of its own after startup, so a change of the index counts
+            // only if it repeats.
             let mut attempts = 0;
             loop {
                 let index = last_log_index(&agent);
@@ -181,7 +184,7 @@ async fn no_grpc_request_amplifies_memory_or_writes_without_permission() {
                         let mut client = Client::connect(&agent, listener).await;
                         let call = async {
                             let mut reply = client.call(&path, token, Some(message)).await;
-                            // an authorized xDS stream may wait for its registration indefinitely
+                            // An authorized xDS stream may wait for its registration indefinitely.
                             let _ = timeout(Duration::from_secs(1), reply.next()).await;
                         };
                         let (grown, size) = (growth(&agent, call).await, message.len());
@@ -277,7 +280,7 @@ async fn grpc_streams_end_with_their_token() {
     let proxy =
         r#"{"Kind": "connect-proxy", "Name": "web-proxy", "Port": 20000, "Proxy": {"DestinationServiceName": "web"}}"#;
     agent.put_ok("/v1/agent/service/register", proxy);
-    // topic ServiceHealth, key and token
+    // Topic `ServiceHealth`, key and token.
     let subscription = [vec![8, 1], field(2, b"web"), field(3, web.as_bytes())].concat();
     let (mut grpc, mut rpc) =
         (Client::connect(&agent, Listener::Grpc).await, Client::connect(&agent, Listener::Rpc).await);

@@ -1,5 +1,5 @@
-//! Generated inputs for every HTTP route. The permission table supplies a valid request for each, and its own test fails if it
-//! lacks a route.
+//! Generated inputs for every HTTP route. The permission table supplies a valid request for each,
+//! and its own test fails if it lacks a route.
 
 use super::*;
 use crate::matrix::table::{GROUPS, Row};
@@ -27,7 +27,8 @@ impl Target<'_> {
         }
     }
 
-    /// Returns the Go type that the decoder expects at `path`, taken from its error message about a boolean.
+    /// Returns the Go type that the decoder expects at `path`, taken from its error message about a
+    /// boolean.
     fn expected_type(&self, path: &[Step]) -> Option<String> {
         let body = nest(path, json!(true)).to_string();
         let message = self.send(&self.victim.service_token, &self.path, body.as_bytes()).text();

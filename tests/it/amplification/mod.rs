@@ -1,7 +1,9 @@
-//! Amplification tests: no small request may cost a server much memory, and no unauthorized request may reach the Raft log.
+//! Amplification tests: no small request may cost a server much memory, and no unauthorized request
+//! may reach the Raft log.
 //!
-//! [`http`], [`rpc`], [`grpc`] and [`entries`] walk the tables of routes, methods and config entry kinds and generate inputs for
-//! every field, so a new row is covered without a change here. [`regressions`] has inputs that need more than one field.
+//! [`http`], [`rpc`], [`grpc`] and [`entries`] walk the tables of routes, methods and config entry
+//! kinds and generate inputs for every field, so a new row is covered without a change here.
+//! [`regressions`] has inputs that need more than one field.
 
 mod agent;
 mod entries;
@@ -56,14 +58,16 @@ impl Victim {
         Ok(msgpack::from_slice(&reply).expect("a reply"))
     }
 
-    /// Runs a request and asserts that the server's peak memory grows by at most [`MAX_GROWTH_MIB`].
+    /// Runs a request and asserts that the server's peak memory grows by at most
+    /// [`MAX_GROWTH_MIB`].
     #[track_caller]
     fn assert_bounded<T>(&self, what: &str, request: impl FnOnce() -> T) -> T {
         bounded(&self.agent, what, request)
     }
 
-    /// Like [`Victim::assert_bounded`], and asserts that the request adds no log entry if it is unauthorized, which `request`
-    /// returns. The server also writes on its own, so a request is blamed only if the log grows on every attempt.
+    /// Like [`Victim::assert_bounded`], and asserts that an unauthorized request adds no log entry.
+    /// `request` returns whether it was unauthorized. The server also writes on its own, so a
+    /// request is blamed only if the log grows on every attempt.
     #[track_caller]
     fn assert_harmless(&self, what: &str, mut request: impl FnMut() -> bool) {
         let mut request = || self.assert_bounded(what, &mut request);
@@ -160,8 +164,9 @@ struct Slot {
 }
 
 impl Slot {
-    /// Returns the size of the largest input for this slot, in bytes. Maps are slow to decode and nested slots are many, so they
-    /// get less: still enough for a list of structs to exceed [`MAX_GROWTH_MIB`] if its decoder had no budget.
+    /// Returns the size of the largest input for this slot, in bytes. Maps are slow to decode and
+    /// nested slots are many, so they get less: still enough for a list of structs to exceed
+    /// [`MAX_GROWTH_MIB`] if its decoder had no budget.
     fn max_bytes(&self) -> usize {
         match self.shape {
             Shape::Map => INPUT_BYTES / 16,
@@ -203,7 +208,8 @@ fn splice(document: &[u8], marker: &[u8], value: &[u8]) -> Vec<u8> {
     [&document[..at], value, &document[at + marker.len()..]].concat()
 }
 
-/// Returns values for a slot that are small enough to be decoded, so that handlers and the state machine see them.
+/// Returns values for a slot that are small enough to be decoded, so that handlers and the state
+/// machine see them.
 fn accepted_values(shape: Shape) -> Vec<Value> {
     let names = || (0..ACCEPTED_ELEMENTS).map(|number| format!("{PATTERN}{number}"));
     let map = || Value::Object(names().map(|name| (name, Value::Null)).collect());

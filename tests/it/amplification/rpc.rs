@@ -8,7 +8,8 @@ use tribune::mesh::entries::Kind;
 use tribune::rpc::method::{METHODS, recode_args};
 use tribune::types::Blob;
 
-/// Every name that a field of a request could have. Encoding an empty request would miss the fields that are omitted when empty.
+/// Every name that a field of a request could have. Encoding an empty request would miss the fields
+/// that are omitted when empty.
 static FIELD_NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
     let field = Regex::new(r#"(?m)rename = "(\w+)"|^\s+(?:pub )?([a-z_0-9]+): "#).unwrap();
     let capitalize = |word: &str| word.get(..1).map(|first| first.to_uppercase() + &word[1..]).unwrap_or_default();
@@ -44,7 +45,7 @@ impl Target {
         recode_args(self.method, &self.body(encode(&nest(path, value)), "")).expect("a known method").is_ok()
     }
 
-    /// Returns which of `names` are fields other than booleans of the struct at `path`, by bisection.
+    /// Returns which of `names` are non-boolean fields of the struct at `path`, by bisection.
     fn fields(&self, path: &[Step], names: &[String]) -> Vec<String> {
         if self.accepts(path, Value::Object(names.iter().map(|name| (name.clone(), json!(true))).collect())) {
             return Vec::new();
@@ -79,7 +80,8 @@ impl Target {
         }
     }
 
-    /// Returns the request with `value` at `path`, completed with values that get it past validation where they fit.
+    /// Returns the request with `value` at `path`, completed with values that get it past
+    /// validation where they fit.
     fn request(&self, path: &[Step], value: &[u8], token: &str) -> Vec<u8> {
         let mut document = nest(path, json!(MARKER));
         let defaults = json!({
@@ -95,7 +97,8 @@ impl Target {
     }
 }
 
-/// Returns the names of the fields that lead to a list or map in any RPC request, and those that only the agent API has.
+/// Returns the names of the fields that lead to a list or map in any RPC request, and those that
+/// only the agent API has.
 pub fn container_names() -> Vec<String> {
     let slots = METHODS.iter().flat_map(|&method| Target { method, kind: None }.slots(&[]));
     let steps = slots.filter(|slot| slot.shape != Shape::String).flat_map(|slot| slot.path);
@@ -146,7 +149,8 @@ fn attack(targets: impl Iterator<Item = Target>) -> usize {
         send("nested", &target.body([vec![0x91; INPUT_BYTES - 1024], vec![0xc0]].concat(), ""), "");
         for slot in slots {
             let what = format!("{slot:?}");
-            // Decoding comes before the token is read, so one attempt is enough for what it rejects.
+            // Decoding comes before the token is read, so one attempt is enough for what it
+            // rejects.
             send(&what, &target.request(&slot.path, &largest_value(&slot), ""), "");
             let encode_all = || accepted_values(slot.shape).into_iter().map(|value| (encode(&value), value)).collect();
             for (encoded, value) in accepted.entry(slot.shape).or_insert_with(encode_all).iter() {

@@ -33,7 +33,8 @@ struct Stream {
 }
 
 impl Stream {
-    /// Subscribes to all clusters and listeners, and to the routes of the public listener and those named.
+    /// Subscribes to all clusters and listeners, and to the routes of the public listener and those
+    /// named.
     async fn open(victim: &Victim, routes: &[&str]) -> Stream {
         let (requests, queue) = mpsc::unbounded();
         let routes = routes.iter().chain([&PUBLIC]).map(|name| (*name).to_owned()).collect();
@@ -213,7 +214,7 @@ async fn a_chain_that_grows_under_an_open_stream_is_bounded() {
 async fn upstreams_that_share_a_chain_cannot_multiply_its_routes() {
     let victim = start(&[]);
     write_router(&victim, 100, 5000);
-    // the namespace makes each upstream distinct, but not its chain
+    // The namespace makes each upstream distinct, but not its chain.
     let upstream = |number| json!({ "DestinationName": "web", "DestinationNamespace": format!("n{number}") });
     register(&victim, 300, upstream, &json!({}));
     open_over_budget(&victim, "routes exceed the proxy's memory budget").await;
@@ -233,7 +234,8 @@ async fn upstreams_cannot_multiply_extensions_or_tracing() {
         (vec![json!({ "Name": "builtin/property-override", "Arguments": arguments })], json!({}), Kind::Cluster),
     ] {
         let victim = start(&extensions);
-        // Without a budget these copies take 100 MB. More upstreams only add their own cost, which leaves no margin for noise.
+        // Without a budget these copies take 100 MB. More upstreams only add their own cost, which
+        // leaves no margin for noise.
         register(&victim, 250, http_upstream, &config);
         let stream = open_over_budget(&victim, "xDS resources exceed the proxy's memory budget").await;
         assert!(stream.count(kind) < 40, "{kind:?}");
@@ -269,7 +271,7 @@ fn filter_chains_of_a_transparent_proxy_cannot_multiply_settings() {
             handshake_timeout: WAIT_TIMEOUT,
         })
     };
-    // the number of listeners, and of resources that were built and then found too large
+    // Returns the number of listeners, and of resources that were built and then found too large.
     let translate = |settings: Value| {
         let state = ProxyState {
             kind: CONNECT_PROXY.to_owned(),

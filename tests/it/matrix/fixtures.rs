@@ -97,8 +97,9 @@ impl Fixtures {
         Fixtures::build(&under_test(), acl, !testing_consul())
     }
 
-    /// Like [`Fixtures::with`], for any binary. For Consul, features that 1.8 lacks are left out.
-    /// No snapshot is restored, because that would advance the event clock of only one side.
+    /// Like [`Fixtures::with_acl_settings`], for any binary. For Consul, features that 1.8 lacks
+    /// are left out. No snapshot is restored, because that would advance the event clock of only
+    /// one side.
     pub fn of(binary: &str, acl: &str) -> Fixtures {
         Fixtures::build(binary, acl, false)
     }

@@ -36,7 +36,8 @@ fn required_acls_match_the_permission_table() {
             .all(|grant| acls.contains(&format!("`{}:{}`", grant.resource.trim_end_matches("_prefix"), grant.level)));
         let is_right = match row.kind {
             Enforcement::Open => acls == "None",
-            Enforcement::AnyToken | Enforcement::OwnToken | Enforcement::Logout => acls.starts_with("Any token"),
+            Enforcement::AnyToken => acls == "None, but an unknown token is rejected",
+            Enforcement::OwnToken | Enforcement::Logout => acls.starts_with("Any token"),
             _ => lists_all,
         };
         if !is_right {

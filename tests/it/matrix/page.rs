@@ -1,4 +1,5 @@
-//! Renders docs/permissions.md. `TRIBUNE_WRITE_DOCS=1 cargo test --test it page_on_permissions` writes it.
+//! Renders docs/permissions.md. `TRIBUNE_WRITE_DOCS=1 cargo test --test it page_on_permissions`
+//! writes it.
 
 use super::table::{DNS_QUERIES, Enforcement, GROUPS, Grant, LISTING, Missing, Row};
 use std::fmt::Write;

@@ -16,7 +16,7 @@ pub struct Network {
     holders: Vec<Child>,
 }
 
-/// Bind-mounts `by` over a file, visible only inside the mount namespace.
+/// Bind-mounts `source` over a file, visible only inside the mount namespace.
 pub fn replace_file(target: &str, by: &std::path::Path) {
     let output = Command::new("mount").arg("--bind").arg(by).arg(target).output().expect("mount runs");
     assert!(output.status.success(), "{target}: {}", String::from_utf8_lossy(&output.stderr));

@@ -84,7 +84,8 @@ impl Sandbox {
         std::os::unix::fs::symlink(binary, self.path().join("bin").join(name)).expect("a link");
     }
 
-    /// Replaces `page` with `here` in later commands, overriding any earlier substitution for it.
+    /// Replaces `pattern` with `replacement` in later commands, overriding any earlier substitution
+    /// for it.
     pub fn substitute(&self, page: &str, here: &str) {
         let mut substitutions = self.substitutions.lock();
         substitutions.retain(|(known, _)| known != page);

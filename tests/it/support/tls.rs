@@ -209,7 +209,7 @@ impl ServerCertVerifier for NoVerification {
 pub struct Tls(BufReader<StreamOwned<ClientConnection, TcpStream>>);
 
 impl Tls {
-    /// Connects, sends `before` in plaintext and performs the handshake. A rejected client
+    /// Connects, sends `plaintext_prefix` unencrypted and performs the handshake. A rejected client
     /// certificate may only be noticed on a later read.
     pub fn connect(config: &Arc<ClientConfig>, address: &str, name: &str, before: &[u8]) -> std::io::Result<Tls> {
         let mut stream = TcpStream::connect(address)?;
