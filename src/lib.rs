@@ -1,36 +1,8 @@
-//! Tribune: a service registry, health checker, key/value store and cluster coordinator, compatible with Consul.
+//! Tribune: a service registry, health checker, key/value store and service mesh, compatible with
+//! Consul.
 //!
-//! One binary is both the agent and the CLI. Each component is a crate under `src/`, and this crate
-//! re-exports them for the binary, the tests and the benchmarks. The table lists them from the
-//! highest layer to the lowest. `docs/architecture.md` describes how data flows between them.
-//!
-//! | Crate | Purpose |
-//! |---|---|
-//! | [`cli`] | Commands and their output |
-//! | [`http`], [`dns`], [`grpc`], [`ui`] | The agent's HTTP API, DNS and gRPC listeners, and web UI |
-//! | [`agent`] | The daemon, local services and anti-entropy |
-//! | [`checks`] | Health checks |
-//! | [`proxycfg`], [`proxy`], [`xds`] | Mesh proxy configuration, built-in data plane, and Envoy xDS |
-//! | [`client`] | The HTTP API client used by the CLI |
-//! | [`server`] | RPC endpoints, blocking queries and leader tasks |
-//! | [`rpc`] | The RPC port: method table, multiplexing and connection pool |
-//! | [`gossip`] | SWIM membership, failure detection, and Serf events and queries |
-//! | [`raft`] | Raft consensus, log storage and snapshots |
-//! | [`state`] | The state store: tables, indexes and watches |
-//! | [`auth`] | ACL auth methods: JWT, Kubernetes and AWS IAM |
-//! | [`config`] | Loading files and flags into `RuntimeConfig` |
-//! | [`acl`] | ACL policies and authorization |
-//! | [`peering`] | The cluster peering model |
-//! | [`mesh`] | The service mesh model: config entries, intentions and discovery chains |
-//! | [`tls`] | Certificates, verifiers and per-protocol TLS configuration |
-//! | [`filter`] | The `?filter=` expression language |
-//! | [`telemetry`] | Metrics, logging and the audit log |
-//! | [`allocator`] | The global allocator, and releasing free memory |
-//! | [`process`] | Child processes |
-//! | [`hcl`] | The HCL 1 parser |
-//! | [`messages`] | RPC requests and replies |
-//! | [`types`] | Domain types |
-//! | [`codec`] | Go-compatible encodings: msgpack, durations, timestamps and quoting |
+//! This crate re-exports the workspace's crates for the binary, the tests and the benchmarks.
+//! `docs/architecture.md` describes each of them and how they fit together.
 
 pub use tribune_acl as acl;
 pub use tribune_agent as agent;

@@ -65,7 +65,8 @@ impl Authorizer {
         &self.0.permissions
     }
 
-    /// Whether `access` to the named resource is granted. For intentions the name `*` means all services.
+    /// Whether `access` to the named resource is granted. For intentions the name `*` means all
+    /// services.
     pub fn allows(&self, resource: Resource, access: Access, name: &str) -> bool {
         self.0.permissions.allows(resource, access, name)
     }

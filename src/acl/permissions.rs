@@ -286,7 +286,8 @@ impl Permissions {
         }
     }
 
-    /// Whether `access` is granted to everything whose name begins with `prefix` (`spec/acl-and-tls.md` 4.5).
+    /// Whether `access` is granted to everything whose name begins with `prefix`
+    /// (`spec/acl-and-tls.md` 4.5).
     pub fn allows_below(&self, resource: Resource, access: Access, prefix: &str) -> bool {
         let Some(at) = resource.named() else { return self.scalar(resource, access) };
         let table = &self.tables[at];

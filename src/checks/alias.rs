@@ -101,7 +101,8 @@ fn evaluate(
         .reduce(|worst, next| if next.0 > worst.0 { next } else { worst });
     match failing {
         Some((status, check)) => {
-            // Every alias stores a copy, and aliases that follow each other would otherwise grow their outputs without end.
+            // Every alias stores a copy, and aliases that follow each other would otherwise grow
+            // their outputs without bound.
             let (name, output) =
                 (truncate_output(&check.name, MAX_NAME_BYTES), truncate_output(&check.output, output_max_size));
             (status, format!("Aliased check {name:?} failing: {output}"))

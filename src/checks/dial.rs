@@ -71,7 +71,7 @@ pub enum HandshakeError {
     /// This server name is neither a DNS name nor an IP address.
     #[error("tls: invalid server name {0:?}")]
     ServerName(String),
-    /// The exchange with the server that should have this name failed.
+    /// The handshake with the server of this name failed.
     #[error("{}", tls::error_message(.source, .name))]
     Failed {
         name: String,

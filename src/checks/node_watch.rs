@@ -1,4 +1,5 @@
-//! Blocking queries of other nodes. All alias checks with the same node and token share one query and its result.
+//! Blocking queries of other nodes. All alias checks with the same node and token share one query
+//! and its result.
 
 use super::{AliasSource, AliasView};
 use parking_lot::Mutex;
@@ -20,7 +21,8 @@ const FREE_FAILURES: u32 = 3;
 /// Backoff after further failures.
 const RETRY_BACKOFF: Backoff = Backoff::exponential(Duration::from_secs(16), Duration::from_secs(60));
 
-/// Minimum time between a result and a refresh for new subscribers, so that many of them cause few queries.
+/// Minimum time between a result and a refresh for new subscribers, so that many of them cause few
+/// queries.
 const REFRESH_DELAY: Duration = Duration::from_secs(1);
 
 /// The latest result of a watch; `None` before the first one.
@@ -63,7 +65,8 @@ impl NodeWatches {
         let key = (folded(node).into_owned(), token.to_owned());
         let mut watches = self.0.lock();
         if let Some(watch) = watches.get(&key).and_then(Weak::upgrade) {
-            // The latest result may be outdated: a service without checks does not wake the blocking query.
+            // The latest result may be outdated: a service without checks does not wake the
+            // blocking query.
             let mut results = watch.results.clone();
             results.mark_unchanged();
             if results.borrow().is_some() {
@@ -103,7 +106,8 @@ async fn query(
             }
         };
         (index, failures) = match &result {
-            // An index that goes back means that the servers were restored; one of 0 would not block.
+            // An index that goes backwards means that the servers were restored. An index of 0
+            // would not block.
             Ok(view) if view.index < index => (0, 0),
             Ok(view) => (view.index.max(1), 0),
             Err(_) => (0, failures.saturating_add(1)),

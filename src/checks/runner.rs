@@ -34,8 +34,8 @@ impl Outcome {
 
 /// A single health probe, such as an HTTP request or a script.
 pub trait Probe: Send + Sync + 'static {
-    /// Runs once. Dropping the future stops the run. A result is reported as soon as `report` is called; the next run
-    /// is counted from the end of the future.
+    /// Runs once. Dropping the future stops the run. A result is reported as soon as `report` is
+    /// called, and the interval to the next run starts when the future completes.
     fn run<'a>(&'a self, report: &'a mut (dyn FnMut(Outcome) + Send)) -> BoxFuture<'a, ()>;
 }
 

@@ -1,4 +1,5 @@
-//! Checks against real sockets, processes and servers of this machine. Results are awaited on a channel; nothing sleeps.
+//! Checks against real local sockets, processes and servers. Results are awaited on a channel;
+//! nothing sleeps.
 
 mod alias;
 mod docker;
@@ -223,7 +224,7 @@ async fn tls_server(acceptor: tokio_rustls::TlsAcceptor) -> String {
     format!("localhost:{port}")
 }
 
-/// `tonic`'s own health service on one connection: `web` serves, `down` does not.
+/// Serves `tonic`'s health service on one connection: `web` is serving, `down` is not.
 async fn serve_health(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static) {
     use tonic_health::ServingStatus;
     let (reporter, service) = tonic_health::server::health_reporter();

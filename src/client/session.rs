@@ -64,7 +64,7 @@ struct Renewed {
 }
 
 impl Session {
-    /// Creates a session and renews it at interval `every`, which defaults to half the TTL.
+    /// Creates a session and renews it every `renew_interval`, which defaults to half the TTL.
     ///
     /// # Errors
     /// Returns an error if the request fails or is rejected.
@@ -95,7 +95,7 @@ impl Session {
         self.good_until.borrow().saturating_sub(now())
     }
 
-    /// Completes when the guaranteed lifetime drops to `rest`.
+    /// Completes when the guaranteed lifetime drops to `margin`.
     pub async fn ending(&self, rest: Duration) {
         while let Some(more) = self.left().checked_sub(rest).filter(|more| !more.is_zero()) {
             tokio::time::sleep(more.min(POLL_INTERVAL)).await;

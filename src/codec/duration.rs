@@ -198,7 +198,8 @@ impl<'de> Deserialize<'de> for GoDuration {
     }
 }
 
-/// `#[serde(with = "nanos")]`: always the number of nanoseconds, also in JSON (`LockDelay`, persisted check types).
+/// `#[serde(with = "nanos")]`: serializes as a number of nanoseconds, also in JSON (`LockDelay`,
+/// persisted check types).
 pub mod nanos {
     use super::*;
 

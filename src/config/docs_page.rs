@@ -10,7 +10,7 @@ const HEAD: &str = "\
 
 <!-- Generated from the doc comments in src/config. To update, run `TRIBUNE_WRITE_DOCS=1 cargo test -p tribune-config page`. -->
 
-This page lists every configuration setting. [configuration.md](configuration.md) explains how files, flags and `-hcl` fragments are merged.
+This page lists every configuration setting. [Configuration](configuration.md) explains how files, flags and `-hcl` fragments are merged.
 The \"Applied on\" column shows whether a change takes effect with `tribune reload` or needs a restart. A reload logs the changed settings
 that need a restart. [Ignored settings](#ignored-settings) are accepted so that existing Consul configuration files load unchanged.
 

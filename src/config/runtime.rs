@@ -60,9 +60,9 @@ settings! {
         recursors: Vec<String>, Reload;
         /// HTTP API settings.
         http_config: HttpConfig, Block;
-        /// Connection, rate and size limits. See [limits.md](limits.md).
+        /// Connection, rate and size limits. See [Limits](limits.md).
         limits: Limits, Block;
-        /// Audit log settings. See [audit.md](audit.md).
+        /// Audit log settings. See [Audit log](audit.md).
         audit: AuditConfig, Block;
         /// Web UI settings.
         ui_config: UiConfig, Block, "UIConfig.";
@@ -80,7 +80,7 @@ settings! {
         telemetry: TelemetryConfig, Block, "Telemetry.";
 
         /// Watches, which run a handler when data changes. See
-        /// [configuration.md](configuration.md#reload).
+        /// [Configuration](configuration.md#reload).
         #[debug("{}", hidden(watches))]
         watches: Vec<Map<String, Value>>, Reload;
         /// Allow script checks, including those registered through the HTTP API.
@@ -134,11 +134,11 @@ settings! {
         /// Reload automatically when a configuration file or certificate changes.
         auto_reload_config: bool, Restart, "AutoReloadConfig";
 
-        /// ACL settings. See [acl.md](acl.md).
+        /// ACL settings. See [Access control (ACLs)](acl.md).
         acl: AclConfig, Block;
-        /// Automatic TLS certificates for client agents. See [tls.md](tls.md).
+        /// Automatic TLS certificates for client agents. See [TLS](tls.md).
         auto_encrypt: AutoEncrypt, Block;
-        /// Automatic configuration of client agents. See [tls.md](tls.md).
+        /// Automatic configuration of client agents. See [TLS](tls.md).
         auto_config: AutoConfig, Block;
         /// Use streaming instead of blocking queries to follow service health.
         use_streaming_backend: bool = true, Restart, "UseStreamingBackend";
@@ -200,7 +200,7 @@ settings! {
         "check": Object(CHECK), Reload;
         /// A list of health check definitions.
         "checks": Objects(CHECK), Reload;
-        /// TLS settings. See [tls.md](tls.md).
+        /// TLS settings. See [TLS](tls.md).
         "tls": Object(TLS), Block;
         /// Default TLS server name for checks when `enable_agent_tls_for_checks` is set. Defaults
         /// to the node name.
@@ -214,34 +214,34 @@ settings! {
             /// Burst size for `cache.entry_fetch_rate`.
             "entry_fetch_max_burst": Int = 2, Reload;
         }), Block;
-        /// The service mesh and its built-in CA. See [tls.md](tls.md).
+        /// The service mesh and its built-in CA. See [TLS](tls.md).
         "connect": Object(rows! {
             /// Enable the service mesh and its CA.
             "enabled": Bool = true, Restart;
             /// Run the sidecar proxies of local services inside the agent. See
-            /// [mesh-proxies.md](mesh-proxies.md#running-proxies-in-the-agent).
+            /// [Sidecar proxies](mesh-proxies.md#running-proxies-in-the-agent).
             "run_sidecars": Bool, Reload;
             /// Directories in which those proxies may use sockets and files. See
-            /// [mesh-proxies.md](mesh-proxies.md#unix-sockets-and-files).
+            /// [Sidecar proxies](mesh-proxies.md#unix-sockets-and-files).
             "allowed_proxy_dirs": Texts, Reload;
             /// CA provider: `consul`.
             "ca_provider": Text, Restart;
             /// Configuration for the CA provider.
             "ca_config": Free, Restart;
             /// Route all traffic to servers in other datacenters through mesh gateways. See
-            /// [mesh-federation.md](mesh-federation.md).
+            /// [WAN federation through mesh gateways](mesh-federation.md).
             "enable_mesh_gateway_wan_federation": Bool, Restart;
             /// Enables serverless functions in Consul's service mesh.
             "enable_serverless_plugin": Bool, Unused;
         }), Block;
-        /// Cluster peering. See [mesh-peering.md](mesh-peering.md).
+        /// Cluster peering. See [Cluster peering](mesh-peering.md).
         "peering": Object(rows! {
             /// Enable cluster peering.
             "enabled": Bool = true, Restart, "PeeringEnabled";
             /// Used only by Consul's own tests.
             "test_allow_peer_registrations": Bool, Unused;
         }), Block;
-        /// Config entries. See [mesh-config-entries.md](mesh-config-entries.md).
+        /// Config entries. See [Config entries](mesh-config-entries.md).
         "config_entries": Object(rows! {
             /// Config entries that the leader creates if they do not exist.
             "bootstrap": FreeList, Restart;
@@ -319,7 +319,8 @@ settings! {
         config_entries: Vec<ConfigEntry>;
         /// True if `connect.enabled` is set or another feature needs the CA.
         connect_enabled: bool;
-        /// Servers of other datacenters are reached through mesh gateways (`connect.enable_mesh_gateway_wan_federation`).
+        /// Whether servers of other datacenters are reached through mesh gateways
+        /// (`connect.enable_mesh_gateway_wan_federation`).
         federates_through_gateways: bool;
         /// True if `peering.enabled` is set and the service mesh is enabled.
         peering_enabled: bool;

@@ -14,7 +14,7 @@ const fn alias(name: &'static str, kind: ValueType, of: &'static str) -> Key {
 
 use ValueType::{Bool, Free, HeaderMap, Int, Object, ObjectMap, Objects, Text, TextMap, Texts};
 
-/// `keys![ValueType: "a" "b"; ValueType: "c"; => special, special]`
+/// Builds a key table: `keys![Text => "a" "b"; Int => "c";; extra_key, extra_key]`.
 macro_rules! keys {
     ($($kind:expr => $($name:literal)+);* $(;; $($special:expr),* $(,)?)?) => {
         &[$($(key($name, $kind),)+)* $($($special,)*)?]

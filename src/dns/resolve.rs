@@ -142,7 +142,7 @@ impl<S: Source> QueryContext<'_, S> {
         }
     }
 
-    // --- nodes -------------------------------------------------------------------------------------------------
+    // --- nodes -----------------------------------------------------------------------------------
 
     async fn node(&self, scope: LookupScope<'_>, name: &str) -> Reply {
         use RecordType::{A, AAAA, ANY, TXT};
@@ -207,7 +207,7 @@ impl<S: Source> QueryContext<'_, S> {
         Reply { answers: record.into_iter().collect(), ..Reply::default() }
     }
 
-    // --- services ----------------------------------------------------------------------------------------------
+    // --- services --------------------------------------------------------------------------------
 
     async fn service(
         &self,
@@ -341,7 +341,7 @@ impl<S: Source> QueryContext<'_, S> {
         reply
     }
 
-    // --- zone apex ---------------------------------------------------------------------------------------------
+    // --- zone apex -------------------------------------------------------------------------------
 
     async fn name_servers(&self, domain: &str) -> Reply {
         let (answers, additionals) = self.servers(domain).await;
@@ -381,7 +381,7 @@ impl<S: Source> QueryContext<'_, S> {
         (names, glue)
     }
 
-    // --- reverse -----------------------------------------------------------------------------------------------
+    // --- reverse ---------------------------------------------------------------------------------
 
     async fn reverse(&self) -> Outcome {
         let domain = self.settings.domain.as_str();

@@ -91,10 +91,10 @@ impl Source for FakeCatalog {
     }
 }
 
-/// name, type, code, answers, authority records, additional records
+/// Name, type, response code, answers, and the authority and additional record counts.
 type Case = (&'static str, RecordType, ResponseCode, &'static [&'static str], usize, usize);
 
-/// node, node address, service, service address, port, tag, status of the only check
+/// Node, node address, service, service address, port, tag, and status of the only check.
 type Row = (&'static str, &'static str, &'static str, &'static str, i64, &'static str, &'static str);
 
 const ROWS: &[Row] = &[

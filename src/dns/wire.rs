@@ -36,7 +36,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Creates an empty writer. Write the header first, with [`Writer::part`].
+    /// Creates an empty writer. Write the header first, with [`Writer::emit_uncompressed`].
     pub fn new(compressed: bool) -> Writer {
         Writer { bytes: Vec::with_capacity(512), compressed, labels: SmallVec::new() }
     }

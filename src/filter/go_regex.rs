@@ -14,11 +14,13 @@ pub const MAX_BYTES: usize = 4 << 10;
 /// Memory limit in bytes for a compiled pattern, and separately for its DFA cache. This also bounds
 /// compile and match time.
 pub const MAX_COMPILED: usize = 256 << 10;
-/// Maximum cost of the wide character classes in a pattern. The `regex` crate expands them before it applies its size limit. Each
-/// costs 1, or [`FOLDED_CLASS_COST`] if it is case-insensitive, because folding visits up to a million characters.
+/// Maximum cost of the wide character classes in a pattern. The `regex` crate expands them before
+/// it applies its size limit. Each costs 1, or [`FOLDED_CLASS_COST`] if it is case-insensitive,
+/// because folding visits up to a million characters.
 const MAX_CLASS_COST: usize = 64;
 const FOLDED_CLASS_COST: usize = 16;
-/// A range of more characters than this is a wide class, like a Unicode property or a negated class inside brackets.
+/// A range of more characters than this is a wide class, like a Unicode property or a negated class
+/// inside brackets.
 const WIDE_RANGE: u32 = 4096;
 
 /// Why a pattern does not compile.
@@ -73,8 +75,9 @@ pub fn compile_whole(pattern: &str, ignore_case: bool) -> Result<Regex, RegexErr
     compile(&format!("{}^(?:{pattern})$", if ignore_case { "(?i)" } else { "" }))
 }
 
-/// Returns an upper bound of the compiled size of a pattern, at most four times too large and at least 4 KiB. A pattern that does
-/// not compile counts as [`MAX_COMPILED`]. The `regex` crate reports no size, so this tries increasing limits.
+/// Returns an upper bound of the compiled size of a pattern, at most four times too large and at
+/// least 4 KiB. A pattern that does not compile counts as [`MAX_COMPILED`]. The `regex` crate
+/// reports no size, so this tries increasing limits.
 pub fn compiled_size(pattern: &str) -> usize {
     if pattern.len() > MAX_BYTES {
         return MAX_COMPILED;

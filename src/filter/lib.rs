@@ -86,8 +86,9 @@ impl<T: Filterable> Filter<T> {
         self.program.as_ref().is_none_or(|program| program.run(Value::Object(row)))
     }
 
-    /// Evaluates the expression for an access decision. In Consul, `key matches "pattern"` is true for any pattern when a map lacks
-    /// the key, and so it is in [`Filter::matches`]; here it is false.
+    /// Evaluates the expression for an access decision. In Consul, `key matches "pattern"` is true
+    /// for any pattern when a map lacks the key, and so it is in [`Filter::matches`]; here it is
+    /// false.
     pub fn matches_strict(&self, row: &T) -> bool {
         self.program.as_ref().is_none_or(|program| program.run_strict(Value::Object(row)))
     }
@@ -124,7 +125,8 @@ pub fn check_syntax(text: &str) -> Result<(), Error> {
     syntax(text).map(drop).map_err(parse_error)
 }
 
-/// Returns the number of regular expressions in a filter without compiling them; zero if the filter does not parse.
+/// Returns the number of regular expressions in a filter without compiling them; zero if the filter
+/// does not parse.
 pub fn pattern_count(text: &str) -> usize {
     syntax(text).ok().flatten().map_or(0, |syntax| syntax.size().patterns)
 }

@@ -9,7 +9,7 @@ use tribune_types::{CheckServiceNode, HealthCheck, Node, NodeService, ServiceAdd
 
 type Case = (&'static str, std::result::Result<bool, &'static str>);
 
-/// Over `/v1/catalog/service/web`.
+/// Cases for `/v1/catalog/service/web`.
 const SERVICE_NODE: &[Case] = &[
     ("ServiceName == web", Ok(true)),
     ("ServiceName==web", Ok(true)),
@@ -339,7 +339,7 @@ const SERVICE_NODE: &[Case] = &[
     ("ServiceName == web and not ServicePort == 80 or v2 in ServiceTags", Ok(true)),
 ];
 
-/// Over `/v1/health/service/web`.
+/// Cases for `/v1/health/service/web`.
 const CHECK_SERVICE_NODE: &[Case] = &[
     ("Checks.Status == passing", Ok(true)),
     ("Checks.Status != passing", Ok(true)),
@@ -367,7 +367,7 @@ const CHECK_SERVICE_NODE: &[Case] = &[
     ("Checks.Foo == 1", Err(r#"Selector "Checks.Foo" is not valid"#)),
 ];
 
-/// Over `/v1/catalog/nodes`.
+/// Cases for `/v1/catalog/nodes`.
 const NODE: &[Case] = &[
     ("Node == ext", Ok(true)),
     ("Meta.rack == r1", Ok(true)),
@@ -380,7 +380,7 @@ const NODE: &[Case] = &[
     ("Meta.rack is not empty", Err(r#"Invalid match operator "Is Not Empty" for selector "Meta.rack""#)),
 ];
 
-/// Over `/v1/health/node/ext`, true if one of the two checks matches.
+/// Cases for `/v1/health/node/ext`. The result is true if one of the two checks matches.
 const CHECKS: &[Case] = &[
     ("Status == passing", Ok(true)),
     ("Status != passing", Ok(true)),
@@ -391,7 +391,7 @@ const CHECKS: &[Case] = &[
     ("Output contains o", Ok(true)),
 ];
 
-/// Over `/v1/catalog/node/ext`.
+/// Cases for `/v1/catalog/node/ext`.
 const NODE_SERVICE: &[Case] = &[
     ("Service == web", Ok(true)),
     (r#"Kind == """#, Ok(true)),

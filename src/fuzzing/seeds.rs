@@ -181,7 +181,7 @@ fn dns() -> Vec<Vec<u8>> {
             }
             packet.extend_from_slice(&[0, 0, kinds[at % kinds.len()], 0, 1]);
             if edns {
-                // an OPT record with a client subnet
+                // An OPT record with a client subnet.
                 packet.extend_from_slice(&[0, 0, 41, 4, 208, 0, 0, 0, 0, 0, 11, 0, 8, 0, 7, 0, 1, 24, 0, 127, 0, 0]);
             }
             seeds.push(packet);

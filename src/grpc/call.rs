@@ -44,7 +44,8 @@ pub async fn require_service_write(agent: &Agent, token: &str) -> Result<(), Err
     agent.resolve(token).await?.check_any(Resource::Service, Access::Write)
 }
 
-/// Waits until a token is deleted, expires or fails `is_allowed`, and returns the status that ends its stream.
+/// Waits until a token is deleted, expires or fails `is_allowed`, and returns the status that ends
+/// its stream.
 pub async fn revoked(agent: &Agent, token: &str, is_allowed: impl Fn(&Authorizer) -> bool) -> Status {
     agent.wait_until_denied(token, |authorizer| !is_allowed(authorizer)).await;
     Status::permission_denied("Permission denied: the token may no longer write the service")
@@ -156,7 +157,8 @@ where
     })
 }
 
-/// Serves a server-streaming call. It requires `service:write` on some service, and ends when the token loses that.
+/// Serves a server-streaming call. It requires `service:write` on some service, and ends when the
+/// token loses that.
 pub fn streaming<In, Out, F>(
     port: ServiceContext,
     request: Request<Incoming>,

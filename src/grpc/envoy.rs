@@ -25,10 +25,12 @@ use tribune_xds::{DeltaSession, Translator};
 /// resource names.
 const REQUEST_LIMIT: usize = 16 << 20;
 
-/// Enough for 100,000 names each to subscribe, to unsubscribe and with versions. The nested map is `node.metadata`.
+/// Enough for 100,000 names each to subscribe, to unsubscribe and with versions. The nested map is
+/// `node.metadata`.
 const REQUEST_VALUES: ValueLimit = ValueLimit { max_values: 300_000, nested: &[1, 3] };
 
-/// A first request above this size is held only for [`LARGE_REQUEST_TIMEOUT`] while its proxy is not registered.
+/// A first request above this size is held only for [`LARGE_REQUEST_TIMEOUT`] while its proxy is
+/// not registered.
 const MAX_WAITING_REQUEST_BYTES: usize = 64 << 10;
 const LARGE_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -129,7 +131,8 @@ async fn await_registration(proxy: &ExternalProxy, first: &DeltaDiscoveryRequest
     registration.map_err(|_| Status::unavailable("the proxy is not registered"))
 }
 
-/// Authorizes a stream and serves it until its token is no longer valid. Nothing is read before the first check.
+/// Authorizes a stream and serves it until its token is no longer valid. Nothing is read before the
+/// first check.
 async fn serve(
     agent: &Agent,
     token: &str,

@@ -54,7 +54,8 @@ impl fmt::Display for SourcePosition {
     }
 }
 
-/// Parses HCL 1, or JSON when the text starts with `{`. An argument that is set twice in one object is an error.
+/// Parses HCL 1, or JSON when the text starts with `{`. An argument that is set twice in one object
+/// is an error.
 ///
 /// # Errors
 /// Returns the first syntax error.

@@ -1,7 +1,8 @@
 //! Go-compatible JSON encoding: `<`, `>`, `&`, U+2028 and U+2029 are escaped, and floats use Go's
 //! format (`spec/http-api.md` 1.4).
 //!
-//! Map keys are sorted by the types (`BTreeMap`); opaque values are sorted when they are read (`decode`).
+//! Map keys are sorted by the types (`BTreeMap`). Opaque values are sorted when `decode` reads
+//! them.
 
 use bytes::Bytes;
 use serde::{Serialize, Serializer};
@@ -86,8 +87,9 @@ impl<T: Serialize> Serialize for NullTags<T> {
     }
 }
 
-/// Indents a document until [`MAX_DEEP_INDENT_BYTES`] is used up, and writes the rest without whitespace. Otherwise a stored value
-/// of one byte inside a hundred arrays would take 400 bytes in the response.
+/// Indents a document until [`MAX_DEEP_INDENT_BYTES`] is used up, and writes the rest without
+/// whitespace. Otherwise a stored value of one byte inside a hundred arrays would take 400 bytes in
+/// the response.
 struct Indenter {
     pretty: PrettyFormatter<'static>,
     depth: usize,
@@ -140,7 +142,8 @@ fn html_escape(bytes: &[u8], at: usize) -> Option<(&'static [u8], usize)> {
     }
 }
 
-/// Writes a finite number as `encoding/json` does; `plain` and `scientific` are Rust's two renderings of it.
+/// Writes a finite number as Go's `encoding/json` does. `plain` and `scientific` are Rust's two
+/// renderings of it.
 fn write_float<W: ?Sized + Write>(out: &mut W, magnitude: f64, plain: &str, scientific: &str) -> io::Result<()> {
     if magnitude == 0.0 || (1e-6..1e21).contains(&magnitude) {
         return out.write_all(plain.as_bytes());

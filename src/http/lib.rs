@@ -66,11 +66,11 @@ pub struct Settings {
     pub translate_wan_addrs: bool,
     /// Whether to reject paths with unprintable characters.
     pub reject_unprintable: bool,
-    /// The web UI; none when it is off.
+    /// The web UI, or `None` if it is disabled.
     pub(crate) ui: Option<endpoints::pages::Ui>,
-    /// `?cached` is honoured.
+    /// Whether `?cached` is honored.
     pub use_cache: bool,
-    /// Stale bound of discovery reads.
+    /// Maximum staleness of service discovery reads.
     pub discovery_max_stale: GoDuration,
 }
 

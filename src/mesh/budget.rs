@@ -1,7 +1,8 @@
-//! Limits on what a config entry expands to: compiled regular expressions, fields that responses repeat, and discovery chains.
+//! Limits on what a config entry expands to: compiled regular expressions, fields that responses
+//! repeat, and discovery chains.
 //!
-//! The leader enforces them before it proposes a write. Stored entries may predate them, so the state machine and snapshot
-//! restore never call [`check`].
+//! The leader enforces them before it proposes a write. Stored entries may predate them, so the
+//! state machine and snapshot restore never call [`check`].
 
 use crate::ConfigEntry;
 use crate::entries::ServiceIntentions;
@@ -17,7 +18,8 @@ const MAX_PATTERNS: usize = 1000;
 /// Maximum compiled size of all regular expressions in an entry.
 const MAX_COMPILED_BYTES: usize = 16 << 20;
 
-/// Maximum time to measure the regular expressions of an entry. Case folding takes time without adding to the compiled size.
+/// Maximum time to measure the regular expressions of an entry. Case folding takes time without
+/// adding to the compiled size.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum size of a field times the number of copies that one response contains.
@@ -88,7 +90,8 @@ pub fn is_costly(entry: &ConfigEntry) -> bool {
     entry.heap_bytes() > INLINE_BYTES || !patterns(entry).is_empty() || filters(entry).any(tribune_filter::is_costly)
 }
 
-/// Checks the limits of a single entry. Call it before [`ConfigEntry::check`], which compiles every regular expression.
+/// Checks the limits of a single entry. Call it before [`ConfigEntry::check`], which compiles every
+/// regular expression.
 ///
 /// # Errors
 /// Returns the limit that the entry exceeds.
@@ -105,8 +108,8 @@ pub fn check_source(source: &Source) -> Result<(), Exceeded> {
     check_patterns(&source_patterns(source).collect::<Vec<_>>(), 0)
 }
 
-/// Checks an entry to which `source` was added. An intention without regular expressions can be added to an entry that already
-/// has too many.
+/// Checks an entry to which `source` was added. An intention without regular expressions can be
+/// added to an entry that already has too many.
 ///
 /// # Errors
 /// Returns the limit that the entry exceeds.
@@ -130,7 +133,8 @@ fn check_repeated(entry: &ConfigEntry) -> Result<(), Exceeded> {
     if bytes.saturating_mul(copies) > MAX_REPEATED_BYTES { Err(Exceeded::Repeated(what)) } else { Ok(()) }
 }
 
-/// Each of the `in_filters` regular expressions in subset filters counts with the maximum compiled size.
+/// Checks the number and the compiled size of `patterns`. Each of the `filter_pattern_count`
+/// regular expressions in subset filters is charged the maximum compiled size.
 fn check_patterns(patterns: &[&String], in_filters: usize) -> Result<(), Exceeded> {
     if patterns.len() + in_filters > MAX_PATTERNS {
         return Err(Exceeded::Patterns);

@@ -13,7 +13,8 @@ use tribune_types::{GoDuration, Timestamp};
 /// Maximum number of unknown keys, and of invalid values, that one error lists.
 const MAX_REPORTED: usize = 100;
 
-/// Maximum number of characters of a map key in an error. The path of every value below the key repeats it.
+/// Maximum number of characters of a map key in an error. The path of every value below the key
+/// repeats it.
 const MAX_KEY_CHARS: usize = 256;
 
 /// The mismatches found while decoding.

@@ -22,7 +22,8 @@ const DATACENTER: &str = "dc1";
 /// The entry kinds that define a discovery chain.
 const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
-/// Maximum total size of the chains that one write compiles. It does not apply to `proxy-defaults`, which affects every chain.
+/// Maximum total size of the chains that one write compiles. It does not apply to `proxy-defaults`,
+/// which affects every chain.
 const MAX_AFFECTED_BYTES: usize = 1 << 30;
 
 /// Selects the budget of a check.

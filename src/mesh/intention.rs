@@ -135,7 +135,8 @@ pub struct IntentionRequest {
     pub intention: Option<Intention>,
     /// The change, in Raft log entries.
     pub mutation: Option<Mutation>,
-    /// In the log: the index of the config entries against which the leader checked this change. Ignored in requests.
+    /// In the Raft log, the index of the config entries against which the leader checked this
+    /// change. Ignored in requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checked_at: Option<tribune_types::Index>,
     /// ACL token of the caller.

@@ -8,8 +8,8 @@
 //! Each module defines the error types of its checks. Their messages are API: most are Consul's,
 //! and the state machine returns them as the result of a write.
 //!
-//! The crate does no I/O and stores nothing. The state machine, the servers, the CLI and the proxies
-//! all call into it.
+//! The crate does no I/O and stores nothing. The state machine, the servers, the CLI and the
+//! proxies all call into it.
 //!
 //! | module | contents |
 //! |---|---|

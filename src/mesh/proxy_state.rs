@@ -18,7 +18,8 @@ use tribune_types::service::ConnectProxyConfig;
 /// A snapshot of one proxy's configuration.
 #[derive(Clone, derive_more::Debug, Default, PartialEq)]
 pub struct ProxyState {
-    /// The service kind of the registration, such as `connect-proxy`. It selects the Envoy extensions that apply.
+    /// The service kind of the registration, such as `connect-proxy`. It selects the Envoy
+    /// extensions that apply.
     #[debug(skip)]
     pub kind: String,
     /// The mTLS identity. Without one, the proxy neither accepts nor makes mesh connections.
@@ -109,7 +110,8 @@ pub enum Bind {
 pub enum Accept {
     /// Any client, without TLS. Used for the local application.
     Plain,
-    /// Clients on the same host, without TLS: the source address is a loopback address or the address that was dialed.
+    /// Clients on the same host, without TLS: the source address is a loopback address or the
+    /// address that was dialed.
     SameHost,
     /// Mesh identities over mTLS, authorized by these rules.
     Mesh(Arc<Rules>),

@@ -92,8 +92,8 @@ fn put_gateway(settings: &mut Settings, gateway: &MeshGateway) {
     }
 }
 
-/// Checks the size of the settings that [`resolve`] copies for each upstream. Returns an estimate of all that it copies from the
-/// entries, in bytes.
+/// Checks the size of the settings that [`resolve`] copies for each upstream. Returns an estimate
+/// of all that it copies from the entries, in bytes.
 ///
 /// # Errors
 /// Returns an error if the copies exceed [`MAX_REPEATED_BYTES`].

@@ -49,7 +49,8 @@ pub struct ConfigEntryRequest {
     /// ACL token of the caller.
     #[debug("{}", hidden(token))]
     pub token: String,
-    /// In the log: the index of the config entries against which the leader checked this change. Ignored in requests.
+    /// In the Raft log, the index of the config entries against which the leader checked this
+    /// change. Ignored in requests.
     pub checked_at: Option<tribune_types::Index>,
 }
 
@@ -169,7 +170,8 @@ impl Writer {
         }
     }
 
-    /// Writes one map that has `more` fields from `write`, followed by the fields of all `maps`.
+    /// Writes one map that has `extra_fields` fields from `write`, followed by the fields of all
+    /// `maps`.
     fn joined(&mut self, more: u16, maps: &[Vec<u8>], write: impl FnOnce(&mut Writer) -> Result<()>) -> Result<()> {
         let mut fields = Vec::new();
         let mut count = u64::from(more);

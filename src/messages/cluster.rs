@@ -1,5 +1,5 @@
-//! Requests and replies about the cluster itself: liveness, raft progress, autopilot, user events, gossip keys
-//! (`spec/rpc.md` 10).
+//! Requests and replies about the cluster itself: liveness, raft progress, autopilot, user events,
+//! gossip keys (`spec/rpc.md` 10).
 
 use crate::requests::{Request, read_replies, reads};
 use serde::{Deserialize, Serialize};

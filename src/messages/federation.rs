@@ -30,7 +30,7 @@ reads!(FederationStateQuery);
 replies! {
     /// One state.
     FederationStateResponse {
-        /// Null when there is none.
+        /// The state, or `None` if there is none.
         state: Option<Arc<FederationState>>,
     }
     /// All states.

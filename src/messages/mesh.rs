@@ -75,7 +75,7 @@ read_requests! {
     }
 }
 
-/// Name of a service, as callers of 1.9 to 1.13 write it.
+/// A service name, as Consul 1.9 to 1.13 sends it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceId {

@@ -1,4 +1,5 @@
-//! Requests and responses of the replica check and of the cluster version negotiation. Consul has neither.
+//! Requests and responses of the replica check and of the cluster version negotiation. Consul has
+//! neither.
 
 use crate::requests::{Request, writes};
 use serde::{Deserialize, Serialize};
@@ -37,7 +38,8 @@ writes!(ReplicaCheckRequest);
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReplicaHashRequest {
-    /// The random value in the check's log entry. It authorizes the request, because only servers can read the log.
+    /// The random value in the check's log entry. It authorizes the request, because only servers
+    /// can read the log.
     #[debug("{}", hidden(nonce))]
     pub nonce: String,
 }
@@ -119,7 +121,8 @@ pub struct ReplicaResult {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReplicaReport {
-    /// The Raft index at which the state was hashed; 0 if the cluster version does not allow the check yet.
+    /// The Raft index at which the state was hashed; 0 if the cluster version does not allow the
+    /// check yet.
     pub index: Index,
     /// The cluster version.
     pub cluster_version: u32,

@@ -94,7 +94,7 @@ impl StringMatcher {
         }
     }
 
-    /// Compiles a path condition. `read` is applied to its literal value, as it is to request
+    /// Compiles a path condition. `interpret` is applied to its literal value, as it is to request
     /// paths.
     fn of_path(
         path: &PathMatch,
@@ -159,23 +159,24 @@ impl<N> Field<N> {
 }
 
 impl Field<HeaderName> {
-    /// Returns whether a request meets the condition. In a permission, a header that swaps `-` and `_`
-    /// in its name can trigger a deny or prevent an allow, but never the reverse.
+    /// Returns whether a request meets the condition. In a permission, a header that swaps `-` and
+    /// `_` in its name can trigger a deny or prevent an allow, but never the reverse.
     fn is_in(&self, head: &Parts) -> bool {
         match (self.repeat_mode, self.invert) {
             (RepeatMode::Joined, _) => self.matches_exact_name(head),
-            // a deny
+            // The condition belongs to a deny.
             (RepeatMode::Any, false) | (RepeatMode::Every, true) => {
                 self.matches_exact_name(head) || self.has_adverse_alias(head)
             }
-            // an allow
+            // The condition belongs to an allow.
             (RepeatMode::Any, true) | (RepeatMode::Every, false) => {
                 self.matches_exact_name(head) && !self.has_adverse_alias(head)
             }
         }
     }
 
-    /// Returns whether a header in another spelling of the name has a value that counts against the caller.
+    /// Returns whether a header in another spelling of the name has a value that counts against the
+    /// caller.
     fn has_adverse_alias(&self, head: &Parts) -> bool {
         let aliases = head.headers.iter().filter(|(name, _)| **name != self.name && is_same_variable(name, &self.name));
         aliases.map(|(_, line)| String::from_utf8_lossy(line.as_bytes())).any(|line| match self.repeat_mode {

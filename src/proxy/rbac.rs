@@ -43,7 +43,8 @@ struct CompiledPermission {
     action: Action,
     matcher: Matcher,
     requirement: Option<JwtRequirement>,
-    /// The requests that an allow denies for lack of a token. It matches as broadly as a deny.
+    /// For an allow with a JWT requirement, matches the requests to deny if they have no token. It
+    /// matches as broadly as a deny.
     guarded: Option<Matcher>,
 }
 
@@ -151,7 +152,8 @@ impl Authorizer {
         })
     }
 
-    /// Decides on a request as the application receives it, under all [`INTERPRETATIONS`] of its path.
+    /// Decides on a request as the application receives it, under all [`INTERPRETATIONS`] of its
+    /// path.
     pub fn request(&self, caller: &SpiffeId, head: &Parts, jwts: &JwtResults) -> Decision<'_> {
         let head = &*jwts.applied_to(head);
         let decision = self.request_read(caller, head, None, jwts);

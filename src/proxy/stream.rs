@@ -258,16 +258,16 @@ impl AsyncRead for Stream {
 macro_rules! writing {
     ($stream:expr, $inner:ident => $call:expr) => {
         match $stream {
-            Stream::Plain(lent) => {
-                let $inner = &mut lent.inner;
+            Stream::Plain(buffered) => {
+                let $inner = &mut buffered.inner;
                 $call
             }
             Stream::Tls(tls) => {
                 let $inner = &mut **tls;
                 $call
             }
-            Stream::Upgraded(lent) => {
-                let $inner = &mut lent.inner;
+            Stream::Upgraded(buffered) => {
+                let $inner = &mut buffered.inner;
                 $call
             }
         }

@@ -1,7 +1,8 @@
-//! Memory budgets for the discovery chains of one proxy and for the routes that are built from them.
+//! Memory budgets for the discovery chains of one proxy and for the routes that are built from
+//! them.
 //!
-//! A registration can name a large chain many times. An upstream that does not fit keeps its listener
-//! and loses its destinations, so it rejects traffic. Inbound listeners are never charged.
+//! A registration can name a large chain many times. An upstream that does not fit keeps its
+//! listener and loses its destinations, so it rejects traffic. Inbound listeners are never charged.
 
 use crate::data_sources::{DataQuery, DataResult};
 use crate::error::QueryError;
@@ -34,10 +35,12 @@ const MAX_READS: usize = 16;
 const MAX_SERVICE_READS: usize = 2;
 
 /// Maximum number of blocking queries for the chains of one service. One write makes all of them
-/// return together, before they can be charged, so further chains are read when one of these changes.
+/// return together, before they can be charged, so further chains are read when one of these
+/// changes.
 const MAX_SERVICE_WATCHES: usize = 4;
 
-/// While this many chains are over budget, no blocking query starts: the agent cache would store its result.
+/// While this many chains are over budget, no blocking query starts: the agent cache would store
+/// its result.
 const MAX_REJECTED: usize = 16;
 
 /// The cursor of a result that did not come from a blocking query.
@@ -201,7 +204,8 @@ impl ChainQuery {
         fits
     }
 
-    /// Records whether the chain is over budget. Returns whether it is the first such chain of its service.
+    /// Records whether the chain is over budget. Returns whether it is the first such chain of its
+    /// service.
     fn set_rejected(&mut self, is_rejected: bool) -> bool {
         let (total, service) = (&self.total.rejected, &self.service.account.rejected);
         match (std::mem::replace(&mut self.is_rejected, is_rejected), is_rejected) {
@@ -226,7 +230,8 @@ impl Drop for ChainQuery {
     }
 }
 
-/// The budget for the routes of one computed state. Upstreams that share a chain each have a copy of its routes.
+/// The budget for the routes of one computed state. Upstreams that share a chain each have a copy
+/// of its routes.
 #[derive(Default)]
 pub(crate) struct RouteBudget {
     total: usize,

@@ -115,7 +115,8 @@ fn same(new: Arc<Cluster>, old: Option<&Arc<Cluster>>) -> Arc<Cluster> {
 pub struct StateBuilder<'a> {
     parts: Parts,
     before: &'a ProxyState,
-    /// Names whose previous parts were copied. Upstreams may share a name, and one copy covers all of them.
+    /// Names whose previous parts were copied. Upstreams may share a name, and one copy covers all
+    /// of them.
     restored: HashSet<String>,
 }
 

@@ -148,7 +148,8 @@ impl<'a> Inputs<'a> {
 }
 
 impl DataQuery {
-    /// Returns whether the result may depend on another datacenter, which can be down for a long time.
+    /// Returns whether the result may depend on another datacenter, which can be down for a long
+    /// time.
     pub(crate) fn is_remote(&self) -> bool {
         match self {
             DataQuery::Instances(of) | DataQuery::Members(of) => !of.datacenter.is_empty(),

@@ -32,11 +32,12 @@ const RETRY_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(100), Duration::from_secs(5)).with_jitter(0.5..1.0);
 
 /// How long the first state waits for other datacenters once all local inputs are known. It exceeds
-/// the maximum backoff, so a query that failed while the local servers were down is retried in time.
+/// the maximum backoff, so a query that failed while the local servers were down is retried in
+/// time.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// How long the servers must deny a query for intentions before its last result is dropped. A lagging server
-/// may briefly not know a valid token.
+/// How long the servers must deny a query for intentions before its last result is dropped. A
+/// lagging server may briefly not know a valid token.
 const DENIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An unchanged result that arrives sooner than this did not block, so the next query is delayed.
@@ -51,8 +52,8 @@ pub type Cursor = String;
 
 /// A data source that executes queries.
 pub trait Source: Send + Sync + 'static {
-    /// Executes a query. It returns immediately if `seen` is empty; otherwise it blocks until the
-    /// result changes or a wait time passes.
+    /// Executes a query. It returns immediately if `last_cursor` is empty; otherwise it blocks
+    /// until the result changes or a wait time passes.
     ///
     /// # Errors
     /// Returns an error if the query is rejected or fails.
@@ -62,7 +63,8 @@ pub trait Source: Send + Sync + 'static {
         seen: &'a Cursor,
     ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>>;
 
-    /// Returns the current result of a query, and leaves no cache entry that stores or refreshes it.
+    /// Returns the current result of a query, and leaves no cache entry that stores or refreshes
+    /// it.
     ///
     /// # Errors
     /// Returns an error if the query is rejected or fails.
@@ -70,8 +72,8 @@ pub trait Source: Send + Sync + 'static {
         Box::pin(async move { Ok(self.fetch(query, &Cursor::new()).await?.0) })
     }
 
-    /// Receives the results and rejections that a running proxy currently uses, whenever they may have changed.
-    /// There are none while its token is revoked.
+    /// Receives the results and rejections that a running proxy currently uses, whenever they may
+    /// have changed. There are none while its token is revoked.
     fn record_inputs(&self, _inputs: &mut dyn Iterator<Item = (&DataQuery, &Input)>) {}
 }
 
@@ -119,7 +121,7 @@ impl Drop for Follower {
 }
 
 impl Follower {
-    /// Starts watching the proxy with this ID. Results in `known` are used as given and never
+    /// Starts watching the proxy with this ID. The `fixed_results` are used as given and never
     /// queried.
     pub fn start(source: Arc<dyn Source>, proxy: &str, known: Vec<(DataQuery, DataResult)>) -> Follower {
         let (publish, state) = watch::channel(Arc::default());
@@ -130,8 +132,8 @@ impl Follower {
         Follower { state, kind, revocation, task }
     }
 
-    /// Returns the servers' error while the token may no longer read any of the proxy's intentions. It is cleared after
-    /// the state with the new intentions is published.
+    /// Returns the servers' error while the token may no longer read any of the proxy's intentions.
+    /// It is cleared after the state with the new intentions is published.
     pub(crate) fn revocation(&self) -> watch::Receiver<Option<String>> {
         self.revocation.clone()
     }
@@ -227,7 +229,8 @@ async fn follow(
     }
 }
 
-/// Returns the denial if the proxy has lost its last intentions. A terminating gateway may still have those of other services.
+/// Returns the denial if the proxy has lost its last intentions. A terminating gateway may still
+/// have those of other services.
 fn revocation(open: &BTreeMap<DataQuery, RunningQuery>) -> Option<String> {
     let has_intentions = open.values().any(|open| matches!(open.input, Some(Input::Known(DataResult::Intentions(_)))));
     open.values().find_map(|open| open.revocation.clone()).filter(|_| !has_intentions)

@@ -4,8 +4,9 @@
 //! [`compute`] is a pure function from [`Inputs`] to a
 //! [`ProxyState`](tribune_mesh::proxy_state::ProxyState), and records which queries it needs. A
 //! [`Follower`] runs each of those as a blocking query and recomputes the state whenever a result
-//! changes. Queries go to a [`Source`]: an agent's HTTP API ([`Api`]) for a standalone proxy, or the
-//! agent itself for proxies that run inside it. [`Sidecar`] connects a follower to the built-in proxy.
+//! changes. Queries go to a [`Source`]: an agent's HTTP API ([`Api`]) for a standalone proxy, or
+//! the agent itself for proxies that run inside it. [`Sidecar`] connects a follower to the built-in
+//! proxy.
 //!
 //! | module | contents |
 //! |---|---|

@@ -37,7 +37,8 @@ impl PathPolicy {
     }
 }
 
-/// Resolves the symbolic links in the part of a path that exists. Returns `None` for a dangling link.
+/// Resolves the symbolic links in the part of a path that exists. Returns `None` for a dangling
+/// link.
 fn resolve(path: &Path) -> Option<PathBuf> {
     let existing = path.ancestors().find(|ancestor| ancestor.symlink_metadata().is_ok())?;
     Some(existing.canonicalize().ok()?.join(path.strip_prefix(existing).ok()?))

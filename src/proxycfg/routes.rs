@@ -62,7 +62,8 @@ impl RouteBuilder<'_> {
         start.filter(|node| node.kind == "router").map(|node| &node.routes[..])
     }
 
-    /// Builds and charges routes. If they exceed the proxy's budget, the result is one route that rejects all traffic.
+    /// Builds and charges routes. If they exceed the proxy's budget, the result is one route that
+    /// rejects all traffic.
     fn build(&self, router: Option<&[ChainRoute]>) -> Result<(Vec<Route>, Clusters), Missing> {
         let (service, mut clusters) = (&self.chain.service_name, Clusters::new());
         let available = self.inputs.routes.borrow().available(service);
@@ -80,7 +81,8 @@ impl RouteBuilder<'_> {
         Ok((routes, clusters))
     }
 
-    /// Estimates the memory of routes and their clusters, without endpoints. Returns `None` if it exceeds `limit`.
+    /// Estimates the memory of routes and their clusters, without endpoints. Returns `None` if it
+    /// exceeds `limit`.
     fn estimate(&self, router: Option<&[ChainRoute]>, limit: usize) -> Option<usize> {
         let routes = router.into_iter().flatten().map(|route| (route.definition.heap_bytes(), &route.next_node));
         let (mut bytes, mut resolvers) = (0, BTreeSet::new());

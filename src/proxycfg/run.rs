@@ -22,7 +22,7 @@ pub struct Sidecar {
 }
 
 impl Sidecar {
-    /// Starts the proxy with this ID. Results in `known` are used as given and never queried.
+    /// Starts the proxy with this ID. The `fixed_results` are used as given and never queried.
     pub fn start(source: Arc<dyn Source>, id: &str, known: Vec<(DataQuery, DataResult)>) -> Sidecar {
         Sidecar::of(Follower::start(source, id, known), id, None)
     }

@@ -188,7 +188,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Lets the leader bring back a peer that is empty or has lost entries, or remove a foreign one.
+    /// On the leader, readmits a peer that is empty or has lost entries, or removes a foreign one.
     async fn repair(&self, id: &str, fault: Fault) -> Result<()> {
         let find = || self.other_peers().into_iter().find(|peer| peer.id == id);
         let Some(peer) = find() else { return Ok(()) };
@@ -290,7 +290,7 @@ impl Raft {
         if !unwritten && !self.is_blocked_but_intact(&ids) {
             return Ok(false);
         }
-        // The fence must not name an entry that a crash could take from this server.
+        // The fence must not refer to an entry that this server could lose in a crash.
         self.0.log.clone().synced().await?;
         if empty.is_empty() || self.0.log.last() != Some(last) {
             return Ok(false);

@@ -24,7 +24,7 @@ use uuid::Uuid;
 /// The encoding version.
 const VERSION: u8 = 1;
 
-/// First byte of a stamp. It takes the place of the version, so older servers respond with [`TOO_NEW`].
+/// First byte of a stamp. It replaces the version byte, so older servers respond with [`TOO_NEW`].
 const STAMP: u8 = 2;
 
 /// The error for an unknown version. Servers recognize older ones by it, so it must not change.

@@ -21,7 +21,8 @@ pub(crate) enum ProposalKind {
     Archive,
 }
 
-/// The payload of a log entry. Encoded once, when it is proposed or received; clones share the bytes.
+/// The payload of a log entry. It is encoded once, when proposed or received, and clones share the
+/// bytes.
 #[derive(Clone)]
 pub(crate) struct Proposal {
     pub kind: ProposalKind,

@@ -39,9 +39,9 @@ const MAX_LOG_MESSAGES: usize = 32;
 /// The subject of a throttled log message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LogTopic {
-    /// This server has rejected a request of that one.
+    /// This server rejected a request from the given server.
     Rejected(Uuid),
-    /// That server has rejected a request of this one.
+    /// The given server rejected a request from this server.
     RejectedBy(Uuid),
     /// There is no quorum without the empty voters.
     NoQuorum,
@@ -132,7 +132,7 @@ struct State {
 }
 
 impl LocalIdentity {
-    /// Creates it from the stored identity and the last entry of the log.
+    /// Creates the local identity from the stored one and the last entry of the log.
     pub fn new(server: Uuid, identity: Identity, last: Option<LogId>) -> LocalIdentity {
         let state = State {
             identity,

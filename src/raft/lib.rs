@@ -196,7 +196,8 @@ struct Inner {
     /// Serializes configuration changes.
     changing: tokio::sync::Mutex<()>,
     leader_contact: Mutex<Option<Instant>>,
-    /// Age of the state that was loaded from disk, and when that was. `None` if there was no usable state.
+    /// Age of the state that was loaded from disk, and when it was loaded. `None` if there was no
+    /// usable state.
     stored_age: Option<(Duration, Instant)>,
     stop: watch::Sender<bool>,
 }
@@ -232,7 +233,8 @@ impl Raft {
         self.0.snapshot_rules.send_if_modified(|now| std::mem::replace(now, rules) != rules);
     }
 
-    /// Appends a command and returns the result of applying it; the command is then on disk on a majority.
+    /// Appends a command and returns the result of applying it. By then the command is on disk on a
+    /// majority of the voters.
     ///
     /// # Errors
     /// Returns `No cluster leader` if this server is not the leader, a 400 error if the command is
@@ -287,7 +289,7 @@ impl Raft {
         self.0.id.to_string()
     }
 
-    /// Returns the ID of the cluster that this server belongs to, or `None` until it has stored one.
+    /// Returns the ID of this server's cluster, which is `None` until one has been stored.
     pub fn cluster_id(&self) -> watch::Receiver<Option<Uuid>> {
         self.0.local.published.subscribe()
     }
@@ -387,8 +389,9 @@ impl Raft {
         }
     }
 
-    /// Upper bound on how far the local state is behind: the time since the last contact with a leader or, before the first
-    /// contact, since the last commit before the restart. `None` if there is no state to serve stale reads from.
+    /// Returns an upper bound on how far the local state is behind: the time since the last contact
+    /// with a leader or, before the first contact, since the last commit before the restart.
+    /// Returns `None` if there is no state to serve stale reads from.
     pub fn staleness(&self) -> Option<Duration> {
         self.last_contact().or_else(|| self.0.stored_age.map(|(age, loaded)| age + loaded.elapsed()))
     }

@@ -1,4 +1,5 @@
-//! The replicated state machine: applies committed entries to the [`Store`] in batches and takes and installs snapshots.
+//! The replicated state machine: applies committed entries to the [`Store`] in batches, and takes
+//! and installs snapshots.
 
 use super::archive::{State, read_ahead};
 use super::engine::{Entry, LogId, Payload, Proposal, ProposalKind, SnapshotMeta, StoredMembership, TypeConfig};

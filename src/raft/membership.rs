@@ -25,8 +25,8 @@ pub(crate) fn is_majority(voters: &BTreeSet<Uuid>, selected: impl Fn(&Uuid) -> b
 }
 
 impl Raft {
-    /// Returns whether there are voters and `holds` is true for each voter set. There are two sets
-    /// during a joint consensus, and one otherwise.
+    /// Returns whether there are voters and `predicate` is true for each voter set. There are two
+    /// sets during a joint consensus, and one otherwise.
     pub(crate) fn all_voter_sets(&self, holds: impl Fn(&BTreeSet<Uuid>) -> bool) -> bool {
         self.metrics(|metrics| {
             let sets = metrics.membership_config.get_joint_config();
@@ -45,7 +45,7 @@ impl Raft {
         parse_id(id).is_ok_and(|id| self.all_voter_sets(|voters| voters.contains(&id)))
     }
 
-    /// Returns whether a server has responded to this leader within the time of an election.
+    /// Returns whether a server has responded to this leader within the election timeout.
     pub fn responded_recently(&self, id: &str) -> bool {
         self.peer_contacts().get(id).is_some_and(|silence| *silence < self.0.config.election_limit())
     }

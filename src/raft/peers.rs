@@ -24,7 +24,7 @@ use uuid::Uuid;
 /// Timeout of a probe, a reservation or an admission.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a server of an older version is sent requests without a stamp before it is tried again.
+/// How long a server of an older version is sent unstamped requests before a stamp is tried again.
 const UNSTAMPED_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a peer cannot take part in replication.
@@ -43,7 +43,8 @@ struct Record {
     /// When the peer last failed to decode a stamp.
     outdated_at: Option<Instant>,
     fault: Option<Fault>,
-    /// A term in which this server led, and the last entry that the peer acknowledged in it.
+    /// A term in which this server was the leader, and the last entry that the peer acknowledged in
+    /// it.
     acknowledged: Option<(u64, LogId)>,
 }
 
@@ -73,7 +74,8 @@ impl Peers {
 
     pub fn set_fault(&self, id: &str, fault: Option<Fault>) {
         self.update(id, |record| record.fault = fault);
-        // Also if it is unchanged: the first rejection by a new learner can arrive before the metrics list that learner.
+        // Notify even if the fault is unchanged: the first rejection by a new learner can arrive
+        // before the metrics list that learner.
         if fault.is_some() {
             self.local.wake.notify_one();
         }

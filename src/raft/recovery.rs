@@ -35,7 +35,8 @@ struct Server {
     address: String,
     #[serde(default)]
     non_voter: bool,
-    /// Term and position of this server's last log entry when `operator raft recover` wrote the file.
+    /// Term and position of this server's last log entry when `operator raft recover` wrote the
+    /// file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     last_log_id: Option<(u64, u64)>,
 }
@@ -148,7 +149,8 @@ pub(crate) async fn recover(dir: &Path, opened: &mut Opened, id: Uuid, address: 
         RaftError::Config(format!("recovery failed to parse peers.json: {error}; {advice}"))
     })?;
     if let Some(listed) = membership.get_node(&id).filter(|node| node.address != address) {
-        // Servers find each other by node ID, and a restart may change the address, for example in a container.
+        // Servers find each other by node ID, and a restart may change the address, for example in
+        // a container.
         tracing::warn!(
             target: "agent.server",
             listed = %listed.address,
@@ -204,7 +206,8 @@ fn parse(json: &[u8], local: Uuid, local_address: &str, committed: Option<LogId>
     Membership::new(vec![voters], nodes).map_err(|error| InvalidPeers::Membership(error.to_string()))
 }
 
-/// Applies the whole log, committed or not, writes a snapshot of that with the new servers, and drops the log.
+/// Applies the whole log, committed or not, writes a snapshot of the result with the new servers,
+/// and drops the log.
 async fn rewrite(opened: &mut Opened, membership: Membership) -> Result<(), io::Error> {
     let Some(last) = opened.log.last() else {
         return Err(io::Error::other(

@@ -140,7 +140,8 @@ async fn read_chunk(archive: &mut (dyn AsyncRead + Send + Unpin)) -> io::Result<
 }
 
 impl Restores {
-    /// Stores archives in `dir`, and removes those that were being received when the server stopped.
+    /// Stores archives in `dir`, and removes those that were still being received when the server
+    /// stopped.
     pub fn open(dir: PathBuf) -> Result<Restores, RaftError> {
         create_dir(&dir)?;
         remove_unfinished(&dir)?;

@@ -111,7 +111,8 @@ impl Raft {
         }
     }
 
-    /// Serves another server's [`super::Transport::send_snapshot`]: stores the archive, verifies it, installs it.
+    /// Serves another server's [`super::Transport::send_snapshot`]: stores, verifies and installs
+    /// the archive.
     pub async fn handle_snapshot(&self, header: Bytes, archive: impl AsyncRead + Unpin) -> Bytes {
         let result = match self.install(header, archive).await {
             Ok(response) => response,

@@ -217,7 +217,8 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    /// Stores snapshots in `dir`, and removes those that were being written when the server stopped.
+    /// Stores snapshots in `dir`, and removes those that were still being written when the server
+    /// stopped.
     pub fn open(dir: PathBuf) -> Result<Snapshots, RaftError> {
         create_dir(&dir)?;
         remove_unfinished(&dir)?;

@@ -44,7 +44,8 @@ const MESSAGE_ENTRIES: u64 = 1024;
 const SCAN_BATCH: u64 = 1024;
 /// Timeout for sending a snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
-/// Age reported for a stored state whose age is unknown: above any practical `max_stale`, but below the DNS default.
+/// Age reported for a stored state whose age is unknown: above any practical `max_stale`, but below
+/// the DNS default.
 const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl RaftConfig {
@@ -212,7 +213,8 @@ impl Opened {
     /// only be fetched later, so entries from that restore on wait until the leader reports them
     /// committed again.
     ///
-    /// Returns the age of the resulting state, or `None` if this server has not yet received a state that it may serve.
+    /// Returns the age of the resulting state, or `None` if this server has not yet received a
+    /// state that it may serve.
     async fn init_commit_index(&mut self, id: Uuid) -> io::Result<Option<Duration>> {
         let (applied, membership) = self.machine.applied_state().await?;
         let ahead = self.look_ahead(applied.map_or(0, |applied| applied.index + 1)).await?;
@@ -228,7 +230,8 @@ impl Opened {
             (committed, age) = (ahead.before.max(applied), None);
         }
         self.log.save_committed(committed).await?;
-        // Term 0 is the initial configuration. A server that is not listed was removed, or has not caught up yet.
+        // Term 0 is the initial configuration. A server that is not listed was removed, or has not
+        // caught up yet.
         let has_state = current && committed.max(applied).is_some_and(|last| term_of(&last) > 0);
         Ok((has_state && membership.get_node(&id).is_some()).then(|| age.unwrap_or(UNKNOWN_AGE)))
     }

@@ -1,4 +1,5 @@
-//! Enforces the cluster version: nothing enters the log that a server of the configuration could not apply.
+//! Enforces the cluster version: nothing enters the log that a server in the configuration could
+//! not apply.
 
 use super::Raft;
 use super::archive::State;
@@ -12,7 +13,8 @@ impl Raft {
         self.0.progress.cluster_version()
     }
 
-    /// Reports through [`Raft::failure`] that this server cannot join its cluster, which ends the agent.
+    /// Reports through [`Raft::failure`] that this server cannot join its cluster, which stops the
+    /// agent.
     pub fn fail_unsupported(&self, error: UnsupportedVersion) {
         self.0.failure.send_replace(Some(error.to_string()));
     }
@@ -39,7 +41,8 @@ impl Raft {
     }
 }
 
-/// Returns the version of the cluster that wrote an archive, or `None` if its header is unreadable, which the restore reports. Blocks.
+/// Returns the version of the cluster that wrote an archive, or `None` if its header is unreadable,
+/// in which case the restore reports the error. Does blocking I/O.
 pub(crate) fn archive_version(archive: impl Read) -> Option<u32> {
     cluster_version_of(&mut State::open_own(archive).ok()?).ok()
 }

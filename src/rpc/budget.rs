@@ -33,8 +33,8 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Creates a root budget. Shares up to `free` are not counted. `counter` records requests that
-    /// exceed the limit.
+    /// Creates a root budget. Shares up to `exempt` are not counted. `counter` records requests
+    /// that exceed the limit.
     pub fn new(limit: usize, free: usize, counter: &'static Limit) -> Arc<Budget> {
         Arc::new(Budget { limit, free, used: AtomicUsize::new(0), parent: None, counter })
     }

@@ -179,7 +179,8 @@ impl Connections {
         }))
     }
 
-    /// Calls a method and waits for its reply. Dropping the future abandons the call and closes its stream.
+    /// Calls a method and waits for its reply. Dropping the future abandons the call and closes its
+    /// stream.
     ///
     /// # Errors
     /// See [`CallError`].

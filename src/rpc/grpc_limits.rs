@@ -1,4 +1,5 @@
-//! Limits that every gRPC listener puts on its input: deadlines, request size, and the number of protobuf values.
+//! Limits that every gRPC listener puts on its input: deadlines, request size, and the number of
+//! protobuf values.
 
 use bytes::{Buf, Bytes};
 use http_body_util::{BodyExt, Full};
@@ -15,7 +16,8 @@ use tonic::Status;
 /// Time for the HTTP/2 preface of a connection, and for the first message of a call.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum request of a method that takes one message. The largest legitimate one is a login with a bearer token of 128 KiB.
+/// Maximum request of a method that takes one message. The largest legitimate one is a login with a
+/// bearer token of 128 KiB.
 pub const MAX_REQUEST_BYTES: usize = 256 << 10;
 
 /// Length of the HTTP/2 client preface (RFC 9113, section 3.4).
@@ -24,7 +26,8 @@ const PREFACE_BYTES: usize = 24;
 /// Length of the compression flag and the message length in front of a gRPC message.
 const FRAME_HEADER_BYTES: usize = 5;
 
-/// Maximum message of a status. It is sent as a header, and clients close the connection when headers are too long.
+/// Maximum message of a status. It is sent as a header, and clients close the connection when
+/// headers are too long.
 const MAX_STATUS_BYTES: usize = 2048;
 
 /// Truncates an error message, which may quote the request, for use in a status.
@@ -33,8 +36,8 @@ pub fn status_message(message: &str) -> &str {
     &message[..end.unwrap_or(0)]
 }
 
-/// Waits for the HTTP/2 client preface and returns the stream with the preface still unread. hyper has no deadline for it, and
-/// starts its keepalive pings only afterwards.
+/// Waits for the HTTP/2 client preface and returns the stream with the preface still unread. hyper
+/// has no deadline for it, and starts its keepalive pings only afterwards.
 ///
 /// # Errors
 /// Returns an error if the connection ends or [`FIRST_BYTES_TIMEOUT`] expires.
@@ -78,13 +81,14 @@ pub async fn read_request(request: Request<Incoming>, max_bytes: usize) -> Resul
     Ok(Request::from_parts(head, Full::from(body.await?)))
 }
 
-/// A limit on the number of values in a protobuf message. An empty element takes two bytes on the wire and tens of bytes in
-/// memory, so a limit in bytes is not enough.
+/// A limit on the number of values in a protobuf message. An empty element takes two bytes on the
+/// wire and tens of bytes in memory, so a limit in bytes is not enough.
 #[derive(Clone, Copy, Debug)]
 pub struct ValueLimit {
     /// Maximum number of fields, where each element of a list or map counts as one.
     pub max_values: usize,
-    /// Path of field numbers to a nested message that has lists or maps. Fields are also counted at each step of it.
+    /// Path of field numbers to a nested message that has lists or maps. Fields are also counted at
+    /// each step of it.
     pub nested: &'static [u32],
 }
 

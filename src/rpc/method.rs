@@ -63,7 +63,8 @@ macro_rules! methods {
         /// Wire names of all methods.
         pub const METHODS: &[&str] = &[$($name),*];
 
-        /// Decodes a request and encodes it again, with every field. Returns `None` for an unknown method.
+        /// Decodes a request and encodes it again, with every field. Returns `None` for an unknown
+        /// method.
         pub fn recode_args(name: &str, bytes: &[u8]) -> Option<Recoded> {
             match name {
                 $($name => Some(recode::<$args>(bytes)),)*
@@ -244,7 +245,8 @@ pub fn request_limit(method: &str) -> usize {
     if LARGE_REQUEST_METHODS.contains(&method) { super::serve::REQUEST_LIMIT } else { REQUEST_BYTES }
 }
 
-/// Memory that the values of any write may take once decoded, in bytes, in addition to the length of the request.
+/// Memory that the values of any write may take once decoded, in bytes, in addition to the length
+/// of the request.
 const WRITE_BUDGET_BYTES: usize = 8 << 20;
 
 /// Memory that the values of any read may take once decoded, in bytes.
@@ -253,8 +255,8 @@ const READ_BUDGET_BYTES: usize = 32 << 10;
 /// Further memory that a read may take for each byte of the request.
 pub const READ_EXPANSION: usize = 16;
 
-/// Decodes a request from a peer within a memory budget. A read gets less than a write, because thousands of blocking queries
-/// may hold their arguments at the same time.
+/// Decodes a request from a peer within a memory budget. A read gets less than a write, because
+/// thousands of blocking queries may hold their arguments at the same time.
 ///
 /// # Errors
 /// Returns an error if the body is not a request of this method, or expands to more than its

@@ -52,7 +52,8 @@ pub struct PortLimits {
     /// Timeout for the type byte and the TLS handshake (`limits.rpc_handshake_timeout`); 0 disables
     /// it.
     pub handshake_timeout: Duration,
-    /// Connections per source address (`limits.rpc_max_conns_per_client`); [`Port::max_conns_per_client`] changes it.
+    /// Connections per source address (`limits.rpc_max_conns_per_client`);
+    /// [`Port::max_conns_per_client`] changes it.
     pub max_conns_per_client: usize,
     /// Serve event streams (`rpc.enable_streaming`).
     pub streaming: bool,
@@ -101,7 +102,7 @@ impl Port {
         self.max_conns_per_client.clone()
     }
 
-    /// Serves connections until `stop` becomes true or its sender is gone; then everything ends promptly.
+    /// Serves connections until `stop` becomes true or its sender is dropped, then aborts them all.
     pub fn serve(self, service: Arc<dyn Service>, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Port { listener, limits, max_conns_per_client, security } = self;

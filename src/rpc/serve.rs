@@ -92,7 +92,7 @@ fn report(from: SocketAddr, served: io::Result<()>) {
     }
 }
 
-/// Serves requests until the stream ends; a call is abandoned when the caller is gone.
+/// Serves requests until the stream ends. A call is abandoned when the caller disconnects.
 pub(super) async fn requests<T>(
     mut stream: T,
     gone: impl Future<Output = ()>,

@@ -147,7 +147,7 @@ struct Inner {
 }
 
 impl Servers {
-    /// An empty list.
+    /// Creates an empty list.
     pub fn new(settings: CallSettings) -> Servers {
         let limiter = Mutex::new(settings.into_limiter());
         let changes = watch::Sender::new(0);
@@ -203,7 +203,7 @@ impl Servers {
     /// Completes when no server is known.
     pub async fn lost(&self) {
         let mut changes = self.0.changes.subscribe();
-        // the sender lives as long as this list
+        // The sender lives as long as this list.
         let _ = changes.wait_for(|_| self.is_empty()).await;
     }
 

@@ -41,7 +41,8 @@ pub trait Service: Send + Sync + 'static {
     /// Serves one call. Dropping the future abandons it: the caller is gone.
     fn call<'a>(&'a self, method: &'a str, body: Bytes, from: SocketAddr) -> BoxFuture<'a, CallOutcome>;
 
-    /// Serves one snapshot exchange. For a restore `archive` yields the archive up to its end; a save must not read it.
+    /// Serves one snapshot exchange. For a restore `archive` yields the archive up to its end; a
+    /// save must not read it.
     ///
     /// # Errors
     /// An error is sent to the client in the response.

@@ -1,7 +1,8 @@
 //! Negotiates the cluster version, which decides what the leader may write to the log.
 //!
-//! Servers advertise the versions that they support through `Status.ClusterVersion`. Gossip tags would not do: they outlive a
-//! server that is down, and that server may come back with an older release.
+//! Servers advertise the versions that they support through `Status.ClusterVersion`. Gossip tags
+//! would not do: they outlive a server that is down, and that server may come back with an older
+//! release.
 
 use crate::{Endpoint, Member, ServedBy, Server};
 use futures::future::{BoxFuture, join_all};
@@ -31,7 +32,8 @@ const BASE_ONLY: VersionRange = VersionRange { min: version::BASE, max: version:
 /// The leader's side of the negotiation.
 #[derive(Default)]
 pub(crate) struct Negotiation {
-    /// Held while the version is raised or a server is added, so that neither invalidates the other's check.
+    /// Held while the version is raised or a server is added, so that neither invalidates the
+    /// other's check.
     changing: tokio::sync::Mutex<()>,
     /// Servers that were not added, with the versions that they support, by node ID.
     rejected: Mutex<BTreeMap<String, VersionRange>>,
@@ -101,8 +103,8 @@ fn is_newest(server: &Server) -> bool {
     server.raft().cluster_version() >= server.config().cluster_versions.max
 }
 
-/// Raises the cluster version to the newest one that every voter and learner supports. Changes nothing while one is unreachable.
-/// A failure is logged; [`run`] retries.
+/// Raises the cluster version to the newest one that every voter and learner supports. Changes
+/// nothing while one is unreachable. A failure is logged; [`run`] retries.
 pub(crate) async fn raise(server: &Server) {
     if is_newest(server) {
         return;
@@ -124,7 +126,8 @@ pub(crate) async fn raise(server: &Server) {
 }
 
 async fn propose(server: &Server, version: u32) -> Result<()> {
-    // Servers of the previous release may have dropped fields of the summary. Rewrite it, so that all replicas agree again.
+    // Servers of the previous release may have dropped fields of the summary. Rewrite it, so that
+    // all replicas agree again.
     if let (_, Some(summary)) = server.store().snapshot().servers(&mut WatchSet::none()) {
         server.apply(Command::Servers((*summary).clone()), "").await?;
     }
@@ -142,8 +145,8 @@ pub(crate) async fn run(server: Server) {
     }
 }
 
-/// Checks that a joining server supports the cluster version, and returns `None` if it does not. The version is not raised until the
-/// returned guard is dropped.
+/// Checks that a joining server supports the cluster version, and returns `None` if it does not.
+/// The version is not raised until the returned guard is dropped.
 ///
 /// # Errors
 /// Returns an error if the server does not respond.
@@ -190,8 +193,8 @@ pub(crate) fn faults(server: &Server) -> Vec<Fault> {
     faults.collect()
 }
 
-/// Stops this server if the leader will never add it because of its version. A server that is already in the Raft configuration
-/// finds out from the log or a snapshot instead.
+/// Stops this server if the leader will never add it because of its version. A server that is
+/// already in the Raft configuration finds out from the log or a snapshot instead.
 pub(crate) async fn stop_if_unsupported(server: Server) {
     let mut elections = server.raft().elections();
     while elections.wait_for(Option::is_none).await.is_ok() {

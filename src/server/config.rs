@@ -190,8 +190,8 @@ impl ServerConfig {
         }
     }
 
-    /// Returns whether an empty server with `bootstrap` first looks for an existing cluster. One that
-    /// has nothing to join and that no other machine can reach starts without that delay.
+    /// Returns whether an empty server with `bootstrap` first looks for an existing cluster. One
+    /// that has nothing to join and that no other machine can reach starts without that delay.
     pub(super) fn looks_for_cluster(&self) -> bool {
         let ip = self.address.ip();
         let is_local = self.dev || ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST;

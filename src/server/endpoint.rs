@@ -59,7 +59,8 @@ pub trait ReadEndpoint: Method<Args: ReadRequest + Hash + Eq, Reply: ReadReply +
     /// HTTP honours `?cached` (`spec/semantics.md` 24.1).
     const CACHED: bool = false;
 
-    /// Evaluates the query once. It must depend on nothing but its arguments and what it reads through `cx`.
+    /// Evaluates the query once. It must depend on nothing but its arguments and what it reads
+    /// through `cx`.
     ///
     /// # Errors
     /// Returns an error if the request is invalid or not permitted.

@@ -1,7 +1,7 @@
 //! Outage recovery: plans and writes `raft/peers.json` for `operator raft recover`.
 //!
-//! This works on the local server alone and needs no leader. It is not an RPC method, because the file must end up on the
-//! machine that the operator addressed.
+//! This works on the local server alone and needs no leader. It is not an RPC method, because the
+//! file must end up on the machine that the operator addressed.
 
 use crate::Server;
 use futures::future::{BoxFuture, join_all};
@@ -76,8 +76,8 @@ impl PlannedServer {
 }
 
 impl Server {
-    /// Plans a recovery in which `survivors` (node names or IDs) form the cluster, and writes `peers.json` if `write` is
-    /// set. A plan without `survivors` proposes the reachable servers.
+    /// Plans a recovery in which `survivors` (node names or IDs) form the cluster, and writes
+    /// `peers.json` if `write` is set. A plan without `survivors` proposes the reachable servers.
     ///
     /// # Errors
     /// Returns an error if the token lacks `operator:write`, the cluster has a leader or can elect
@@ -160,7 +160,8 @@ impl Server {
 
 /// Rejects a recovery of a cluster that works or is about to.
 fn require_outage(servers: &[PlannedServer], has_quorum: bool) -> Result<()> {
-    // A leader that has lost its quorum still sends heartbeats at times, so its own report overrides those of its followers.
+    // A leader that has lost its quorum still sends heartbeats at times, so its own report
+    // overrides those of its followers.
     let deposed = |leader: &str| {
         servers.iter().any(|server| server.address == leader && server.reachable && server.leader.is_empty())
     };

@@ -1,8 +1,9 @@
-//! The replica check: all servers hash their state at one Raft index, and the leader compares the hashes.
+//! The replica check: all servers hash their state at one Raft index, and the leader compares the
+//! hashes.
 //!
-//! The leader appends a [`Command::ReplicaCheck`]. Applying it only clones the root of the state, which each server then hashes on
-//! a blocking thread while it applies further entries. The leader polls for the hashes and records mismatches in the log, so that
-//! they outlast its term.
+//! The leader appends a [`Command::ReplicaCheck`]. Applying it only clones the root of the state,
+//! which each server then hashes on a blocking thread while it applies further entries. The leader
+//! polls for the hashes and records mismatches in the log, so that they outlast its term.
 
 use crate::cluster_version::{self, ProbeError, probe};
 use crate::endpoints::kvs::RAFT_APPLY;
@@ -28,7 +29,8 @@ static HASH_TIME: Sample = Sample::new("raft.replica_hash");
 
 /// How long a server may take to apply the check's entry.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long it may take to deliver its hash. This is below the default timeout of a forwarded RPC.
+/// How long a server may take to deliver its hash. This is below the default timeout of a forwarded
+/// RPC.
 const HASH_TIMEOUT: Duration = Duration::from_secs(45);
 /// Interval at which the leader polls for a hash.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -38,7 +40,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct ReplicaCheck {
     /// Held on the leader for the duration of a check.
     running: tokio::sync::Mutex<()>,
-    /// The nonce of the newest check that this server has applied, and its hash once it is computed.
+    /// The nonce of the newest check that this server has applied, and its hash once it is
+    /// computed.
     latest: Mutex<Option<(String, Option<StateHash>)>>,
 }
 
@@ -84,7 +87,8 @@ impl Endpoint for OperatorRaftVerify {
     }
 }
 
-/// Leader task: checks the replicas periodically, unless nothing was written since they were last found to be equal.
+/// Leader task: checks the replicas periodically, unless nothing was written since they were last
+/// found to be equal.
 pub(crate) async fn run(server: Server) {
     let interval = server.config().replica_check_interval;
     if interval.is_zero() {
@@ -186,7 +190,8 @@ async fn fetch_hash(server: &Server, peer: &Peer, request: &ReplicaHashRequest) 
     }
 }
 
-/// Judges each response against the others. The leader's hash has no special weight: it can be the one that diverged.
+/// Compares each response with the others. The leader's hash has no special weight: it can be the
+/// one that diverged.
 fn compare(responses: &[Result<StateHash, MissingHash>]) -> Vec<ReplicaResult> {
     let hashes: Vec<&StateHash> = responses.iter().flatten().collect();
     let format = hashes.iter().map(|hash| hash.format).max().unwrap_or_default();
@@ -241,7 +246,8 @@ fn log(report: &ReplicaReport) {
     }
 }
 
-/// Returns the mismatches to record after a check. A server that could not be compared keeps its earlier record.
+/// Returns the mismatches to record after a check. A server that could not be compared keeps its
+/// earlier record.
 fn updated_mismatches(recorded: &[ReplicaMismatch], report: &ReplicaReport) -> Vec<ReplicaMismatch> {
     let mismatches = report.servers.iter().filter_map(|ReplicaResult { id, node, status, tables, .. }| {
         let earlier = recorded.iter().find(|earlier| earlier.id == *id);
@@ -261,7 +267,8 @@ fn updated_mismatches(recorded: &[ReplicaMismatch], report: &ReplicaReport) -> V
     mismatches.collect()
 }
 
-/// Replicates the mismatches if they changed. The report is valid without that, so a failure is only logged.
+/// Replicates the mismatches if they changed. The report is valid without that, so a failure is
+/// only logged.
 async fn record(server: &Server, report: &ReplicaReport) {
     let recorded = server.store().snapshot().replica_mismatches(&mut WatchSet::none()).1.to_vec();
     let mismatches = updated_mismatches(&recorded, report);
@@ -279,7 +286,8 @@ pub(crate) fn report_gauges(state: &Snapshot) {
     CLUSTER_VERSION.set(f64::from(state.cluster_version()));
 }
 
-/// Returns a line for `tribune health` for each diverged server, and the index at which the list changed.
+/// Returns a line for `tribune health` for each diverged server, and the index at which the list
+/// changed.
 pub(crate) fn faults(state: &Snapshot, watch: &mut WatchSet) -> (Index, Vec<Fault>) {
     let (changed, mismatches) = state.replica_mismatches(watch);
     let faults = mismatches.iter().map(|ReplicaMismatch { node, index, tables, .. }| Fault {

@@ -1,5 +1,5 @@
-//! The cluster version and the replica check's state. Both describe the servers rather than the data, so `snapshot restore` does not
-//! take them from the archive.
+//! The cluster version and the replica check's state. Both describe the servers rather than the
+//! data, so `snapshot restore` does not take them from the archive.
 
 use crate::storage::tables::Writer;
 use crate::storage::watch::Space;
@@ -47,9 +47,11 @@ impl UnsupportedVersion {
 }
 
 impl Command {
-    /// Returns the cluster version that introduced this command. The leader does not propose it until the cluster has that version.
+    /// Returns the cluster version that introduced this command. The leader does not propose it
+    /// until the cluster has that version.
     ///
-    /// There is deliberately no wildcard arm: a new command does not compile until it states its version (see CONTRIBUTING.md).
+    /// There is deliberately no wildcard arm: a new command does not compile until it states its
+    /// version (see CONTRIBUTING.md).
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn required_version(&self) -> u32 {
         match self {
@@ -88,7 +90,8 @@ impl Command {
             | Command::FederationState(_)
             | Command::Servers(_)
             | Command::Ignored(_) => version::BASE,
-            // This one cannot wait for the version that it sets. The leader proposes it after every server has confirmed support.
+            // This one cannot wait for the version that it sets. The leader proposes it after every
+            // server has confirmed support.
             Command::ClusterVersion(_) => version::BASE,
             Command::ReplicaCheck(_) | Command::ReplicaMismatches(_) => version::REPLICA_CHECK,
         }
@@ -133,7 +136,8 @@ impl Writer {
         Outcome::Done
     }
 
-    /// Captures the state for a replica check, which only clones the roots of the tables. Returns the index.
+    /// Captures the state for a replica check, which only clones the roots of the tables. Returns
+    /// the index.
     pub fn take_checkpoint(&mut self, nonce: &str) -> Outcome {
         let state = Snapshot::of(Arc::new(self.tables.clone()));
         self.checkpoint = Some(Checkpoint { nonce: nonce.to_owned(), state });

@@ -1,4 +1,5 @@
-//! Commands of the replicated log: one type byte and the msgpack of the request (`spec/snapshot.md` 3.2).
+//! Commands of the replicated log: one type byte and the msgpack of the request (`spec/snapshot.md`
+//! 3.2).
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -95,7 +96,8 @@ pub enum Command {
     Servers(ServerSummary),
     /// Raises the cluster version.
     ClusterVersion(u32),
-    /// Makes every server hash its state at this index. The string is a nonce that identifies the check.
+    /// Makes every server hash its state at this index. The string is a nonce that identifies the
+    /// check.
     ReplicaCheck(String),
     /// Records which servers have diverged.
     ReplicaMismatches(Vec<ReplicaMismatch>),

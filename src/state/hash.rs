@@ -1,7 +1,8 @@
 //! A deterministic hash of the replicated state.
 //!
-//! It covers exactly what a snapshot contains, in the snapshot's encoding, so it does not depend on whether a server replayed the
-//! log or loaded a snapshot. Secondary indexes are derived from those rows and are not hashed.
+//! It covers exactly what a snapshot contains, in the snapshot's encoding, so it does not depend on
+//! whether a server replayed the log or loaded a snapshot. Secondary indexes are derived from those
+//! rows and are not hashed.
 
 use crate::command::kind;
 use crate::{Snapshot, records};
@@ -9,8 +10,9 @@ use ring::digest::{Context, Digest, SHA256};
 use std::io::{self, Write};
 use tribune_types::replicas::StateHash;
 
-/// Increment this when the snapshot encoding of an unchanged state changes, for example when a row gains a field. Servers that
-/// differ in it are not compared, so a rolling upgrade raises no false alarm.
+/// Increment this when the snapshot encoding of an unchanged state changes, for example when a row
+/// gains a field. Servers that differ in it are not compared, so a rolling upgrade raises no false
+/// alarm.
 const HASH_FORMAT: u32 = 1;
 
 /// Returns the name under which operators see the records of a type.
@@ -64,8 +66,8 @@ fn hex(digest: &Digest) -> String {
 }
 
 impl Snapshot {
-    /// Hashes the whole state. Servers that applied the same log return equal values. This reads every row: call it off the
-    /// runtime threads.
+    /// Hashes the whole state. Servers that applied the same log return equal values. This reads
+    /// every row: call it off the runtime threads.
     pub fn hash(&self) -> StateHash {
         let mut hashers = std::collections::BTreeMap::<_, Hasher>::new();
         for section in records::sections() {

@@ -1,4 +1,5 @@
-//! The `kvs` and `tombstones` tables: writes, locks, listings and their indexes (`spec/semantics.md` 3, 6, 9).
+//! The `kvs` and `tombstones` tables: writes, locks, listings and their indexes
+//! (`spec/semantics.md` 3, 6, 9).
 
 use crate::storage::index::Table;
 use crate::storage::key::join;
@@ -293,8 +294,8 @@ impl Snapshot {
     /// Returns the key names under a prefix, truncated after the first `separator` that follows the
     /// prefix.
     ///
-    /// Keys are filtered by `may_see`. A truncated name is listed if at least one key under it is
-    /// visible.
+    /// Keys are filtered by `is_visible`. A truncated name is listed if at least one key under it
+    /// is visible.
     pub fn kv_keys(
         &self,
         ws: &mut WatchSet,
@@ -334,7 +335,7 @@ impl Snapshot {
     }
 
     /// Describes the keys under a prefix without their values. A name truncated at the separator
-    /// aggregates all keys under it that `may_see` allows.
+    /// aggregates all keys under it that `is_visible` allows.
     pub fn kv_describe(
         &self,
         ws: &mut WatchSet,

@@ -11,23 +11,25 @@
 //! | module | contents |
 //! |---|---|
 //! | `store` | batches, publication, race-free reads |
-//! | `tables` | the root, and the writer that changes a private copy of it |
-//! | `nodes`, `services`, `checks`, `register` | catalog rows, cascading deletes, index updates |
-//! | `kv`, `sessions`, `coordinates`, `system`, `txn` | the other tables, each with its queries |
-//! | `catalog`, `health`, `usage` | queries over several tables |
-//! | `index`, `watch` | modify indexes, and watches for blocking queries |
+//! | `storage::tables` | the root, and the writer that changes a private copy of it |
+//! | `storage::{index, watch}` | modify indexes, and watches for blocking queries |
+//! | `storage::{radix, key}` | the persistent radix tree, composite keys |
+//! | `catalog::{nodes, services, checks, register}` | rows, cascading deletes, index updates |
+//! | `catalog`, `catalog::{health, usage}` | queries over several tables |
+//! | `kv`, `sessions`, `catalog::coordinates`, `system`, `txn` | other tables and their queries |
+//! | `delays` | lock delays |
 //! | `query` | prepared queries and their templates |
 //! | `acl` | tokens, policies, roles, auth methods, binding rules |
-//! | `ca` | the Connect CA |
-//! | `virtual_ips`, `gateway_vips` | virtual IPs in the mesh and behind terminating gateways |
-//! | `config_entries`, `intentions` | config entries and intention mutations |
-//! | `gateways` | gateway services and the inputs of the service topology |
-//! | `peerings`, `imports` | cluster peerings and imported services |
-//! | `federation` | federation states |
+//! | `mesh::ca` | the Connect CA |
+//! | `mesh::{virtual_ips, gateway_vips}` | virtual IPs, also behind terminating gateways |
+//! | `mesh::{config_entries, intentions}` | config entries and intention mutations |
+//! | `mesh::gateways` | gateway services and the inputs of the service topology |
+//! | `mesh::upstreams` | declared upstreams and their reachability |
+//! | `mesh::peerings`, `catalog::imports` | cluster peerings and imported services |
+//! | `mesh::federation` | federation states |
 //! | `cluster`, `hash` | the cluster version, and the hash that the replica check compares |
 //! | `command`, `records` | the encodings of log entries and snapshots |
 //! | `error` | conversion of each table's errors to RPC errors |
-//! | `radix`, `key`, `delays` | the persistent radix tree, composite keys, lock delays |
 
 // This crate runs in the simulation; see clippy.toml.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]

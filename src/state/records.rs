@@ -154,7 +154,8 @@ impl Header {
 pub enum Source {
     /// A Raft snapshot of this cluster. This release must support its cluster version.
     Raft,
-    /// An archive that an operator restores. The leader has checked its version, and all servers must treat it alike.
+    /// An archive that an operator restores. The leader has checked its version, and all servers
+    /// must treat it alike.
     Operator,
 }
 

@@ -76,7 +76,8 @@ impl Store {
         query(&self.snapshot(), &mut WatchSet::none())
     }
 
-    /// Applies committed entries in order and publishes the result once. An entry that fails changes nothing.
+    /// Applies committed entries in order and publishes the result once. An entry that fails
+    /// changes nothing.
     pub fn apply(&self, batch: &[(Index, Command)]) -> Vec<Outcome> {
         let _writing = self.writing.lock();
         let mut writer = Writer::over(Tables::clone(&self.root.load()));
@@ -97,8 +98,8 @@ impl Store {
         outcomes
     }
 
-    /// Waits until a [`Command::ReplicaCheck`] is applied and returns the state at its index. Only the newest checkpoint is retained,
-    /// and only one caller receives it.
+    /// Waits until a [`Command::ReplicaCheck`] is applied and returns the state at its index. Only
+    /// the newest checkpoint is retained, and only one caller receives it.
     pub async fn next_checkpoint(&self) -> Checkpoint {
         loop {
             let checkpoint = self.checkpoint.lock().take();
@@ -109,13 +110,15 @@ impl Store {
         }
     }
 
-    /// Replaces the whole state by a dump (`spec/snapshot.md` 3), all or nothing, and wakes every watcher.
+    /// Replaces the whole state by a dump (`spec/snapshot.md` 3), all or nothing, and wakes every
+    /// watcher.
     pub fn restore(&self, state_bin: &mut dyn io::Read) -> Result<(), RestoreError> {
         self.replace(state_bin, Source::Raft)
     }
 
-    /// Like [`Store::restore`], for an operator's archive. The cluster keeps its version, whatever wrote the archive. Recorded
-    /// mismatches are cleared, because every server now has the same state.
+    /// Like [`Store::restore`], for an operator's archive. The cluster keeps its version, whatever
+    /// wrote the archive. Recorded mismatches are cleared, because every server now has the same
+    /// state.
     pub fn restore_archive(&self, state_bin: &mut dyn io::Read) -> Result<(), RestoreError> {
         self.replace(state_bin, Source::Operator)
     }
@@ -154,8 +157,8 @@ impl Writer {
         self.index = index;
         self.time = command.time();
         self.tables.last_index = index.max(self.tables.last_index);
-        // A command proves that the cluster has its version. This repairs a state that went through a release from before there
-        // were versions, which omits the version from its snapshots.
+        // A command proves that the cluster has its version. This repairs a state that went through
+        // a release from before there were versions, which omits the version from its snapshots.
         self.raise_version(command.required_version());
         let outcome = match command {
             Command::Register(request) => self.change(|writer| writer.register(request).map(|()| Outcome::Done)),

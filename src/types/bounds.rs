@@ -25,7 +25,8 @@ pub const DOCUMENT_BYTES: usize = 2 << 20;
 /// its encoding.
 pub const DOCUMENT_VALUES: usize = 1 << 16;
 
-/// Maximum number of objects in a JSON body that become structs. An empty object is two bytes; its struct can be a kilobyte.
+/// Maximum number of objects in a JSON body that become structs. An empty object is two bytes; its
+/// struct can be a kilobyte.
 pub const DOCUMENT_STRUCTS: usize = 4096;
 
 /// Maximum size of an RPC request, except for KV writes and transactions.

@@ -120,7 +120,8 @@ absent!(CheckDefinition);
 /// Headers of an HTTP check.
 pub type Headers = Option<BTreeMap<String, Vec<String>>>;
 
-/// Definition of a check in the catalog; all fields are left out when zero (`spec/http-api.md` 2.5).
+/// Definition of a check in the catalog; all fields are left out when zero (`spec/http-api.md`
+/// 2.5).
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckDefinition {

@@ -55,7 +55,8 @@ pub struct ServerSummary {
     /// Misconfigurations of the mesh and of federation.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<Fault>,
-    /// Number of voters that autopilot considers the size of the cluster; zero if unknown, and in API responses.
+    /// Number of voters that autopilot considers the size of the cluster; zero if unknown, and in
+    /// API responses.
     #[serde(skip_serializing_if = "is_zero")]
     pub voter_target: u64,
     /// Raft index of the last change; zero in API responses.

@@ -1,4 +1,5 @@
-//! Service instances in their three shapes: as stored, joined with the node, and joined with checks.
+//! Service instances in their three shapes: as stored, joined with the node, and joined with
+//! checks.
 
 use super::{HealthCheck, Index, Locality, Node, SparseBox, StringMap};
 use crate::sparse_box::absent;
@@ -358,7 +359,8 @@ pub struct CheckServiceNode {
 }
 
 impl Default for CheckServiceNode {
-    /// Shares one empty node and service. The decoder uses this for omitted fields, where its budget cannot see an allocation.
+    /// Shares one empty node and service. The decoder uses this for omitted fields, where its
+    /// budget cannot see an allocation.
     fn default() -> Self {
         static EMPTY: LazyLock<(Arc<Node>, Arc<NodeService>)> = LazyLock::new(Default::default);
         CheckServiceNode { node: EMPTY.0.clone(), service: EMPTY.1.clone(), checks: Vec::new() }

@@ -92,7 +92,8 @@ pub fn checks_length(service: &NodeService, checks: usize) -> Result<()> {
     Ok(())
 }
 
-/// Rejects a registration whose checks would together copy more of the node's name than a request may contain.
+/// Rejects a registration whose checks would together copy more of the node's name than a request
+/// may contain.
 ///
 /// # Errors
 /// Returns a 400 error if the copies would be too large.
@@ -103,7 +104,8 @@ pub fn node_checks_length(node: &str, checks: usize) -> Result<()> {
     Ok(())
 }
 
-/// Limits what the checks of one write copy from their services. Every stored check holds its service's name and tags.
+/// Limits what the checks of one write copy from their services. Every stored check holds its
+/// service's name and tags.
 #[derive(Debug, Default)]
 pub struct CheckBudget {
     bytes: usize,
@@ -111,7 +113,8 @@ pub struct CheckBudget {
 }
 
 impl CheckBudget {
-    /// Maximum number of copied tags. Counted apart from their bytes, since an empty tag takes memory too.
+    /// Maximum number of copied tags. Counted apart from their bytes, since an empty tag takes
+    /// memory too.
     const MAX_TAGS: usize = 1 << 18;
 
     /// Adds `checks` checks of `service` and returns whether the total is still within the budget.

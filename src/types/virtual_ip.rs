@@ -108,7 +108,7 @@ pub fn decode_offset(ip: &Blob) -> Option<u32> {
     ip.0[last..].try_into().ok().map(u32::from_be_bytes)
 }
 
-/// The result of a [`ManualVipsRequest`].
+/// The result of a `ManualVipsRequest`, which is defined in `tribune_messages`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ManualVipsResponse {

@@ -12,7 +12,8 @@ pub const MAX_ENCODED_BYTES: usize = 8 << 20;
 /// Maximum memory of the routes or the copies of settings in one resource before it is encoded.
 pub const MAX_COPIED_BYTES: usize = 12 << 20;
 
-/// Encoded bytes per endpoint that are not charged: the catalog determines their number, not a setting.
+/// Encoded bytes per endpoint that are not charged: the catalog determines their number, not a
+/// setting.
 pub const ENDPOINT_BYTES: usize = 128;
 
 /// After this many resources did not fit, the remaining ones are rejected without being built.

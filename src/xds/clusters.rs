@@ -126,8 +126,8 @@ fn single(name: &str, cluster: &Cluster, target: &Target) -> Value {
     value
 }
 
-/// Enables HTTP/2 on a cluster. `how` is the field of `HttpProtocolOptions` that selects the
-/// protocol.
+/// Enables HTTP/2 on a cluster. `protocol_field` is the field of `HttpProtocolOptions` that selects
+/// the protocol.
 pub fn enable_http2(cluster: &mut Value, how: &str) {
     let name = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
     let options = json!({ "@type": format!("type.googleapis.com/{name}"), how: { "http2_protocol_options": {} } });

@@ -228,7 +228,8 @@ fn managers(chain: &mut Value) -> impl Iterator<Item = &mut Value> {
     filters.map(|filter| &mut filter["typed_config"]).filter(is_manager)
 }
 
-/// The HTTP filter lists of a listener. An upgrade that has its own filters does not run `http_filters`.
+/// Returns the HTTP filter lists of a listener. An upgrade that has its own filters does not run
+/// `http_filters`.
 fn http_filter_lists(listener: &mut Value) -> Vec<&mut Value> {
     let mut lists = Vec::new();
     for (name, value) in chains(listener).flat_map(managers).filter_map(Value::as_object_mut).flatten() {
@@ -244,7 +245,8 @@ fn http_filter_lists(listener: &mut Value) -> Vec<&mut Value> {
     lists
 }
 
-/// The network filter lists of a listener. A chain without filters closes its connections and must stay empty.
+/// Returns the network filter lists of a listener. A chain without filters closes its connections
+/// and must stay empty.
 fn network_filter_lists(listener: &mut Value) -> impl Iterator<Item = &mut Value> {
     let lists = chains(listener).filter_map(|chain| chain.get_mut("filters"));
     lists.filter(|filters| filters.as_array().is_some_and(|list| !list.is_empty()))
@@ -298,7 +300,8 @@ impl From<NotHttp> for String {
     }
 }
 
-/// Adds an HTTP filter to a listener. An outbound filter skips TCP listeners, since a proxy's upstreams may mix protocols.
+/// Adds an HTTP filter to a listener. An outbound filter skips TCP listeners, since a proxy's
+/// upstreams may mix protocols.
 fn add_http_filter(listener: &mut Value, filter: &Value, after: Option<&str>, direction: &str) -> Result<(), NotHttp> {
     let lists = http_filter_lists(listener);
     if lists.is_empty() && direction == "inbound" {
@@ -324,9 +327,11 @@ pub struct ExtensionTarget<'a> {
 type ExtraClusters = Vec<(String, Value)>;
 
 impl ExtensionTarget<'_> {
-    /// Applies the proxy's extensions to a resource. Returns it with the additional clusters that they need.
+    /// Applies the proxy's extensions to a resource. Returns it with the additional clusters that
+    /// they need.
     ///
-    /// If a required extension fails, the result is the resource's replacement that rejects traffic.
+    /// If a required extension fails, the result is the resource's replacement that rejects
+    /// traffic.
     pub fn apply_extensions(&self, mut value: Value) -> (Option<Value>, ExtraClusters) {
         let mut extra_clusters = ExtraClusters::new();
         if self.copied_bytes(&mut value) > MAX_COPIED_BYTES {
@@ -358,7 +363,8 @@ impl ExtensionTarget<'_> {
         (Some(value), extra_clusters)
     }
 
-    /// Estimates the memory of the filters that extensions add to a listener, one for each of its filter lists.
+    /// Estimates the memory of the filters that extensions add to a listener, one for each of its
+    /// filter lists.
     fn copied_bytes(&self, value: &mut Value) -> usize {
         let extensions = for_proxy(&self.state.settings.envoy_extensions, &self.state.kind);
         let adds_filter = |extension: &ProxyExtension<'_>| match extension.name {
@@ -392,7 +398,8 @@ impl ExtensionTarget<'_> {
         }
     }
 
-    /// Returns whether this is a listener of the given direction. An API gateway's listeners are both inbound and outbound.
+    /// Returns whether this is a listener of the given direction. An API gateway's listeners are
+    /// both inbound and outbound.
     fn is_listener(&self, direction: &str) -> bool {
         self.kind == Kind::Listener && (self.state.kind == API_GATEWAY || self.side.is_named(direction))
     }

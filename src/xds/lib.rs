@@ -1,8 +1,8 @@
 //! The Envoy xDS control plane, without its transport (`spec/mesh.md` 13, 19).
 //!
 //! A [`Translator`] turns a [`ProxyState`](tribune_mesh::proxy_state::ProxyState) into versioned
-//! [`Resources`]. A [`DeltaSession`] decides which of them to send to one Envoy, and in which order.
-//! The gRPC server handles connections and ACL tokens.
+//! [`Resources`]. A [`DeltaSession`] decides which of them to send to one Envoy, and in which
+//! order. The gRPC server handles connections and ACL tokens.
 //!
 //! | module | contents |
 //! |---|---|

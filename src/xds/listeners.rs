@@ -225,7 +225,8 @@ fn deny_all_chain() -> Map<String, Value> {
     Map::from_iter([("filters".to_owned(), json!([deny, pass]))])
 }
 
-/// Returns whether the access log and tracing settings in the filter chains that share a socket exceed the budget.
+/// Returns whether the access log and tracing settings in the filter chains that share a socket
+/// exceed the budget.
 fn are_shared_chains_too_large(state: &ProxyState, is_shared: fn(&Bind) -> bool) -> bool {
     let settings = extensions::access_logs(&state.settings).into_iter().chain(extensions::tracing(&state.settings));
     let bytes: usize = settings.map(|setting| heap_bytes(&setting)).sum();

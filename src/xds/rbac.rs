@@ -105,7 +105,7 @@ pub fn of_requests(rules: &Rules) -> Value {
 }
 
 /// Builds the allow policies. `always` returns a verdict's action if it is unconditional; otherwise
-/// `some` returns the permissions that it allows.
+/// `conditional` returns the permissions that it allows.
 fn build_policies(
     rules: &Rules,
     always: impl Fn(&Verdict) -> Option<Action>,

@@ -158,8 +158,9 @@ fn size(part: &ResourceGroup) -> usize {
     part.iter().map(|(_, name, resource)| name.len() + resource.body.len()).sum()
 }
 
-/// Adds a listener or route configuration if it fits the budget, and otherwise its replacement that rejects traffic.
-/// Inbound resources are not charged, so that changed intentions always reach Envoy.
+/// Adds a listener or route configuration if it fits the budget, and otherwise its replacement that
+/// rejects traffic. Inbound resources are not charged, so that changed intentions always reach
+/// Envoy.
 fn charged(
     resource: &ExtensionTarget<'_>,
     value: Option<Value>,
@@ -261,7 +262,8 @@ impl Translator {
         resources
     }
 
-    /// Returns how many resources of the last state exceeded the proxy's memory budget, and so reject traffic.
+    /// Returns how many resources of the last state exceeded the proxy's memory budget, and so
+    /// reject traffic.
     pub fn over_budget(&self) -> usize {
         self.rejected
     }

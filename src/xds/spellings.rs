@@ -1,10 +1,12 @@
-//! Alternative spellings of paths and header names that applications treat as equal and Envoy does not.
+//! Alternative spellings of paths and header names that applications treat as equal and Envoy does
+//! not.
 
 /// The maximum number of `-` and `_` in a header name for which all spellings are listed.
 const MAX_SEPARATORS: usize = 4;
 
 /// The maximum number of decoded path bytes in a pattern. It keeps the RE2 program far below the
-/// size limit in the bootstrap configuration: Envoy rejects a whole update for one pattern above it.
+/// size limit in the bootstrap configuration: Envoy rejects a whole update for one pattern above
+/// it.
 const MAX_PATH_BYTES: usize = 1024;
 
 const SEPARATORS: [char; 2] = ['-', '_'];

@@ -31,7 +31,8 @@ use tribune_types::{Error, Result};
 
 pub(super) use configuration::common;
 
-/// How long an `auto_encrypt` client that has a valid certificate on disk waits for a new one at startup.
+/// How long an `auto_encrypt` client that has a valid certificate on disk waits for a new one at
+/// startup.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client agent that gets its certificate from servers.
@@ -139,7 +140,7 @@ pub(super) async fn encrypt(
     let client = EnrollmentClient::for_encrypt(config, tls)?;
     let identity = AgentIdentity::of(config, &config.auto_encrypt.dns_san, &config.auto_encrypt.ip_san);
     let mut stored = StoredCertificate::of(config);
-    // servers come first: the cluster may have a new CA that does not accept the stored certificate
+    // Prefer a new certificate: the cluster may have a new CA that does not accept the stored one.
     let request = request_certificate(&client, &identity, tokens);
     let bundle = match stored.read(&identity) {
         None => request.await?,

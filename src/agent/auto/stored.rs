@@ -1,4 +1,5 @@
-//! `auto-encrypt.json`: the certificate of an `auto_encrypt` client, so that the agent can start without servers.
+//! `auto-encrypt.json`: the certificate of an `auto_encrypt` client, so that the agent can start
+//! without servers.
 
 use super::CertificateBundle;
 use super::certificate::AgentIdentity;
@@ -19,7 +20,7 @@ struct Contents {
     response: CertificateBundle,
 }
 
-/// The file of an agent. Without a data directory nothing is stored.
+/// The stored certificate file. Without a data directory, nothing is stored.
 pub(super) struct StoredCertificate {
     path: Option<PathBuf>,
     /// Only the first response carries this setting, and it must survive renewals.

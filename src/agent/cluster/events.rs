@@ -198,7 +198,7 @@ impl Events {
     }
 
     /// Returns the index and the list of events that are called `name` (any if empty) and whose
-    /// name `may_see` accepts.
+    /// name `is_readable` accepts.
     pub fn named(&self, name: &str, may_see: impl Fn(&str) -> bool) -> (u64, Vec<Arc<Event>>) {
         let recent = self.recent.lock();
         let matches = |event: &&Arc<Event>| (name.is_empty() || event.name == name) && may_see(&event.name);

@@ -20,8 +20,8 @@ pub(crate) use tags::tags;
 /// Capacity of a client agent's event channel. Servers use the pool's default.
 const CLIENT_EVENTS: usize = 256;
 
-/// Head start of `retry_join` over the gossip snapshot. A client agent stays in the first cluster it meets, and after a move
-/// its snapshot still lists the old one.
+/// Head start of `retry_join` over the gossip snapshot. A client agent stays in the first cluster
+/// it joins, and after a migration its snapshot still lists the old one.
 const RETRY_JOIN_HEAD_START: Duration = Duration::from_secs(3);
 
 /// Returns the LAN pool's configuration.

@@ -1,7 +1,7 @@
 //! Decides whether a server that was offline for longer than `server_rejoin_age_max` may start.
 //!
-//! Its age alone proves nothing: it may be the only server, or all servers may have been off. It is rejected only if a
-//! running cluster has removed it.
+//! Its age alone proves nothing: it may be the only server, or all servers may have been off. It is
+//! rejected only if a running cluster has removed it.
 
 use super::server::server_address;
 use futures::future::join_all;
@@ -19,7 +19,8 @@ use tribune_types::{Error, Result};
 /// Timeout of each query to another server.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Queries the `retry_join` hosts on this server's RPC port, before this server has joined anything.
+/// Queries the `retry_join` hosts on this server's RPC port, before this server has joined
+/// anything.
 ///
 /// # Errors
 /// Returns an error if one of them has a leader and its Raft configuration omits this server.

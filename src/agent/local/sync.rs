@@ -384,10 +384,11 @@ impl LocalState {
         }
     }
 
-    /// Updates the status and output of checks with the agent token, after their own token was denied.
+    /// Updates the status and output of checks with the agent token, after their own token was
+    /// denied.
     ///
-    /// Each request is built from the check that the catalog already has and carries no service, so the agent token never
-    /// registers or redefines anything, whatever its permissions are.
+    /// Each request is built from the check that the catalog already has and carries no service, so
+    /// the agent token never registers or redefines anything, whatever its permissions are.
     async fn push_statuses(&self, catalog: &dyn Catalog, checks: &[Arc<HealthCheck>]) -> Result<()> {
         if checks.is_empty() {
             return Ok(());
@@ -455,7 +456,7 @@ impl LocalState {
         match result.as_ref().err().map(classify_error) {
             None | Some(SyncFailure::Unknown) => {
                 let mut tables = self.tables.write();
-                // the catalog removes the checks of a service together with it
+                // The catalog removes the checks of a service together with it.
                 tables.checks.retain(|_, state| !(state.deleted && state.check.service_id == id));
                 if tables.services.get(id).is_some_and(|state| state.deleted) {
                     tables.services.remove(id);

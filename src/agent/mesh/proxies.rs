@@ -49,7 +49,8 @@ const SHUTDOWN_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Name of the critical check that a proxy has while it rejects all traffic.
 const CONFIGURATION_CHECK: &str = "Built-in Proxy Configuration";
 
-/// TTL checks that the agent made critical, by ID: their own status and output, and the output that replaced it.
+/// TTL checks that the agent made critical, by ID: their own status and output, and the output that
+/// replaced it.
 type Overridden = BTreeMap<String, (CheckStatus, String, String)>;
 
 /// The state of the proxy supervisor.
@@ -61,7 +62,7 @@ pub(crate) struct Proxies {
     directories: watch::Sender<Vec<PathBuf>>,
 }
 
-/// A running proxy. Sending a drain timeout on `end` stops it.
+/// A running proxy. Sending a drain timeout on `stop_tx` stops it.
 struct RunningProxy {
     end: oneshot::Sender<Duration>,
     paths: watch::Sender<PathPolicy>,
@@ -120,7 +121,7 @@ impl Agent {
             return;
         };
         let output = violation.to_string();
-        // the output is empty with `discard_check_output`
+        // The output is empty with `discard_check_output`.
         if existing.is_some_and(|check| !is_reported || check.output == output || check.output.is_empty()) {
             return;
         }
@@ -132,14 +133,15 @@ impl Agent {
             service_id: proxy.to_owned(),
             ..HealthCheck::default()
         };
-        // this fails only if the proxy has just been deregistered
+        // This fails only if the proxy has just been deregistered.
         let _ = self.local().add_check(check, &self.token_of_proxy(proxy), false);
     }
 
-    /// Keeps the TTL checks of a proxy critical while its token is revoked, and restores them afterwards.
+    /// Keeps the TTL checks of a proxy critical while its token is revoked, and restores them
+    /// afterwards.
     ///
-    /// That token cannot add the configuration check to the catalog, but the agent token can update existing checks.
-    /// Checks that probe the proxy fail by themselves.
+    /// That token cannot add the configuration check to the catalog, but the agent token can update
+    /// existing checks. Checks that probe the proxy fail by themselves.
     fn override_ttl_checks(&self, proxy: &str, violation: Option<&Violation>, overridden: &mut Overridden) {
         let update = |id: &str, status, output: &str| self.local().update_check(id, status, output, Instant::now());
         let Some(violation @ Violation::Revoked(_)) = violation else {
@@ -211,8 +213,8 @@ fn runs_in_agent(service: &NodeService) -> bool {
     (is_sidecar || GATEWAYS.contains(&service.kind.as_str())) && is_alone()
 }
 
-/// Returns the paths that a proxy may use. Configuration files add the sockets of its own registration,
-/// and the public sockets of other sidecars, which accept mTLS only.
+/// Returns the paths that a proxy may use. Configuration files add the sockets of its own
+/// registration, and the public sockets of other sidecars, which accept mTLS only.
 fn path_policy(proxy: &str, directories: &[PathBuf], from_files: &[NodeService]) -> PathPolicy {
     let own = from_files.iter().filter(|service| service.id == proxy).flat_map(socket_paths).map(PathBuf::from);
     let sidecars = from_files.iter().filter(|service| service.kind == CONNECT_PROXY && !service.socket_path.is_empty());
@@ -291,7 +293,7 @@ async fn run_proxy(
             if let Some(inner) = agent.upgrade() {
                 Agent { inner }.report_violation(&id, None);
             }
-            // any other grace period means that the agent is shutting down
+            // Any other grace period means that the agent is shutting down.
             if let Some(cache) = cache.filter(|_| grace == DRAIN_TIMEOUT) {
                 cache.discard().await;
             }
@@ -395,7 +397,7 @@ impl Source for AgentSource {
             let DataQuery::Chain(of) = query else { return Ok(self.execute(query, &Cursor::new()).await?.0) };
             let (agent, mut args) = (crate::cache::upgrade(&self.agent)?, chain(of));
             *args.options_mut() = QueryOptions { allow_stale: true, ..self.options(&agent, &Cursor::new()) };
-            // `call` also bypasses a server's cache of shared reads
+            // `call` also bypasses a server's cache of shared reads.
             let reply = agent.call::<DiscoveryChainGet>(args).await?;
             let chain = reply.chain.ok_or_else(|| Error::new("the response has no discovery chain"))?;
             Ok(DataResult::Chain(Arc::new(chain)))
@@ -491,7 +493,7 @@ impl AgentSource {
         Ok((Arc::new(reply.nodes.clone()), seen))
     }
 
-    /// Returns the registration once its content hash differs from `seen`.
+    /// Returns the registration once its content hash differs from `cursor`.
     pub(crate) async fn registration(&self, id: &str, seen: &Cursor) -> Result<(Arc<NodeService>, Cursor)> {
         let missing = || Error::new("the proxy is not registered");
         if let Some(node) = &self.node {

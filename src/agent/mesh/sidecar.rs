@@ -1,4 +1,5 @@
-//! The sidecar proxy that is registered together with its service (`spec/http-api.md` 3.4, sidecar).
+//! The sidecar proxy that is registered together with its service (`spec/http-api.md` 3.4,
+//! sidecar).
 
 use crate::{ServiceRegistration, Source};
 use serde::Deserialize;

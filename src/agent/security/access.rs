@@ -58,7 +58,7 @@ impl Agent {
         })
     }
 
-    /// Waits until the token is rejected or `lost` returns true for its authorizer, so that
+    /// Waits until the token is rejected or `is_denied` returns true for its authorizer, so that
     /// revoking a token ends its blocking queries and streams.
     ///
     /// Polls every few seconds. Client agents cache results for `acl.token_ttl` and

@@ -1,4 +1,5 @@
-//! Replaces each corrupt check file with a critical check. Without it, the check's service would count as healthy.
+//! Replaces each corrupt check file with a critical check. Without it, the check's service would
+//! count as healthy.
 
 use crate::Agent;
 use crate::services::persist::{CheckOwner, CorruptFile};
@@ -12,11 +13,12 @@ const PLACEHOLDER_NAME: &str = "Corrupt check file";
 const MAX_GENERATED_IDS: usize = 16;
 
 impl Agent {
-    /// Adds a critical check for a corrupt file. It has the ID and the service of the lost check, so that registering or
-    /// deregistering that check removes it. If they are unknown it is a node check, because any service may be affected.
+    /// Adds a critical check for a corrupt file. It has the ID and the service of the lost check,
+    /// so that registering or deregistering that check removes it. If they are unknown it is a node
+    /// check, because any service may be affected.
     pub(crate) fn replace_corrupt_check(&self, file: CorruptFile) {
         if self.local().checks().keys().any(|id| file.belongs_to(id)) {
-            // a configuration file defines this check
+            // A configuration file defines this check.
             return file.set_aside("check");
         }
         let owner = self.inner.persistence.check_owner(&file).or_else(|| self.guess_owner(&file));
@@ -36,7 +38,7 @@ impl Agent {
             ..HealthCheck::default()
         };
         if self.local().add_check(check, &token, false).is_err() {
-            // its service is gone too
+            // The check's service is gone too.
             return file.set_aside("check");
         }
         tracing::error!(

@@ -84,8 +84,8 @@ impl CheckTarget<'_> {
 /// A proxy's ID and the name of its destination service.
 type ProxyKey = (String, String);
 
-/// Blocks until the proxy's resolved service config differs from `seen`, and returns whether it
-/// exposes checks.
+/// Blocks until the proxy's resolved service config has changed since `cursor`, and returns whether
+/// it exposes checks.
 async fn query_expose_setting(
     agent: Weak<Inner>,
     key: ProxyKey,
@@ -165,7 +165,7 @@ impl Agent {
             if is_resolved || !self.exposable().iter().any(|(id, _)| id == proxy) {
                 return;
             }
-            // both senders live as long as the agent
+            // Both senders live as long as the agent.
             tokio::select! {
                 _ = resolved.changed() => {}
                 _ = changes.changed() => {}

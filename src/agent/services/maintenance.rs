@@ -1,4 +1,5 @@
-//! Maintenance mode of the node and of services (`spec/semantics.md` 22): a critical check without a runner.
+//! Maintenance mode of the node and of services (`spec/semantics.md` 22): a critical check without
+//! a runner.
 
 use crate::local::unknown_service;
 use crate::services::registration::Persist;

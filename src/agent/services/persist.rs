@@ -51,7 +51,8 @@ pub struct PersistedCheck {
     pub source: String,
 }
 
-/// Identifies a check. It is stored apart from the check, so that a corrupt check file can be traced to its service.
+/// Identifies a check. It is stored apart from the check, so that a corrupt check file can be
+/// traced to its service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckOwner {
     /// ID of the check.
@@ -147,8 +148,8 @@ const OLD_NAME: usize = 32;
 #[derive(Clone, Debug)]
 pub struct Persistence {
     root: Option<PathBuf>,
-    /// Corrupt check files, by the ID of the critical check that replaces each. They stay in place until that check is
-    /// registered or deregistered, so that another restart finds them again.
+    /// Corrupt check files, by the ID of the critical check that replaces each. They stay in place
+    /// until that check is registered or deregistered, so that another restart finds them again.
     placeholders: Arc<Mutex<BTreeMap<String, CorruptFile>>>,
 }
 
@@ -231,7 +232,8 @@ impl Persistence {
         self.placeholders.lock().insert(id.to_owned(), file);
     }
 
-    /// Returns the ID of the check that replaces the corrupt file of the check `id`, if there is one.
+    /// Returns the ID of the check that replaces the corrupt file of the check `id`, if there is
+    /// one.
     pub fn placeholder_of(&self, id: &str) -> Option<String> {
         let placeholders = self.placeholders.lock();
         placeholders.iter().find(|(_, file)| file.belongs_to(id)).map(|(id, _)| id.clone())
@@ -245,7 +247,7 @@ impl Persistence {
         self.purge(CHECKS, id).and(self.purge(CHECK_STATE, id)).and(self.purge(CHECK_OWNERS, id))
     }
 
-    /// Stores the last result of a check, to expire after `time`.
+    /// Stores the last result of a check, to expire after `validity`.
     pub fn store_check_state(&self, id: &str, status: &str, output: &str, time: Duration) -> io::Result<()> {
         let state = PersistedCheckState {
             check_id: id.to_owned(),
@@ -270,8 +272,8 @@ impl Persistence {
             .try_for_each(|path| fs::remove_file(path?))
     }
 
-    /// Returns the last result of a check, unless it has expired. A corrupt file yields a critical result, because the
-    /// check's initial status may be passing.
+    /// Returns the last result of a check, unless it has expired. A corrupt file yields a critical
+    /// result, because the check's initial status may be passing.
     pub fn load_check_state(&self, id: &str) -> Option<PersistedCheckState> {
         let path = self.path(CHECK_STATE, id)?;
         let state: PersistedCheckState = match read_json(&path) {
@@ -304,7 +306,7 @@ impl Persistence {
         for file in corrupt {
             match fs::read(&file.path) {
                 Ok(_) => file.set_aside("service"),
-                // it may be readable again at the next start
+                // The file may be readable again at the next start.
                 Err(error) => tracing::error!(
                     target: "agent", file = %file.path.display(), %error, "failed to read service file, skipping it"
                 ),
@@ -336,7 +338,8 @@ impl Persistence {
         Ok(())
     }
 
-    /// Reads a directory and renames files that have an old name. An unusable file that no agent can have written is set aside.
+    /// Reads a directory and renames files that have a legacy name. An unusable file that no agent
+    /// can have written is set aside.
     fn load<T>(&self, directory: &str, what: &str, id_of: impl Fn(&T) -> String) -> io::Result<Loaded<T>>
     where
         T: for<'de> Deserialize<'de>,
@@ -536,7 +539,7 @@ mod tests {
         let again = || Persistence::new(Some(directory.path().to_owned())).load_check_state("c").expect("found").status;
         assert_eq!(persistence.load_check_state("c"), None);
         assert_eq!(again(), "warning");
-        // a newer state stays
+        // An existing file under the new name is not overwritten.
         fs::write(&old, br#"{"CheckID":"c","Output":"","Status":"critical","Expires":9999999999}"#).expect("written");
         assert_eq!(again(), "warning");
     }

@@ -68,7 +68,8 @@ impl Agent {
         if let Some(list) = validate::error_list(&wrong) {
             return Err(Error::bad_request(format!("Failed Validation: {list}")));
         }
-        // a registration from the data directory is loaded anyway; its proxy reports the path
+        // A registration from the data directory skips these checks. Its proxy reports a forbidden
+        // path.
         if persist == Persist::Yes {
             registration_limits::validate(&registration, sidecar.as_ref(), |service| self.outdated_checks(service))?;
             self.check_socket_paths(&registration.service)?;
@@ -545,7 +546,7 @@ fn with_minimums(check: &HealthCheck, mut definition: CheckType, config: &tribun
 }
 
 impl Agent {
-    /// Pushes what is out of sync; failures are logged by the push itself and repaired by anti-entropy.
+    /// Pushes what is out of sync. Failures are logged, and anti-entropy repairs them later.
     pub(crate) async fn sync_now(&self) {
         if let Some(catalog) = self.inner.catalog.get()
             && let Err(error) = self.inner.local.push(catalog.as_ref()).await

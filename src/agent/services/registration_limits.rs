@@ -1,6 +1,8 @@
-//! Limits on what one registration over the API makes an agent copy, store and query (`docs/limits.md`).
+//! Limits on what one registration over the API makes an agent copy, store and query
+//! (`docs/limits.md`).
 //!
-//! They do not apply to configuration files or to registrations that are restored from the data directory.
+//! They do not apply to configuration files or to registrations that are restored from the data
+//! directory.
 
 use crate::ServiceRegistration;
 use std::collections::BTreeSet;
@@ -13,17 +15,20 @@ use tribune_types::{Error, NodeService, Result};
 /// Maximum length of a token that is stored with a service or a check, in bytes.
 const MAX_TOKEN_BYTES: usize = 4096;
 
-/// Maximum total size of the service IDs, service names and tokens that the checks of a registration copy. This is lower than
-/// [`CheckBudget`] because they become part of generated check IDs and names, which the agent holds several times.
+/// Maximum total size of the service IDs, service names and tokens that the checks of a
+/// registration copy. This is lower than [`CheckBudget`] because they become part of generated
+/// check IDs and names, which the agent holds several times.
 const MAX_IDENTITY_BYTES: usize = 1 << 20;
 
-/// Maximum size of a service times the number of its checks. Anti-entropy sends the whole service with each check update.
+/// Maximum size of a service times the number of its checks. Anti-entropy sends the whole service
+/// with each check update.
 const MAX_SYNC_BYTES: usize = 16 << 20;
 
 /// Maximum number of alias checks in a registration. Each stores a copy of another check's output.
 const MAX_ALIAS_CHECKS: usize = 128;
 
-/// Maximum number of distinct pairs of `AliasNode` and token in a registration. Each is a blocking query of a whole node.
+/// Maximum number of distinct pairs of `AliasNode` and token in a registration. Each is a blocking
+/// query of a whole node.
 const MAX_ALIAS_NODES: usize = 16;
 
 /// Rejects a token that is too long to be stored.
@@ -34,8 +39,9 @@ pub(crate) fn validate_token(token: &str) -> Result<()> {
     Ok(())
 }
 
-/// Rejects a registration that exceeds a limit; a service and its sidecar count together. `outdated_checks` returns the number of
-/// registered checks that would get a new copy of a service's name and tags.
+/// Rejects a registration that exceeds a limit; a service and its sidecar count together.
+/// `outdated_checks` returns the number of registered checks that would get a new copy of a
+/// service's name and tags.
 pub(crate) fn validate(
     parent: &ServiceRegistration,
     sidecar: Option<&ServiceRegistration>,

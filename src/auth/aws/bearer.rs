@@ -150,8 +150,9 @@ fn service_url(text: &str, service: &str, overridden: bool) -> Result<Url, UrlEr
     }
 }
 
-/// Decodes a form key or value. Bytes that a form encoder would have escaped are rejected, so that no parser can split the body
-/// differently: `#` ends a URL query, `;` separates pairs for some parsers, and URL parsers drop tabs and newlines.
+/// Decodes a form key or value. Bytes that a form encoder would have escaped are rejected, so that
+/// no parser can split the body differently: `#` ends a URL query, `;` separates pairs for some
+/// parsers, and URL parsers drop tabs and newlines.
 fn decode_form_part(part: &str) -> Option<String> {
     let is_plain = part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~%+@,".contains(&byte));
     let spaced = is_plain.then(|| part.replace('+', " "))?;

@@ -188,7 +188,8 @@ mod tests {
     use super::*;
     use base64::engine::general_purpose::STANDARD;
 
-    /// A 2048-bit RSA certificate, its modulus and its RS256 signature of `message`, all created by OpenSSL.
+    /// A 2048-bit RSA certificate, its modulus and its RS256 signature of `message`, all created by
+    /// OpenSSL.
     const RSA_CERTIFICATE: &str = include_str!("testdata/rsa.pem");
     const RSA_MODULUS: &str = include_str!("testdata/rsa-modulus.b64");
     const RSA_SIGNATURE: &str = include_str!("testdata/rsa-signature.b64");

@@ -41,7 +41,8 @@ pub struct JwtConfig {
     pub oidc_discovery_ca_cert: String,
     /// Signature algorithms; empty means RS256.
     pub supported_algs: Vec<String>,
-    /// One of these must be an audience. If empty, a token must have no audience, except with OIDC discovery.
+    /// One of these must be an audience. If empty, a token must have no audience, except with OIDC
+    /// discovery.
     pub bound_audiences: Vec<String>,
     /// The required `iss` claim. If empty, any issuer is accepted.
     pub bound_issuer: String,
@@ -205,8 +206,8 @@ impl Validator {
         if bound.into_iter().flatten().any(|expected| expected != found) {
             return Err(ClaimError::Issuer(found.to_owned()).into());
         }
-        // A token with an audience was issued for another application unless that audience is bound. Consul makes an exception
-        // for OIDC discovery, since every ID token has one.
+        // A token with an audience was issued for another application unless that audience is
+        // bound. Consul makes an exception for OIDC discovery, since every ID token has one.
         if self.config.bound_audiences.is_empty()
             && self.config.oidc_discovery_url.is_empty()
             && claims::has_audience(&claims)
@@ -219,7 +220,8 @@ impl Validator {
         Ok(self.identity(value, list))
     }
 
-    /// Selectors see only the claims that are present. In bind names, an absent claim is the empty string.
+    /// Builds the identity. Selectors see only the claims that are present. In bind names, an
+    /// absent claim is the empty string.
     fn identity(&self, value: BTreeMap<String, String>, list: BTreeMap<String, Vec<String>>) -> Identity {
         let variable = |name: &String| (format!("value.{name}"), value.get(name).cloned().unwrap_or_default());
         let variables = self.config.claim_mappings.values().map(variable).collect();

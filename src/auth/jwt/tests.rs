@@ -98,8 +98,8 @@ async fn token_signed_by_known_key_yields_identity() {
 
 #[tokio::test]
 async fn selectors_do_not_see_absent_or_null_claims() {
-    // Selector, result without the claim, result with an empty claim. Recorded from Consul 1.8.7, except for `matches`
-    // without the claim, which Consul takes as true.
+    // Selector, result without the claim, result with an empty claim. Recorded from Consul 1.8.7,
+    // except for `matches` without the claim, which Consul takes as true.
     let cases = [
         (r#""user" in value"#, false, true),
         (r#""user" not in value"#, true, false),

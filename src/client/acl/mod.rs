@@ -1,5 +1,5 @@
-//! ACL calls: tokens, policies, roles, auth methods, binding rules, templated policies, login and logout
-//! (`spec/acl-and-tls.md` 9).
+//! ACL calls: tokens, policies, roles, auth methods, binding rules, templated policies, login and
+//! logout (`spec/acl-and-tls.md` 9).
 
 mod objects;
 

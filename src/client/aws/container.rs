@@ -120,7 +120,7 @@ mod tests {
                  of these"
             )
         };
-        // variable, value, the URL or what is wrong with it
+        // Each case is (variable, value, expected URL or error).
         let cases = [
             (RELATIVE, "/v2/credentials/id", Ok("http://169.254.170.2/v2/credentials/id")),
             (RELATIVE, "//example.com/x", Ok("http://169.254.170.2//example.com/x")),
@@ -162,7 +162,7 @@ mod tests {
         });
         let path = file.path().display().to_string();
         let (by_file, by_value) = ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN");
-        // path, token, access key or error
+        // Each case is (path, token variables, expected access key or error).
         let cases = [
             ("c", vec![(by_file, path.as_str()), (by_value, "wrong")], Ok("a")),
             ("c", vec![(by_value, "t0ken")], Ok("a")),

@@ -128,7 +128,8 @@ mod tests {
     async fn session_token_then_role_then_credentials_are_fetched() {
         const GOOD: &str =
             r#"{"Code":"Success","Type":"AWS-HMAC","AccessKeyId":"a","SecretAccessKey":"b","Token":"c"}"#;
-        // status of the session, role and its status, document and its status, more of the environment, result
+        // Each case is (session token status, role response, credentials response, value of
+        // `AWS_EC2_METADATA_V1_DISABLED`, expected result).
         let cases = [
             (200, (200, "my-role\n"), (200, GOOD), "false", Ok("a")),
             (200, (200, "my-role\nother"), (200, GOOD), "true", Ok("a")),

@@ -133,7 +133,7 @@ mod tests {
         let files =
             |texts: &[&str]| Files { texts: texts.iter().map(ToString::to_string).collect(), ..Files::default() };
         let both = files(&[config, credentials]);
-        // files, profile, region, access key, secret, session token
+        // Each case is (files, profile, region, access key, secret, session token).
         let cases = [
             (&both, "default", "eu-west-1", "c", "d", ""),
             (&both, "x", "us-east-2", "f", "g", "h"),
@@ -166,7 +166,7 @@ mod tests {
         std::fs::write(path(".aws/config"), "[default]\nregion = a").expect("written");
         std::fs::write(path("other"), "[default]\nregion = b").expect("written");
         let text = |name: &str| path(name).display().to_string();
-        // AWS_CONFIG_FILE, expected region, expected suffix of the description
+        // Each case is (`AWS_CONFIG_FILE`, expected region, expected suffix of the description).
         let cases = [
             (None, Some("a"), "/.aws/config, ".to_owned() + &text(".aws/credentials")),
             (Some("other"), Some("b"), "/other, ".to_owned() + &text(".aws/credentials")),

@@ -171,7 +171,8 @@ mod tests {
             "https://iam.cn-north-1.amazonaws.com.cn/",
             "https://iam.us-gov.amazonaws.com/",
         );
-        // endpoint, region; URL and region of STS, URL and region of IAM
+        // Each case is (endpoint, region, STS URL, STS signing region, IAM URL, IAM signing
+        // region).
         let cases = [
             ("", "", "https://sts.amazonaws.com/", "us-east-1", iam, "us-east-1"),
             ("", "eu-west-1", "https://sts.eu-west-1.amazonaws.com/", "eu-west-1", iam, "us-east-1"),

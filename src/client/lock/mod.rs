@@ -211,7 +211,7 @@ mod tests {
         };
         let broken = || Err(Error::Status { code: 500, body: String::new() });
         let reads = AtomicU32::new(0);
-        // fails twice, then is held once, then fails for ever
+        // The read fails twice, succeeds once, and then always fails.
         let read = async |_: Params| match reads.fetch_add(1, Ordering::Relaxed) {
             2 => Ok((7, true)),
             _ => broken(),

@@ -1,14 +1,16 @@
 //! A memory budget for decoding untrusted input.
 //!
-//! One byte of msgpack can decode to a struct of a kilobyte, so a limit on the input's length does not limit its cost. The
-//! decoder charges every element and struct before it is built. The budget is thread-local because some requests contain
-//! msgpack inside a byte string, which their `Deserialize` implementation decodes with a second decoder; serde has no way to
-//! pass state to it.
+//! One byte of msgpack can decode to a struct of a kilobyte, so a limit on the input's length does
+//! not limit its cost. The decoder charges every element and struct before it is built. The budget
+//! is thread-local because some requests contain msgpack inside a byte string, which their
+//! `Deserialize` implementation decodes with a second decoder; serde has no way to pass state to
+//! it.
 
 use super::Error;
 use std::cell::Cell;
 
-/// Minimum charge for an element of an array or map, in bytes. It covers a small allocation or a slot in a tree.
+/// Minimum charge for an element of an array or map, in bytes. It covers a small allocation or a
+/// slot in a tree.
 const MIN_ELEMENT_BYTES: usize = 32;
 
 /// Charge for a non-empty map, in bytes: its first entry allocates a whole node.
@@ -22,8 +24,9 @@ thread_local! {
     static REMAINING: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
-/// Runs `decode` and fails all msgpack decoding inside it once the decoded values take more than `bytes` of memory. The
-/// contents of strings are not counted, since they are no larger than the input.
+/// Runs `decode` and fails all msgpack decoding inside it once the decoded values take more than
+/// `bytes` of memory. The contents of strings are not counted, since they are no larger than the
+/// input.
 pub fn with_budget<T>(bytes: usize, decode: impl FnOnce() -> T) -> T {
     struct Restore(Option<usize>);
     impl Drop for Restore {

@@ -328,7 +328,8 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        // Charged here as well as in its container, which sees only a pointer if the struct is boxed.
+        // Charged here as well as in its container, which sees only a pointer if the struct is
+        // boxed.
         charge(size_of::<V::Value>())?;
         match self.token()? {
             Token::Nil => self.fields(0, visitor),

@@ -7,8 +7,9 @@ use std::io::{self, BufRead, ErrorKind, Read};
 /// service), which are far smaller.
 pub const RECORD_LIMIT: usize = 128 << 20;
 
-/// Reads exactly one value from a stream and appends its raw bytes to `out`, which may grow to [`RECORD_LIMIT`]. Never reads
-/// beyond the value; memory grows only with bytes that have really arrived.
+/// Reads exactly one value from a stream and appends its raw bytes to `out`, which may grow to
+/// [`RECORD_LIMIT`]. Never reads beyond the value. Memory grows with the bytes received, not with
+/// declared lengths.
 pub fn read_value(reader: &mut dyn BufRead, out: &mut Vec<u8>) -> io::Result<()> {
     // Fast path: the whole value is usually buffered.
     if let Ok(arrived) = reader.fill_buf()

@@ -14,7 +14,7 @@ settings! {
         include_reads: bool, Reload;
     }
     keys {
-        /// Named audit log files. See [audit.md](audit.md).
+        /// Named audit log files. See [Audit log](audit.md).
         "sink": ObjectMap(SINK), Reload;
     }
     derived {

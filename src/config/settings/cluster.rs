@@ -18,7 +18,7 @@ settings! {
         #[debug("{}", hidden(retry_join_wan))]
         retry_join_wan: Vec<String>, Restart, "RetryJoinWAN";
         /// Mesh gateways (`host:port`) through which servers in a secondary datacenter first reach
-        /// the primary. See [mesh-federation.md](mesh-federation.md).
+        /// the primary. See [WAN federation through mesh gateways](mesh-federation.md).
         primary_gateways: Vec<String>, Restart, "PrimaryGateways";
         /// Interval between LAN join attempts.
         retry_interval: GoDuration = "30s", Restart, "RetryJoinIntervalLAN";
@@ -131,7 +131,8 @@ settings! {
         raft_snapshot_interval: GoDuration = "30s", Reload, "RaftSnapshotInterval";
         /// Number of log entries retained after a snapshot, so that lagging followers can catch up.
         raft_trailing_logs: u64 = 10000, Reload, "RaftTrailingLogs";
-        /// Time between replica checks, which compare the state of the servers; `0s` disables them. The leader's value applies.
+        /// Time between replica checks, which compare the state of the servers; `0s` disables them.
+        /// The leader's value applies.
         raft_verify_interval: GoDuration = "1h", Restart;
     }
 }

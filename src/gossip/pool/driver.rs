@@ -337,8 +337,8 @@ impl Driver {
         }
     }
 
-    /// Removes those of `names` from the snapshot that are not in the cluster this node has joined, so that a later start does
-    /// not lead back to a cluster it was moved from.
+    /// Removes each of `names` from the snapshot unless it is a member of the cluster that this
+    /// node has joined. Otherwise a restart could rejoin a cluster that the node was moved out of.
     pub fn prune_snapshot(&mut self, names: Vec<String>) {
         if !self.serf.knows_cluster() {
             return;

@@ -293,7 +293,8 @@ impl Pool {
         })
     }
 
-    /// Announces the ID of this server's Raft cluster, and rejects members of other clusters in its datacenter from now on.
+    /// Announces the ID of this server's Raft cluster. From then on, members of other clusters in
+    /// its datacenter are rejected.
     ///
     /// # Errors
     /// Returns an error if the pool is shut down.

@@ -180,7 +180,8 @@ fn rejoin(shared: &Arc<Shared>, last: &State) {
                 let _ = streams.link.run(move |driver| driver.prune_snapshot(names)).await;
             }
         }
-        // The first round runs in any case: it reunites a pool that was split, and reports a move between clusters.
+        // The first round runs even if this node has already joined a pool. It heals a split pool,
+        // and reports a conflict if the members in the snapshot now belong to another cluster.
         let mut first = true;
         while first || alone() {
             for (attempt, target) in known.iter().enumerate() {

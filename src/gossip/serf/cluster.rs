@@ -1,13 +1,17 @@
 //! Keeps clusters with the same datacenter name apart.
 //!
-//! A server announces the ID of its Raft cluster in the `cluster_id` tag. Every other node derives the cluster of a datacenter from
-//! the live servers it knows there, and a client agent announces that ID too. Because nothing is stored, a client whose servers are
-//! all gone follows the next cluster it meets, which is what a rebuild needs. Members without the tag (Consul agents, older versions,
-//! servers without Raft state) are accepted, so there are three lines of defense:
+//! A server announces the ID of its Raft cluster in the `cluster_id` tag. Every other node derives
+//! a datacenter's cluster from the live servers it knows there, and a client agent announces that
+//! ID too. Nothing is persisted, so a client whose servers are all gone follows the next cluster it
+//! finds, which allows a cluster to be rebuilt. Members without the tag (Consul agents, older
+//! versions, servers without Raft state) are accepted, so there are three lines of defense:
 //!
-//! 1. A push/pull that lists a live server of another cluster is rejected before any of our members are revealed.
-//! 2. An alive message with another cluster's ID is ignored, even if a member without the tag relays it.
-//! 3. Acks carry the ID, which exposes a known member that has changed clusters but still responds under its old name.
+//! 1. A push/pull that lists a live server of another cluster is rejected before any local members
+//!    are revealed.
+//! 2. An alive message with another cluster's ID is ignored, even if a member without the tag
+//!    relays it.
+//! 3. Acks carry the ID, which exposes a known member that has changed clusters but still responds
+//!    under its old name.
 
 use super::{Layer, Member, Output, Serf, Tags, members, tags};
 use crate::swim::{Node, Rejection, Time};
@@ -22,7 +26,8 @@ const CONFLICT_TAG: &str = "cluster_conflict";
 
 /// Length of a hyphenated UUID.
 const ID_LEN: usize = 36;
-/// Precedes the cluster ID at the end of an ack payload. Consul stops decoding after the coordinate.
+/// Precedes the cluster ID at the end of an ack payload. Consul stops decoding after the
+/// coordinate.
 const ACK_MARKER: u8 = 0xc1;
 
 /// Minimum time between two log lines, and two tag updates, about conflicts.
@@ -58,7 +63,8 @@ impl Member {
         Some(self.tag(ID_TAG)).filter(|id| is_valid_id(id))
     }
 
-    /// Returns the cluster ID and gossip address of a foreign server that the member rejected recently.
+    /// Returns the cluster ID and gossip address of a foreign server that the member rejected
+    /// recently.
     pub fn cluster_conflict(&self) -> Option<(&str, SocketAddr)> {
         parse_conflict(self.tag(CONFLICT_TAG))
     }
@@ -89,7 +95,8 @@ fn cluster_id_of_ack(payload: &[u8]) -> Option<&str> {
 }
 
 impl Serf {
-    /// Sets the ID of this server's Raft cluster, and evicts the servers of other clusters that were admitted before.
+    /// Sets the ID of this server's Raft cluster, and evicts any servers of other clusters that
+    /// were already admitted.
     pub fn set_cluster_id(&mut self, id: &str) {
         self.clusters.pinned = Some(id.to_owned());
         self.announce_cluster(id);
@@ -114,7 +121,8 @@ impl Serf {
         pinned.or_else(|| self.clusters.servers.values().find(|server| server.tag("dc") == datacenter)?.cluster_id())
     }
 
-    /// Returns the accepted cluster of the member's datacenter if the member announces a different one.
+    /// Returns the accepted cluster ID for the member's datacenter if the member announces a
+    /// different one.
     fn foreign_cluster(&self, member: &Member) -> Option<&str> {
         let id = member.cluster_id()?;
         self.cluster_of(member.tag("dc")).filter(|accepted| *accepted != id)
@@ -127,7 +135,8 @@ impl Serf {
 
     /// Returns whether a live member has the same address but not the same cluster.
     ///
-    /// The two then describe one machine before and after a rebuild, not two clusters. A probe decides which is current.
+    /// The two then describe one machine before and after a rebuild, not two clusters. A probe
+    /// decides which is current.
     fn is_rebuilt(&self, claimed: &Member) -> bool {
         self.members().any(|known| {
             known.status.is_active()
@@ -137,7 +146,8 @@ impl Serf {
         })
     }
 
-    /// Rejects a remote member list with a live server of another cluster, or with servers of two clusters in one datacenter.
+    /// Rejects a remote member list that has a live server of another cluster, or servers of two
+    /// clusters in one datacenter.
     pub(super) fn review_clusters(&mut self, now: Time, live: impl Iterator<Item = Node>) -> Result<(), Rejection> {
         let mut listed: BTreeMap<String, String> = BTreeMap::new();
         // Most members are clients, and searching their tags is cheaper than decoding them.
@@ -156,9 +166,11 @@ impl Serf {
         Ok(())
     }
 
-    /// Handles a rejected alive message. Returns whether `known`, the live member at that name and address, should be suspected.
+    /// Handles a rejected alive message. Returns whether `known`, the live member with that name
+    /// and address, should be suspected.
     ///
-    /// The message may be outdated. If it is, the member refutes the suspicion; otherwise the refutation is rejected too.
+    /// The message may be outdated. If it is, the member refutes the suspicion; otherwise the
+    /// refutation is rejected too.
     pub(super) fn alive_rejected(&mut self, now: Time, claimed: &Node, known: Option<&Node>) -> bool {
         let member = members::candidate(claimed);
         let Err(rejection) = self.check_cluster(&member) else { return false };
@@ -188,7 +200,8 @@ impl Serf {
         }
     }
 
-    /// Marks a member as failed and joins it. The join either reports the conflict or, if the old cluster is gone, finds the new one.
+    /// Marks a member as failed and tries to join it. The join either reports the conflict or, if
+    /// the old cluster is gone, finds the new one.
     fn evict(&mut self, name: &str, address: SocketAddr) {
         let message = format_args!("Marking {name} as failed, it belongs to another cluster now");
         self.settings.log.warn(Layer::Serf, message);
@@ -196,7 +209,8 @@ impl Serf {
         self.outputs.push_back(Output::Reconnect(format!("{name}/{address}")));
     }
 
-    /// Updates the list of live servers after a member joined, changed or failed. A client adopts the ID of its servers.
+    /// Updates the list of live servers after a member joined, changed or failed. A client adopts
+    /// the ID of its servers.
     pub(super) fn track_cluster(&mut self, member: &Arc<Member>) {
         let is_live = member.status.is_active() && member.name != self.settings.name;
         let Some(id) = member.server_cluster_id().filter(|_| is_live) else {

@@ -67,20 +67,22 @@ pub trait Delegate {
     /// Checks the nodes of a joining push/pull. An error rejects the whole exchange.
     fn admit_merge(&self, nodes: &[Node]) -> Result<(), AdmissionError>;
 
-    /// Checks the live members of every remote push/pull state. On an error nothing is merged, and our state is not sent in response.
+    /// Checks the live members of every remote push/pull state. On an error nothing is merged, and
+    /// the local state is not sent in response.
     fn review(&mut self, now: Time, live: &mut dyn Iterator<Item = Node>) -> Result<(), Rejection> {
         let _ = (now, live);
         Ok(())
     }
 
-    /// Called after [`Delegate::admit`] rejected `claimed`. `known` is the live member with that name and address, if any; the
-    /// result is whether to suspect it.
+    /// Called after [`Delegate::admit`] rejected `claimed`. `known` is the live member with that
+    /// name and address, if any. Returns whether to suspect that member.
     fn rejected(&mut self, now: Time, claimed: &Node, known: Option<&Node>) -> bool {
         let _ = (now, claimed, known);
         false
     }
 
-    /// Returns whether `claimed` replaces a dead or departed member regardless of incarnation numbers and addresses.
+    /// Returns whether `claimed` replaces a dead or departed member regardless of incarnation
+    /// numbers and addresses.
     fn supersedes(&self, gone: &Node, claimed: &Node) -> bool {
         let _ = (gone, claimed);
         false

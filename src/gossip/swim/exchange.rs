@@ -115,7 +115,8 @@ impl Swim {
         let outcome = match message {
             Ok(StreamMessage::PushPull(state)) => match self.review(now, &state, d) {
                 Ok(()) => StreamOutcome { reply: Some(self.full_state(state.join, d)), merge: Some(Box::new(state)) },
-                // A Consul agent would merge our state, whatever we think of its own.
+                // Reply with an error, because a Consul agent would merge our state even though we
+                // rejected its own.
                 Err(Rejection { reason, .. }) => {
                     self.log_throttled(now, Level::ERROR, (Problem::Merge, from.ip()), || {
                         format!("Failed push/pull merge: {reason} from={from}")

@@ -54,8 +54,9 @@ impl Members {
         Some(node)
     }
 
-    /// Returns the next alive or suspect member other than `own` to probe. At the end of a round,
-    /// removes members that have been dead or left for longer than `keep` and reshuffles the order.
+    /// Returns the next alive or suspect member other than `local_name` to probe. At the end of a
+    /// round, removes members that have been dead or left for longer than `retention` and
+    /// reshuffles the order.
     pub fn next_probe(&mut self, own: &str, now: Time, keep: Time, rng: &mut StdRng) -> Option<&Node> {
         // The rest of this round and the whole next one.
         let mut checked = 0;
@@ -82,7 +83,7 @@ impl Members {
         }
     }
 
-    /// Samples up to `count` distinct members that satisfy `fits`.
+    /// Samples up to `count` distinct members that satisfy `predicate`.
     pub fn sample(&self, count: usize, rng: &mut StdRng, fits: impl Fn(&Node) -> bool) -> Vec<&Node> {
         let n = self.nodes.len();
         let mut drawn: Vec<&Node> = Vec::with_capacity(count.min(n));
@@ -110,7 +111,7 @@ impl Members {
         drawn
     }
 
-    /// Returns whether any member other than `own` is alive.
+    /// Returns whether any member other than `local_name` is alive.
     pub fn has_peers(&self, own: &str) -> bool {
         let own_live = self.get(own).is_some_and(|node| !node.state.is_gone());
         self.live > usize::from(own_live)

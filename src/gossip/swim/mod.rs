@@ -116,7 +116,8 @@ pub enum Exchange {
         /// Whether this exchange joins the pool.
         join: bool,
     },
-    /// A push/pull with an empty state, which lets the delegate review the remote members before a join reveals ours.
+    /// A push/pull with an empty state, which lets the delegate review the remote members before a
+    /// join reveals the local ones.
     Preflight,
     /// A TCP fallback ping.
     Ping {

@@ -239,7 +239,8 @@ impl Swim {
         self.suspect(now, &Suspect { incarnation, node: name, from: &self.name.clone() });
     }
 
-    /// Marks a live member as dead. The others only hear a suspicion, which it can refute to those that still accept it.
+    /// Marks a live member as dead. Other members only receive a suspicion, which the member can
+    /// refute to those that still accept it.
     pub fn evict(&mut self, now: Time, name: &str, d: &mut dyn Delegate) {
         if *name == *self.name || self.members.get(name).is_none_or(|node| node.state.is_gone()) {
             return;

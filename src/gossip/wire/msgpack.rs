@@ -73,7 +73,8 @@ impl Writer<'_> {
     }
 }
 
-/// Reads values. After [`Error::Short`], `position` is where the value begins that is not complete.
+/// Reads MessagePack values. After [`Error::Short`], `position` is the start of the incomplete
+/// value.
 pub struct Reader<'a> {
     bytes: &'a [u8],
     position: usize,

@@ -288,7 +288,7 @@ async fn token(call: &mut Call<'_>) -> Result<ApiResponse> {
     Ok(ApiResponse::done())
 }
 
-/// A body of `token`.
+/// The body of `/v1/agent/token/`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct AgentToken {

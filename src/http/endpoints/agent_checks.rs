@@ -75,7 +75,7 @@ pub static OPERATIONS: &[Operation] = &[
         .statuses(&[UNKNOWN_CHECK]),
 ];
 
-/// A body of `register`.
+/// The body of `/v1/agent/check/register`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Registration {
@@ -154,7 +154,7 @@ async fn register(call: &mut Call<'_>) -> Result<ApiResponse> {
 
 /// Normalizes settings that depend on others.
 pub fn complete(definition: &mut CheckType) {
-    // It defaults to true but applies only to h2ping checks.
+    // `h2ping_use_tls` defaults to true but applies only to h2ping checks.
     definition.h2ping_use_tls &= !definition.h2ping.is_empty();
 }
 

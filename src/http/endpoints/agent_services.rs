@@ -171,7 +171,7 @@ fn wait_of(given: GoDuration) -> Duration {
     wait + wait.mul_f64(rand::rng().random_range(0.0..1.0) / f64::from(JITTER_FRACTION))
 }
 
-/// A body of `register`.
+/// The body of `/v1/agent/service/register`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Definition {

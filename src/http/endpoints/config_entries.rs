@@ -103,11 +103,13 @@ fn request(call: &Call<'_>, mut entry: ConfigEntry, ops: [ConfigEntryOp; 2]) -> 
     Ok((request, index.is_some()))
 }
 
-/// Bodies above this size are authorized before they are converted to an entry. The leader authorizes every write again.
+/// Bodies above this size are authorized before they are converted to an entry. The leader
+/// authorizes every write again.
 const LARGE_BODY_BYTES: usize = 16 << 10;
 
-/// Checks that the caller may write an entry of this kind and name. The policies of the primary datacenter decide, and they can be
-/// scoped to it, so agents in other datacenters leave the decision to its leader.
+/// Checks that the caller may write an entry of this kind and name. The policies of the primary
+/// datacenter decide, and they can be scoped to it, so agents in other datacenters leave the
+/// decision to its leader.
 async fn authorize(call: &Call<'_>, entry: &ConfigEntry) -> Result<()> {
     let config = call.config();
     let is_local = |datacenter: &str| datacenter.is_empty() || datacenter == config.datacenter;

@@ -26,7 +26,7 @@ routes! {
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] = &[
     Operation::get("/v1/connect/ca/roots", "List CA roots")
-        .acls("Any token")
+        .acls("None, but an unknown token is rejected")
         .supports(SERVER_READ)
         .params(&[Param::boolean(
             "pem",
@@ -38,7 +38,7 @@ pub static OPERATIONS: &[Operation] = &[
              PEM.",
         ),
     Operation::get("/v1/agent/connect/ca/roots", "List CA roots from the agent cache")
-        .acls("Any token")
+        .acls("None, but an unknown token is rejected")
         .supports(DATACENTER | BLOCKING | ALWAYS_CACHED)
         .returns(
             "An object with `ActiveRootID`, `TrustDomain` and `Roots`, each with its `RootCert` in \

@@ -63,7 +63,8 @@ pub static OPERATIONS: &[Operation] = &[
             "server",
             "The node name or ID of a surviving server. Defaults to the reachable servers.",
         )])
-        .returns("The recovery plan."),
+        .returns("The recovery plan.")
+        .statuses(&[(409, "Recovery is not possible or not needed, for example because the cluster has a leader.")]),
     Operation::put("/v1/operator/raft/recovery", "Prepare an outage recovery")
         .about(
             "Writes `peers.json` on the server that receives the request. The file takes effect \
@@ -71,7 +72,8 @@ pub static OPERATIONS: &[Operation] = &[
         )
         .acls("`operator:write`")
         .params(&[Param::list("server", "The node name or ID of a surviving server.").required()])
-        .returns("The recovery plan."),
+        .returns("The recovery plan.")
+        .statuses(&[(409, "Recovery is not possible or not needed, for example because the cluster has a leader.")]),
     Operation::post("/v1/operator/raft/transfer-leader", "Transfer Raft leadership")
         .acls("`operator:write`")
         .supports(DATACENTER)
@@ -157,7 +159,8 @@ async fn raft_peer(call: &mut Call<'_>) -> Result<ApiResponse> {
     Ok(ApiResponse::done())
 }
 
-/// GET returns the plan of an outage recovery; PUT also writes `peers.json`. Never forwarded to another server.
+/// Handles outage recovery. GET returns the plan, and PUT also writes `peers.json`. The request is
+/// never forwarded to another server.
 async fn raft_recovery(call: &mut Call<'_>) -> Result<ApiResponse> {
     let Some(server) = call.agent.server().filter(|_| call.datacenter().is_empty()) else {
         call.require(Resource::Operator, Access::Write, "").await?;
@@ -236,7 +239,7 @@ async fn autopilot_state(call: &mut Call<'_>) -> Result<ApiResponse> {
     }))
 }
 
-/// Metadata of the nodes, by node name.
+/// Returns the metadata of all nodes, by node name.
 async fn node_meta(call: &Call<'_>) -> Result<BTreeMap<String, StringMap>> {
     let reply = call.agent.call::<CatalogListNodes>(request(call)).await?;
     Ok(reply.nodes.iter().map(|node| (node.node.clone(), node.meta.clone())).collect())

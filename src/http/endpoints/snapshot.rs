@@ -1,4 +1,5 @@
-//! `/v1/snapshot` (`spec/http-api.md` 3.13). Archives are streamed: neither direction holds one in memory.
+//! `/v1/snapshot` (`spec/http-api.md` 3.13). Archives are streamed: neither direction holds one in
+//! memory.
 
 use crate::call::Call;
 use crate::middleware::upload::Upload;

@@ -65,7 +65,7 @@ pub static OPERATIONS: &[Operation] = &[
     Operation::get("/v1/internal/ui/exported-services", "List the services exported to a peer")
         .acls("`service:read`; results are filtered")
         .supports(SERVER_READ)
-        .params(&[Param::string("peer", "The name of the peer.")])
+        .params(&[Param::string("peer", "The name of the peer.").required()])
         .returns("An array of service summaries without instances."),
     Operation::get("/v1/internal/ui/keys/{prefix}", "List a KV directory")
         .about("Values are not included. Consul does not have this endpoint.")

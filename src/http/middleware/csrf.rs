@@ -80,10 +80,12 @@ fn needs_preflight(headers: &HeaderMap) -> bool {
     headers.contains_key(&TOKEN) || is_bearer || is_json(headers)
 }
 
-/// Whether the request has exactly one `Content-Type`, and that is `application/json`, which always needs a CORS preflight.
+/// Returns whether the request has exactly one `Content-Type` and it is `application/json`, which
+/// always needs a CORS preflight.
 ///
-/// This is an allowlist because browsers differ in what they take for a CORS-safelisted type. As in the WHATWG MIME Sniffing
-/// standard, the type ends at the first `;` and is trimmed of spaces and tabs. A comma could start a second type.
+/// This is an allowlist because browsers differ in which types they treat as CORS-safelisted. As in
+/// the WHATWG MIME Sniffing standard, the type ends at the first `;` and is trimmed of spaces and
+/// tabs. A comma could start a second type.
 fn is_json(headers: &HeaderMap) -> bool {
     let mut values = headers.get_all(header::CONTENT_TYPE).iter();
     let (Some(Ok(value)), None) = (values.next().map(HeaderValue::to_str), values.next()) else { return false };
@@ -116,7 +118,7 @@ mod tests {
             (&[("origin", "http://Consul.example"), ("host", "consul.example:80")], false),
             (&[("origin", "https://consul.example"), ("host", "consul.example:443")], false),
             (&[("origin", "https://consul.example"), ("host", "consul.example:80")], true),
-            // behind a proxy that changes the host
+            // Behind a reverse proxy that rewrites `Host`.
             (&[("origin", "https://ui.example"), ("x-forwarded-host", "ui.example")], false),
             (&[("origin", "https://evil.example"), ("x-forwarded-host", "ui.example")], true),
             (&[("origin", "http://ui.example"), ("content-type", "application/json")], false),

@@ -31,8 +31,9 @@ const MAX_SPLITS: usize = 10_000;
 
 /// Limits the memory, and with it the time, that compiling one chain takes.
 ///
-/// A chain repeats the settings of an entry (headers, routes, load balancers) for every path that reaches the entry, so its size
-/// is a product of entry sizes. Settings are charged before they are copied, and the graph check does not copy them at all.
+/// A chain repeats the settings of an entry (headers, routes, load balancers) for every path that
+/// reaches the entry, so its size is a product of entry sizes. Settings are charged before they are
+/// copied, and the graph check does not copy them at all.
 pub(crate) struct Budget {
     /// Limit for nodes, edges and targets, with their names.
     max_node_bytes: usize,
@@ -45,8 +46,9 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// For a write. Lower than [`Budget::READ`], where names include the datacenter and the trust domain, and
-    /// splitters get a copy of a load balancer.
+    /// The budget for validating a write. It is lower than [`Budget::READ`], because on a read
+    /// names include the datacenter and the trust domain, and splitters get a copy of a load
+    /// balancer.
     pub(crate) const WRITE: Budget = Budget {
         max_node_bytes: 16 << 20,
         max_setting_bytes: Some(4 << 20),
@@ -55,12 +57,13 @@ impl Budget {
         setting_bytes: 0,
     };
 
-    /// For a chain that is returned to a caller.
+    /// The budget for a chain that is returned to a caller.
     const READ: Budget =
         Budget { max_node_bytes: 24 << 20, max_setting_bytes: Some(8 << 20), copies_settings: true, ..Budget::WRITE };
 
-    /// For a log entry of a version without budgets, which must have the outcome that it had then. The limit only stops chains
-    /// that would exhaust the memory of the server.
+    /// The budget for replaying a Raft log entry written by a version without budgets, which must
+    /// keep its original outcome. The limit only stops chains that would exhaust the server's
+    /// memory.
     pub(crate) const REPLAY: Budget = Budget { max_node_bytes: 256 << 20, max_setting_bytes: None, ..Budget::WRITE };
 
     /// Returns the bytes charged for nodes, edges and targets.
@@ -184,7 +187,8 @@ struct Compiler<'a> {
     entries: &'a dyn Entries,
     request: &'a Request,
     budget: &'a mut Budget,
-    /// The key of each splitter node, after those it leads to, with the size of the settings of each of its splits.
+    /// The key of each splitter node and the settings size of each of its splits. A splitter comes
+    /// after the splitters that it leads to.
     splitters: Vec<(String, Vec<usize>)>,
     proxies: Option<&'a ProxyDefaults>,
     /// The override protocol is not HTTP-based, so routers and splitters are ignored.

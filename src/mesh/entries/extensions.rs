@@ -263,7 +263,7 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// Reports a value that is not one of `known`.
+    /// Reports a value that is not one of `allowed`.
     fn one_of(self, name: &'static str, known: &'static [&'static str], errors: &mut Vec<ArgumentError>) {
         let text = self.checked_string(name, errors);
         if !known.contains(&text) {

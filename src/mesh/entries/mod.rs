@@ -425,7 +425,8 @@ impl ConfigEntry {
     }
 }
 
-/// Returns the key of a list or map with more than [`MAX_ELEMENTS`] elements, before each element becomes a struct of hundreds of bytes.
+/// Returns the key of a list or map with more than [`MAX_ELEMENTS`] elements. This runs before
+/// deserialization, which turns each element into a struct of hundreds of bytes.
 fn overfull_list(value: &Value, shape: &Shape, key: &'static str) -> Option<&'static str> {
     match (value, shape) {
         (Value::Array(items), Shape::List(_)) if items.len() > MAX_ELEMENTS => Some(key),

@@ -82,7 +82,8 @@ fn check_method(head: &Parts, from_mesh: bool) -> Result<(), RejectReason> {
     Ok(())
 }
 
-/// Accepts origin-form and absolute-form only: the other forms have no path for intentions to match.
+/// Accepts origin-form and absolute-form only: the other forms have no path for intentions to
+/// match.
 fn check_target(head: &Parts, from_mesh: bool) -> Result<(), RejectReason> {
     let target = head.uri.path_and_query().map_or("", PathAndQuery::as_str);
     if from_mesh && head.version < Version::HTTP_2 && !target.is_ascii() {
@@ -180,13 +181,13 @@ fn check_upgrade(head: &Parts) -> Result<bool, RejectReason> {
     Ok(true)
 }
 
-/// Removes the headers that end at this proxy (RFC 9110, 7.6.1) and the client's claim of an identity.
+/// Removes hop-by-hop headers (RFC 9110, 7.6.1) and any client-supplied XFCC header.
 fn remove_hop_by_hop(headers: &mut HeaderMap, is_websocket: bool) {
     let accepts_trailers = heads::list(headers, TE).any(|coding| coding.eq_ignore_ascii_case(b"trailers"));
     heads::strip(headers);
     heads::remove_with_aliases(headers, &XFCC);
-    // Without `Trailer`, hyper writes no HTTP/1.1 trailers. Intentions cannot see trailers, and some
-    // servers merge them into the headers.
+    // Without `Trailer`, hyper writes no HTTP/1.1 trailers. Intentions cannot see trailers, and
+    // some servers merge them into the headers.
     for name in [TE, EXPECT, TRAILER, HTTP2_SETTINGS] {
         headers.remove(name);
     }

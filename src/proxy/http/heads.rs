@@ -79,7 +79,8 @@ pub fn remove_with_aliases(headers: &mut HeaderMap, name: &HeaderName) {
     same.iter().for_each(|name| drop(headers.remove(name)));
 }
 
-/// Returns whether CGI and WSGI map two header names to one variable: they differ at most in `-` and `_`.
+/// Returns whether CGI and WSGI map two header names to one variable: they differ at most in `-`
+/// and `_`.
 pub fn is_same_variable(one: &HeaderName, other: &HeaderName) -> bool {
     fn plain(name: &HeaderName) -> impl Iterator<Item = u8> {
         name.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte })
@@ -87,7 +88,7 @@ pub fn is_same_variable(one: &HeaderName, other: &HeaderName) -> bool {
     plain(one).eq(plain(other))
 }
 
-/// Replaces the first `matched` bytes of the path and keeps the query.
+/// Replaces the first `matched_len` bytes of the path and keeps the query.
 pub fn rewritten(uri: &Uri, matched: usize, with: &str) -> Option<PathAndQuery> {
     let rest = uri.path().get(matched..)?;
     let slash = if with.starts_with('/') || with.is_empty() && rest.starts_with('/') { "" } else { "/" };

@@ -42,7 +42,8 @@ impl Source for Flaky {
     }
 }
 
-/// Returns the first state of the world's first proxy, and the number of retries of each query by then.
+/// Returns the first state of the world's first proxy, and the number of retries of each query by
+/// then.
 async fn first_state(world: &World, fault: Fault) -> (Arc<ProxyState>, BTreeMap<DataQuery, usize>) {
     let source = Arc::new(Flaky { world: world.clone(), fault, attempts: Mutex::default() });
     let follower = Follower::start(source.clone(), world.proxies.keys().next().expect("a proxy"), Vec::new());

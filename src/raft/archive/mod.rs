@@ -1,4 +1,5 @@
-//! Snapshot archives: a gzip tar of `meta.json`, `state.bin` and `SHA256SUMS` (`spec/snapshot.md` 1, 2).
+//! Snapshot archives: a gzip tar of `meta.json`, `state.bin` and `SHA256SUMS` (`spec/snapshot.md`
+//! 1, 2).
 //!
 //! Raft snapshots, `snapshot save` and backups all use this format. Reading and writing are
 //! streaming, so `state.bin` never has to fit in memory.

@@ -14,7 +14,8 @@ const SMALL_MEMBER_MAX: u64 = 1 << 20;
 /// 200. Zeros compress about 1000:1, real states 3:1 to 20:1.
 const DECOMPRESSION_LIMIT: Bounds = Bounds { free: 1 << 30, per_byte: 200 };
 
-/// A decompression limit: `free` bytes are always allowed, or `per_byte` times the compressed size.
+/// A decompression limit. The output may grow to `min_bytes` or to `max_ratio` times the compressed
+/// size, whichever is larger.
 #[derive(Clone, Copy)]
 pub(super) struct Bounds {
     pub free: u64,

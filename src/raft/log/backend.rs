@@ -32,7 +32,7 @@ pub(crate) enum Change {
 pub(crate) struct Recovered {
     /// The vote.
     pub vote: Option<Vote>,
-    /// The default if none is stored.
+    /// The stored identity, or the default if there is none.
     pub identity: Identity,
     /// The last stored entry that is known to be committed.
     pub committed: Option<LogId>,
@@ -66,7 +66,7 @@ pub(crate) trait LogBackend: Send + 'static {
         Ok(false)
     }
 
-    /// Reclaims the disk space of purged entries. `left` is the size in bytes of the remaining
+    /// Reclaims the disk space of purged entries. `live_bytes` is the size of the remaining
     /// entries.
     fn shrink(&mut self, _left: u64) -> io::Result<()> {
         Ok(())

@@ -1,8 +1,10 @@
-//! The commit index across restarts. A server that starts without a leader applies its log up to here and serves stale reads.
+//! Persists the commit index across restarts. A server that starts without a leader applies its log
+//! up to that index and serves stale reads.
 //!
-//! Each log record carries the commit index from when it was written, which never covers the last writes. The file
-//! `committed` has the latest value. It is written before the entries are applied, so it survives `kill -9`, and it is synced
-//! only at a clean stop: after a power loss it may be old or unreadable, and the records are the fallback.
+//! Each log record carries the commit index from when it was written, which never covers the last
+//! writes. The file `committed` has the latest value. It is written before the entries are applied,
+//! so it survives `kill -9`. It is synced only on a clean shutdown: after a power loss it may be
+//! old or unreadable, and the records are the fallback.
 //!
 //! Layout: log ID (16 bytes), Unix time in milliseconds (u64), CRC-32 of both.
 
@@ -74,9 +76,10 @@ impl CommitFile {
 
 /// Finds the last stored entry that is known to be committed.
 ///
-/// A quorum can commit entries before this server has written them, so a stored commit index may be ahead of the stored log,
-/// whose tail may even consist of entries that were about to be truncated. A commit index therefore only counts for entries
-/// of its own term: they come from the same leader.
+/// A quorum can commit entries before this server has written them, so a stored commit index may be
+/// ahead of the stored log, whose tail may even consist of entries that were about to be truncated.
+/// A commit index therefore only counts for entries of its own term, which come from the same
+/// leader.
 #[derive(Default)]
 pub(super) struct CommitFinder {
     /// Highest commit index by term.

@@ -133,8 +133,8 @@ fn remove_unfinished(dir: &Path) -> bool {
     unfinished.map(fs::remove_file).filter(Result::is_ok).count() > 0
 }
 
-/// Removes sled's settings file if its checksum is wrong, and returns true if it did. sled never syncs that file, and writes
-/// it again from our constants when it is missing.
+/// Removes sled's settings file if its checksum is wrong, and returns whether it did. sled never
+/// syncs that file, and recreates it from our constants when it is missing.
 fn remove_torn_settings(dir: &Path) -> bool {
     let path = dir.join("conf");
     let Ok(bytes) = fs::read(&path) else { return false };
@@ -142,8 +142,8 @@ fn remove_torn_settings(dir: &Path) -> bool {
     !intact && fs::remove_file(path).is_ok()
 }
 
-/// Creates an empty database unless `dir` has one. sled cannot open a file whose first write was torn, so the file gets its
-/// name only when it is durable.
+/// Creates an empty database unless `dir` has one. sled cannot open a file whose first write was
+/// torn, so the file is renamed into place only once it is durable.
 fn create_db(dir: &Path) -> io::Result<()> {
     // Without the lock, a second process could replace the database of the first.
     let lock = File::open(dir)?;
@@ -378,7 +378,8 @@ impl DiskLog {
         let (mut last, mut vote) = (self.mark.last, self.mark.vote);
         let mut writes = DbWrites::new(&db, &self.file);
         if let Some(alone) = vote.filter(|_| self.mark.vote_only_here) {
-            // The vote in the mark overrides the database, so it must be moved there before a newer one is written.
+            // The vote in the mark overrides the database, so it must be moved to the database
+            // before a newer one is written.
             db.insert(VOTE, codec::encode_vote(&alone)).map_err(sled_error)?;
             writes.sync()?;
             self.mark.write(last, vote)?;
@@ -748,7 +749,8 @@ fn recover(
         }
         let whole = match whole {
             Ok(whole) => whole,
-            // Purging can stop between the parts of a large entry. If needed entries are affected, they are found missing.
+            // Purging can stop between the parts of a large entry. If that affects entries that are
+            // still needed, they are reported as missing below.
             Err(_) if found.purged.is_some_and(|purged| first <= purged.index) => return Ok(true),
             Err(record_error) => {
                 broken = Some((first, record_error));
@@ -840,7 +842,8 @@ fn truncate(writes: &mut DbWrites<'_>, dir: &Path, last: Option<u64>, committed:
     remove_from(writes, record::key(last.map_or(0, |last| last + 1), 0))?;
     let Some(last) = last else { return Ok(()) };
     let Some(first) = record_of(db, last)? else { return Ok(()) };
-    // A record in several parts has one entry, so there is nothing to cut. If it is purged, its first parts may be gone.
+    // A multi-part record has a single entry, so there is nothing to cut. If it is purged, its
+    // first parts may be gone.
     if !db.contains_key(record::key(first, 0)).map_err(sled_error)? {
         return Ok(());
     }

@@ -66,7 +66,8 @@ impl Journal {
             // would need a metadata update.
             io::copy(&mut io::repeat(0).take(SIZE as u64), &mut &file)?;
         }
-        // A process that was killed may have left its last write unsynced, and what is read now counts as durable.
+        // A process that was killed may have left its last write unsynced, and whatever is read now
+        // counts as durable.
         sync::all(&file)?;
         // After a clean shutdown the journal is empty, so avoid allocating a buffer for it.
         let mut content = vec![0; if Journal::is_clear(path)? { 0 } else { SIZE }];
@@ -85,7 +86,8 @@ impl Journal {
             let ahead = number(slot).wrapping_sub(next);
             (1..SIZE as u64).contains(&ahead) && read(slot).is_some()
         };
-        // Only a block that contains the first byte of such a number can contain the start of its slot.
+        // Only a block that contains the first byte of a later sequence number can contain the
+        // start of its slot.
         let leading = [next, next.wrapping_add(SIZE as u64)].map(|number| number.to_be_bytes()[0]);
         let has_later = |start: usize| {
             let range = start..(start + BLOCK).min(SIZE - HEAD);
@@ -153,8 +155,9 @@ impl Journal {
     /// # Errors
     /// Returns an error if I/O fails, in which case the records remain.
     pub fn clear(&mut self) -> io::Result<()> {
-        // Only the first number changes. A disk writes sectors atomically but not blocks, and a block of zeros that was torn
-        // would leave the start of the journal valid and corrupt the rest.
+        // Only the first sequence number changes. A disk writes sectors atomically but not blocks,
+        // and a torn block of zeros would leave the start of the journal valid and corrupt the
+        // rest.
         let mut first = first_block(&self.file)?;
         first.memory[first.start..][..8].fill(0);
         self.write(first.bytes(), 0)?;

@@ -37,7 +37,8 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// Opens or creates the mark. A corrupt mark is an error, because lost writes could not be detected without it.
+    /// Opens or creates the mark. A corrupt mark is an error, because lost writes could not be
+    /// detected without it.
     pub fn open(path: &Path) -> Result<Mark, RaftError> {
         let access = |error: io::Error| RaftError::access(path, error);
         let mut file = File::options()

@@ -243,7 +243,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        // openraft applies the entries after this returns, so a restart never serves an older state than was visible.
+        // openraft applies the entries after this returns, so a restart never serves an older state
+        // than was already visible.
         if let Some(id) = committed.filter(|_| committed > self.0.writer.committed()) {
             self.0.source.store_committed(&id);
         }

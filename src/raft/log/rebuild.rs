@@ -52,7 +52,7 @@ pub(super) fn recover(dir: &Path) -> io::Result<()> {
 }
 
 impl DiskLog {
-    /// Rewrites the log if that reclaims enough space. `left` is the size in bytes of the remaining
+    /// Rewrites the log if that reclaims enough space. `live_bytes` is the size of the remaining
     /// entries.
     pub(super) fn rebuild(&mut self, left: u64) -> io::Result<()> {
         let dir = self.shared.dir.clone();
@@ -92,7 +92,8 @@ impl DiskLog {
         sync_parent(&dir)?;
         let opened = open_db(&dir)?;
         self.journal = open_journal(&dir, &opened)?;
-        // The journal is a new file, and its name must be durable before a write to it is acknowledged.
+        // The journal is a new file, and its name must be durable before a write to it is
+        // acknowledged.
         sync::path(&dir)?;
         *db = Some(opened);
         self.file = File::options().write(true).open(dir.join("db"))?;
@@ -133,7 +134,8 @@ impl DiskLog {
             mark.save_vote_in_place(&vote)?;
         }
         mark.lower(self.mark.last)?;
-        // The open descriptor stays valid. Without hard links, the commit index comes from the records until a restart.
+        // The open descriptor stays valid. Without hard links, the commit index comes from the
+        // records until a restart.
         let _ = fs::hard_link(self.shared.dir.join(committed::FILE_NAME), new.join(committed::FILE_NAME));
         sync::path(new)
     }

@@ -563,7 +563,7 @@ fn a_corrupt_mark_stops_the_start() {
     for bad in [&flipped[..], &good[..30], &[0; 64], &[9; 64]] {
         let copy = crashed(dir.path());
         std::fs::write(copy.path().join("end"), bad).unwrap();
-        // a failed start must not repair the mark for the next one
+        // A failed start must not repair the mark for the next one.
         for _ in 0..2 {
             let error = open_error(copy.path());
             assert!(error.contains("end is corrupt"), "{bad:?}: {error}");

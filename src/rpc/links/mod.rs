@@ -71,7 +71,7 @@ impl RaftLinks {
     }
 
     /// Creates links that announce this server's ID and address in the handshake
-    /// ([`super::Service::met`]).
+    /// ([`super::Service::on_server_connected`]).
     pub fn with_identity(lookup: Lookup, settings: ConnectionSettings, id: &str, address: SocketAddr) -> RaftLinks {
         RaftLinks::build(lookup, settings, Identity { id: id.to_owned(), address: address.to_string() })
     }

@@ -215,7 +215,8 @@ pub async fn write_chunks<W: AsyncWrite + Unpin>(writer: &mut W, archive: File) 
     }
 }
 
-/// Reads the chunks of a snapshot as one stream. An end of the connection before the last chunk is an error.
+/// Reads the chunks of a snapshot as one stream. It is an error if the connection ends before the
+/// last chunk.
 pub struct Chunks<R> {
     reader: R,
     /// Bytes remaining in the current chunk.

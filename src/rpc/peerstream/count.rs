@@ -1,5 +1,6 @@
-//! Counts the values in an encoded resource before it is decoded. An empty protobuf message takes two bytes on the wire and up to
-//! two kilobytes in memory, so the message size limit does not bound the memory.
+//! Counts the values in an encoded resource before it is decoded. An empty protobuf message takes
+//! two bytes on the wire and up to two kilobytes in memory, so the message size limit does not
+//! bound the memory.
 
 use prost::encoding::decode_varint;
 use std::fmt;
@@ -93,7 +94,8 @@ impl Counts {
                 }
                 (Part::Service, 11) => self.add(content, Part::Proxy)?,
                 (Part::Service, 12) => self.add(content, Part::Connect)?,
-                // Proxy settings and check definitions nest freely and are not imported: assume the worst case.
+                // Proxy settings and check definitions nest freely and are not imported: assume the
+                // worst case.
                 (Part::Proxy, 5..) | (Part::Check, 10) => self.fields += content.len() / 2,
                 _ => {}
             }

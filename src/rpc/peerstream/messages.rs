@@ -81,7 +81,8 @@ pub struct Request {
     pub error: Option<Rejection>,
 }
 
-/// `google.rpc.Status` without its details, which are skipped: a peer could repeat them millions of times before it authenticates.
+/// `google.rpc.Status` without its details, which are skipped: a peer could repeat them millions of
+/// times before it authenticates.
 #[derive(Clone, PartialEq, Message)]
 pub struct Rejection {
     /// The gRPC status code.

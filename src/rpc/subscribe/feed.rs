@@ -308,7 +308,8 @@ fn field(tag: u32, contents: &[u8], into: &mut BytesMut) {
     into.put_slice(contents);
 }
 
-/// `Event { index, ServiceHealth { Register, instance } }`; the operation is the default and left out.
+/// Encodes `Event { index, ServiceHealth { Register, instance } }`. The operation is the default
+/// and is omitted.
 fn registered(index: Index, instance: &[u8]) -> Bytes {
     let mut update = BytesMut::with_capacity(instance.len() + 8);
     field(2, instance, &mut update);

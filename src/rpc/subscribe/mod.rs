@@ -34,7 +34,8 @@ use tonic::{Request, Response, Status};
 /// The method of event streams.
 const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
 
-/// Maximum subscription request. It needs no token, and its strings are held for as long as the stream is open.
+/// Maximum size of a subscription request. It needs no token, and its strings are held for as long
+/// as the stream is open.
 const MAX_SUBSCRIPTION_BYTES: usize = 16 << 10;
 
 /// Maximum concurrent streams per connection. An agent opens one per watched service.

@@ -346,7 +346,7 @@ async fn client_agents_can_read_peer_trust_bundles_over_grpc() {
     let response =
         call(&served, "secret", "TrustBundleListByService", b"\x0a\x03web").await.expect("the call succeeds");
     assert_eq!(response.metadata().get("index").map(|index| index.as_bytes()), Some(&b"7"[..]));
-    // the index, then a bundle: domain, name of the peer, one root
+    // The index, then a bundle: trust domain, peer name, one root.
     assert_eq!(&response.into_inner()[..], b"\x08\x07\x12\x0d\x0a\x02td\x12\x04west\x22\x01R");
     for (token, method, message, code) in [
         ("wrong", "TrustBundleListByService", &b"\x0a\x03web"[..], Code::PermissionDenied),

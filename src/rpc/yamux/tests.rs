@@ -298,7 +298,7 @@ async fn unread_data_applies_backpressure() {
     let mut bytes = vec![0; 100_000];
     within(stream.read_exact(&mut bytes)).await.unwrap();
     assert_eq!(bytes, vec![7; 100_000]);
-    // the rest of the frame that was being written, and a further one
+    // The rest of the frame that was being written, and one more.
     within(stream.read_exact(&mut bytes[..1000])).await.unwrap();
     assert_eq!(session.ended(), None);
     drop(stream);

@@ -34,7 +34,7 @@ impl Replication {
         self.status.lock().running = false;
     }
 
-    /// Records a successful round. `note` updates the status of the replicated kind.
+    /// Records a successful round. `update` sets the status of the replicated kind.
     pub(crate) fn succeeded(&self, note: impl FnOnce(&mut AclReplicationStatus)) {
         let mut status = self.status.lock();
         status.last_success = Timestamp::now();

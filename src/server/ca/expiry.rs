@@ -60,8 +60,7 @@ impl Validity {
         }
     }
 
-    /// Returns true if a root with this validity is due for rotation. `leaf` is the leaf TTL in
-    /// seconds.
+    /// Returns true if a root with this validity is due for rotation.
     fn needs_rotation(self, leaf: i64, now: i64) -> bool {
         let part = (self.to - self.from) * 2 / 5;
         self.to - now < ROTATE_BEFORE_SECS.min(part).max(2 * leaf)

@@ -208,7 +208,8 @@ impl Signer {
         let parsed = ParsedCert::from_der(&der)?;
         let mut request = Request {
             raw_subject: Some(parsed.subject.to_vec()),
-            // Leaves carry this as their authority key identifier, and OpenSSL and BoringSSL match the two.
+            // Leaves carry this as their authority key identifier, and OpenSSL and BoringSSL match
+            // the two.
             key_id: parsed.key_id.map(<[u8]>::to_vec),
             serial: serial.to_be_bytes().to_vec(),
             uris: parsed.uris().into_iter().map(str::to_owned).collect(),

@@ -48,7 +48,7 @@ impl Endpoint for ConnectCaSignIntermediate {
 }
 
 /// Runs one blocking query for the primary's roots, then renews the intermediate if needed and
-/// stores the roots. `seen` is the index of the previous result.
+/// stores the roots. `last_index` is the index of the previous result.
 ///
 /// # Errors
 /// Returns an error if the primary datacenter is unreachable or rejects a request.
@@ -58,7 +58,7 @@ pub(crate) async fn follow_primary(server: &Server, seen: &mut Index) -> Result<
     let query = QueryOptions { min_query_index: *seen, max_query_time: wait, token, ..QueryOptions::default() };
     let roots = server.call_primary::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
     let index = roots.meta.index;
-    // a primary that lists the root in use has at least reached the rotation to it
+    // A primary that lists the root in use has at least reached the rotation to it.
     let loses_data = |_| adopted(server).is_some_and(|local| !roots.roots.iter().any(|root| root.id == local.root.id));
     rollback::verify(server, Replicated::CaRoots, index, loses_data).await?;
     ensure(server, &roots).await?;

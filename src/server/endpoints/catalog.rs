@@ -38,7 +38,8 @@ impl Endpoint for CatalogRegister {
             authorize_register(&args, &Owners { state: &state, authorizer: &authorizer })?;
             let is_empty = args.service.is_none() && args.checks.iter().flatten().next().is_none();
             if is_empty && !authorizer.allows(Resource::Node, Access::Write, &args.node) {
-                // It passed only because it leaves the node as it is. Consul accepts that too, but it needs no log entry.
+                // The request was authorized only because it leaves the node as it is. Consul
+                // accepts that too, but it needs no log entry.
                 return Ok(());
             }
             drop(state);

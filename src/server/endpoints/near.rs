@@ -11,8 +11,9 @@ pub(crate) fn sorts_by_distance(source: &QuerySource) -> bool {
     !source.node.is_empty()
 }
 
-/// Sorts rows by the round trip from the source node, nearest first; rows of nodes without a coordinate go last and keep
-/// their order. Does nothing without a source node, for a source in another datacenter, or when the source has no coordinate.
+/// Sorts rows by the round-trip time from the source node, nearest first. Rows of nodes without a
+/// coordinate go last and keep their order. Does nothing without a source node, for a source in
+/// another datacenter, or when the source has no coordinate.
 pub(crate) fn sort_by_distance<T>(
     cx: &ReadContext<'_>,
     source: &QuerySource,

@@ -1,4 +1,5 @@
-//! `Operator.*`: raft configuration, autopilot, usage (`spec/semantics.md` 13.4, 14; `spec/http-api.md` 3.14).
+//! `Operator.*`: Raft configuration, autopilot and usage (`spec/semantics.md` 13.4, 14;
+//! `spec/http-api.md` 3.14).
 
 use crate::endpoints::kvs::RAFT_APPLY;
 use crate::reads::Body;

@@ -42,17 +42,18 @@ impl Owners<'_> {
         stored.map_or(Ok(()), |stored| self.stored(Resource::Service, &stored.service))
     }
 
-    /// Returns whether `check` changes only the status and output of a stored check, and the caller has `node:write`
-    /// and `service:read`.
+    /// Returns whether `check` changes only the status and output of a stored check, and the caller
+    /// has `node:write` and `service:read`.
     ///
-    /// An agent needs this once the token of a service is gone. `node:write` already decides the health of every instance on
-    /// the node, because it may remove their checks and add failing node checks.
+    /// An agent needs this once the token of a service is gone. `node:write` already decides the
+    /// health of every instance on the node, because it may remove their checks and add failing
+    /// node checks.
     pub(crate) fn may_update_status(&self, node: &str, check: &HealthCheck) -> bool {
         self.authorizer.allows(Resource::Node, Access::Write, node)
             && self.state.check(node, &check.check_id).is_some_and(|stored| {
                 let (status, output) = (check.status.clone(), check.output.clone());
                 let updated = HealthCheck { status, output, ..HealthCheck::clone(&stored) };
-                // `same_check` ignores these fields
+                // `same_check` ignores these fields.
                 let displayed = |row: &HealthCheck| (row.interval.clone(), row.timeout.clone(), row.exposed_port);
                 self.authorizer.allows(Resource::Service, Access::Read, &stored.service_name)
                     && same_check(check, &updated)

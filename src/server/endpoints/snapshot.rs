@@ -57,7 +57,8 @@ impl Server {
             let archive: Archive = tribune_env::read_file(saved.file)?;
             return Ok(SnapshotReply { meta: self.meta(saved.index, false, &request.token), archive: Some(archive) });
         }
-        // A new cluster may not have raised its version yet, and would reject an archive that it can read.
+        // A new cluster may not have raised its version yet, and would reject an archive that it
+        // can read.
         crate::cluster_version::raise(self).await;
         self.raft().restore_snapshot(archive).await?;
         self.restart_leader_tasks();

@@ -87,7 +87,7 @@ impl Endpoint for TxnRead {
     }
 }
 
-/// Rejects a transaction with too many operations, or one that lists the same keys again and again.
+/// Rejects a transaction with too many operations, or one that lists the same keys repeatedly.
 fn check_size(ops: &[TxnOp]) -> Result<()> {
     check_op_count(ops.len()).inspect_err(|_| limits::TXN_OPERATIONS.exceeded())?;
     let trees = ops.iter().filter_map(|op| op.kv.as_ref()).filter(|op| op.verb == KvOp::GetTree);
@@ -99,7 +99,8 @@ fn check_size(ops: &[TxnOp]) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether an operation can change the state. Deleting an unknown session cannot, and needs no permission.
+/// Returns whether an operation can change the state. Deleting an unknown session cannot, and needs
+/// no permission.
 fn changes_state(state: &Snapshot, op: &TxnOp) -> bool {
     match op {
         TxnOp { kv: None, node: None, service: None, check: None, session: Some(op), .. } => {
@@ -117,7 +118,8 @@ fn returns_rows(op: &TxnOp) -> bool {
     }
 }
 
-/// Runs a transaction on a snapshot, without changing the state, and returns what the caller may see of it.
+/// Runs a transaction on a snapshot, without changing the state, and returns the results that the
+/// caller may read.
 ///
 /// # Errors
 /// Returns an error with status 413 if the results repeat more than [`MAX_REPEATED_BYTES`].

@@ -51,7 +51,7 @@ async fn secondary(server: &Server) {
         match ca::follow_primary(server, &mut seen).await {
             Ok(()) => backoff.reset(),
             Err(error) => {
-                // the index may belong to a state that the primary has lost
+                // The index may belong to a state that the primary has lost.
                 seen = 0;
                 if rollback::wait_if_paused(server, Replicated::CaRoots).await {
                     continue;

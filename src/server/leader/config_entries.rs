@@ -73,7 +73,8 @@ async fn round(server: &Server, last: Index, apply: &mut TokenBucket) -> Result<
     Ok(remote.meta.index)
 }
 
-/// Returns whether replication would delete an entry, or store one that was last written at or before `highest`.
+/// Returns whether replication would delete an entry, or store one that was last written at or
+/// before `highest`.
 fn loses_data(local: &[Arc<ConfigEntry>], remote: &[Arc<ConfigEntry>], highest: Index) -> bool {
     let (local, remote) = (by_name(local), by_name(remote));
     local.keys().any(|name| !remote.contains_key(name))

@@ -1,9 +1,10 @@
 //! Dead server cleanup (`spec/semantics.md` 14.5).
 //!
-//! A failed voter is removed as soon as it has a replacement, and otherwise after `dead_server_timeout`, so that a server
-//! that restarts or is briefly cut off keeps its vote. It has a replacement if the cluster has more voters than its *voter
-//! target*. That does not depend on whether the new server came before or after the failure, and the target is replicated,
-//! so it does not depend on which leader saw either event.
+//! A failed voter is removed as soon as it has a replacement, and otherwise after
+//! `dead_server_timeout`, so that a server that restarts or is briefly cut off keeps its vote. It
+//! has a replacement if the cluster has more voters than its *voter target*. That does not depend
+//! on whether the new server came before or after the failure, and the target is replicated, so it
+//! does not depend on which leader saw either event.
 
 use crate::Server;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,16 +15,20 @@ use tribune_state::WatchSet;
 use tribune_types::operator::AutopilotConfig;
 use tribune_types::{Index, Result};
 
-/// A server that responded to this leader within this time is not dead, whatever gossip reports: it may just have moved.
+/// A server that responded to this leader within this time is not dead, whatever gossip reports: it
+/// may just have moved.
 const MAX_CONTACT_AGE: Duration = Duration::from_secs(5);
 
-/// Smallest voter target. Two voters tolerate no failure either, so removing one of three early gains nothing.
+/// Smallest voter target. Two voters tolerate no failure either, so removing one of three early
+/// gains nothing.
 const MIN_VOTER_TARGET: usize = 3;
 
-/// How long the Raft configuration must be unchanged before a cluster without `bootstrap_expect` gets its first target.
+/// How long the Raft configuration must be unchanged before a cluster without `bootstrap_expect`
+/// gets its first target.
 const FORMATION_PERIOD: Duration = Duration::from_secs(15);
 
-/// How long the Raft configuration must be unchanged before additional voters count as growth instead of replacements.
+/// How long the Raft configuration must be unchanged before additional voters count as growth
+/// instead of replacements.
 const GROWTH_PERIOD: Duration = Duration::from_secs(300);
 
 /// A server that may have to be removed.
@@ -52,10 +57,12 @@ struct ClusterSize {
 impl ClusterSize {
     /// Returns the number of voters that the cluster is meant to have.
     fn target(self) -> usize {
-        // An even voter adds no fault tolerance, so it is a replacement unless `bootstrap_expect` requires it.
+        // An even voter adds no fault tolerance, so it is a replacement unless `bootstrap_expect`
+        // requires it.
         let odd_voters = self.voters.saturating_sub(1) | 1;
         let observed = match self.stored {
-            // More voters than expected may be replacements that an older leader has not cleaned up.
+            // More voters than expected may be replacements that an older leader has not cleaned
+            // up.
             0 if self.expect > 0 => odd_voters.min(self.expect),
             0 => odd_voters,
             // Rounding up keeps a target of five while one of the five is being replaced.
@@ -66,7 +73,8 @@ impl ClusterSize {
         observed.max(grown).max(configured).max(MIN_VOTER_TARGET)
     }
 
-    /// Returns the target to replicate, or zero while servers are still joining a cluster formed with `bootstrap`.
+    /// Returns the target to replicate, or zero while servers are still joining a cluster formed
+    /// with `bootstrap`.
     fn target_to_store(self) -> usize {
         let forming = self.stored == 0 && self.expect == 0 && self.unchanged_for < FORMATION_PERIOD;
         if forming || (self.stored == 0 && self.voters < MIN_VOTER_TARGET) { 0 } else { self.target() }
@@ -104,7 +112,8 @@ impl MissingServers {
         self.since.get(id).is_some_and(|since| now.saturating_duration_since(*since) >= timeout)
     }
 
-    /// Returns the `surplus` voters that have been missing longest, and the servers whose `timeout` has expired.
+    /// Returns the `surplus` voters that have been missing longest, and the servers whose `timeout`
+    /// has expired.
     fn removable(
         &self,
         now: Instant,
@@ -215,7 +224,7 @@ pub(super) fn track_missing_servers(server: &Server, missing: &mut MissingServer
 
 /// Removes dead servers from Raft and force-leaves them in gossip.
 ///
-/// Servers without a replacement are only removed if `overdue_too` is set.
+/// Servers without a replacement are only removed if `include_overdue` is set.
 pub(super) async fn remove(
     server: &Server,
     settings: &AutopilotConfig,

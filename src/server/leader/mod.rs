@@ -94,7 +94,8 @@ async fn lead(server: &Server) {
         tracing::error!(target: "agent.server", error = %error.message, "failed to initialize acls");
         return;
     }
-    // A lone server need not wait for other servers, so its clients never see an old cluster version.
+    // A lone server need not wait for other servers, so its clients never see an old cluster
+    // version.
     if server.raft().configuration().1.len() == 1 {
         crate::cluster_version::raise(server).await;
     }

@@ -130,7 +130,8 @@ async fn reap(server: &Server, node: &str) -> bool {
     if row.id == server.config().node_id {
         return true;
     }
-    // It is this leader that is cut off from gossip, for example after a start without join addresses.
+    // It is this leader that is cut off from gossip, for example after a start without join
+    // addresses.
     if server.raft().responded_recently(&row.id) {
         return false;
     }

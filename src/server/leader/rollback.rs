@@ -1,15 +1,18 @@
 //! Pauses replication in a secondary datacenter when the primary has lost state.
 //!
-//! Replication deletes whatever the primary does not have. So the secondary records, in its replicated system metadata, the
-//! highest index that it has seen for each kind of data, and two values that a snapshot restores and a new cluster generates
-//! afresh: the CA's trust domain and the creation time of the anonymous token. These reveal a rebuilt primary even after its
-//! index has overtaken the old one. Existing RPCs return both, so this also works with a Consul primary.
+//! Replication deletes whatever the primary does not have. So the secondary records, in its
+//! replicated system metadata, the highest index that it has seen for each kind of data, and two
+//! values that a snapshot restores and a new cluster generates afresh: the CA's trust domain and
+//! the creation time of the anonymous token. These reveal a rebuilt primary even after its index
+//! has overtaken the old one. Existing RPCs return both, so this also works with a Consul primary.
 //!
-//! A pause is recorded too. A restore raises the primary's Raft index, so the next write passes the old index without bringing
-//! anything back. A pause therefore ends only when the primary's rows include everything that the secondary has, or when an
-//! operator accepts the primary, which replaces the records with its current values. Records are never absent after that.
+//! A pause is recorded too. A restore raises the primary's Raft index, so the next write passes the
+//! old index without bringing anything back. A pause therefore ends only when the primary's rows
+//! include everything that the secondary has, or when an operator accepts the primary, which
+//! replaces the records with its current values. Records are never absent after that.
 //!
-//! All replication queries go to the primary's leader, because a lagging follower would look like a rollback.
+//! All replication queries go to the primary's leader, because a lagging follower would look like a
+//! rollback.
 
 use crate::{Endpoint, Server, ca};
 use futures::future::BoxFuture;
@@ -81,7 +84,8 @@ pub(crate) struct Pauses {
     reasons: Mutex<BTreeMap<Replicated, String>>,
     /// Kinds whose next response may be older than the index that an operator accepted.
     in_flight: Mutex<BTreeSet<Replicated>>,
-    /// Shared while the records are compared with the primary, and exclusive while an operator replaces them.
+    /// Shared while the records are compared with the primary, and exclusive while an operator
+    /// replaces them.
     records: RwLock<()>,
 }
 
@@ -119,7 +123,8 @@ impl Server {
     }
 }
 
-/// Returns the system metadata key of a record. It contains the primary's name, which an operator may change.
+/// Returns the system metadata key of a record. It contains the primary's name, which an operator
+/// may change.
 fn key(server: &Server, name: &str) -> String {
     format!("replication/{}/{name}", server.acl().primary_datacenter)
 }
@@ -145,7 +150,7 @@ fn is_mesh_disabled(error: &Error) -> bool {
 
 /// Returns the primary's trust domain, or `None` if it has no CA.
 async fn trust_domain(server: &Server) -> Result<Option<String>> {
-    // without a token, because an empty primary does not know the replication token
+    // No token is sent, because an empty primary does not know the replication token.
     match server.call_primary::<ConnectCaRoots>(DcRequest::default()).await {
         Ok(roots) if !roots.trust_domain.is_empty() => Ok(Some(roots.trust_domain)),
         Ok(_) if expected(server, TRUST_DOMAIN).is_some() => {
@@ -161,7 +166,8 @@ fn creation_time(token: &AclToken) -> String {
     token.create_time.since(Timestamp::from_unix(0)).0.to_string()
 }
 
-/// Returns when the primary's anonymous token was created, or `None` if the replication token cannot read it.
+/// Returns when the primary's anonymous token was created, or `None` if the replication token
+/// cannot read it.
 async fn anonymous_token_time(server: &Server) -> Result<Option<String>> {
     if !server.acl().enabled {
         return Ok(None);
@@ -187,18 +193,21 @@ async fn current(server: &Server, name: &str) -> Result<Option<String>> {
     if name == TRUST_DOMAIN { trust_domain(server).await } else { anonymous_token_time(server).await }
 }
 
-/// Returns an identifying value as the replicated data has it. This covers data from a version that stored no records.
+/// Returns an identifying value as the replicated data has it. This covers data from a version that
+/// stored no records.
 fn replicated(server: &Server, name: &str) -> Option<String> {
     let domain = ca::adopted_trust_domain(server);
     if name == TRUST_DOMAIN {
         return domain;
     }
-    // The trust domain is preferred: replication does not update the token if only its creation time differs.
+    // The trust domain is preferred: replication does not update the token if only its creation
+    // time differs.
     let (_, token) = server.store().snapshot().acl_token(&mut WatchSet::none(), ANONYMOUS_ACCESSOR);
     token.filter(|_| domain.is_none()).map(|token| creation_time(&token))
 }
 
-/// Returns the value that the primary must have. An empty record means that an operator accepted a primary without one.
+/// Returns the value that the primary must have. An empty record means that an operator accepted a
+/// primary without one.
 fn expected(server: &Server, name: &str) -> Option<String> {
     recorded(server, name).or_else(|| replicated(server, name)).filter(|value| !value.is_empty())
 }
@@ -244,10 +253,12 @@ async fn pause_for_new_state(server: &Server, kind: Replicated, changed: &str) -
     pause(server, kind, reason).await
 }
 
-/// Checks a response of the primary before anything is changed because of it, and records its index.
+/// Checks a response of the primary before anything is changed because of it, and records its
+/// index.
 ///
-/// `loses_data` receives the highest index seen so far. It returns whether applying the response would delete a row, or
-/// store one that was last written at or before that index. It is called only if the primary is in doubt.
+/// `loses_data` receives the highest index seen so far. It returns whether applying the response
+/// would delete a row, or store one that was last written at or before that index. It is called
+/// only if the primary may have lost state.
 ///
 /// # Errors
 /// Returns an error if replication of this kind is paused or the primary cannot be queried. The
@@ -269,10 +280,12 @@ pub(crate) async fn verify(
     if pauses.in_flight.lock().remove(&kind) && index < highest {
         return Err(Error::new("the response may be older than the state that an operator accepted"));
     }
-    // Every datacenter reports its federation state again, so an older snapshot of the same primary loses none.
+    // Every datacenter reports its federation state again, so an older snapshot of the same primary
+    // loses none.
     let is_exempt = kind == Replicated::FederationStates
         && (seen.is_none() || values.iter().any(|(name, _)| expected(server, name).is_some()));
-    // Without an index, only the replicated data shows where it came from: another kind may have just written the records.
+    // Without an index, only the replicated data shows where it came from: another kind may have
+    // just written the records.
     let is_unverified =
         seen.is_none() && !values.iter().any(|(name, value)| replicated(server, name).as_ref() == Some(value));
     if !is_exempt && (index < highest || is_unverified || is_paused(server, kind)) && loses_data(highest) {
@@ -294,13 +307,14 @@ pub(crate) async fn verify(
     Ok(())
 }
 
-/// After a failed round: if replication is paused, waits until another round is worthwhile and returns true.
+/// After a failed round: if replication is paused, waits until another round is worthwhile and
+/// returns true.
 ///
-/// No round starts while the primary is known to be a different one. Otherwise a restore between a round's query and
-/// [`verify`] would let the empty primary's response pass.
+/// No round starts while the primary is known to be a different one. Otherwise a restore between a
+/// round's query and [`verify`] would let the empty primary's response pass.
 pub(crate) async fn wait_if_paused(server: &Server, kind: Replicated) -> bool {
     let pauses = server.replication_pauses();
-    // the round may have failed earlier, because an empty primary rejects the replication token
+    // The round may have failed earlier, because an empty primary rejects the replication token.
     if !pauses.reasons.lock().contains_key(&kind) {
         let _records = pauses.records.read().await;
         let Ok(Identity::Changed(name)) = identify(server).await else { return false };
@@ -311,7 +325,7 @@ pub(crate) async fn wait_if_paused(server: &Server, kind: Replicated) -> bool {
         let _records = pauses.records.read().await;
         match identify(server).await {
             Ok(Identity::Consistent(_)) => return true,
-            // the primary may have been replaced again right after an operator accepted it
+            // The primary may have been replaced again right after an operator accepted it.
             Ok(Identity::Changed(name)) => drop(pause_for_new_state(server, kind, name).await),
             Err(_) => {}
         }
@@ -341,7 +355,8 @@ async fn current_index(server: &Server, kind: Replicated) -> Result<Index> {
 
 /// Returns the records that describe the primary as it is now.
 async fn current_records(server: &Server) -> Result<Vec<(&'static str, String)>> {
-    // The identity is read first. If the primary is replaced meanwhile, it does not match and replication pauses again.
+    // The identity is read first. If the primary is replaced meanwhile, it does not match and
+    // replication pauses again.
     let mut records = Vec::new();
     for name in [TRUST_DOMAIN, ANONYMOUS_TOKEN] {
         records.push((name, current(server, name).await?.unwrap_or_default()));

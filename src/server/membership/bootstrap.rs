@@ -1,5 +1,6 @@
-//! Decides when an empty server creates a cluster: with `bootstrap_expect` once enough empty servers
-//! are known, with `bootstrap` once it has looked for an existing cluster (`spec/semantics.md` 12.2).
+//! Decides when an empty server creates a cluster: with `bootstrap_expect` once enough empty
+//! servers are known, with `bootstrap` once it has looked for an existing cluster
+//! (`spec/semantics.md` 12.2).
 
 use crate::Server;
 use crate::membership::members::Member;

@@ -1,4 +1,5 @@
-//! Connects the Raft cluster ID with gossip, which uses it to keep clusters with the same datacenter name apart.
+//! Connects the Raft cluster ID with gossip, which uses it to keep clusters with the same
+//! datacenter name apart.
 
 use crate::Server;
 use std::collections::BTreeMap;

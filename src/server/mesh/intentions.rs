@@ -23,7 +23,8 @@ use tribune_types::{Error, Result, Timestamp};
 
 static APPLY: Sample = Sample::new("intention.apply");
 
-/// Maximum number of names in one `Intention.Match` request. Matching by source scans all intentions for each name.
+/// Maximum number of names in one `Intention.Match` request. Matching by source scans all
+/// intentions for each name.
 const MAX_MATCH_NAMES: usize = 256;
 
 /// Consul's `DataOrigin` value for intentions stored in config entries.

@@ -7,7 +7,8 @@ use tribune_mesh::budget::{Exceeded, MAX_REPEATED_BYTES};
 use tribune_mesh::resolve::{check_size, config_request, merge, resolve};
 use tribune_types::{CheckServiceNode, Index, NodeService, Result, ServiceNode};
 
-/// Central configuration that each proxy in a response may have without counting towards [`MAX_REPEATED_BYTES`], in bytes.
+/// Central configuration that each proxy in a response may have without counting towards
+/// [`MAX_REPEATED_BYTES`], in bytes.
 const FREE_BYTES_PER_PROXY: usize = 32 << 10;
 
 /// A result row that contains a service registration.
@@ -62,7 +63,7 @@ pub(crate) fn merge_central_config<T: Registered>(
     for row in rows {
         let Some(proxy) = row.proxy() else { continue };
         let request = config_request(&proxy);
-        // The first proxy is always completed, however large its entries are.
+        // The first proxy is always merged, however large its entries are.
         if repeated_bytes > MAX_REPEATED_BYTES {
             return Err(Exceeded::Repeated("the central configuration for each proxy").into());
         }

@@ -24,10 +24,12 @@ use tribune_mesh::{ConfigEntry, Kind};
 use tribune_state::{Command, Outcome, WatchSet};
 use tribune_types::{Error, Result};
 
-/// Runs the graph check for a config entry or intention command off the runtime threads, then proposes the command.
+/// Runs the graph check for a config entry or intention command off the runtime threads, then
+/// proposes the command.
 ///
-/// One such write is in flight at a time, so each is checked against the result of the previous one and the state machine need not
-/// repeat the check. A task holds the lock, because a caller that disconnects must not release it while its proposal is in flight.
+/// One such write is in flight at a time, so each is checked against the result of the previous one
+/// and the state machine need not repeat the check. A task holds the lock, because a caller that
+/// disconnects must not release it while its proposal is in flight.
 pub(crate) async fn propose_checked(server: &Server, mut command: Command) -> Result<Outcome> {
     let lock = Arc::clone(&server.inner.entry_writes).lock_owned().await;
     let failed = |error: tokio::task::JoinError| Error::new(format!("failed to write config entry: {error}"));

@@ -70,7 +70,8 @@ impl Server {
         super::address_for_peers(row)
     }
 
-    /// Checks an establishment secret before anything is proposed. The state machine checks it again, so it is used only once.
+    /// Checks an establishment secret before anything is proposed. The state machine checks it
+    /// again, so it is used only once.
     fn check_establishment(&self, peer_id: &str, secret: &str) -> Result<(), Error> {
         let state = self.store().snapshot();
         if !state.peering_with_id(peer_id).is_some_and(|peering| peering.is_active()) {

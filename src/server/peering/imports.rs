@@ -30,7 +30,8 @@ const WRITE_RATE: RateLimit = RateLimit { per_second: 200.0, burst: 2000.0 };
 /// Maximum number of checks per instance. A peer normally sends one.
 const MAX_CHECKS: usize = 64;
 
-/// Maximum size of the tags that the checks of one service copy from their instances, beyond the first check of each.
+/// Maximum size of the tags that the checks of one service copy from their instances, beyond the
+/// first check of each.
 const MAX_COPIED_TAG_BYTES: usize = 4 << 20;
 
 /// Resources above this size are decoded off the runtime threads.
@@ -250,8 +251,9 @@ fn copied_tag_bytes(instance: &CheckServiceNode) -> usize {
     tags * instance.checks.len().saturating_sub(1)
 }
 
-/// Leaves each node in the last instance on it, whose version wins, and only its name and ID in the others. The log entry then
-/// contains each node once, and servers of older versions, which write every copy in order, reach the same result.
+/// Leaves each node in the last instance on it, whose version wins, and only its name and ID in the
+/// others. The log entry then contains each node once, and servers of older versions, which write
+/// every copy in order, reach the same result.
 fn deduplicate_nodes(instances: &mut [CheckServiceNode]) {
     let mut references: BTreeMap<String, Arc<Node>> = BTreeMap::new();
     for instance in instances.iter_mut().rev() {
@@ -265,7 +267,8 @@ fn deduplicate_nodes(instances: &mut [CheckServiceNode]) {
     }
 }
 
-/// Returns the size of the fields of a node, which responses and snapshots repeat for each instance on it.
+/// Returns the size of the fields of a node, which responses and snapshots repeat for each instance
+/// on it.
 fn node_bytes(node: &Node) -> usize {
     let pairs = node.meta.iter().chain(&node.tagged_addresses).flatten().map(|(key, value)| key.len() + value.len());
     let locality = node.locality.iter().map(|locality| locality.region.len() + locality.zone.len());

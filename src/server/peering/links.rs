@@ -43,7 +43,7 @@ impl Links {
         self.0.lock().entry(id.to_owned()).or_default().clone()
     }
 
-    /// Removes the links of peerings that are not in `known`.
+    /// Removes the links of peerings that are not in `peerings`.
     pub fn retain(&self, known: &[Arc<Peering>]) {
         self.0.lock().retain(|id, _| known.iter().any(|row| row.id == *id));
     }

@@ -58,7 +58,8 @@ impl Server {
     /// # Errors
     /// Returns an error if the CA has not finished initializing.
     fn local_trust_domain(&self, state: &Snapshot) -> Result<String> {
-        // The configuration is committed before the first root, and a peering token without a root can never connect.
+        // The configuration is committed before the first root, and a peering token without a root
+        // can never connect.
         let has_root = !state.ca_roots(&mut WatchSet::none()).1.is_empty();
         let config = state.ca_config().filter(|config| has_root && !config.cluster_id.is_empty());
         let config = config.ok_or_else(|| Error::new("CA has not finished initializing"))?;

@@ -6,7 +6,7 @@ use tribune_acl::{Access, Authorizer, Base, Resource};
 use tribune_messages::requests::*;
 use tribune_types::Result;
 
-/// A request that can target a peer.
+/// A request with a peer name, which selects that peer's imported catalog instead of the local one.
 pub trait OfPeer: Clone {
     /// Returns the peer name, which is empty for the local cluster.
     fn peer(&self) -> &str;

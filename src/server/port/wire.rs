@@ -383,7 +383,8 @@ impl Server {
             Err(error) => return CallOutcome::Undecodable(error.to_string()),
         };
         if self.address::<M>(&mut args) {
-            // Encoding writes out the fields that the caller omitted, so the result needs a limit too.
+            // Encoding writes out the fields that the caller omitted, so the result needs a limit
+            // too.
             let bounds = Bounds { bytes: request_limit(M::NAME), ..Bounds::ANY };
             let mut addressed = Vec::new();
             if let Err(error) = msgpack::append_within(bounds, &mut addressed, &args) {

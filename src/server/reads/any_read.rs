@@ -93,7 +93,8 @@ pub trait AnyRead: Any + Send + Sync {
     /// See [`ReadEndpoint::shareable`].
     fn is_shareable(&self) -> bool;
 
-    /// Sets the target datacenter and returns true if the request changed. See [`Server::address`].
+    /// Sets the target datacenter and returns true if the request changed. See
+    /// [`Server::prepare_forwarding`].
     fn address(&mut self, server: &Server) -> bool;
 
     /// Evaluates the read against this server's latest state.

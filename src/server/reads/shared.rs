@@ -42,7 +42,8 @@ pub struct Entry {
     authorizer: Authorizer,
     read: Box<dyn AnyRead>,
     hash: u64,
-    /// Estimated memory of the request, in bytes. It counts towards the cache's size like the result.
+    /// Estimated memory of the request, in bytes. It counts towards the cache's size like the
+    /// result.
     request_bytes: usize,
     current: ArcSwapOption<Evaluated>,
     gate: Mutex<()>,

@@ -49,8 +49,8 @@ impl SingleFlight {
         call.response.clone().await
     }
 
-    /// Runs a shared blocking query until the index differs from `seen` or `deadline` passes. A
-    /// shared call may return before this caller's wait is over, in which case the query is
+    /// Runs a shared blocking query until the index differs from `min_index` or `deadline` passes.
+    /// A shared call may return before this caller's wait is over, in which case the query is
     /// repeated.
     ///
     /// # Errors
@@ -91,7 +91,7 @@ impl SingleFlight {
         V: Clone + Send + Sync + 'static,
     {
         let hash = self.hasher.hash_one(&key);
-        // Dropping a `Flight` takes the lock, so `found` must outlive the guard.
+        // Dropping a `Flight` takes the lock, so `existing` must outlive the guard.
         let found;
         {
             let mut running = self.running.lock();

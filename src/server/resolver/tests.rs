@@ -333,7 +333,7 @@ fn policies_and_identities_respect_their_datacenters() {
         datacenters: datacenters.iter().map(|name| (*name).to_owned()).collect(),
     };
     let node = |datacenter: &str| NodeIdentity { node_name: "n1".into(), datacenter: datacenter.into() };
-    // service identities, node identities, writes service web, writes node n1
+    // Service identities, node identities, may write service `web`, may write node `n1`.
     let cases = [
         (vec![], vec![], false, false),
         (vec![service(&[])], vec![], true, false),

@@ -58,7 +58,8 @@ impl Server {
         }
     }
 
-    /// Waits until this server has caught up as the leader, and either holds the lease or has been confirmed by a quorum.
+    /// Waits until this server has caught up as the leader, and either holds the lease or has been
+    /// confirmed by a quorum.
     async fn confirm(&self, always: bool) -> Result<()> {
         let raft = self.raft();
         let deadline = Instant::now() + self.config().rpc_hold_timeout;

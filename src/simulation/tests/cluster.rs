@@ -220,7 +220,7 @@ impl Cluster {
     /// Runs until `condition` holds.
     ///
     /// # Panics
-    /// If it does not hold within [`HEAL_TIMEOUT`].
+    /// Panics if it does not hold within [`HEAL_TIMEOUT`].
     pub fn expect(&mut self, what: &str, condition: impl FnMut(&mut Cluster) -> bool) {
         if !self.run_until(HEAL_TIMEOUT, condition) {
             let describe = |number: &usize| {

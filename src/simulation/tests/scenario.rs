@@ -45,7 +45,7 @@ pub struct Report {
 /// Runs the scenario of `seed`.
 ///
 /// # Panics
-/// If an invariant is violated.
+/// Panics if an invariant is violated.
 pub fn run(seed: u64) -> Report {
     let mut scenario = Scenario::bootstrap(Cluster::new(seed));
     for _ in 0..rng().random_range(1..=3) {

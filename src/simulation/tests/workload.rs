@@ -50,7 +50,8 @@ pub async fn use_registers(server: &Server, history: &RefCell<History>) {
             3..7 => write(server, history, key, Operation::Write(Some(value)), 0).await,
             7 => write(server, history, key, Operation::Write(None), 0).await,
             _ => {
-                // Values are unique, so comparing the modify index is the same as comparing the value.
+                // Values are unique, so comparing the modify index is the same as comparing the
+                // value.
                 let Some((expected, index)) = read(server, history, key).await else { continue };
                 write(server, history, key, Operation::Swap { expected, new: value, done: false }, index).await;
             }

@@ -25,7 +25,8 @@ use std::sync::Arc;
 use tribune_types::Index;
 use tribune_types::acl::{AclLink, AclPolicy, AclRole, AclToken, AuthMethod, BindingRule};
 
-/// Iterates over the distinct IDs of a batch read, in order. A repeated ID would repeat its row in the response.
+/// Iterates over the distinct IDs of a batch read, in order. A repeated ID would repeat its row in
+/// the response.
 fn distinct(ids: &[String]) -> impl Iterator<Item = &String> {
     let mut seen = HashSet::new();
     ids.iter().filter(move |id| seen.insert(lower(id)))

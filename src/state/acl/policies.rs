@@ -24,8 +24,8 @@ impl Tables {
 }
 
 impl Writer {
-    /// Validates policy links before a write and fills in current names. `missing` allows dangling
-    /// links.
+    /// Validates policy links before a write and fills in current names. `allow_missing` allows
+    /// dangling links.
     pub(super) fn checked_policies(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, PolicyError> {
         let name = |link: &AclLink| match self.tables.policy_name(&link.id) {
             Some(name) => Ok(AclLink { id: link.id.clone(), name: name.to_owned() }),

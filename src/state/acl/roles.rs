@@ -23,8 +23,8 @@ impl Tables {
 }
 
 impl Writer {
-    /// Validates role links before a write and fills in current names. `missing` allows dangling
-    /// links.
+    /// Validates role links before a write and fills in current names. `allow_missing` allows
+    /// dangling links.
     pub(super) fn checked_roles(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, RoleError> {
         let name = |link: &AclLink| match self.tables.role_name(&link.id) {
             Some(name) => Ok(AclLink { id: link.id.clone(), name: name.to_owned() }),

@@ -29,8 +29,8 @@ impl Tables {
 }
 
 impl Writer {
-    /// Charges what a check copies from its service. This happens when the entry is applied, because the service can change
-    /// between the leader's validation and the commit.
+    /// Charges what a check copies from its service. This happens when the entry is applied,
+    /// because the service can change between the leader's validation and the commit.
     pub fn charge_check(&self, budget: &mut CheckBudget, check: &HealthCheck) -> Result<(), CheckError> {
         match self.tables.service(&check.node, &check.service_id) {
             Some(service) if !budget.charge(service, 1) => Err(CheckError::OverBudget),

@@ -52,7 +52,8 @@ impl Writer {
     fn replace_service(&mut self, service: &str, instances: &[CheckServiceNode]) -> Result<(), ImportError> {
         let before: Vec<(String, String)> = self.instance_keys(service);
         let mut retained = BTreeSet::new();
-        // Writing a node touches every service on it, so only the last version of each node is written, and only once.
+        // Writing a node touches every service on it, so only the last version of each node is
+        // written, and only once.
         let latest: BTreeMap<_, &Node> =
             instances.iter().map(|instance| ((&instance.node.node, &instance.node.id), &*instance.node)).collect();
         let mut written = BTreeSet::new();
@@ -117,7 +118,8 @@ impl Snapshot {
     /// deleted.
     pub fn of_peer(&self, ws: &mut WatchSet, peer: &str) -> Snapshot {
         ws.depend_tables(&[Table::Peerings]);
-        // A catalog that never had a node leaves no trace in a snapshot. Ignore it, so that a restart does not change the index.
+        // A catalog that never had a node leaves no trace in a snapshot. Ignore it, so that a
+        // restart does not change the index.
         let catalog = self.tables().peerings.catalogs.get(&join(&[peer]));
         if let Some(slot) = catalog.filter(|slot| slot.value.indexes.table(Table::Nodes) > 0) {
             return Snapshot::of(slot.value.clone());

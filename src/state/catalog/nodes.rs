@@ -1,4 +1,5 @@
-//! The `nodes` table: identity and rename rules, removal with everything on the node (`spec/semantics.md` 5.3, 5.5).
+//! The `nodes` table: identity and rename rules, removal with everything on the node
+//! (`spec/semantics.md` 5.3, 5.5).
 
 use crate::storage::index::Table;
 use crate::storage::key::{join, lower, parts};

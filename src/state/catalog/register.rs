@@ -1,4 +1,5 @@
-//! Register and deregister: a node with services and checks in one command (`spec/semantics.md` 5.2, 5.4).
+//! Register and deregister: a node with services and checks in one command (`spec/semantics.md`
+//! 5.2, 5.4).
 
 use crate::catalog::checks::CheckError;
 use crate::catalog::nodes::{NodeError, request_node};

@@ -1,4 +1,5 @@
-//! The `services` table and its indexes by name, kind and mesh destination (`spec/semantics.md` 2.3, 5.5).
+//! The `services` table and its indexes by name, kind and mesh destination (`spec/semantics.md`
+//! 2.3, 5.5).
 
 use crate::catalog::nodes::{MissingNode, cas_matches};
 use crate::mesh::virtual_ips::VirtualIpsExhausted;

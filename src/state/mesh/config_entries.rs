@@ -1,8 +1,9 @@
 //! Config entries of the mesh (`spec/mesh.md` 1, 2).
 //!
-//! The graph check can cost far more than the entry's size, so the leader runs it ([`Snapshot::precheck`]) and records in the
-//! command which version of the entries it checked. The state machine repeats the check only if the entries have changed since,
-//! which takes a change of leader, or if the command comes from a version that did not check on the leader.
+//! The graph check can cost far more than the entry's size, so the leader runs it
+//! ([`Snapshot::precheck`]) and records in the command which version of the entries it checked. The
+//! state machine repeats the check only if the entries have changed since, which takes a change of
+//! leader, or if the command comes from a version that did not check on the leader.
 
 use crate::catalog::nodes::cas_matches;
 use crate::catalog::services::ServiceError;
@@ -92,8 +93,8 @@ impl Tables {
 }
 
 impl Snapshot {
-    /// Checks a config entry or intention command against this state, and marks it as checked. Other commands are left unchanged.
-    /// This can take seconds: call it off the runtime threads.
+    /// Checks a config entry or intention command against this state, and marks it as checked.
+    /// Other commands are left unchanged. This can take seconds: call it off the runtime threads.
     ///
     /// # Errors
     /// Returns an error if the entries would contradict each other or exceed a budget.
@@ -125,7 +126,8 @@ impl Writer {
         Ok(Outcome::Bool(true))
     }
 
-    /// Makes a change, after the graph check unless the leader has run it against the current entries.
+    /// Makes a change, after the graph check unless the leader has run it against the current
+    /// entries.
     pub fn apply_entry_change(&mut self, change: Change, checked_at: Option<Index>) -> Result<(), ConfigEntryError> {
         match checked_at {
             Some(index) if index == self.tables.indexes.table(Table::ConfigEntries) => {}

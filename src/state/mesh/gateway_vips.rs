@@ -68,7 +68,8 @@ impl Writer {
             let names = if name == WILDCARD { self.tables.terminating_wildcard_services() } else { vec![name] };
             names.iter().try_for_each(|name| self.assign_virtual_ip(name).map(drop))?;
         }
-        // Releasing a virtual IP scans all gateways, so skip the services that this one still links.
+        // Releasing a virtual IP scans all gateways, so skip the services that this one still
+        // links.
         let still_linked: std::collections::BTreeSet<String> = linked(entry.as_deref()).into_iter().collect();
         before.iter().filter(|name| !still_linked.contains(*name)).for_each(|name| self.release_virtual_ip(name));
         let rows = self.tables.services_by_name.iter_prefix(&join(&[gateway]));

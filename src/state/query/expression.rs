@@ -8,7 +8,8 @@ use std::str::CharIndices;
 /// Maximum nesting depth of an expression.
 const MAX_DEPTH: u32 = 32;
 
-/// Maximum number of operators in a string. Each one adds a level to the tree, which is evaluated and dropped recursively.
+/// Maximum number of operators in a string. Each one adds a level to the tree, which is evaluated
+/// and dropped recursively.
 const MAX_OPERATORS: u32 = 64;
 
 /// Resolves variables and capture groups.

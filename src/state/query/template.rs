@@ -13,7 +13,8 @@ const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 /// Maximum total length of a template's strings that contain expressions, in bytes.
 const MAX_EXPRESSION_BYTES: usize = 16 << 10;
 
-/// Maximum length of the name and segment that a template is rendered for, in bytes. Each expression may copy them.
+/// Maximum length of the name and segment that a template is rendered for, in bytes. Each
+/// expression may copy them.
 const MAX_NAME_BYTES: usize = 1 << 10;
 
 /// A compiled template.

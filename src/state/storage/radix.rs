@@ -98,7 +98,8 @@ impl<E: Entry> Inner<E> {
         self.edges.insert(at, edge);
     }
 
-    /// Puts an entry below this node; `depth` is the length of the key up to the end of this node's prefix.
+    /// Puts an entry below this node; `depth` is the length of the key up to the end of this node's
+    /// prefix.
     fn attach(&mut self, depth: usize, entry: E) {
         match entry.key().get(depth).copied() {
             None => self.terminal = Some(entry),

@@ -198,7 +198,7 @@ fn configured(depth: usize, bytes: usize) -> Command {
 
 #[test]
 fn encoding_a_command_enforces_depth_and_size_limits() {
-    // the request, the service, its proxy, the configuration
+    // The request, the service, its proxy and the configuration.
     const AROUND: usize = 4;
     let deepest = configured(STORED_DEPTH - AROUND, 0);
     assert_eq!(Command::decode(&deepest.encode().expect("as deep as may be")).expect("is read"), deepest);

@@ -49,7 +49,7 @@ fn config_update_keeps_the_cluster_id_and_bumps_the_roots_index() {
     let stored = scene.store.snapshot().ca_config().expect("stored");
     assert_eq!((stored.cluster_id.as_str(), stored.create_index, stored.modify_index), ("id", first, second));
     assert_eq!(scene.index_of(|state, ws| state.ca_roots(ws)), second);
-    // both or none
+    // The roots and the configuration are set together or not at all.
     let both = |index, modify_index| {
         ca(CaOp::SetRootsConfig, |request| {
             (request.index, request.roots) = (index, Some(vec![root("a", true)]));

@@ -1,4 +1,4 @@
-//! Tests of the store. A [`Scene`] applies commands at increasing indexes.
+//! Tests of the store. A [`StoreFixture`] applies commands at increasing indexes.
 
 mod acl;
 mod bounds;

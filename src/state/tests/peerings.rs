@@ -202,7 +202,8 @@ fn a_snapshot_holds_peerings_and_what_was_imported() {
     assert_eq!(read(&before), read(&after));
 }
 
-/// Rows of a snapshot of Consul 1.21.4: a peering that was given a token, its secrets, and a node of the peer.
+/// Rows of a snapshot of Consul 1.21.4: a peering that was given a token, its secrets, and a node
+/// of the peer.
 #[test]
 fn reads_peering_rows_written_by_consul() {
     let peering =

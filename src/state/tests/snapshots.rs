@@ -119,7 +119,7 @@ fn table_records(state: &[u8]) -> Vec<(u8, String)> {
         .map(|(kind, body)| (kind, msgpack::from_slice::<Value>(&body).expect("decodes")))
         .map(|(kind, mut record)| {
             if kind == kind::ACL_TOKEN {
-                // a field of the legacy ACL system
+                // A field of the legacy ACL system.
                 let record = record.as_object_mut().expect("a map");
                 record.remove("Type");
                 // UTC has two encodings.

@@ -4,7 +4,7 @@ use tribune_mesh::ConfigEntry;
 use tribune_mesh::wire::{ConfigEntryOp, ConfigEntryRequest};
 use tribune_types::service::{ConnectProxyConfig, ServiceConnect, Upstream};
 
-/// Returns a sidecar proxy for `of` with the given upstreams.
+/// Returns a sidecar proxy for `destination` with the given upstreams.
 fn proxy(of: &str, uses: &[&str]) -> NodeService {
     let upstream = |name: &&str| Upstream { destination_name: (*name).into(), ..Upstream::default() };
     let upstreams = uses.iter().map(upstream).collect();

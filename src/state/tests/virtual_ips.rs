@@ -64,7 +64,7 @@ fn virtual_ip_is_released_with_the_last_instance_and_reused() {
     scene.apply_ok(with_service("n", native("more")));
     let found = ["api", "db", "more"].map(|name| address(&scene, name).expect("an address"));
     assert_eq!(found, ["240.0.0.1", "240.0.0.2", "240.0.0.3"]);
-    // another name for the same instance
+    // The same instance is registered under another name.
     scene.apply_ok(with_service("n", NodeService { id: "more".into(), ..native("most") }));
     assert_eq!((address(&scene, "more"), address(&scene, "most").as_deref()), (None, Some("240.0.0.4")));
     // An instance that left the mesh sends back its old tagged address.

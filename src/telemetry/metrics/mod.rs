@@ -43,7 +43,7 @@ pub fn counter(name: &str, n: u64) {
     registry().record(SeriesKind::Counter, name, &[], n as f64);
 }
 
-/// Adds `n` to a labelled counter.
+/// Adds `n` to a labeled counter.
 pub fn counter_labels(name: &str, n: u64, labels: Labels) {
     registry().record(SeriesKind::Counter, name, labels, n as f64);
 }
@@ -58,7 +58,7 @@ pub fn gauge(name: &str, value: f64) {
     registry().record(SeriesKind::Gauge, name, &[], value);
 }
 
-/// Sets a labelled gauge.
+/// Sets a labeled gauge.
 pub fn gauge_labels(name: &str, value: f64, labels: Labels) {
     registry().record(SeriesKind::Gauge, name, labels, value);
 }
@@ -68,7 +68,7 @@ pub fn sample(name: &str, value: f64) {
     registry().record(SeriesKind::Sample, name, &[], value);
 }
 
-/// Records one value of a labelled distribution; timers are in milliseconds.
+/// Records one value of a labeled distribution; timers are in milliseconds.
 pub fn sample_labels(name: &str, value: f64, labels: Labels) {
     registry().record(SeriesKind::Sample, name, labels, value);
 }

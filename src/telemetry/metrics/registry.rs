@@ -18,7 +18,8 @@ use tokio::sync::watch;
 
 /// Maximum number of labeled series, which bounds cardinality.
 const MAX_SERIES: usize = 20_000;
-/// Maximum size of the labels of one series, in bytes. Clients choose some label values, such as tags.
+/// Maximum size of the labels of one series, in bytes. Clients choose some label values, such as
+/// tags.
 const MAX_LABEL_BYTES: usize = 2 << 10;
 /// The counter that is exempt from the series limits, because it reports when they are exceeded.
 const EXEMPT_COUNTER: &str = "limits.exceeded";

@@ -94,8 +94,9 @@ fn requested_names(request: &X509CertificationRequest<'_>) -> Option<Names> {
     }
 }
 
-/// Whether the request is signed by its own key, with an algorithm that rustls accepts. `algorithm` is the request's
-/// `signatureAlgorithm`, DER. The verifier of x509-parser is not used because it accepts SHA-1 and 1024-bit RSA keys.
+/// Returns whether the request is signed by its own key, with an algorithm that rustls accepts.
+/// `algorithm` is the request's `signatureAlgorithm`, DER. The verifier of x509-parser is not used
+/// because it accepts SHA-1 and 1024-bit RSA keys.
 fn is_signed(request: &X509CertificationRequest<'_>, algorithm: &[u8]) -> bool {
     let (info, signature) = (&request.certification_request_info, &request.signature_value);
     let public = SubjectPublicKeyInfoDer::from(info.subject_pki.raw);

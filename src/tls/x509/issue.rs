@@ -62,7 +62,8 @@ impl Usage {
 /// The template for a certificate or CSR.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The subject of another certificate, DER. In a certificate it replaces the two names below; a CSR ignores it.
+    /// The subject of another certificate, DER. In a certificate it replaces `organization` and
+    /// `common_name`; a CSR ignores it.
     pub raw_subject: Option<Vec<u8>>,
     /// The subject key identifier. The default is the SHA-256 of the public key.
     pub key_id: Option<Vec<u8>>,
@@ -165,9 +166,10 @@ impl Request {
 
     /// Encodes and signs the certificate. Without `issuer_name` the issuer is the subject.
     ///
-    /// Verifiers match an issuer to a subject byte for byte, and rcgen's `DistinguishedName` cannot represent every name:
-    /// it keeps one value per attribute type (`DC=example, DC=com` loses one) and has no multi-valued RDNs. Names that come
-    /// from another certificate are therefore copied into rcgen's output before it is signed.
+    /// Verifiers match an issuer to a subject byte for byte, and rcgen's `DistinguishedName` cannot
+    /// represent every name: it keeps one value per attribute type (`DC=example, DC=com` loses one)
+    /// and has no multi-valued RDNs. Names that come from another certificate are therefore copied
+    /// into rcgen's output before it is signed.
     fn sign(
         &self,
         public: &[u8],
@@ -212,7 +214,7 @@ impl SigningKey for Unsigned<'_> {
     }
 }
 
-/// A `PrintableString` if possible, as in Consul, otherwise a `UTF8String`.
+/// Encodes a value as a `PrintableString` if possible, as in Consul, otherwise as a `UTF8String`.
 fn directory_string(value: &str) -> DnValue {
     match PrintableString::try_from(value) {
         // rcgen accepts a question mark, but its encoder panics on it.
@@ -225,7 +227,8 @@ fn ia5_string(name: &str) -> Result<Ia5String, EncodeError> {
     Ia5String::try_from(name).map_err(|_| EncodeError::NotAscii(name.to_owned()))
 }
 
-/// rcgen panics on a year that does not fit in four digits.
+/// Converts a Unix timestamp. Rejects a year that does not fit in four digits, because rcgen would
+/// panic on it.
 fn date_time(seconds: i64) -> Result<OffsetDateTime, EncodeError> {
     let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
     time.filter(|time| (0..=9999).contains(&time.year())).ok_or(EncodeError::Validity)

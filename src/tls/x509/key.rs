@@ -125,7 +125,8 @@ pub(super) fn key_id(public: &[u8]) -> Vec<u8> {
     ring::digest::digest(&ring::digest::SHA256, public).as_ref().to_vec()
 }
 
-/// Converts a generated PKCS #8 key (RFC 5958) to SEC 1 (RFC 5915), the format in which Consul stores keys.
+/// Converts a generated PKCS #8 key (RFC 5958) to SEC 1 (RFC 5915), the format in which Consul
+/// stores keys.
 fn sec1_of(pkcs8: &[u8]) -> yasna::ASN1Result<Vec<u8>> {
     let [_version, algorithm, private_key] = sequence::split(pkcs8)?;
     let [_key_type, curve] = sequence::split(&algorithm)?;

@@ -1,6 +1,8 @@
-//! Keys, certificates (RFC 5280) and certificate signing requests (RFC 2986), with the extensions that Consul uses.
+//! Keys, certificates (RFC 5280) and certificate signing requests (RFC 2986), with the extensions
+//! that Consul uses.
 //!
-//! `rcgen` encodes, `x509-parser` decodes and `rustls-webpki` verifies. A peer's identity is read with [`peer_uri`].
+//! `rcgen` encodes, `x509-parser` decodes and `rustls-webpki` verifies. A peer's identity is read
+//! with [`peer_uri`].
 
 mod csr;
 mod error;

@@ -30,7 +30,8 @@ pub enum PeerUriError {
 pub fn peer_uri(certificate: &CertificateDer<'_>) -> Result<String, PeerUriError> {
     let end_entity = EndEntityCert::try_from(certificate).map_err(|_| PeerUriError::Malformed)?;
     let uris: Vec<&str> = end_entity.valid_uri_names().collect();
-    // webpki skips a URI that is not UTF-8 and stops at a malformed name. Either could hide a second URI.
+    // webpki skips a URI that is not UTF-8 and stops at a malformed name. Either could hide a
+    // second URI.
     if ParsedCert::read(certificate).is_none_or(|parsed| parsed.uris() != uris) {
         return Err(PeerUriError::Malformed);
     }

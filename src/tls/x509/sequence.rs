@@ -1,4 +1,5 @@
-//! A DER `SEQUENCE` as a list of encoded elements, for fields that must be copied or compared byte for byte.
+//! A DER `SEQUENCE` as a list of encoded elements, for fields that must be copied or compared byte
+//! for byte.
 
 /// Splits a sequence into its elements. It must have exactly `N`, with no trailing data.
 pub(super) fn split<const N: usize>(der: &[u8]) -> yasna::ASN1Result<[Vec<u8>; N]> {

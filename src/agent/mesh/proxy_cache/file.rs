@@ -1,4 +1,5 @@
-//! The cache file of one proxy: a SHA-256 checksum, followed by the results of its queries in msgpack.
+//! The cache file of one proxy: a SHA-256 checksum, followed by the results of its queries in
+//! msgpack.
 
 use crate::services::persist::{file_name, write_file};
 use parking_lot::Mutex;
@@ -61,7 +62,8 @@ impl Contents {
         Ok(Contents { owner, expires, results })
     }
 
-    /// Returns whether there is nothing to use: the certificate has expired, or all results were taken.
+    /// Returns whether there is nothing to use: the certificate has expired, or all results were
+    /// taken.
     pub(super) fn is_unusable(&self) -> bool {
         self.expires <= Timestamp::now().unix() || self.results.is_empty()
     }
@@ -128,8 +130,8 @@ impl CacheFile {
         contents.filter(|contents| contents.owner == owner).unwrap_or_default()
     }
 
-    /// Replaces the contents. If that fails the file is removed, because its intentions may be out of date.
-    /// It is also removed if there are no inputs.
+    /// Replaces the contents. If that fails the file is removed, because its intentions may be out
+    /// of date. It is also removed if there are no inputs.
     pub(super) fn write(&self, owner: String, inputs: &Inputs) {
         let is_closed = self.is_closed.lock();
         if *is_closed {

@@ -1,8 +1,10 @@
-//! Stores the inputs of each proxy that runs inside the agent, so that it can start while the servers are down.
+//! Stores the inputs of each proxy that runs inside the agent, so that it can start while the
+//! servers are down.
 //!
-//! A stored result is used at most once, as the first result of its query, and only until the stored leaf certificate expires.
-//! If any server responds at startup, only the certificate is used, and only if signing fails. A proxy still starts only when
-//! all its inputs are known, so a missing result never counts as "no intentions".
+//! A stored result is used at most once, as the first result of its query, and only until the
+//! stored leaf certificate expires. If any server responds at startup, only the certificate is
+//! used, and only if signing fails. A proxy still starts only when all its inputs are known, so a
+//! missing result never counts as "no intentions".
 
 mod file;
 
@@ -30,10 +32,11 @@ const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between attempts to reach a server during [`SERVER_TIMEOUT`].
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Delay before a change that affects only instances is written. All other changes are written immediately.
+/// Delay before a change that affects only instances is written. All other changes are written
+/// immediately.
 const INSTANCES_DELAY: Duration = Duration::from_secs(2);
 
-/// The position of a result that came from the file.
+/// The cursor of a result that came from the file.
 const FROM_DISK: &str = "disk";
 
 /// A source that records a proxy's inputs on disk and falls back to them.
@@ -111,7 +114,8 @@ impl CachedSource {
             tracing::warn!(target: "agent.proxy", proxy = self.proxy, "no server responds, starting from the proxy cache");
             self.is_offline.store(true, Relaxed);
         } else {
-            // the servers may have newer intentions or reject the token; the file is written again once the proxy runs
+            // The servers may have newer intentions or reject the token. The file is written again
+            // once the proxy runs.
             self.file.remove();
         }
         Mutex::new(contents)
@@ -140,7 +144,7 @@ impl CachedSource {
         if let DataQuery::Registration(id) = query
             && self.is_offline.load(Relaxed)
         {
-            // the usual query waits for the servers to report which checks are exposed
+            // The usual query waits for the servers to report which checks are exposed.
             let (service, seen) = self.live.registration(id, seen).await?;
             return Ok((DataResult::Registration(service), seen));
         }
@@ -151,7 +155,7 @@ impl CachedSource {
         if !matches!(query, DataQuery::Leaf(_) | DataQuery::IngressLeaf(_)) {
             return Ok(result?);
         }
-        // servers without a leader serve reads but cannot sign
+        // Servers without a leader serve reads but cannot sign.
         match (result, self.restored.get().and_then(|restored| restored.lock().take(query))) {
             (Err(error), Some(Input::Known(leaf))) if !error.is_denial() => Ok((leaf, FROM_DISK.to_owned())),
             (result, _) => Ok(result?),
@@ -182,7 +186,8 @@ impl Source for CachedSource {
     }
 }
 
-/// Returns whether two sets of inputs are equal apart from instances, which change often and grant no access.
+/// Returns whether two sets of inputs are equal apart from instances, which change often and grant
+/// no access.
 fn differ_in_instances_only(a: &Inputs, b: &Inputs) -> bool {
     let is_instances = |query: &DataQuery| {
         use DataQuery::{FederatedGateways, Instances, Members, Query};

@@ -197,7 +197,7 @@ impl Pool {
         &mut self.members[index as usize]
     }
 
-    /// Starts a join of `who` through `whom`.
+    /// Starts a join of `joiner` through `seed_member`.
     pub fn join(&mut self, joiner: u32, seed_member: u32) {
         let deadline = self.now + Duration::from_secs(10);
         self.dial(

@@ -99,7 +99,8 @@ fn responses_to_stimuli_match_recordings() {
 
 #[test]
 fn indirect_ping_is_relayed_and_acked_or_nacked() {
-    // Recorded: nack 0b81a55365714e6fcd07d1 for seq 2001 after the probe timeout, ack with nil payload for seq 2002.
+    // Recorded: nack 0b81a55365714e6fcd07d1 for seq 2001 after the probe timeout, and an ack with a
+    // nil payload for seq 2002.
     for (seq, acked) in [(2001, false), (2002, true)] {
         let mut member = TestNode::new(|_| {});
         let request = wire::IndirectPing {

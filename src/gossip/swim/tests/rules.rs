@@ -171,7 +171,7 @@ fn a_name_with_another_address_is_a_conflict_until_it_may_be_taken() {
         assert_eq!(one.delegate.take(), [expected], "{case}");
         assert_eq!(one.swim.node("m").expect("known").address, at(if taken { 4 } else { 2 }), "{case}");
     }
-    // Never, when the time is zero.
+    // A name is never reclaimed if `dead_node_reclaim` is zero.
     let mut one = with_member_in(Dead, |config| config.timing.dead_node_reclaim = Duration::ZERO);
     one.swim.timers = Timers::default();
     one.advance(Duration::from_secs(3600));

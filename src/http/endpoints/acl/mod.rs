@@ -301,7 +301,7 @@ pub static OPERATIONS: &[Operation] = &[
         .statuses(&[(400, "The template does not exist, or the variables are invalid.")]),
     Operation::post("/v1/internal/acl/authorize", "Check the permissions of a token")
         .about("Reports what the request's own token may do. The web UI uses this internal endpoint.")
-        .acls("Any token")
+        .acls("None, but an unknown token is rejected")
         .supports(DATACENTER)
         .json_array(&bodies::AUTHORIZATIONS, "At most 64 permissions. `Segment` is the name of the resource.")
         .returns("The array of the request, with `Allow` added to each element."),

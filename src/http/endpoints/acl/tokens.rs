@@ -161,7 +161,7 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
     }
 }
 
-/// Reads a token. A missing one fails with `absent`, like a permission denial.
+/// Reads a token. A missing one fails with `not_found_error`, like a permission denial.
 async fn read(call: &mut Call<'_>, request: AclTokenGetRequest, absent: Error) -> Result<ApiResponse> {
     let view = if request.expanded { &EXPANDED } else { &ONE };
     let found = call.fetch::<AclTokenRead>(request, view).await?;

@@ -117,7 +117,7 @@ struct UpstreamView<'a> {
 }
 
 impl<'a> ServiceView<'a> {
-    /// The view of a local service; the hash is shown when it is not empty.
+    /// Creates the view of a local service. An empty hash is omitted.
     pub fn new(service: &'a NodeService, datacenter: &'a str, content_hash: &'a str) -> ServiceView<'a> {
         ServiceView {
             kind: &service.kind,
@@ -191,7 +191,7 @@ pub struct HealthView<'a> {
 }
 
 impl<'a> HealthView<'a> {
-    /// The health of a service.
+    /// Creates the view of a service's health.
     pub fn new(status: &'static str, service: ServiceView<'a>, checks: &'a [Arc<HealthCheck>]) -> HealthView<'a> {
         let checks = checks.iter().map(|check| CheckView(check)).collect();
         HealthView { aggregated_status: status, service: Some(service), checks: Some(checks) }

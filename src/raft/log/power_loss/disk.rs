@@ -1,15 +1,17 @@
 //! A model of a disk with a volatile cache, layered over a real temporary directory.
 //!
-//! Each sync call below that directory records an [`Image`]: the durable and the current state of every file and directory,
-//! just before the call takes effect. A crash state is an arbitrary mix of the two, within what POSIX guarantees:
+//! Each sync call below that directory records an [`Image`]: the durable and the current state of
+//! every file and directory, just before the call takes effect. A crash state is an arbitrary mix
+//! of the two, within what POSIX guarantees:
 //!
-//! - each sector or page of a file is as it was at any observation since the file's last sync, and its length is independent
-//!   of its contents (missing data reads as zeros);
-//! - each directory entry that was created, renamed or removed since the directory's last sync is either old or new. A
-//!   rename is atomic, and syncing a file does not make its name durable.
+//! - Each sector or page of a file is as it was at any observation since the file's last sync, and
+//!   the file's length is independent of its contents (missing data reads as zeros).
+//! - Each directory entry that was created, renamed or removed since the directory's last sync is
+//!   either old or new. A rename is atomic, and syncing a file does not make its name durable.
 //!
-//! sled's own syncs are not intercepted, and its `sync_file_range` counts for nothing, as on a disk with a write cache. The
-//! model knows one of them: sled syncs `db` and a new `snap.*` file before it gives that file its name.
+//! sled's own syncs are not intercepted, and its `sync_file_range` has no effect, as on a disk with
+//! a write cache. Only one of them is modelled: sled syncs `db` and a new `snap.*` file before it
+//! gives that file its name.
 
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -85,7 +87,8 @@ struct Recorder {
     images: Option<Vec<Image>>,
 }
 
-/// Records a sync call on a [`Disk`]. Returns false for any other file, which must really be synced.
+/// Records a sync call on a [`Disk`]. Returns false for any other file, which must really be
+/// synced.
 pub(in crate::log) fn intercept(file: &File, caller: &Location<'_>) -> bool {
     let Ok(path) = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())) else { return false };
     let found = RECORDERS.lock().iter().filter(|(root, _)| path.starts_with(root)).find_map(|(_, disk)| disk.upgrade());
@@ -179,7 +182,8 @@ impl Disk {
     }
 
     fn unrecorded() -> Disk {
-        // Durability is modelled, so a tmpfs saves the time of sled's own syncs. Containers often have a tiny one.
+        // Durability is modelled, so a tmpfs saves the time of sled's own syncs. Containers often
+        // have a tiny one.
         let shm = Path::new("/dev/shm");
         let has_space = crate::log::disk::free_space(shm).is_some_and(|free| free > 1 << 30);
         let dir =
@@ -273,7 +277,7 @@ fn mix_contents(versions: &[Arc<Vec<u8>>], rng: &mut StdRng) -> Vec<u8> {
     let between = (rng.random_range(old.min(new)..=old.max(new)) / 512 * 512).max(old.min(new));
     let length = *[old, new, new, between].choose(rng).unwrap();
     let unit = *[512, 512, 4096, 64 << 10].choose(rng).unwrap();
-    // Losing few units reaches the states in which a long write is complete except for one hole.
+    // A low loss rate reaches the states in which a long write is complete except for one hole.
     let loss = *[0.5, 0.5, 0.1, 0.005].choose(rng).unwrap();
     let mut mixed = vec![0; length];
     for (number, part) in mixed.chunks_mut(unit).enumerate() {

@@ -1,14 +1,15 @@
 //! Power-loss tests of the real log store: journal, sled database, mark, rebuild, and snapshots.
 //!
-//! A workload runs on a [`Disk`], which records an image at every sync call. Each image is crashed in several ways and
-//! reopened. The log must open, and must equal the acknowledged state plus a prefix of the changes in flight. Some of the
-//! reopened logs are recorded too, which tests a power loss during recovery and a power loss after `kill -9`.
+//! A workload runs on a [`Disk`], which records an image at every sync call. Each image is crashed
+//! in several ways and reopened. The log must open, and must equal the acknowledged state plus a
+//! prefix of the changes in flight. Some of the reopened logs are recorded too, which tests a power
+//! loss during recovery and a power loss after `kill -9`.
 //!
 //! The workload and the crashes are seeded; the timing of sled's threads is not.
 //!
 //! - `TRIBUNE_POWER_LOSS_SEEDS=0..100` runs a range of seeds instead of seed 0.
-//! - `TRIBUNE_SKIP_SYNC=journal.rs:123` ignores the sync call on that line, to check that the tests notice. Run with
-//!   `--nocapture` for the calls that were reached.
+//! - `TRIBUNE_SKIP_SYNC=journal.rs:123` ignores the sync call on that line, to check that the tests
+//!   notice. Run with `--nocapture` to list the calls that were reached.
 
 mod disk;
 mod snapshots;
@@ -200,8 +201,8 @@ impl Workload {
         Change::Append(ids.map(|id| entry(id, self.rng.random_range(sizes.clone()))).collect())
     }
 
-    /// Commits `changes`, while the cluster has committed all but the last `uncommitted` entries of the result. As on a
-    /// follower that catches up, the commit index arrives before the write.
+    /// Commits `changes`, while the cluster has committed all but the last `uncommitted` entries of
+    /// the result. As on a follower that is catching up, the commit index arrives before the write.
     fn commit(&mut self, name: &str, changes: &[Change], uncommitted: usize) {
         let steps = self.state.steps(changes);
         self.state = steps.last().unwrap().clone();
@@ -275,7 +276,8 @@ impl Workload {
         self.check_unchanged("rebuild");
     }
 
-    /// Crashes at each sync call of the last operation, where any of `steps` is valid, and after its return.
+    /// Crashes at each sync call of the last operation, where any of `steps` is valid, and again
+    /// after the operation has returned.
     fn check(&mut self, operation: &str, steps: &[State]) {
         for image in self.disk.take_images() {
             if !self.rng.random_bool(self.effort.share) {
@@ -348,7 +350,8 @@ impl Workload {
             origin: format!("{context}, then "),
             report: std::mem::take(&mut self.report),
         };
-        // From here on the server reports the recovered state to the leader, so that state counts as acknowledged.
+        // From here on the server reports the recovered state to the leader, so that state counts
+        // as acknowledged.
         recovered.check("recovery", steps);
         recovered.replace_tail(2, usize::MAX);
         self.report = recovered.report;
@@ -408,7 +411,8 @@ fn checkpoints_and_journal_wraparound_survive() {
                 workload.append(10, 8000..12_000, 5);
             }
             workload.effort = Effort { share: 1.0, reorders: 2, second_crash: 0.0 };
-            // The first append starts the checkpoint. The last one overwrites the beginning of the journal.
+            // The first append starts the checkpoint. The last one overwrites the beginning of the
+            // journal.
             while workload.log().journal.as_ref().unwrap().is_nearly_full() {
                 workload.append(10, 8000..12_000, 5);
             }

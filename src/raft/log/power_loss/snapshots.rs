@@ -1,5 +1,6 @@
-//! Power loss on a whole Raft server: a snapshot must be durable before the log entries and the older snapshot that it
-//! replaces are removed, and a restored archive before the entry that refers to it.
+//! Power-loss tests of a whole Raft server. A snapshot must be durable before the log entries and
+//! the older snapshot that it replaces are removed. A restore archive must be durable before the
+//! entry that refers to it.
 
 use super::disk::{Crash, Disk};
 use super::{Report, seeds};

@@ -129,7 +129,8 @@ fn validate_query(query: &PreparedQuery) -> Result<()> {
     check_ttl(&query.dns.ttl)
 }
 
-/// Rejects lists that would make each execution expensive: they are searched for every instance, or cause a call per element.
+/// Rejects lists that would make each execution expensive: they are searched for every instance, or
+/// cause a call per element.
 fn check_lists(service: &ServiceQuery) -> Result<()> {
     let lengths = [
         ("Tags", service.tags.as_ref().map(Vec::len)),

@@ -35,7 +35,8 @@ pub(super) async fn initialize(server: &Server) -> Result<()> {
     server_management(server).await
 }
 
-/// Returns the primary's index of policies, roles or tokens. Returns zero for other kinds, and without ACLs.
+/// Returns the primary's index of policies, roles or tokens. Returns zero for other kinds, and
+/// without ACLs.
 pub(super) async fn primary_index(server: &Server, kind: Replicated, query: QueryOptions) -> Result<Index> {
     Ok(match kind {
         _ if !server.acl().enabled => 0,

@@ -155,7 +155,7 @@ async fn round<K: ReplicatedKind>(
             || to_fetch.iter().any(|id| is_old(id) && !K::is_expired(server, id))
     };
     rollback::verify(server, K::KIND, index, loses_data).await?;
-    // an operator may have accepted a rollback
+    // An operator may have accepted a rollback.
     let last = if index < last { 0 } else { last };
     let (to_delete, to_fetch) = difference(&K::list_local(server), &remote, last);
     for ids in to_delete.chunks(BATCH_DELETES) {
