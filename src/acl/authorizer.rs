@@ -46,13 +46,13 @@ impl Authorizer {
 
     /// Returns an authorizer that allows everything, for use when ACLs are disabled.
     pub fn manage() -> Authorizer {
-        static MANAGE: LazyLock<Authorizer> = LazyLock::new(|| Authorizer::of_base("", Base::Manage));
+        static MANAGE: LazyLock<Authorizer> = LazyLock::new(|| Authorizer::from_base("", Base::Manage));
         MANAGE.clone()
     }
 
     /// Creates an authorizer that has no rules and applies only the default policy.
-    pub fn of_base(accessor: &str, base: Base) -> Authorizer {
-        Authorizer::new(accessor, Arc::new(Permissions::of_base(base)))
+    pub fn from_base(accessor: &str, base: Base) -> Authorizer {
+        Authorizer::new(accessor, Arc::new(Permissions::from_base(base)))
     }
 
     /// Returns the token's accessor ID, or an empty string if it is unknown.

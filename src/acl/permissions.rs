@@ -189,7 +189,7 @@ fn merge(merged: &mut Merged, key: (usize, bool, &str), level: Level) {
 impl Permissions {
     /// Merges the rules of several policies.
     pub fn merged<'a>(base: Base, policies: impl IntoIterator<Item = &'a Rules>) -> Permissions {
-        let named = |resource: Resource| resource.named().expect("labelled rules apply to named resources");
+        let named = |resource: Resource| resource.named_index().expect("labelled rules apply to named resources");
         let (service, intention) = (named(Resource::Service), named(Resource::Intention));
         let mut scalars = [None; SCALARS];
         let mut merged = Merged::new();
@@ -220,7 +220,7 @@ impl Permissions {
     }
 
     /// Returns the permissions of the default policy alone.
-    pub fn of_base(base: Base) -> Permissions {
+    pub fn from_base(base: Base) -> Permissions {
         Permissions::compiled(base, [None; SCALARS], Merged::new())
     }
 
@@ -250,7 +250,7 @@ impl Permissions {
 
     /// Returns the decision if it is the same for every name.
     pub fn uniform(&self, resource: Resource, access: Access) -> Option<bool> {
-        match resource.named() {
+        match resource.named_index() {
             Some(at) => self.tables[at].uniform[access as usize],
             None => Some(self.scalar(resource, access)),
         }
@@ -272,7 +272,7 @@ impl Permissions {
     /// Whether `access` to the named resource is granted. For intentions, the name `*` means any
     /// service when reading and all services when writing.
     pub fn allows(&self, resource: Resource, access: Access, name: &str) -> bool {
-        let Some(at) = resource.named() else { return self.scalar(resource, access) };
+        let Some(at) = resource.named_index() else { return self.scalar(resource, access) };
         let table = &self.tables[at];
         if let Some(decided) = table.uniform[access as usize] {
             return decided;
@@ -289,21 +289,21 @@ impl Permissions {
     /// Whether `access` is granted to everything whose name begins with `prefix`
     /// (`spec/acl-and-tls.md` 4.5).
     pub fn allows_below(&self, resource: Resource, access: Access, prefix: &str) -> bool {
-        let Some(at) = resource.named() else { return self.scalar(resource, access) };
+        let Some(at) = resource.named_index() else { return self.scalar(resource, access) };
         let table = &self.tables[at];
         table.below(&resource.normalize_name(prefix), access).unwrap_or_else(|| self.base.allows(resource))
     }
 
     /// Whether `access` is granted to at least one name.
     pub fn any(&self, resource: Resource, access: Access) -> bool {
-        let Some(at) = resource.named() else { return self.scalar(resource, access) };
+        let Some(at) = resource.named_index() else { return self.scalar(resource, access) };
         let table = &self.tables[at];
         table.any[access as usize] || (table.root().is_none() && self.base.allows(resource))
     }
 
     /// Whether `access` is granted to each name.
     pub fn all(&self, resource: Resource, access: Access) -> bool {
-        let Some(at) = resource.named() else { return self.scalar(resource, access) };
+        let Some(at) = resource.named_index() else { return self.scalar(resource, access) };
         let table = &self.tables[at];
         !table.denied[access as usize] && (table.root().is_some() || self.base.allows(resource))
     }

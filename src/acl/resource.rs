@@ -91,7 +91,7 @@ impl Resource {
     }
 
     /// Returns the index among the named resources, or `None` for an unnamed one.
-    pub(super) fn named(self) -> Option<usize> {
+    pub(super) fn named_index(self) -> Option<usize> {
         (self as usize).checked_sub(SCALARS)
     }
 }

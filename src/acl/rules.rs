@@ -94,20 +94,20 @@ impl Rules {
             levels.push(scalar(&entries, &path, resource.name()).map_err(parse_error)?);
         }
         let mut rules = Rules::default();
-        rules.scalars[Resource::Acl as usize] = unnamed(Resource::Acl, &acl)?;
-        for (row, found) in LABELLED.iter().zip(raw) {
-            for rule in found {
-                rules.rules.push(rule.checked(row)?);
+        rules.scalars[Resource::Acl as usize] = parse_unnamed_level(Resource::Acl, &acl)?;
+        for (row, raw_rules) in LABELLED.iter().zip(raw) {
+            for rule in raw_rules {
+                rules.rules.push(rule.validate(row)?);
             }
         }
         for (resource, word) in LAST.iter().zip(levels) {
-            rules.scalars[*resource as usize] = unnamed(*resource, &word)?;
+            rules.scalars[*resource as usize] = parse_unnamed_level(*resource, &word)?;
         }
         Ok(rules)
     }
 
     /// Creates a policy from labelled rules.
-    pub fn of(rules: Vec<Rule>) -> Rules {
+    pub fn from_labelled(rules: Vec<Rule>) -> Rules {
         Rules { rules, ..Rules::default() }
     }
 
@@ -124,20 +124,20 @@ impl Rules {
 
 impl Raw {
     /// Validates the levels and returns the rule.
-    fn checked(self, row: &Labelled) -> Result<Rule> {
-        let invalid = |what: &str| Error::new(format!("Invalid {}{what} policy: {}", row.keyword, self.go(row)));
+    fn validate(self, row: &Labelled) -> Result<Rule> {
+        let invalid = |what: &str| Error::new(format!("Invalid {}{what} policy: {}", row.keyword, self.go_syntax(row)));
         let list = row.resource == Resource::Key;
-        let known = |word: &str| Level::parse(word).filter(|level| list || *level != Level::List);
-        let level = known(&self.policy).ok_or_else(|| invalid(""))?;
+        let parse_level = |word: &str| Level::parse(word).filter(|level| list || *level != Level::List);
+        let level = parse_level(&self.policy).ok_or_else(|| invalid(""))?;
         let intentions = match self.intentions.as_str() {
             "" => None,
-            word => Some(known(word).ok_or_else(|| invalid(" intentions"))?),
+            word => Some(parse_level(word).ok_or_else(|| invalid(" intentions"))?),
         };
         Ok(Rule { resource: row.resource, prefix: row.prefix, label: self.label, level, intentions })
     }
 
     /// The rule as Go prints it with `%#v`.
-    fn go(&self, row: &Labelled) -> String {
+    fn go_syntax(&self, row: &Labelled) -> String {
         let (name, field) = row.go;
         let (label, policy) = (go_quote(&self.label), go_quote(&self.policy));
         let intentions = match row.resource {
@@ -150,7 +150,7 @@ impl Raw {
 }
 
 /// Parses the level of an unnamed resource. An empty string leaves it unset.
-fn unnamed(resource: Resource, word: &str) -> Result<Option<Level>> {
+fn parse_unnamed_level(resource: Resource, word: &str) -> Result<Option<Level>> {
     if word.is_empty() {
         return Ok(None);
     }
@@ -188,14 +188,14 @@ fn go_type(kind: &TreeKind) -> &'static str {
 }
 
 /// Returns an argument's value. The last occurrence wins, and a missing argument is empty.
-fn scalar(entries: &[Entry], path: &str, word: &str) -> Result<String, ShapeError> {
-    let mut found = String::new();
-    for entry in entries.iter().filter(|entry| entry.keys[0].eq_ignore_ascii_case(word)) {
+fn scalar(entries: &[Entry], path: &str, keyword: &str) -> Result<String, ShapeError> {
+    let mut value = String::new();
+    for entry in entries.iter().filter(|entry| entry.keys[0].eq_ignore_ascii_case(keyword)) {
         let unknown =
             |position, kind: &TreeKind| ShapeError::NotString { position, path: path.to_owned(), found: go_type(kind) };
         match &entry.value.kind {
             _ if entry.keys.len() > 1 => return Err(unknown(entry.value.position, &TreeKind::Object(Vec::new()))),
-            TreeKind::Text(text) => found.clone_from(text),
+            TreeKind::Text(text) => value.clone_from(text),
             TreeKind::Object(inner) => {
                 let position = inner.first().map_or(entry.value.position, |first| first.position);
                 return Err(unknown(position, &entry.value.kind));
@@ -203,7 +203,7 @@ fn scalar(entries: &[Entry], path: &str, word: &str) -> Result<String, ShapeErro
             kind => return Err(unknown(entry.value.position, kind)),
         }
     }
-    Ok(found)
+    Ok(value)
 }
 
 /// Collects all rules of one kind, in source order.

@@ -85,7 +85,7 @@ impl TokenUse {
     }
 
     /// Returns the token for this purpose.
-    pub fn of(self, tokens: &AclTokens) -> &String {
+    pub fn token(self, tokens: &AclTokens) -> &String {
         match self {
             TokenUse::Default => &tokens.default,
             TokenUse::Agent => &tokens.agent,
@@ -97,7 +97,7 @@ impl TokenUse {
     }
 
     /// Returns a mutable reference to the token for this purpose.
-    pub fn of_mut(self, tokens: &mut AclTokens) -> &mut String {
+    pub fn token_mut(self, tokens: &mut AclTokens) -> &mut String {
         match self {
             TokenUse::Default => &mut tokens.default,
             TokenUse::Agent => &mut tokens.agent,
@@ -136,7 +136,7 @@ impl Tokens {
         let mut changed = false;
         self.current.rcu(|tokens| {
             let mut tokens = AclTokens::clone(tokens);
-            let slot = purpose.of_mut(&mut tokens);
+            let slot = purpose.token_mut(&mut tokens);
             changed = slot != secret;
             secret.clone_into(slot);
             tokens
@@ -191,7 +191,7 @@ mod tests {
             assert!(tokens.set(purpose, purpose.name()) && !tokens.set(purpose, purpose.name()));
         }
         for purpose in TokenUse::ALL {
-            assert_eq!(purpose.of(&tokens.get()), purpose.name());
+            assert_eq!(purpose.token(&tokens.get()), purpose.name());
         }
         for (old, purpose) in [
             ("acl_token", TokenUse::Default),

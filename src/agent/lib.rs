@@ -73,7 +73,7 @@ pub struct ServiceRegistration {
 }
 
 /// The components that an [`Agent`] is built from.
-pub struct Parts {
+pub struct AgentParts {
     /// The runtime configuration.
     pub config: RuntimeConfig,
     /// The configuration sources, for reloads.
@@ -108,7 +108,7 @@ struct Inner {
     /// The tokens that were set through the API.
     token_store: Mutex<PersistedTokens>,
     /// The ACL cache of a client agent. Servers read their own state instead.
-    remote: RemoteResolver,
+    remote_resolver: RemoteResolver,
     lan: Pool,
     wan: Option<Pool>,
     delegate: Delegate,
@@ -118,10 +118,10 @@ struct Inner {
     /// Incremented whenever a server or leader is discovered.
     server_up: watch::Sender<u64>,
     local: Arc<LocalState>,
-    running: Mutex<HashMap<String, RunningCheck>>,
+    running_checks: Mutex<HashMap<String, RunningCheck>>,
     results: Mutex<services::results::Results>,
     /// Staggers the first runs of checks.
-    starts: Arc<StartScheduler>,
+    start_scheduler: Arc<StartScheduler>,
     /// Blocking queries on other nodes, shared by alias checks.
     node_watches: Arc<NodeWatches>,
     sink: Arc<dyn CheckSink>,
@@ -130,10 +130,10 @@ struct Inner {
     catalog: OnceLock<Arc<dyn Catalog>>,
     /// Serializes registrations, so that a service and its checks change together.
     registration: tokio::sync::Mutex<()>,
-    leaving: watch::Sender<Leaving>,
+    leaving: watch::Sender<LeaveState>,
     watches: Mutex<watches::Watches>,
     proxies: Mutex<mesh::proxies::Proxies>,
-    exposed: services::exposed::Exposed,
+    exposed: services::exposed::ExposedChecks,
 }
 
 /// A running check.
@@ -155,8 +155,8 @@ const FINAL_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether the agent has left the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Leaving {
-    No,
+enum LeaveState {
+    Member,
     Left,
 }
 
@@ -171,10 +171,10 @@ impl CheckSink for LocalSink {
 
 impl Agent {
     /// Creates an agent without starting any checks, syncs or listeners.
-    pub fn new(parts: Parts) -> Agent {
-        let Parts { config, load, node_id, tokens, token_store, lan, wan, delegate, tls } = parts;
+    pub fn new(parts: AgentParts) -> Agent {
+        let AgentParts { config, load, node_id, tokens, token_store, lan, wan, delegate, tls } = parts;
         let local = Arc::new(LocalState::new(local_settings(&config, &tokens.get(), &node_id)));
-        let remote = RemoteResolver::new(config.acl_settings(Arc::clone(&tokens)), CacheSizes::CLIENT);
+        let remote_resolver = RemoteResolver::new(config.acl_settings(Arc::clone(&tokens)), CacheSizes::CLIENT);
         let data_dir = config.data_dir.clone().filter(|_| !config.dev_mode);
         let check_tls = Arc::new(CheckTls::agent(tls.clone()));
         let cache = cache::Cache::new(config.cache_entry_fetch_rate, config.cache_entry_fetch_max_burst);
@@ -185,7 +185,7 @@ impl Agent {
                 node_id,
                 token_store: Mutex::new(token_store),
                 tokens,
-                remote,
+                remote_resolver,
                 lan,
                 wan,
                 delegate,
@@ -196,17 +196,17 @@ impl Agent {
                 sink: Arc::new(LocalSink(local.clone())),
                 check_tls,
                 local,
-                running: Mutex::default(),
+                running_checks: Mutex::default(),
                 results: Mutex::default(),
-                starts: Arc::default(),
+                start_scheduler: Arc::default(),
                 node_watches: Arc::default(),
                 persistence: services::persist::Persistence::new(data_dir),
                 catalog: OnceLock::new(),
                 registration: tokio::sync::Mutex::new(()),
-                leaving: watch::Sender::new(Leaving::No),
+                leaving: watch::Sender::new(LeaveState::Member),
                 watches: Mutex::default(),
                 proxies: Mutex::default(),
-                exposed: services::exposed::Exposed::default(),
+                exposed: services::exposed::ExposedChecks::default(),
             }),
         }
     }
@@ -263,7 +263,7 @@ impl Agent {
             output_max_size: usize::try_from(config.check_output_max_size)
                 .unwrap_or(tribune_checks::DEFAULT_OUTPUT_MAX_SIZE),
             tls: self.inner.check_tls.clone(),
-            starts: self.inner.starts.clone(),
+            starts: self.inner.start_scheduler.clone(),
             node_watches: self.inner.node_watches.clone(),
             ..CheckEnv::new(Arc::new(alias))
         }
@@ -335,7 +335,7 @@ impl Agent {
     pub fn leave(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             self.leave_cluster().await?;
-            self.inner.leaving.send_replace(Leaving::Left);
+            self.inner.leaving.send_replace(LeaveState::Left);
             Ok(())
         })
     }
@@ -359,7 +359,7 @@ impl Agent {
             tracing::info!(target: "agent", "Requesting shutdown");
             self.stop_proxies().await;
             self.store_results();
-            self.inner.running.lock().clear();
+            self.inner.running_checks.lock().clear();
             *self.inner.watches.lock() = watches::Watches::default();
             self.cache().close();
             match self.delegate() {

@@ -12,7 +12,7 @@ async fn agent_with(config: RuntimeConfig) -> Agent {
     let servers = tribune_rpc::Servers::new(tribune_rpc::CallSettings::default());
     let connections = tribune_rpc::Connections::new(tribune_rpc::ConnectionSettings::default());
     let delegate = Delegate::Client(Client::new("dc1", servers, connections));
-    Agent::new(Parts {
+    Agent::new(AgentParts {
         config,
         load: Load::default(),
         node_id: "id".into(),
@@ -135,13 +135,13 @@ async fn restored_check_that_cannot_run_stays_critical() {
     let reason =
         "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true";
     for _ in 0..2 {
-        let closed = agent_with(with_scripts(false)).await;
-        closed.load_definitions(&closed.config()).expect("readable");
-        assert_eq!(state(&closed), check_state("critical", reason));
+        let scripts_off = agent_with(with_scripts(false)).await;
+        scripts_off.load_definitions(&scripts_off.config()).expect("readable");
+        assert_eq!(state(&scripts_off), check_state("critical", reason));
     }
-    let open = agent_with(with_scripts(true)).await;
-    open.load_definitions(&open.config()).expect("readable");
-    assert!(open.inner.running.lock().contains_key("c"), "it runs again once it may");
+    let scripts_on = agent_with(with_scripts(true)).await;
+    scripts_on.load_definitions(&scripts_on.config()).expect("readable");
+    assert!(scripts_on.inner.running_checks.lock().contains_key("c"), "it runs again once it may");
 }
 
 #[tokio::test]
@@ -194,9 +194,9 @@ async fn corrupt_files_are_set_aside_and_the_rest_is_loaded() {
         let entries = std::fs::read_dir(directory.path().join(name)).into_iter().flatten().flatten();
         entries.map(|entry| entry.path()).filter(|path| path.is_file()).collect::<Vec<_>>()
     };
-    let of_web =
+    let web_file =
         files("services").into_iter().find(|path| std::fs::read_to_string(path).expect("text").contains("\"web\""));
-    std::fs::write(of_web.expect("stored"), "{\"Token\"").expect("corrupted");
+    std::fs::write(web_file.expect("stored"), "{\"Token\"").expect("corrupted");
     let restarted = agent_with(config(directory.path())).await;
     restarted.load_definitions(&restarted.config()).expect("the rest is readable");
     assert_eq!(

@@ -17,7 +17,7 @@ use tribune_config::{ListenAddr, RuntimeConfig};
 use tribune_types::{Error, Result};
 
 /// Returns a URL at which this process can reach its own listener.
-fn reachable(listener: &ListenAddr, scheme: &str) -> String {
+fn local_url(listener: &ListenAddr, scheme: &str) -> String {
     match listener {
         ListenAddr::Unix(path) => format!("unix://{}", path.display()),
         ListenAddr::Ip(address) => {
@@ -40,9 +40,9 @@ struct Listener {
 }
 
 impl Listener {
-    fn of(config: &RuntimeConfig) -> Result<Listener> {
+    fn from_config(config: &RuntimeConfig) -> Result<Listener> {
         if let Some(listener) = config.http_addrs.first() {
-            return Ok(Listener { address: reachable(listener, "http"), ..Listener::default() });
+            return Ok(Listener { address: local_url(listener, "http"), ..Listener::default() });
         }
         let listener = config.https_addrs.first();
         let listener = listener.ok_or_else(|| Error::new("watch plans require an HTTP or HTTPS endpoint"))?;
@@ -50,7 +50,7 @@ impl Listener {
         // verification.
         let block = &config.tls.https;
         let (client_cert, client_key) = (block.cert_file.clone(), block.key_file.clone());
-        Ok(Listener { address: reachable(listener, "https"), client_cert, client_key })
+        Ok(Listener { address: local_url(listener, "https"), client_cert, client_key })
     }
 
     fn client(&self, token: &str) -> std::result::Result<Client, String> {
@@ -82,7 +82,7 @@ fn parse(config: &RuntimeConfig, default_token: &str) -> Result<Vec<Watch>> {
             default_token.clone_into(&mut plan.token);
         }
         let handler = Handler::parse(params).map_err(Error::new)?;
-        Ok(Watch { plan, handler, listener: Listener::of(config)? })
+        Ok(Watch { plan, handler, listener: Listener::from_config(config)? })
     });
     watches.collect()
 }
@@ -99,7 +99,7 @@ pub(super) fn check(config: &RuntimeConfig) -> Result<()> {
 struct WatchRequest {
     watch: Watch,
     /// IDs of events that predate the watch and must be ignored.
-    before: HashSet<String>,
+    prior_event_ids: HashSet<String>,
     /// Changes when a server becomes available.
     server_up: watch::Receiver<u64>,
     stopped: oneshot::Receiver<()>,
@@ -116,21 +116,21 @@ pub(super) struct Watches {
 impl Watches {
     /// Starts new watches and stops removed ones, letting running handlers finish. `events` holds
     /// the IDs of the events seen so far.
-    fn change(
+    fn reconcile(
         &mut self,
         desired: Vec<Watch>,
         events: &HashSet<String>,
         server_up: &watch::Receiver<u64>,
     ) -> Result<()> {
-        let mut before = std::mem::take(&mut self.running);
+        let mut previous = std::mem::take(&mut self.running);
         for watch in desired {
-            if let Some(at) = before.iter().position(|(old, _)| *old == watch) {
-                self.running.push(before.swap_remove(at));
+            if let Some(at) = previous.iter().position(|(old, _)| *old == watch) {
+                self.running.push(previous.swap_remove(at));
                 continue;
             }
             let (stop, stopped) = oneshot::channel();
-            let (before, server_up) = (events.clone(), server_up.clone());
-            let request = WatchRequest { watch: watch.clone(), before, server_up, stopped };
+            let (prior_event_ids, server_up) = (events.clone(), server_up.clone());
+            let request = WatchRequest { watch: watch.clone(), prior_event_ids, server_up, stopped };
             let sent = self.thread()?.send(request);
             sent.map_err(|_| Error::new("the watch thread has exited"))?;
             self.running.push((watch, stop));
@@ -158,8 +158,8 @@ impl Agent {
     /// Returns the same errors as [`check`].
     pub(super) fn apply_watches(&self, config: &RuntimeConfig) -> Result<()> {
         let watches = parse(config, &self.tokens().default())?;
-        let events = self.events().named("", |_| true).1.iter().map(|event| event.id.clone()).collect();
-        self.inner.watches.lock().change(watches, &events, &self.inner.server_up.subscribe())
+        let events = self.events().list_by_name("", |_| true).1.iter().map(|event| event.id.clone()).collect();
+        self.inner.watches.lock().reconcile(watches, &events, &self.inner.server_up.subscribe())
     }
 }
 
@@ -174,13 +174,13 @@ fn run_all(runtime: &tokio::runtime::Runtime, mut requests: mpsc::UnboundedRecei
 /// Runs one watch until it is stopped. After an error, it retries early if a server becomes
 /// available.
 async fn run_watch(request: WatchRequest) {
-    let WatchRequest { watch, before, mut server_up, stopped } = request;
+    let WatchRequest { watch, prior_event_ids, mut server_up, stopped } = request;
     let watch = Rc::new(watch);
     let connect = || watch.listener.client(&watch.plan.token);
     let on_update = async |index: u64, data: &Value| -> ControlFlow<Infallible> {
         let mut data = data.clone();
         if let Some(events) = data.as_array_mut().filter(|_| watch.plan.is_event()) {
-            events.retain(|event| event["ID"].as_str().is_none_or(|id| !before.contains(id)));
+            events.retain(|event| event["ID"].as_str().is_none_or(|id| !prior_event_ids.contains(id)));
             if events.is_empty() {
                 return ControlFlow::Continue(());
             }
@@ -189,7 +189,7 @@ async fn run_watch(request: WatchRequest) {
         let _ = tokio::task::spawn_local(handle(watch.clone(), index, data)).await;
         ControlFlow::Continue(())
     };
-    let failed = async |text: &str, delay: Duration| {
+    let on_error = async |text: &str, delay: Duration| {
         tracing::error!(target: "agent", "{text}");
         tokio::select! {
             () = sleep(delay) => {}
@@ -197,7 +197,7 @@ async fn run_watch(request: WatchRequest) {
         }
     };
     tokio::select! {
-        never = watch.plan.run(connect, on_update, failed) => match never {},
+        never = watch.plan.run(connect, on_update, on_error) => match never {},
         _ = stopped => {}
     }
 }
@@ -246,8 +246,8 @@ mod tests {
     #[test]
     fn wildcard_listener_is_reached_on_loopback() {
         let listener = |text: &str| ListenAddr::Ip(text.parse().expect("an address"));
-        assert_eq!(reachable(&listener("0.0.0.0:8500"), "http"), "http://127.0.0.1:8500");
-        assert_eq!(reachable(&listener("[::]:8501"), "https"), "https://[::1]:8501");
-        assert_eq!(reachable(&ListenAddr::Unix("/run/x".into()), "http"), "unix:///run/x");
+        assert_eq!(local_url(&listener("0.0.0.0:8500"), "http"), "http://127.0.0.1:8500");
+        assert_eq!(local_url(&listener("[::]:8501"), "https"), "https://[::1]:8501");
+        assert_eq!(local_url(&ListenAddr::Unix("/run/x".into()), "http"), "unix:///run/x");
     }
 }

@@ -274,10 +274,10 @@ mod tests {
                 ..rule("templated-policy", "builtin/node", "")
             },
         ];
-        let found = evaluate(rules.iter(), &web()).expect("bindings");
-        assert_eq!((found.services, found.roles), (vec!["k8s-web".to_owned()], vec!["R".to_owned()]));
-        assert!(found.nodes.is_empty() && found.policies.is_empty());
-        assert_eq!(found.templates[0].template_variables.as_ref().map(|v| v.name.as_str()), Some("web"));
+        let bindings = evaluate(rules.iter(), &web()).expect("bindings");
+        assert_eq!((bindings.services, bindings.roles), (vec!["k8s-web".to_owned()], vec!["R".to_owned()]));
+        assert!(bindings.nodes.is_empty() && bindings.policies.is_empty());
+        assert_eq!(bindings.templates[0].template_variables.as_ref().map(|v| v.name.as_str()), Some("web"));
         assert!(evaluate([rule("service", "a b", "")].iter(), &web()).is_err());
         assert!(evaluate([].iter(), &web()).expect("bindings").is_empty());
     }

@@ -171,7 +171,7 @@ impl Validator {
         let ca = settings.string("CACert")?;
         let reviewer_token = settings.string("ServiceAccountJWT")?;
         for enterprise in ["MapNamespaces", "ConsulNamespacePrefix", "ConsulNamespaceOverrides"] {
-            if settings.is_set(enterprise) {
+            if settings.take_is_set(enterprise) {
                 return Err(ConfigError::Enterprise(enterprise));
             }
         }
@@ -182,7 +182,7 @@ impl Validator {
             }
         }
         let http = fetch::client(&ca).map_err(ConfigError::CaCert)?;
-        jwt::is_token(&reviewer_token).map_err(ConfigError::ReviewerToken)?;
+        jwt::check_token_format(&reviewer_token).map_err(ConfigError::ReviewerToken)?;
         Ok(Validator { http, host: host.trim_end_matches('/').to_owned(), reviewer_token })
     }
 
@@ -191,7 +191,7 @@ impl Validator {
     /// # Errors
     /// Returns an error if the token is malformed or rejected, or an API request fails.
     pub async fn validate(&self, token: &str) -> Result<Identity, TokenError> {
-        jwt::is_token(token).map_err(TokenError::Malformed)?;
+        jwt::check_token_format(token).map_err(TokenError::Malformed)?;
         let user = self.review(token).await.map_err(TokenError::Review)?;
         let (namespace, name) = user.service_account()?;
         let annotated = self.annotated_name(namespace, name).await.map_err(TokenError::Annotation)?;

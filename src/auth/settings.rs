@@ -147,7 +147,7 @@ impl<'a> Settings<'a> {
     }
 
     /// Takes a key and returns whether it had a non-empty value.
-    pub(super) fn is_set(&mut self, key: &str) -> bool {
+    pub(super) fn take_is_set(&mut self, key: &str) -> bool {
         match self.take(key) {
             None | Some(Value::Bool(false)) => false,
             Some(Value::String(text)) => !text.is_empty(),
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(settings.map("map"), Ok(BTreeMap::from([("k".into(), "1".into())])));
         assert_eq!((settings.flag("F"), settings.number("N")), (Ok(true), Ok(3)));
         assert_eq!((settings.duration("D"), settings.duration("E")), (Ok(GoDuration::secs(2)), Ok(GoDuration(1000))));
-        assert!(!settings.is_set("z") && settings.finish().is_ok());
+        assert!(!settings.take_is_set("z") && settings.finish().is_ok());
     }
 
     #[test]

@@ -139,10 +139,10 @@ pub async fn resolve(network: &'static str, address: &str, deadline: Instant) ->
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
-    let Ok(found) = timeout_at(deadline, tokio::net::lookup_host((host, port))).await else {
+    let Ok(resolved) = timeout_at(deadline, tokio::net::lookup_host((host, port))).await else {
         return Err(DialError::LookupTimeout { network, host: host.to_owned() });
     };
-    let addresses: Vec<_> = found.map(Iterator::collect).unwrap_or_default();
+    let addresses: Vec<_> = resolved.map(Iterator::collect).unwrap_or_default();
     if addresses.is_empty() { Err(DialError::NoSuchHost { network, host: host.to_owned() }) } else { Ok(addresses) }
 }
 
@@ -211,8 +211,8 @@ pub async fn handshake(
     tls: &CheckTls,
     deadline: Instant,
 ) -> Result<TlsStream<TcpStream>, HandshakeError> {
-    let (config, own_name) = tls.client(options.skip_verify, alpn)?;
-    let names = [options.server_name.as_str(), &own_name, host, "localhost"];
+    let (config, default_name) = tls.client(options.skip_verify, alpn)?;
+    let names = [options.server_name.as_str(), &default_name, host, "localhost"];
     let name = names.into_iter().find(|name| !name.is_empty()).expect("the last one is not empty");
     let server_name = rustls::pki_types::ServerName::try_from(name.to_owned())
         .map_err(|_| HandshakeError::ServerName(name.to_owned()))?;

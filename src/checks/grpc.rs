@@ -102,16 +102,16 @@ impl Grpc {
         let stream = dial::tcp(address, deadline)
             .await
             .map_err(|error| Failure::unavailable(&format!("transport: Error while dialing: {error}")))?;
-        let late = |_| Failure { code: DEADLINE_EXCEEDED, message: "context deadline exceeded".to_owned() };
+        let timed_out = |_| Failure { code: DEADLINE_EXCEEDED, message: "context deadline exceeded".to_owned() };
         let Some((options, tls)) = &self.tls else {
-            return timeout_at(deadline, call(stream, "http", address, service)).await.map_err(late)?;
+            return timeout_at(deadline, call(stream, "http", address, service)).await.map_err(timed_out)?;
         };
         let host = dial::host_of(address);
         let stream = dial::handshake(stream, host, options, Alpn::H2, tls, deadline)
             .await
             .map_err(|error| Failure::unavailable(&format!("transport: authentication handshake failed: {error}")))?;
         let authority = if options.server_name.is_empty() { address } else { &options.server_name };
-        timeout_at(deadline, call(stream, "https", authority, service)).await.map_err(late)?
+        timeout_at(deadline, call(stream, "https", authority, service)).await.map_err(timed_out)?
     }
 }
 

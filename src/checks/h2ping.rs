@@ -57,17 +57,17 @@ impl Probe for H2Ping {
 impl H2Ping {
     async fn check(&self) -> Result<(), PingError> {
         let deadline = Instant::now() + self.timeout;
-        let undialed = |source: ConnectError| PingError::Connect { address: self.address.clone(), source };
-        let stream = dial::tcp(&self.address, deadline).await.map_err(|error| undialed(error.into()))?;
-        let late = |_| PingError::Timeout;
+        let connect_error = |source: ConnectError| PingError::Connect { address: self.address.clone(), source };
+        let stream = dial::tcp(&self.address, deadline).await.map_err(|error| connect_error(error.into()))?;
+        let timed_out = |_| PingError::Timeout;
         let Some((options, tls)) = &self.tls else {
-            return timeout_at(deadline, ping(stream)).await.map_err(late)?;
+            return timeout_at(deadline, ping(stream)).await.map_err(timed_out)?;
         };
         let host = dial::host_of(&self.address);
         let stream = dial::handshake(stream, host, options, Alpn::H2, tls, deadline)
             .await
-            .map_err(|error| undialed(error.into()))?;
-        timeout_at(deadline, ping(stream)).await.map_err(late)?
+            .map_err(|error| connect_error(error.into()))?;
+        timeout_at(deadline, ping(stream)).await.map_err(timed_out)?
     }
 }
 

@@ -252,14 +252,14 @@ impl Http {
         if url.host.is_empty() {
             return Err(RequestError::NoHost);
         }
-        let through = proxy::for_url(url);
+        let http_proxy = proxy::for_url(url);
         let address = url.address();
-        let (mut stream, absolute) = match &through {
+        let (mut stream, absolute) = match &http_proxy {
             Some(proxy) => (dial::tcp(&proxy.address(), deadline).await.map_err(RequestError::ProxyDial)?, true),
             None => (dial::tcp(&address, deadline).await?, false),
         };
         if url.scheme == "https" {
-            if let Some(proxy) = &through {
+            if let Some(proxy) = &http_proxy {
                 proxy::tunnel(&mut stream, &address, proxy).await?;
             }
             let tls = dial::handshake(stream, &url.host, &self.tls_options, Alpn::Http1, &self.tls, deadline).await?;

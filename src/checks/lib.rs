@@ -207,9 +207,9 @@ impl CheckHandle {
 
     /// Restores a TTL check's remaining time and last output after an agent restart. Does nothing
     /// for other check types.
-    pub fn ttl_resume(&self, left: Duration, last_output: &str) {
+    pub fn ttl_resume(&self, remaining: Duration, last_output: &str) {
         if let Some(ttl) = &self.ttl {
-            ttl.resume(left, last_output);
+            ttl.resume(remaining, last_output);
         }
     }
 
@@ -253,7 +253,7 @@ pub fn prepare(spec: CheckSpec<'_>, env: &CheckEnv) -> Result<Prepared, Error> {
         return Err(Error::new("CheckID missing"));
     }
     validate(def).map_err(|reason| Error::new(format!("Check is not valid: {reason}")))?;
-    let kind = CheckKind::of(def).ok_or_else(|| Error::new("Check type is not valid"))?;
+    let kind = CheckKind::from_definition(def).ok_or_else(|| Error::new("Check type is not valid"))?;
     if matches!(kind, CheckKind::Script | CheckKind::Docker) {
         env.check_script_permission(source)?;
     }
@@ -290,7 +290,7 @@ impl Prepared {
             }
             Work::Alias(alias) => (tokio::spawn(alias.run(sink)), None),
             Work::Scheduled { mut schedule, min_interval, starts } => {
-                schedule.interval = at_least(&check_id, schedule.interval, min_interval);
+                schedule.interval = clamp_interval(&check_id, schedule.interval, min_interval);
                 let delay = starts.delay(schedule.interval, Instant::now());
                 (tokio::spawn(schedule.run(check_id, delay, sink)), None)
             }
@@ -302,16 +302,16 @@ impl Prepared {
 /// Returns the smaller of the agent's output limit and the check's own.
 fn output_limit(def: &CheckType, env: &CheckEnv) -> usize {
     match usize::try_from(def.output_max_size) {
-        Ok(own) if own > 0 => own.min(env.output_max_size),
+        Ok(check_limit) if check_limit > 0 => check_limit.min(env.output_max_size),
         _ => env.output_max_size,
     }
 }
 
 /// Raises an interval to the minimum and logs a warning if it was lower.
-fn at_least(check_id: &str, interval: Duration, minimum: Duration) -> Duration {
+fn clamp_interval(check_id: &str, interval: Duration, minimum: Duration) -> Duration {
     if interval < minimum {
-        let shown = GoDuration::from(minimum);
-        tracing::warn!(target: "agent", check = %check_id, minimum_interval = %shown, "check has interval below minimum");
+        let minimum_interval = GoDuration::from(minimum);
+        tracing::warn!(target: "agent", check = %check_id, minimum_interval = %minimum_interval, "check has interval below minimum");
     }
     interval.max(minimum)
 }
@@ -321,7 +321,7 @@ fn probe(kind: CheckKind, def: &CheckType, env: &CheckEnv, output_max_size: usiz
     let timeout = |default| if def.timeout.0 > 0 { def.timeout.to_std() } else { default };
     let tls_options = || TlsOptions { server_name: def.tls_server_name.clone(), skip_verify: def.tls_skip_verify };
     let tls = |enabled: bool| enabled.then(|| (tls_options(), env.tls.clone()));
-    let through_proxy = |proxy: &str, own: &str| if proxy.is_empty() { own.to_owned() } else { proxy.to_owned() };
+    let through_proxy = |proxy: &str, direct: &str| if proxy.is_empty() { direct.to_owned() } else { proxy.to_owned() };
     let args = || def.script_args.clone().unwrap_or_default();
     Ok(match kind {
         CheckKind::Http => Box::new(http::Http {

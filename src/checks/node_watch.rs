@@ -16,7 +16,7 @@ use tribune_types::name::folded;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Number of consecutive failures before the backoff applies.
-const FREE_FAILURES: u32 = 3;
+const FAILURES_BEFORE_BACKOFF: u32 = 3;
 
 /// Backoff after further failures.
 const RETRY_BACKOFF: Backoff = Backoff::exponential(Duration::from_secs(16), Duration::from_secs(60));
@@ -120,7 +120,7 @@ async fn query(
 }
 
 fn backoff(failures: u32) -> Duration {
-    failures.checked_sub(FREE_FAILURES + 1).map_or(RETRY_DELAY, |retry| RETRY_BACKOFF.delay(retry))
+    failures.checked_sub(FAILURES_BEFORE_BACKOFF + 1).map_or(RETRY_DELAY, |retry| RETRY_BACKOFF.delay(retry))
 }
 
 #[cfg(test)]

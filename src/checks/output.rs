@@ -3,12 +3,12 @@
 pub use tribune_process::Tail;
 
 /// Truncates output to its first `limit` bytes, and appends a note if anything was cut.
-pub fn truncate_output(note: &str, limit: usize) -> String {
-    if note.len() <= limit {
-        return note.to_owned();
+pub fn truncate_output(output: &str, limit: usize) -> String {
+    if output.len() <= limit {
+        return output.to_owned();
     }
-    let head = String::from_utf8_lossy(&note.as_bytes()[..limit]);
-    format!("{head} ... (captured {limit} of {} bytes)", note.len())
+    let head = String::from_utf8_lossy(&output.as_bytes()[..limit]);
+    format!("{head} ... (captured {limit} of {} bytes)", output.len())
 }
 
 #[cfg(test)]

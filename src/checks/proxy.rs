@@ -26,15 +26,15 @@ pub fn for_url(url: &Url) -> Option<Url> {
 
 impl Settings {
     fn read(variable: impl Fn(&str) -> Option<String>) -> Settings {
-        let either = |name: &str| {
+        let env_var = |name: &str| {
             [name.to_owned(), name.to_ascii_lowercase()].iter().find_map(|n| variable(n)).filter(|v| !v.is_empty())
         };
         let proxy = |name: &str| {
-            let text = either(name)?;
+            let text = env_var(name)?;
             let text = if text.contains("://") { text } else { format!("http://{text}") };
             Url::parse(&text).ok().filter(|url| url.scheme == "http" && !url.host.is_empty())
         };
-        let exceptions = either("NO_PROXY").unwrap_or_default();
+        let exceptions = env_var("NO_PROXY").unwrap_or_default();
         Settings {
             http: proxy("HTTP_PROXY"),
             https: proxy("HTTPS_PROXY"),

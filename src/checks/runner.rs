@@ -139,7 +139,7 @@ mod tests {
             failures_before_critical: critical,
             ..CheckType::default()
         });
-        let shown = |status| match status {
+        let to_char = |status| match status {
             None => '-',
             Some(Passing) => 'p',
             Some(Warning) => 'w',
@@ -153,7 +153,7 @@ mod tests {
                     'w' => Warning,
                     _ => Critical,
                 };
-                shown(thresholds.count("x", &Outcome::new(status, "")))
+                to_char(thresholds.count("x", &Outcome::new(status, "")))
             })
             .collect()
     }

@@ -30,13 +30,13 @@ impl CheckSink for Channel {
 }
 
 /// An alias source that the test controls.
-struct Views {
+struct FakeAliasSource {
     local: parking_lot::Mutex<AliasView>,
     changes: watch::Sender<u64>,
     remote: tokio::sync::Mutex<UnboundedReceiver<ApiResult<AliasView>>>,
 }
 
-impl AliasSource for Views {
+impl AliasSource for FakeAliasSource {
     fn is_local_node(&self, node: &str) -> bool {
         node == "here"
     }
@@ -56,30 +56,34 @@ impl AliasSource for Views {
     }
 }
 
-fn views() -> (Arc<Views>, UnboundedSender<ApiResult<AliasView>>) {
+fn fake_alias_source() -> (Arc<FakeAliasSource>, UnboundedSender<ApiResult<AliasView>>) {
     let (send, receive) = unbounded_channel();
     let (local, changes) = (parking_lot::Mutex::default(), watch::Sender::new(0));
-    (Arc::new(Views { local, changes, remote: tokio::sync::Mutex::new(receive) }), send)
+    (Arc::new(FakeAliasSource { local, changes, remote: tokio::sync::Mutex::new(receive) }), send)
 }
 
 fn env() -> CheckEnv {
-    CheckEnv { enable_script_checks: true, min_interval: Duration::from_millis(5), ..CheckEnv::new(views().0) }
+    CheckEnv {
+        enable_script_checks: true,
+        min_interval: Duration::from_millis(5),
+        ..CheckEnv::new(fake_alias_source().0)
+    }
 }
 
 /// A running check and its results.
-struct Watched {
+struct TestCheck {
     handle: CheckHandle,
     results: UnboundedReceiver<(CheckStatus, String)>,
 }
 
-impl Watched {
+impl TestCheck {
     async fn next(&mut self) -> (CheckStatus, String) {
         let next = tokio::time::timeout(TEST_TIMEOUT, self.results.recv()).await;
         next.expect("a result in time").expect("the check runs")
     }
 }
 
-fn run_in(env: &CheckEnv, mut def: serde_json::Value) -> Watched {
+fn run_in(env: &CheckEnv, mut def: serde_json::Value) -> TestCheck {
     let defaults = def.as_object_mut().expect("an object");
     if !["TTL", "AliasService", "AliasNode"].iter().any(|key| defaults.contains_key(*key)) {
         defaults.entry("Interval").or_insert(json!("5ms"));
@@ -88,14 +92,14 @@ fn run_in(env: &CheckEnv, mut def: serde_json::Value) -> Watched {
     let (send, results) = unbounded_channel();
     let spec = CheckSpec { check_id: "x", def: &def, source: CheckSource::Api, token: "" };
     let handle = prepare(spec, env).expect("it can run").start(Arc::new(Channel(send)));
-    Watched { handle, results }
+    TestCheck { handle, results }
 }
 
-fn run(def: serde_json::Value) -> Watched {
+fn run(def: serde_json::Value) -> TestCheck {
     run_in(&env(), def)
 }
 
-async fn first(def: serde_json::Value) -> (CheckStatus, String) {
+async fn first_result(def: serde_json::Value) -> (CheckStatus, String) {
     run(def).next().await
 }
 
@@ -179,7 +183,7 @@ async fn definitions_that_cannot_run_are_rejected() {
 #[test]
 fn an_interval_below_the_minimum_is_raised() {
     for (interval, expected) in [(10, 1000), (1000, 1000), (7000, 7000)] {
-        let raised = at_least("x", Duration::from_millis(interval), MIN_INTERVAL);
+        let raised = clamp_interval("x", Duration::from_millis(interval), MIN_INTERVAL);
         assert_eq!(raised, Duration::from_millis(expected));
     }
 }
@@ -188,9 +192,9 @@ fn an_interval_below_the_minimum_is_raised() {
 /// acceptor.
 fn tls_pair(names: &[&str], alpn: &[&[u8]]) -> (CheckEnv, tokio_rustls::TlsAcceptor) {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    let made = rcgen::generate_simple_self_signed(names).expect("a certificate");
-    let cert = made.cert.der().clone();
-    let key = rustls::pki_types::PrivateKeyDer::try_from(made.signing_key.serialize_der()).expect("a key");
+    let generated = rcgen::generate_simple_self_signed(names).expect("a certificate");
+    let cert = generated.cert.der().clone();
+    let key = rustls::pki_types::PrivateKeyDer::try_from(generated.signing_key.serialize_der()).expect("a key");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

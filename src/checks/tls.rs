@@ -12,23 +12,23 @@ use tribune_tls::{Certificate, Clients, Configurator, ProtocolError, go_errors};
 pub struct CheckTls {
     /// The agent's TLS settings, read on every run so that reloads take effect.
     agent: Option<Arc<Configurator>>,
-    others: Clients,
+    fallback: Clients,
 }
 
 impl CheckTls {
     /// Trusts the system CAs and presents no client certificate.
     pub fn system() -> CheckTls {
-        CheckTls { agent: None, others: Clients::system() }
+        CheckTls { agent: None, fallback: Clients::system() }
     }
 
     /// Trusts the given CAs and presents no client certificate.
     pub fn trusting(authorities: &[Certificate]) -> CheckTls {
-        CheckTls { agent: None, others: Clients::trusting(authorities) }
+        CheckTls { agent: None, fallback: Clients::trusting(authorities) }
     }
 
     /// Uses the agent's TLS settings if they enable it, or else the system CAs.
     pub fn agent(configurator: Arc<Configurator>) -> CheckTls {
-        CheckTls { agent: Some(configurator), others: Clients::system() }
+        CheckTls { agent: Some(configurator), fallback: Clients::system() }
     }
 
     /// Returns the client configuration and the default server name, which is empty to use the
@@ -37,8 +37,8 @@ impl CheckTls {
     /// # Errors
     /// Returns an error if the TLS settings are incompatible.
     pub fn client(&self, skip_verify: bool, alpn: Alpn) -> Result<(Arc<ClientConfig>, String), ProtocolError> {
-        let agents = self.agent.as_ref().and_then(|agent| agent.for_check(skip_verify, alpn));
-        agents.unwrap_or_else(|| Ok((self.others.get(skip_verify, alpn)?, String::new())))
+        let from_agent = self.agent.as_ref().and_then(|agent| agent.for_check(skip_verify, alpn));
+        from_agent.unwrap_or_else(|| Ok((self.fallback.get(skip_verify, alpn)?, String::new())))
     }
 }
 

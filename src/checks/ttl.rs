@@ -47,9 +47,9 @@ impl Ttl {
     }
 
     /// Restores the remaining time and last output after an agent restart.
-    pub fn resume(&self, left: Duration, last_output: &str) {
+    pub fn resume(&self, remaining: Duration, last_output: &str) {
         let mut state = self.state.lock();
-        state.deadline = Instant::now() + left.min(self.ttl);
+        state.deadline = Instant::now() + remaining.min(self.ttl);
         last_output.clone_into(&mut state.last_output);
         drop(state);
         self.updated.notify_one();

@@ -29,7 +29,7 @@ pub struct AtomicFile {
 }
 
 /// Resolves symlinks, so that the target is replaced and the link is preserved.
-fn target(path: &Path) -> io::Result<PathBuf> {
+fn resolve_symlinks(path: &Path) -> io::Result<PathBuf> {
     let mut path = path.to_owned();
     for _ in 0..MAX_SYMLINKS {
         match fs::read_link(&path) {
@@ -54,29 +54,29 @@ impl AtomicFile {
     /// # Errors
     /// Returns an error if `path` is a directory or its parent is not writable.
     pub fn new(path: &Path, preserve_mode: bool) -> io::Result<AtomicFile> {
-        let found = match fs::metadata(path) {
+        let metadata = match fs::metadata(path) {
             _ if path == Path::new("-") => {
                 return Ok(AtomicFile { file: tempfile::tempfile()?, destination: Target::Stdout });
             }
-            Ok(found) if found.is_dir() => return Err(ErrorKind::IsADirectory.into()),
-            Ok(found) if !found.is_file() || is_device(path) => {
+            Ok(metadata) if metadata.is_dir() => return Err(ErrorKind::IsADirectory.into()),
+            Ok(metadata) if !metadata.is_file() || is_device(path) => {
                 return Ok(AtomicFile { file: tempfile::tempfile()?, destination: Target::Stream(path.to_owned()) });
             }
-            found => found.ok().filter(|_| preserve_mode),
+            metadata => metadata.ok().filter(|_| preserve_mode),
         };
-        let path = target(path)?;
+        let path = resolve_symlinks(path)?;
         let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let mode = found.as_ref().map_or(0o600, |found| found.permissions().mode() & 0o7777);
+        let mode = metadata.as_ref().map_or(0o600, |metadata| metadata.permissions().mode() & 0o7777);
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".");
-        let draft = tempfile::Builder::new().prefix(&name).tempfile_in(dir)?;
-        if let Some(found) = found {
+        let temp_file = tempfile::Builder::new().prefix(&name).tempfile_in(dir)?;
+        if let Some(metadata) = metadata {
             use std::os::unix::fs::MetadataExt;
             // Only root can change the owner; other users already own the file.
-            let _ = std::os::unix::fs::fchown(draft.as_file(), Some(found.uid()), Some(found.gid()));
+            let _ = std::os::unix::fs::fchown(temp_file.as_file(), Some(metadata.uid()), Some(metadata.gid()));
         }
-        draft.as_file().set_permissions(Permissions::from_mode(mode))?;
-        Ok(AtomicFile { file: draft.reopen()?, destination: Target::File(draft, path) })
+        temp_file.as_file().set_permissions(Permissions::from_mode(mode))?;
+        Ok(AtomicFile { file: temp_file.reopen()?, destination: Target::File(temp_file, path) })
     }
 
     /// Returns true if the content goes to a stream, in which case messages belong on stderr.
@@ -97,9 +97,9 @@ impl AtomicFile {
         match self.destination {
             Target::Stdout => copy(&mut io::stdout().lock()),
             Target::Stream(path) => copy(&mut fs::OpenOptions::new().write(true).open(path)?),
-            Target::File(draft, path) => {
+            Target::File(temp_file, path) => {
                 self.file.sync_all()?;
-                draft.persist(&path)?;
+                temp_file.persist(&path)?;
                 File::open(path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new(".")))?
                     .sync_all()
             }
@@ -112,9 +112,9 @@ impl AtomicFile {
 /// # Errors
 /// Returns the errors of [`AtomicFile::new`] and [`AtomicFile::publish`].
 pub fn write(path: &Path, content: &[u8], preserve_mode: bool) -> io::Result<()> {
-    let mut draft = AtomicFile::new(path, preserve_mode)?;
-    draft.file.write_all(content)?;
-    draft.publish()
+    let mut temp_file = AtomicFile::new(path, preserve_mode)?;
+    temp_file.file.write_all(content)?;
+    temp_file.publish()
 }
 
 #[cfg(test)]
@@ -131,9 +131,9 @@ mod tests {
         fs::set_permissions(path("old"), Permissions::from_mode(0o640)).expect("changed");
         symlink("old", path("link")).expect("a link");
         symlink("new", path("dangling")).expect("a link");
-        let mut draft = AtomicFile::new(&path("link"), true).expect("a draft");
-        draft.file.write_all(b"half").expect("written");
-        drop(draft);
+        let mut temp_file = AtomicFile::new(&path("link"), true).expect("a draft");
+        temp_file.file.write_all(b"half").expect("written");
+        drop(temp_file);
         assert_eq!(fs::read_to_string(path("old")).expect("reads"), "old", "the old content is unchanged");
         for name in ["link", "dangling"] {
             write(&path(name), b"new", true).expect("writes");

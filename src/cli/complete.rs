@@ -46,7 +46,7 @@ pub enum Style {
 
 impl Style {
     /// Detects the style from the environment variables that the shell set.
-    pub fn of(is_set: impl Fn(&str) -> bool) -> Style {
+    pub fn detect(is_set: impl Fn(&str) -> bool) -> Style {
         match (is_set("COMP_TYPE"), is_set("COMP_CWORD")) {
             (true, _) => Style::Quoted,
             (false, true) => Style::Split,
@@ -62,11 +62,11 @@ pub fn completions(request: Request<'_>) -> Vec<String> {
     let Some(last) = args.last() else { return Vec::new() };
     let texts: Vec<String> = args.iter().skip(1).map(|word| word.text.clone()).collect();
     let prefix = request.word.and_then(|word| last.raw.strip_suffix(word)).map(shell::unquote).unwrap_or_default();
-    let mut found: Vec<String> = candidates(&texts).into_iter().map(|(candidate, _)| candidate).collect();
+    let mut matches: Vec<String> = candidates(&texts).into_iter().map(|(candidate, _)| candidate).collect();
     // zsh drops a trailing space, and a truncated name is worse than no candidate.
-    found.retain(|candidate| request.style != Style::Split || !candidate.ends_with(' '));
+    matches.retain(|candidate| request.style != Style::Split || !candidate.ends_with(' '));
     let parts =
-        found.into_iter().map(|candidate| candidate.strip_prefix(&*prefix).map(str::to_owned).unwrap_or(candidate));
+        matches.into_iter().map(|candidate| candidate.strip_prefix(&*prefix).map(str::to_owned).unwrap_or(candidate));
     let quote = |part: String| match request.style {
         Style::Plain => part,
         Style::Quoted => match part.strip_prefix("~/").filter(|_| last.raw.starts_with("~/")) {
@@ -81,28 +81,30 @@ pub fn completions(request: Request<'_>) -> Vec<String> {
 /// Returns the sorted candidates for the last argument, each with a description. `typed` excludes
 /// the program name.
 pub fn candidates(typed: &[String]) -> Vec<(String, String)> {
-    let (last, done) = typed.split_last().map_or(("", &[][..]), |(last, done)| (last.as_str(), done));
+    let (last, preceding) = typed.split_last().map_or(("", &[][..]), |(last, preceding)| (last.as_str(), preceding));
     let mut path: Vec<&str> = Vec::new();
-    let goes_on = |path: &[&str]| commands::ALL.iter().any(|command| command.path.starts_with(path));
-    while let Some(name) = done.get(path.len()).filter(|name| goes_on(&[&path[..], &[name.as_str()]].concat())) {
+    let is_command_prefix = |path: &[&str]| commands::ALL.iter().any(|command| command.path.starts_with(path));
+    while let Some(name) =
+        preceding.get(path.len()).filter(|name| is_command_prefix(&[&path[..], &[name.as_str()]].concat()))
+    {
         path.push(name);
     }
     let mut command = commands::tree("", &path);
-    let rest = &done[path.len()..];
+    let rest = &preceding[path.len()..];
     if path.is_empty() && rest.is_empty() && last.starts_with('-') {
         let flags = TOP_FLAGS.iter().filter(|(flag, _)| flag.starts_with(last));
-        return flags.map(|(flag, about)| ((*flag).to_owned(), (*about).to_owned())).collect();
+        return flags.map(|(flag, description)| ((*flag).to_owned(), (*description).to_owned())).collect();
     }
-    let begins = matches!(last, "-" | "--");
+    let starts_flag = matches!(last, "-" | "--");
     let args: Vec<OsString> = rest.iter().map(String::as_str).chain([last]).map(OsString::from).collect();
     let line = match command.has_subcommands() {
         true if rest.is_empty() => Ok(args),
         true => return Vec::new(),
-        false if begins => go_flags::for_clap(&command, &args[..rest.len()]),
+        false if starts_flag => go_flags::for_clap(&command, &args[..rest.len()]),
         false => go_flags::for_clap(&command, &args),
     };
     let Ok(mut line) = line else { return Vec::new() };
-    if begins {
+    if starts_flag {
         // Complete flag names, unless flag parsing has ended.
         if line.iter().any(|word| word == "--") {
             return Vec::new();
@@ -115,30 +117,30 @@ pub fn candidates(typed: &[String]) -> Vec<(String, String)> {
     let before = word.strip_suffix(last).unwrap_or_default().to_owned();
     line.insert(0, OsString::new());
     let cursor = line.len() - 1;
-    let found = clap_complete::engine::complete(&mut command, line, cursor, None).unwrap_or_default();
-    let shown = |candidate: &CompletionCandidate| {
+    let completions = clap_complete::engine::complete(&mut command, line, cursor, None).unwrap_or_default();
+    let to_result = |candidate: &CompletionCandidate| {
         let text = candidate.get_value().to_str()?.strip_prefix(&before)?;
-        let about = candidate.get_help().map(ToString::to_string).unwrap_or_default();
+        let description = candidate.get_help().map(ToString::to_string).unwrap_or_default();
         // Names with control characters cannot be passed to the shell.
         let fits = text.starts_with(last) && !text.contains(char::is_control) && text != ".";
-        fits.then(|| (text.to_owned(), summary(&about)))
+        fits.then(|| (text.to_owned(), summary(&description)))
     };
-    let mut found: Vec<_> = found.iter().filter_map(shown).collect();
-    found.sort();
-    found.dedup();
-    found
+    let mut results: Vec<_> = completions.iter().filter_map(to_result).collect();
+    results.sort();
+    results.dedup();
+    results
 }
 
 /// Extracts the API connection flags from a partial command line.
 fn api_overrides(line: &[OsString]) -> tribune_client::Overrides {
     let command = <Api>::augment_args(clap::Command::new("")).no_binary_name(true).ignore_errors(true);
-    let known = |word: &&OsString| {
+    let is_api_flag = |word: &&OsString| {
         let word = word.to_string_lossy();
         let name = word.trim_start_matches('-').split('=').next().unwrap_or_default();
         word.contains('=') && command.get_arguments().any(|arg| arg.get_long() == Some(name))
     };
-    let known: Vec<OsString> = line.iter().take_while(|word| *word != "--").filter(known).cloned().collect();
-    let matches = command.mut_args(go_flags::with_go_semantics).try_get_matches_from(known);
+    let api_flags: Vec<OsString> = line.iter().take_while(|word| *word != "--").filter(is_api_flag).cloned().collect();
+    let matches = command.mut_args(go_flags::with_go_semantics).try_get_matches_from(api_flags);
     let api = matches.ok().and_then(|matches| <Api>::from_arg_matches(&matches).ok());
     api.unwrap_or_default().overrides()
 }

@@ -38,7 +38,7 @@ struct FlagGroup {
 }
 
 impl FlagGroup {
-    fn of<F: Args>(title: &'static str) -> FlagGroup {
+    fn from_args<F: Args>(title: &'static str) -> FlagGroup {
         let command = F::augment_args(clap::Command::new(PROGRAM));
         FlagGroup { title, flags: command.get_arguments().cloned().collect() }
     }
@@ -50,10 +50,10 @@ impl FlagGroup {
 
 fn render() -> String {
     let groups = [
-        FlagGroup::of::<Agent>("Connection flags"),
-        FlagGroup::of::<Server>("Datacenter flags"),
-        FlagGroup::of::<Tenancy>("Namespace flags"),
-        FlagGroup::of::<Partition>("Partition flag"),
+        FlagGroup::from_args::<Agent>("Connection flags"),
+        FlagGroup::from_args::<Server>("Datacenter flags"),
+        FlagGroup::from_args::<Tenancy>("Namespace flags"),
+        FlagGroup::from_args::<Partition>("Partition flag"),
     ];
     let mut page = format!("{HEAD}## Commands\n");
     write_subcommands(&mut page, &[]);

@@ -153,10 +153,10 @@ impl Format {
     ///
     /// # Errors
     /// Returns an error if the format is unknown.
-    pub fn json<T: Serialize + ?Sized>(&self, cx: &Context, found: &T) -> Result<bool, Exit> {
+    pub fn print_if_json<T: Serialize + ?Sized>(&self, cx: &Context, value: &T) -> Result<bool, Exit> {
         match self.format.as_str() {
             "pretty" => return Ok(false),
-            "json" => cx.output(json(&found, "    ")),
+            "json" => cx.output(json(&value, "    ")),
             other => return Err(Exit::error(format!("Unknown format: {other}"))),
         }
         Ok(true)

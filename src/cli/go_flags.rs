@@ -16,7 +16,7 @@ use crate::flags::{parse_bool, parse_int, parse_uint};
 /// # Errors
 /// Returns Go's message for bad flag syntax, a missing value or too many arguments.
 pub fn for_clap(command: &Command, args: &[OsString]) -> Result<Vec<OsString>, String> {
-    let mut done = Vec::new();
+    let mut clap_args = Vec::new();
     let mut rest = args;
     while let Some((word, after)) = rest.split_first() {
         let Some(body) = word.as_bytes().strip_prefix(b"-").filter(|body| !body.is_empty()) else { break };
@@ -34,7 +34,7 @@ pub fn for_clap(command: &Command, args: &[OsString]) -> Result<Vec<OsString>, S
             rest = after;
             flag.extend([b"=", value.as_bytes()].concat());
         }
-        done.push(OsString::from_vec(flag));
+        clap_args.push(OsString::from_vec(flag));
     }
     let max_args = command.get_positionals().map(|arg| arg.get_num_args().map_or(1, |count| count.max_values()));
     let max_args = max_args.fold(0, usize::saturating_add);
@@ -42,10 +42,10 @@ pub fn for_clap(command: &Command, args: &[OsString]) -> Result<Vec<OsString>, S
         return Err(format!("Too many arguments (expected {max_args}, got {})", rest.len()));
     }
     if !rest.is_empty() {
-        done.push("--".into());
-        done.extend_from_slice(rest);
+        clap_args.push("--".into());
+        clap_args.extend_from_slice(rest);
     }
-    Ok(done)
+    Ok(clap_args)
 }
 
 /// Returns the flag's name if it takes the next argument as its value.
@@ -70,7 +70,7 @@ pub fn with_go_semantics(arg: Arg) -> Arg {
     if arg.is_positional() {
         return arg;
     }
-    let left_out = arg.get_default_values().is_empty()
+    let needs_default = arg.get_default_values().is_empty()
         && (arg.is_required_set() || matches!(arg.get_action(), ArgAction::SetTrue));
     let (arg, zero) = if has_type::<bool>(&arg) {
         let arg = arg.action(ArgAction::Set).num_args(0..=1).require_equals(true);
@@ -84,7 +84,7 @@ pub fn with_go_semantics(arg: Arg) -> Arg {
     } else {
         (arg, "")
     };
-    if left_out { arg.required(false).default_value(zero) } else { arg }
+    if needs_default { arg.required(false).default_value(zero) } else { arg }
 }
 
 /// Adjusts a flag for help output, where a boolean is shown without a value and a duration as

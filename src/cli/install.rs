@@ -49,13 +49,13 @@ impl Target {
     }
 
     /// Returns the line whose presence means that completion is installed.
-    fn mark(&self) -> &[u8] {
+    fn marker_line(&self) -> &[u8] {
         self.text.trim_end().lines().last().unwrap_or_default().as_bytes()
     }
 
     fn install(&self) -> Result<(), String> {
         let old = self.content()?;
-        if lines(&old).any(|line| line == self.mark()) {
+        if lines(&old).any(|line| line == self.marker_line()) {
             let at = if self.dir.is_some() { "at" } else { "in" };
             return Err(format!("already installed {at} {}", self.file.display()));
         }
@@ -72,7 +72,7 @@ impl Target {
 
     fn uninstall(&self) -> Result<(), String> {
         let old = self.content()?;
-        if !lines(&old).any(|line| line == self.mark()) {
+        if !lines(&old).any(|line| line == self.marker_line()) {
             let location = self.dir.as_ref().unwrap_or(&self.file);
             return Err(format!("does not installed in {}", location.display()));
         }
@@ -80,7 +80,7 @@ impl Target {
             return fs::remove_file(&self.file).map_err(|error| self.failure("remove", &error));
         }
         let rest: Vec<u8> =
-            lines(&old).filter(|line| *line != self.mark()).flat_map(|line| [line, b"\n"].concat()).collect();
+            lines(&old).filter(|line| *line != self.marker_line()).flat_map(|line| [line, b"\n"].concat()).collect();
         self.write(&rest)
     }
 
@@ -112,8 +112,8 @@ pub fn change(install: bool, home: &Path, program: &str, binary: &str) -> Result
     if targets.is_empty() {
         return Err(format!("Did not find any shells to {}", if install { "install" } else { "uninstall" }));
     }
-    let changed = targets.iter().map(|target| if install { target.install() } else { target.uninstall() });
-    let errors: Vec<String> = changed.filter_map(Result::err).collect();
+    let results = targets.iter().map(|target| if install { target.install() } else { target.uninstall() });
+    let errors: Vec<String> = results.filter_map(Result::err).collect();
     let count = match errors.len() {
         0 => return Ok(()),
         1 => "1 error".to_string(),

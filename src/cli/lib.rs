@@ -44,7 +44,7 @@ pub fn run(args: Vec<OsString>) -> i32 {
             line: &line,
             point: std::env::var("COMP_POINT").ok().and_then(|point| point.parse().ok()),
             word: word.as_deref(),
-            style: complete::Style::of(|name| std::env::var_os(name).is_some()),
+            style: complete::Style::detect(|name| std::env::var_os(name).is_some()),
         };
         complete::completions(request).iter().for_each(|word| cx.output(word));
         return 0;
@@ -108,10 +108,10 @@ fn command_path(args: &[OsString]) -> Vec<String> {
 
 /// Returns the command with the longest path that is a prefix of `args`.
 fn find(args: &[String]) -> Option<&'static Command> {
-    let begins = |command: &&&'static Command| {
+    let is_prefix = |command: &&&'static Command| {
         command.path.len() <= args.len() && command.path.iter().zip(args).all(|(a, b)| a == b)
     };
-    commands::ALL.iter().chain(commands::HIDDEN).filter(begins).max_by_key(|command| command.path.len()).copied()
+    commands::ALL.iter().chain(commands::HIDDEN).filter(is_prefix).max_by_key(|command| command.path.len()).copied()
 }
 
 fn dispatch(cx: &Context, args: &[OsString]) -> i32 {
@@ -128,7 +128,7 @@ fn dispatch(cx: &Context, args: &[OsString]) -> i32 {
     }
     match request.command {
         None if request.has_command => {
-            cx.error(unknown(&cx.program, &[], request.args));
+            cx.error(unknown_command_message(&cx.program, &[], request.args));
             127
         }
         None => {
@@ -149,7 +149,7 @@ fn dispatch(cx: &Context, args: &[OsString]) -> i32 {
             1
         }
         Some(command) if command.is_group && !request.args.is_empty() => {
-            cx.error(unknown(&cx.program, command.path, request.args));
+            cx.error(unknown_command_message(&cx.program, command.path, request.args));
             1
         }
         Some(command) => execute(cx, command, request.args),
@@ -158,7 +158,7 @@ fn dispatch(cx: &Context, args: &[OsString]) -> i32 {
 
 /// Returns the error message for an unknown command. `args` are the arguments after the group
 /// `path`.
-fn unknown(program: &str, path: &[&str], args: &[OsString]) -> String {
+fn unknown_command_message(program: &str, path: &[&str], args: &[OsString]) -> String {
     let mut name: Vec<_> = path.iter().map(|word| (*word).to_owned()).collect();
     name.extend(command_path(args));
     let name = name.join(" ");
@@ -174,12 +174,12 @@ fn unknown(program: &str, path: &[&str], args: &[OsString]) -> String {
 
 fn autocomplete(cx: &Context, install: bool, uninstall: bool) -> i32 {
     let both = "Either the autocomplete install or uninstall flag may be specified, but not both.";
-    let changed = match (install && uninstall, std::env::current_exe()) {
+    let result = match (install && uninstall, std::env::current_exe()) {
         (true, _) => Err(both.to_string()),
         (false, Ok(binary)) => install::change(install, &install::home(), &cx.program, &binary.to_string_lossy()),
         (false, Err(error)) => Err(tribune_client::os_text(&error)),
     };
-    match changed {
+    match result {
         Ok(()) => 0,
         Err(error) => {
             cx.error(format!("Error executing CLI: {error}"));

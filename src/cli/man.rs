@@ -101,7 +101,7 @@ fn name(program: &str, path: &[&str]) -> String {
 
 fn page(program: &str, command: Option<&Command>, date: DateTime<Utc>) -> std::io::Result<String> {
     let path = command.map_or(&[][..], |command| command.path);
-    let (page, called) = (name(program, path), path.join(" "));
+    let (page, command_name) = (name(program, path), path.join(" "));
     let tree = commands::tree(program, path).display_name(&page).subcommand_help_heading("COMMANDS");
     // The top-level help has no summary, but whatis and apropos need one.
     let tree = if command.is_some() { tree } else { tree.about(ABOUT) };
@@ -132,11 +132,11 @@ fn page(program: &str, command: Option<&Command>, date: DateTime<Utc>) -> std::i
     }
     let mut roff = Roff::new();
     let shared = if uses_api { CLIENT_ENVIRONMENT } else { &[] };
-    section(&mut roff, "ENVIRONMENT", rows(ENVIRONMENT, &called).chain(shared), program);
-    section(&mut roff, "FILES", rows(FILES, &called), program);
+    section(&mut roff, "ENVIRONMENT", rows(ENVIRONMENT, &command_name).chain(shared), program);
+    section(&mut roff, "FILES", rows(FILES, &command_name), program);
     let usual = [("0", "Success."), ("1", "The command failed, or its arguments are wrong.")];
-    let usual = usual.iter().filter(|(code, _)| !rows(EXIT_STATUS, &called).any(|(own, _)| own == code));
-    section(&mut roff, "EXIT STATUS", usual.chain(rows(EXIT_STATUS, &called)), program);
+    let usual = usual.iter().filter(|(code, _)| !rows(EXIT_STATUS, &command_name).any(|(listed, _)| listed == code));
+    section(&mut roff, "EXIT STATUS", usual.chain(rows(EXIT_STATUS, &command_name)), program);
     roff.control("SH", ["SEE ALSO"]);
     let parent = name(program, path.split_last().map_or(&[][..], |(_, parent)| parent));
     roff.text([bold(if command.is_some() { parent } else { name(program, &["agent"]) }), roman("(1)")]);
@@ -179,8 +179,8 @@ mod tests {
             }
             // The form that whatis, apropos and lintian read (man-pages(7)): `name \- what it is`.
             let about = text.split_once(".SH NAME\n").and_then(|(_, rest)| rest.lines().next());
-            let (called, about) = about.and_then(|line| line.split_once(" \\- ")).unwrap_or_default();
-            assert_eq!(format!("{}.1", called.replace("\\-", "-")), name, "{text}");
+            let (page_name, about) = about.and_then(|line| line.split_once(" \\- ")).unwrap_or_default();
+            assert_eq!(format!("{}.1", page_name.replace("\\-", "-")), name, "{text}");
             assert!(!about.is_empty(), "{name}");
         }
     }

@@ -77,13 +77,13 @@ pub(super) async fn transport(method: &str, url: &str, settings: &Settings, erro
     let mut chars = method.chars();
     let first = chars.next().map(|c| c.to_ascii_uppercase()).into_iter();
     let verb: String = first.chain(chars.map(|c| c.to_ascii_lowercase())).collect();
-    let why = match &settings.endpoint {
+    let cause = match &settings.endpoint {
         Endpoint::Tcp { https: false, authority, prefix } if is_not_http(&error) && speaks_tls(authority).await => {
             format!("the port speaks TLS: write https://{authority}{prefix} {IN_ADDRESS}")
         }
         _ => reason(settings, &error),
     };
-    Error::Transport(format!("{verb} {url:?}: {why}"))
+    Error::Transport(format!("{verb} {url:?}: {cause}"))
 }
 
 /// Returns whether the peer responded with something other than HTTP.

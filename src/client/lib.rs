@@ -111,7 +111,7 @@ pub struct Client {
     http: reqwest::Client,
     settings: Settings,
     base: String,
-    shown: String,
+    display_base: String,
     host: Option<String>,
 }
 
@@ -124,28 +124,28 @@ impl Client {
         let https = matches!(settings.endpoint, Endpoint::Tcp { https: true, .. });
         let builder = reqwest::Client::builder().tls_backend_preconfigured(tls::config(&settings, https)?);
         let builder = builder.redirect(reqwest::redirect::Policy::none());
-        let (builder, base, shown, host) = match &settings.endpoint {
+        let (builder, base, display_base, host) = match &settings.endpoint {
             Endpoint::Unix(path) => {
                 let base = "http://localhost".to_string();
                 (builder.no_proxy().unix_socket(path.clone()), base.clone(), base, None)
             }
             Endpoint::Tcp { https, authority, prefix } => {
                 let scheme = if *https { "https" } else { "http" };
-                let shown = format!("{scheme}://{authority}{prefix}");
+                let display_base = format!("{scheme}://{authority}{prefix}");
                 let builder = if is_local(authority) { builder.no_proxy() } else { builder };
                 match settings.tls_server_name.as_str() {
                     name if *https && !name.is_empty() => {
                         let port = authority.rsplit_once(':').map_or("443", |(_, port)| port);
                         let addresses: Vec<_> = authority.to_socket_addrs().into_iter().flatten().collect();
                         let builder = builder.resolve_to_addrs(name, &addresses).http1_only();
-                        (builder, format!("{scheme}://{name}:{port}{prefix}"), shown, Some(authority.clone()))
+                        (builder, format!("{scheme}://{name}:{port}{prefix}"), display_base, Some(authority.clone()))
                     }
-                    _ => (builder, shown.clone(), shown, None),
+                    _ => (builder, display_base.clone(), display_base, None),
                 }
             }
         };
         let http = builder.build().map_err(|error| error.to_string())?;
-        Ok(Client { http, settings, base, shown, host })
+        Ok(Client { http, settings, base, display_base, host })
     }
 
     /// Returns the client's settings.
@@ -167,10 +167,10 @@ impl Client {
         params: Params,
         body: Option<Body>,
     ) -> Result<reqwest::Response> {
-        self.follow(method, path.into().encoded()?, params, body).await
+        self.send_following_redirects(method, path.into().encoded()?, params, body).await
     }
 
-    async fn follow(
+    async fn send_following_redirects(
         &self,
         method: Method,
         path: String,
@@ -189,7 +189,7 @@ impl Client {
         let query = params.encode();
         let separator = if query.is_empty() { "" } else { "?" };
         let tail = format!("{path}{separator}{query}");
-        let shown = format!("{}{tail}", self.shown);
+        let display_url = format!("{}{tail}", self.display_base);
         let mut url = format!("{}{tail}", self.base);
         for _ in 0..=MAX_REDIRECTS {
             let mut request = self.http.request(method.clone(), &url).headers(self.headers());
@@ -198,7 +198,7 @@ impl Client {
             }
             let response = match request.send().await {
                 Ok(response) => response,
-                Err(error) => return Err(error::transport(method.as_str(), &shown, &self.settings, error).await),
+                Err(error) => return Err(error::transport(method.as_str(), &display_url, &self.settings, error).await),
             };
             let Some(target) = redirection(&response) else { return Ok(response) };
             if method != Method::GET || target.host_str() != response.url().host_str() {
@@ -207,7 +207,7 @@ impl Client {
             }
             url = target.into();
         }
-        Err(Error::Transport(format!("Get {shown:?}: stopped after {MAX_REDIRECTS} redirects")))
+        Err(Error::Transport(format!("Get {display_url:?}: stopped after {MAX_REDIRECTS} redirects")))
     }
 
     /// Sends a request and reads the whole response, regardless of its status.

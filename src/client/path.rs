@@ -12,12 +12,12 @@ const KEY: &AsciiSet = &PATH_SEGMENT.remove(b',').remove(b'/').remove(b';');
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Path {
     text: String,
-    fault: Option<String>,
+    error: Option<String>,
 }
 
 impl From<&'static str> for Path {
     fn from(literal: &'static str) -> Path {
-        Path { text: literal.to_owned(), fault: None }
+        Path { text: literal.to_owned(), error: None }
     }
 }
 
@@ -27,8 +27,8 @@ impl Path {
     #[must_use]
     pub fn part(mut self, name: &str) -> Path {
         match name {
-            "" => self.fault = Some("The name must not be empty".to_owned()),
-            "." | ".." => self.fault = Some(format!("{name:?} cannot be a name in a URL")),
+            "" => self.error = Some("The name must not be empty".to_owned()),
+            "." | ".." => self.error = Some(format!("{name:?} cannot be a name in a URL")),
             _ => {}
         }
         self.text.push('/');
@@ -59,7 +59,7 @@ impl Path {
     /// # Errors
     /// Returns an error if an invalid name was appended.
     pub fn encoded(self) -> Result<String> {
-        self.fault.map_or(Ok(self.text), |fault| Err(Error::Other(fault)))
+        self.error.map_or(Ok(self.text), |error| Err(Error::Other(error)))
     }
 }
 

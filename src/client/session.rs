@@ -46,7 +46,7 @@ pub struct Session {
     renewal: JoinHandle<()>,
     /// Earliest possible expiry on the [`now`] clock: the send time of the last confirmed renewal
     /// plus the TTL.
-    good_until: watch::Receiver<Duration>,
+    valid_until: watch::Receiver<Duration>,
 }
 
 #[derive(Deserialize)]
@@ -68,7 +68,11 @@ impl Session {
     ///
     /// # Errors
     /// Returns an error if the request fails or is rejected.
-    pub async fn create(client: &Client, options: &SessionOptions, every: Option<Duration>) -> Result<Session> {
+    pub async fn create(
+        client: &Client,
+        options: &SessionOptions,
+        renew_interval: Option<Duration>,
+    ) -> Result<Session> {
         let behavior = if options.delete { "delete" } else { "release" };
         let ttl = GoDuration::from(options.ttl).to_string();
         let mut body = json!({ "Name": options.name, "TTL": ttl, "Behavior": behavior });
@@ -80,9 +84,9 @@ impl Session {
         let response = client.put("/v1/session/create", Params::new(), Some(Body::json(&body))).await?;
         let id =
             serde_json::from_slice::<Created>(&response).map_err(|error| super::Error::Other(error.to_string()))?.id;
-        let (confirmed, good_until) = watch::channel(sent + options.ttl);
-        let renewal = tokio::spawn(renew(client.clone(), id.clone(), options.ttl, every, confirmed));
-        Ok(Session { client: client.clone(), id, renewal, good_until })
+        let (confirmed, valid_until) = watch::channel(sent + options.ttl);
+        let renewal = tokio::spawn(renew(client.clone(), id.clone(), options.ttl, renew_interval, confirmed));
+        Ok(Session { client: client.clone(), id, renewal, valid_until })
     }
 
     /// Returns the session ID.
@@ -91,14 +95,14 @@ impl Session {
     }
 
     /// Returns how long the session is guaranteed to live, even if the agent fails.
-    pub fn left(&self) -> Duration {
-        self.good_until.borrow().saturating_sub(now())
+    pub fn time_remaining(&self) -> Duration {
+        self.valid_until.borrow().saturating_sub(now())
     }
 
     /// Completes when the guaranteed lifetime drops to `margin`.
-    pub async fn ending(&self, rest: Duration) {
-        while let Some(more) = self.left().checked_sub(rest).filter(|more| !more.is_zero()) {
-            tokio::time::sleep(more.min(POLL_INTERVAL)).await;
+    pub async fn wait_until_expiring(&self, margin: Duration) {
+        while let Some(excess) = self.time_remaining().checked_sub(margin).filter(|excess| !excess.is_zero()) {
+            tokio::time::sleep(excess.min(POLL_INTERVAL)).await;
         }
     }
 
@@ -124,11 +128,11 @@ async fn renew(
     client: Client,
     id: String,
     mut ttl: Duration,
-    every: Option<Duration>,
+    renew_interval: Option<Duration>,
     confirmed: watch::Sender<Duration>,
 ) {
     let path = Path::from("/v1/session/renew").part(&id);
-    let mut delay = every.unwrap_or(ttl / 2);
+    let mut delay = renew_interval.unwrap_or(ttl / 2);
     while now() <= *confirmed.borrow() {
         tokio::time::sleep(delay).await;
         let sent = now();
@@ -139,7 +143,7 @@ async fn renew(
                 let rows: Vec<Renewed> = serde_json::from_slice(&response).unwrap_or_default();
                 let server_ttl = rows.first().and_then(|row| row.ttl.parse::<GoDuration>().ok());
                 ttl = server_ttl.map_or(ttl, GoDuration::to_std);
-                delay = every.unwrap_or(ttl / 2);
+                delay = renew_interval.unwrap_or(ttl / 2);
                 confirmed.send_replace(sent + ttl);
             }
             Ok(Err(error)) if error.status() == Some(404) => return,

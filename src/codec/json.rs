@@ -134,31 +134,31 @@ struct Scanner<'a> {
     bytes: &'a [u8],
     limits: Limits,
     mode: Mode,
-    at: usize,
+    pos: usize,
     depth: usize,
     values: usize,
 }
 
 impl<'a> Scanner<'a> {
     fn new(bytes: &'a [u8], limits: Limits, mode: Mode) -> Scanner<'a> {
-        Scanner { bytes, limits, mode, at: 0, depth: 0, values: 0 }
+        Scanner { bytes, limits, mode, pos: 0, depth: 0, values: 0 }
     }
 
     fn error(&self, kind: ErrorKind) -> Error {
-        Error { offset: self.at, kind }
+        Error { offset: self.pos, kind }
     }
 
     /// Skips whitespace and returns the next byte without consuming it.
     fn peek(&mut self) -> Result<u8, Error> {
-        while matches!(self.bytes.get(self.at), Some(b' ' | b'\t' | b'\r' | b'\n')) {
-            self.at += 1;
+        while matches!(self.bytes.get(self.pos), Some(b' ' | b'\t' | b'\r' | b'\n')) {
+            self.pos += 1;
         }
         self.byte()
     }
 
     /// Returns the next byte without consuming it.
     fn byte(&self) -> Result<u8, Error> {
-        self.bytes.get(self.at).copied().ok_or_else(|| match self.mode {
+        self.bytes.get(self.pos).copied().ok_or_else(|| match self.mode {
             Mode::Stream => self.error(ErrorKind::TruncatedStream),
             Mode::Document => self.error(ErrorKind::TruncatedDocument),
         })
@@ -191,7 +191,7 @@ impl<'a> Scanner<'a> {
         if self.depth > self.limits.depth {
             return Err(self.error(ErrorKind::TooDeep));
         }
-        self.at += 1;
+        self.pos += 1;
         let value = read(self);
         self.depth -= 1;
         value
@@ -199,29 +199,29 @@ impl<'a> Scanner<'a> {
 
     fn object(&mut self) -> Result<Json<'a>, Error> {
         let mut members = Vec::new();
-        let mut seen = self.limits.unique_keys.then(HashSet::new);
+        let mut seen_keys = self.limits.unique_keys.then(HashSet::new);
         if self.peek()? == b'}' {
-            self.at += 1;
+            self.pos += 1;
             return Ok(Json::Object(members));
         }
         loop {
             if self.peek()? != b'"' {
                 return self.invalid("looking for beginning of object key string");
             }
-            let offset = self.at;
+            let offset = self.pos;
             let key = self.string()?;
-            if seen.as_mut().is_some_and(|seen| !seen.insert(key.clone())) {
+            if seen_keys.as_mut().is_some_and(|seen| !seen.insert(key.clone())) {
                 return Err(Error { offset, kind: ErrorKind::DuplicateKey(key.into_owned()) });
             }
             if self.peek()? != b':' {
                 return self.invalid("after object key");
             }
-            self.at += 1;
+            self.pos += 1;
             members.push((key, self.value()?));
             match self.peek()? {
-                b',' => self.at += 1,
+                b',' => self.pos += 1,
                 b'}' => {
-                    self.at += 1;
+                    self.pos += 1;
                     return Ok(Json::Object(members));
                 }
                 _ => return self.invalid("after object key:value pair"),
@@ -232,15 +232,15 @@ impl<'a> Scanner<'a> {
     fn list(&mut self) -> Result<Json<'a>, Error> {
         let mut items = Vec::new();
         if self.peek()? == b']' {
-            self.at += 1;
+            self.pos += 1;
             return Ok(Json::List(items));
         }
         loop {
             items.push(self.value()?);
             match self.peek()? {
-                b',' => self.at += 1,
+                b',' => self.pos += 1,
                 b']' => {
-                    self.at += 1;
+                    self.pos += 1;
                     return Ok(Json::List(items));
                 }
                 _ => return self.invalid("after array element"),
@@ -253,7 +253,7 @@ impl<'a> Scanner<'a> {
             if self.byte()? != expected {
                 return self.invalid(&format!("in literal {word} (expecting {})", quote(expected)));
             }
-            self.at += 1;
+            self.pos += 1;
         }
         Ok(value)
     }
@@ -262,34 +262,34 @@ impl<'a> Scanner<'a> {
         if !self.byte()?.is_ascii_digit() {
             return self.invalid(context);
         }
-        while self.bytes.get(self.at).is_some_and(u8::is_ascii_digit) {
-            self.at += 1;
+        while self.bytes.get(self.pos).is_some_and(u8::is_ascii_digit) {
+            self.pos += 1;
         }
         Ok(())
     }
 
     fn number(&mut self) -> Result<Json<'a>, Error> {
-        let start = self.at;
+        let start = self.pos;
         if self.byte()? == b'-' {
-            self.at += 1;
+            self.pos += 1;
         }
         if self.byte()? == b'0' {
-            self.at += 1;
+            self.pos += 1;
         } else {
             self.digits("in numeric literal")?;
         }
-        if self.bytes.get(self.at) == Some(&b'.') {
-            self.at += 1;
+        if self.bytes.get(self.pos) == Some(&b'.') {
+            self.pos += 1;
             self.digits("after decimal point in numeric literal")?;
         }
-        if matches!(self.bytes.get(self.at), Some(b'e' | b'E')) {
-            self.at += 1;
-            if matches!(self.bytes.get(self.at), Some(b'+' | b'-')) {
-                self.at += 1;
+        if matches!(self.bytes.get(self.pos), Some(b'e' | b'E')) {
+            self.pos += 1;
+            if matches!(self.bytes.get(self.pos), Some(b'+' | b'-')) {
+                self.pos += 1;
             }
             self.digits("in exponent of numeric literal")?;
         }
-        let text = std::str::from_utf8(&self.bytes[start..self.at]).expect("digits and signs are ASCII");
+        let text = std::str::from_utf8(&self.bytes[start..self.pos]).expect("digits and signs are ASCII");
         if self.mode == Mode::Document && !text.parse().is_ok_and(f64::is_finite) {
             return Err(self.error(ErrorKind::NumberOutOfRange(text.to_owned())));
         }
@@ -298,36 +298,36 @@ impl<'a> Scanner<'a> {
 
     /// Parses a string, starting at its opening quote.
     fn string(&mut self) -> Result<Cow<'a, str>, Error> {
-        self.at += 1;
-        let start = self.at;
+        self.pos += 1;
+        let start = self.pos;
         loop {
             match self.byte()? {
                 b'"' => {
-                    let text = String::from_utf8_lossy(&self.bytes[start..self.at]);
-                    self.at += 1;
+                    let text = String::from_utf8_lossy(&self.bytes[start..self.pos]);
+                    self.pos += 1;
                     return Ok(text);
                 }
                 b'\\' => break,
                 0..0x20 => return self.invalid("in string literal"),
-                _ => self.at += 1,
+                _ => self.pos += 1,
             }
         }
-        let mut text = self.bytes[start..self.at].to_vec();
+        let mut text = self.bytes[start..self.pos].to_vec();
         loop {
             match self.byte()? {
                 b'"' => {
-                    self.at += 1;
+                    self.pos += 1;
                     return Ok(Cow::Owned(String::from_utf8_lossy(&text).into_owned()));
                 }
                 b'\\' => {
-                    self.at += 1;
+                    self.pos += 1;
                     let unescaped = self.escape()?;
                     text.extend_from_slice(unescaped.encode_utf8(&mut [0; 4]).as_bytes());
                 }
                 0..0x20 => return self.invalid("in string literal"),
                 byte => {
                     text.push(byte);
-                    self.at += 1;
+                    self.pos += 1;
                 }
             }
         }
@@ -343,12 +343,12 @@ impl<'a> Scanner<'a> {
             b't' => '\t',
             byte @ (b'\\' | b'/' | b'"') => char::from(byte),
             b'u' => {
-                self.at += 1;
+                self.pos += 1;
                 return self.unicode_escape();
             }
             _ => return self.invalid("in string escape code"),
         };
-        self.at += 1;
+        self.pos += 1;
         Ok(character)
     }
 
@@ -359,7 +359,7 @@ impl<'a> Scanner<'a> {
                 Some(digit) => code = code * 16 + digit,
                 None => return self.invalid("in \\u hexadecimal character escape"),
             }
-            self.at += 1;
+            self.pos += 1;
         }
         Ok(code)
     }
@@ -368,15 +368,15 @@ impl<'a> Scanner<'a> {
     /// surrogates become U+FFFD.
     fn unicode_escape(&mut self) -> Result<char, Error> {
         let first = self.hex4()?;
-        if (0xd800..0xdc00).contains(&first) && self.bytes[self.at..].starts_with(b"\\u") {
-            let back = self.at;
-            self.at += 2;
+        if (0xd800..0xdc00).contains(&first) && self.bytes[self.pos..].starts_with(b"\\u") {
+            let saved_pos = self.pos;
+            self.pos += 2;
             let second = self.hex4()?;
             if (0xdc00..0xe000).contains(&second) {
                 let code = 0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00);
                 return Ok(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER));
             }
-            self.at = back;
+            self.pos = saved_pos;
         }
         Ok(char::from_u32(first).unwrap_or(char::REPLACEMENT_CHARACTER))
     }

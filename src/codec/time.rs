@@ -13,10 +13,10 @@ use std::str::FromStr;
 pub const ZERO: &str = "0001-01-01T00:00:00Z";
 
 /// Seconds from the zero time to the Unix epoch.
-const UNIX: i64 = 62_135_596_800;
+const UNIX_EPOCH_SECONDS: i64 = 62_135_596_800;
 
 /// Seconds from the Unix epoch to the end of the year 9999.
-const LAST_UNIX: i64 = 253_402_300_799;
+const MAX_UNIX_SECONDS: i64 = 253_402_300_799;
 
 /// Serializes an RFC 3339 string. The empty string is the zero time.
 ///
@@ -28,7 +28,7 @@ pub fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::E
         return serializer.serialize_str(text);
     }
     let time = DateTime::parse_from_rfc3339(text).map_or(DateTime::UNIX_EPOCH, |time| time.to_utc());
-    serializer.serialize_bytes(&bytes_of(time))
+    serializer.serialize_bytes(&encode_binary(time))
 }
 
 /// Deserializes what [`serialize`] writes. `nil` is the zero time.
@@ -44,10 +44,10 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String,
 
 /// Encodes a time in Go's binary form: a version, seconds since the zero time, nanoseconds, and the
 /// UTC marker.
-fn bytes_of(time: DateTime<Utc>) -> [u8; 15] {
+fn encode_binary(time: DateTime<Utc>) -> [u8; 15] {
     let mut bytes = [0xff; 15];
     bytes[0] = 1;
-    bytes[1..9].copy_from_slice(&(time.timestamp() + UNIX).to_be_bytes());
+    bytes[1..9].copy_from_slice(&(time.timestamp() + UNIX_EPOCH_SECONDS).to_be_bytes());
     bytes[9..13].copy_from_slice(&time.timestamp_subsec_nanos().to_be_bytes());
     bytes
 }
@@ -72,7 +72,7 @@ impl Visitor<'_> for BinaryTimeVisitor {
             seconds[range].iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte))
         };
         let (seconds, nanos) = (number(0..8) as i64, number(8..12) as u32);
-        let time = seconds.checked_sub(UNIX).and_then(|unix| DateTime::from_timestamp(unix, nanos));
+        let time = seconds.checked_sub(UNIX_EPOCH_SECONDS).and_then(|unix| DateTime::from_timestamp(unix, nanos));
         time.ok_or_else(|| E::custom("timestamp out of range"))
     }
 }
@@ -96,7 +96,7 @@ impl Timestamp {
 
     /// Creates a timestamp from Unix seconds, clamped to the years 1 to 9999.
     pub fn from_unix(seconds: i64) -> Timestamp {
-        let seconds = seconds.clamp(-UNIX, LAST_UNIX);
+        let seconds = seconds.clamp(-UNIX_EPOCH_SECONDS, MAX_UNIX_SECONDS);
         Timestamp(DateTime::from_timestamp(seconds, 0).expect("these years are in range"))
     }
 
@@ -113,7 +113,7 @@ impl Timestamp {
     /// Returns bytes that sort chronologically, for times from the zero time on.
     pub fn sort_key(&self) -> [u8; 12] {
         let mut key = [0; 12];
-        key[..8].copy_from_slice(&(self.0.timestamp() + UNIX).to_be_bytes());
+        key[..8].copy_from_slice(&(self.0.timestamp() + UNIX_EPOCH_SECONDS).to_be_bytes());
         key[8..].copy_from_slice(&self.0.timestamp_subsec_nanos().to_be_bytes());
         key
     }
@@ -125,8 +125,8 @@ impl Timestamp {
 
     /// Adds a duration, saturating on overflow.
     pub fn plus(&self, duration: GoDuration) -> Timestamp {
-        let far = if duration.0 < 0 { DateTime::<Utc>::MIN_UTC } else { DateTime::<Utc>::MAX_UTC };
-        Timestamp(self.0.checked_add_signed(chrono::Duration::nanoseconds(duration.0)).unwrap_or(far))
+        let saturated = if duration.0 < 0 { DateTime::<Utc>::MIN_UTC } else { DateTime::<Utc>::MAX_UTC };
+        Timestamp(self.0.checked_add_signed(chrono::Duration::nanoseconds(duration.0)).unwrap_or(saturated))
     }
 
     /// Returns the duration from `earlier` to this time, which may be negative. Saturates on
@@ -140,7 +140,7 @@ impl Timestamp {
 
 impl Default for Timestamp {
     fn default() -> Self {
-        Timestamp(DateTime::from_timestamp(-UNIX, 0).expect("the year one is in range"))
+        Timestamp(DateTime::from_timestamp(-UNIX_EPOCH_SECONDS, 0).expect("the year one is in range"))
     }
 }
 
@@ -170,7 +170,7 @@ impl Serialize for Timestamp {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match serializer.is_human_readable() {
             true => serializer.serialize_str(&format_rfc3339(self.0)),
-            false => serializer.serialize_bytes(&bytes_of(self.0)),
+            false => serializer.serialize_bytes(&encode_binary(self.0)),
         }
     }
 }
@@ -182,8 +182,8 @@ impl<'de> Deserialize<'de> for Timestamp {
         }
         let time = deserializer.deserialize_bytes(BinaryTimeVisitor)?;
         // Accept only times that RFC 3339 can represent.
-        let is_usual = (-UNIX..=LAST_UNIX).contains(&time.timestamp());
-        is_usual.then_some(Timestamp(time)).ok_or_else(|| de::Error::custom("timestamp out of range"))
+        let is_in_range = (-UNIX_EPOCH_SECONDS..=MAX_UNIX_SECONDS).contains(&time.timestamp());
+        is_in_range.then_some(Timestamp(time)).ok_or_else(|| de::Error::custom("timestamp out of range"))
     }
 }
 
@@ -205,8 +205,8 @@ mod tests {
         ];
         for (text, hex) in cases {
             let bytes = msgpack::to_vec(&At(text.into())).expect("encodes");
-            let shown: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            assert_eq!(shown, hex.replace(' ', ""));
+            let encoded_hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            assert_eq!(encoded_hex, hex.replace(' ', ""));
             assert_eq!(msgpack::from_slice::<At>(&bytes).expect("decodes").0, text);
             let json = serde_json::to_string(&At(text.into())).expect("encodes");
             assert_eq!(json, format!("{text:?}"));

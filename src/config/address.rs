@@ -123,11 +123,11 @@ impl Resolver {
             let matching = self.interfaces.iter().filter(is_candidate).filter(|item| item.loopback == loopback);
             matching.map(|item| item.ip).collect()
         };
-        let mut found = candidates(false);
-        if found.is_empty() {
-            found = candidates(true);
+        let mut addresses = candidates(false);
+        if addresses.is_empty() {
+            addresses = candidates(true);
         }
-        match found.as_slice() {
+        match addresses.as_slice() {
             [only] => Ok(*only),
             [] => Err(ConfigError(format!("No {what} {family} address found"))),
             _ => Err(ConfigError(format!(
@@ -195,7 +195,12 @@ fn bind_address(r: &mut Reader<'_>, resolver: &Resolver) -> Result<IpAddr, Confi
 }
 
 /// Reads an address that must belong to the given IP family.
-fn of_family(r: &mut Reader<'_>, resolver: &Resolver, key: &str, v4: bool) -> Result<Option<IpAddr>, ConfigError> {
+fn address_in_family(
+    r: &mut Reader<'_>,
+    resolver: &Resolver,
+    key: &str,
+    v4: bool,
+) -> Result<Option<IpAddr>, ConfigError> {
     match resolver.single(r, key)? {
         Some(ip) if ip.is_ipv4() != v4 => {
             let family = if v4 { "ipv4" } else { "ipv6" };
@@ -211,16 +216,16 @@ fn advertise(
     config: &mut RuntimeConfig,
     bind: IpAddr,
 ) -> Result<(), ConfigError> {
-    let lan_v4 = of_family(r, resolver, "advertise_addr_ipv4", true)?;
-    let lan_v6 = of_family(r, resolver, "advertise_addr_ipv6", false)?;
-    let wan_v4 = of_family(r, resolver, "advertise_addr_wan_ipv4", true)?;
-    let wan_v6 = of_family(r, resolver, "advertise_addr_wan_ipv6", false)?;
+    let lan_v4 = address_in_family(r, resolver, "advertise_addr_ipv4", true)?;
+    let lan_v6 = address_in_family(r, resolver, "advertise_addr_ipv6", false)?;
+    let wan_v4 = address_in_family(r, resolver, "advertise_addr_wan_ipv4", true)?;
+    let wan_v6 = address_in_family(r, resolver, "advertise_addr_wan_ipv6", false)?;
     let before = r.errors.len();
     let configured = resolver.single(r, "advertise_addr")?;
     // Consul evaluates this address twice, so its errors are reported twice.
     r.errors.extend_from_within(before..);
-    let of_bind_family = if bind.is_ipv4() { lan_v4 } else { lan_v6 };
-    let lan = match configured.or(of_bind_family).or(lan_v4).or(lan_v6) {
+    let bind_family_addr = if bind.is_ipv4() { lan_v4 } else { lan_v6 };
+    let lan = match configured.or(bind_family_addr).or(lan_v4).or(lan_v6) {
         Some(ip) => ip,
         // The error is reported; any address that passes the other rules will do.
         None if r.errors.len() > before => IpAddr::from([127, 0, 0, 1]),
@@ -232,8 +237,8 @@ fn advertise(
     tagged.insert("lan".to_string(), lan.to_string());
     tagged.insert("wan".to_string(), wan.to_string());
     for (name, main, v4, v6) in [("lan", lan, lan_v4, lan_v6), ("wan", wan, wan_v4, wan_v6)] {
-        let of_main = |wants_v4: bool| (main.is_ipv4() == wants_v4).then_some(main);
-        for (family, ip) in [("ipv4", v4.or(of_main(true))), ("ipv6", v6.or(of_main(false)))] {
+        let main_in_family = |wants_v4: bool| (main.is_ipv4() == wants_v4).then_some(main);
+        for (family, ip) in [("ipv4", v4.or(main_in_family(true))), ("ipv6", v6.or(main_in_family(false)))] {
             if let Some(ip) = ip {
                 tagged.insert(format!("{name}_{family}"), ip.to_string());
             }

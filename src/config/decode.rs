@@ -73,13 +73,13 @@ impl Decoder {
         let mut tree = Tree::new();
         let mut unknown = Vec::new();
         for (name, value) in raw {
-            let at = join(path, &name);
+            let key_path = join(path, &name);
             let Some(key) = schema::find(keys, &name) else {
-                if at.eq_ignore_ascii_case("acl_enforce_version_8") {
+                if key_path.eq_ignore_ascii_case("acl_enforce_version_8") {
                     self.warnings
                         .push("config key \"acl_enforce_version_8\" is deprecated and should be removed".to_string());
                 } else {
-                    unknown.push(at);
+                    unknown.push(key_path);
                 }
                 continue;
             };

@@ -90,8 +90,9 @@ const DEFERRED_ENUM_SETTINGS: [EnumSetting; 3] = [
 ];
 
 fn invalid_enum_values(r: &Reader<'_>) -> Vec<InvalidValue> {
-    let given = DEFERRED_ENUM_SETTINGS.into_iter().map(|(path, is_valid, text)| (path, is_valid, text, r.string(path)));
-    let invalid = given.filter(|(_, is_valid, _, value)| !is_valid(value));
+    let settings =
+        DEFERRED_ENUM_SETTINGS.into_iter().map(|(path, is_valid, text)| (path, is_valid, text, r.string(path)));
+    let invalid = settings.filter(|(_, is_valid, _, value)| !is_valid(value));
     invalid.map(|(path, _, text, value)| InvalidValue { path, message: text.replace("{}", &value), value }).collect()
 }
 
@@ -182,12 +183,12 @@ fn audit_sinks(r: &mut Reader<'_>) -> Vec<AuditSink> {
         let Value::Object(tree) = sink else { continue };
         let mut inner = Reader::new(&tree);
         let mode = inner.non_empty_string("mode").unwrap_or_else(|| "0600".to_owned());
-        let at = format!("audit.sink[{name:?}].rotate_duration");
+        let error_name = format!("audit.sink[{name:?}].rotate_duration");
         sinks.push(AuditSink {
             path: inner.string("path"),
             mode: u32::from_str_radix(&mode, 8).unwrap_or(0),
             rotate_duration: match inner.is_set("rotate_duration") {
-                true => inner.duration_named("rotate_duration", &at),
+                true => inner.duration_named("rotate_duration", &error_name),
                 false => AUDIT_ROTATION,
             },
             rotate_bytes: inner.count("rotate_bytes"),

@@ -8,8 +8,8 @@ const fn key(name: &'static str, kind: ValueType) -> Key {
     Key::new(name, kind, Note::Plain)
 }
 
-const fn alias(name: &'static str, kind: ValueType, of: &'static str) -> Key {
-    Key::new(name, kind, Note::Alias(of))
+const fn alias(name: &'static str, kind: ValueType, target: &'static str) -> Key {
+    Key::new(name, kind, Note::Alias(target))
 }
 
 use ValueType::{Bool, Free, HeaderMap, Int, Object, ObjectMap, Objects, Text, TextMap, Texts};
@@ -101,7 +101,7 @@ pub static ROOT: &[Key] = RuntimeConfig::KEYS;
 pub fn find(keys: &'static [Key], name: &str) -> Option<&'static Key> {
     let key = flatten_keys(keys).find(|key| key.name.eq_ignore_ascii_case(name))?;
     match key.note {
-        Note::Alias(of) => flatten_keys(keys).find(|key| key.name == of),
+        Note::Alias(target) => flatten_keys(keys).find(|key| key.name == target),
         _ => Some(key),
     }
 }
@@ -149,9 +149,9 @@ pub fn rows() -> Vec<Row> {
             }
         }
     }
-    let mut found = Vec::new();
-    visit("", ROOT, &mut found);
-    found
+    let mut all_rows = Vec::new();
+    visit("", ROOT, &mut all_rows);
+    all_rows
 }
 
 #[cfg(test)]

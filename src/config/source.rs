@@ -14,7 +14,7 @@ use tribune_hcl::json;
 pub struct Merged {
     /// The merged values.
     pub tree: Tree,
-    defined: DefinitionSources,
+    definition_sources: DefinitionSources,
     /// Warnings in order.
     pub warnings: Vec<String>,
     /// Files that were read.
@@ -25,7 +25,7 @@ pub struct Merged {
 pub fn merge(load: &Load) -> Result<Merged, ConfigError> {
     let mut merged = Merged {
         tree: Tree::new(),
-        defined: DefinitionSources::new(),
+        definition_sources: DefinitionSources::new(),
         warnings: load.warnings.clone(),
         files: Vec::new(),
     };
@@ -69,9 +69,12 @@ impl Merged {
         let (tree, warnings) = parse(name, data, format)?;
         self.warnings.extend(warnings);
         for (what, id) in ids(&tree) {
-            if let Some(before) = self.defined.insert((what, id.clone()), name.to_owned()) {
-                let location =
-                    if before == name { format!("twice in {name}") } else { format!("in {before} and in {name}") };
+            if let Some(previous_source) = self.definition_sources.insert((what, id.clone()), name.to_owned()) {
+                let location = if previous_source == name {
+                    format!("twice in {name}")
+                } else {
+                    format!("in {previous_source} and in {name}")
+                };
                 self.warnings.push(format!("{what} {id:?} is defined {location}: only the last definition is used"));
             }
         }
@@ -88,8 +91,8 @@ impl Merged {
 /// derive from the service ID.
 fn ids(tree: &Tree) -> Vec<(&'static str, String)> {
     let id = |tree: &Tree, keys: &[&str]| {
-        let given = keys.iter().filter_map(|key| tree.get(*key)?.as_str());
-        given.map(str::to_owned).find(|id| !id.is_empty())
+        let values = keys.iter().filter_map(|key| tree.get(*key)?.as_str());
+        values.map(str::to_owned).find(|id| !id.is_empty())
     };
     let mut ids = Vec::new();
     for service in Reader::new(tree).objects("services") {

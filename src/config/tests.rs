@@ -487,19 +487,19 @@ fn json_errors_match_go_and_include_position() {
 #[test]
 fn unreadable_paths_are_reported() {
     let error = |load_: Load| load(&load_).expect_err("an error").0;
-    let of = |path: &Path| Load { files: vec![path.to_path_buf()], ..Load::default() };
+    let load_for = |path: &Path| Load { files: vec![path.to_path_buf()], ..Load::default() };
     assert_eq!(
-        error(of(Path::new("/nowhere/x.hcl"))),
+        error(load_for(Path::new("/nowhere/x.hcl"))),
         "config: Open failed on /nowhere/x.hcl. open /nowhere/x.hcl: no such file or directory"
     );
     let dir = tempfile::tempdir().expect("a directory");
     let text = dir.path().join("a.txt");
     fs::write(&text, "data_dir = \"/nowhere\"").expect("written");
     assert_eq!(
-        error(of(&text)),
+        error(load_for(&text)),
         format!("file {} has unknown extension; must be .hcl or .json, or config format must be set", text.display())
     );
-    let forced = Load { config_format: Some(Format::Hcl), ..of(&text) };
+    let forced = Load { config_format: Some(Format::Hcl), ..load_for(&text) };
     load(&Load { hcl: vec!["bind_addr = \"127.0.0.1\"".to_string()], ..forced }).expect("valid with a forced format");
     let no_dir = format!("data_dir = {:?}", text.display().to_string());
     assert_eq!(
@@ -653,13 +653,13 @@ fn malformed_remote_addresses_are_rejected() {
 
 #[test]
 fn debug_config_uses_consul_names() {
-    let shown =
+    let debug_config =
         config("raft_snapshot_threshold = 7 telemetry { metrics_prefix = \"x\" } gossip_wan { gossip_nodes = 9 }")
             .debug_config();
-    assert_eq!(shown["RaftSnapshotThreshold"], 7);
-    assert_eq!((&shown["GossipLANGossipNodes"], &shown["GossipWANGossipNodes"]), (&3.into(), &9.into()));
-    assert_eq!(shown["Telemetry"]["MetricsPrefix"], "x");
-    assert_eq!((&shown["DNSMaxStale"], &shown["DNSSOA"]["Minttl"]), (&"87600h0m0s".into(), &0.into()));
+    assert_eq!(debug_config["RaftSnapshotThreshold"], 7);
+    assert_eq!((&debug_config["GossipLANGossipNodes"], &debug_config["GossipWANGossipNodes"]), (&3.into(), &9.into()));
+    assert_eq!(debug_config["Telemetry"]["MetricsPrefix"], "x");
+    assert_eq!((&debug_config["DNSMaxStale"], &debug_config["DNSSOA"]["Minttl"]), (&"87600h0m0s".into(), &0.into()));
     let names: Vec<_> = schema::rows().iter().map(|row| row.key.shown).filter(|name| !name.is_empty()).collect();
     assert!(names.len() > 100, "{names:?}");
 }
@@ -678,7 +678,7 @@ fn listeners_use_client_addr_unless_overridden() {
 #[test]
 fn service_ttls_prefer_the_exact_name_then_the_longest_prefix() {
     let config = config("dns_config { service_ttl { \"*\" = \"5s\" \"we*\" = \"10s\" web = \"30s\" } }");
-    let ttls: Vec<u32> = ["web", "webapp", "db"].iter().map(|name| config.dns_config.ttl_of(name)).collect();
+    let ttls: Vec<u32> = ["web", "webapp", "db"].iter().map(|name| config.dns_config.ttl_for_service(name)).collect();
     assert_eq!(ttls, [30, 10, 5]);
 }
 

@@ -22,7 +22,7 @@ pub struct AgentSource {
     agent: Agent,
     /// ACL token for lookups. `None` uses the agent's DNS token.
     token: Option<Arc<str>>,
-    prepared: Arc<ArcSwap<CachedSettings>>,
+    cached_settings: Arc<ArcSwap<CachedSettings>>,
     nodes: Arc<NonTerminalCache>,
     queries: Arc<NonTerminalCache>,
 }
@@ -38,8 +38,8 @@ impl AgentSource {
     pub fn new(agent: Agent) -> Self {
         let config = agent.config();
         let settings = Arc::new(Settings::from_config(&config));
-        let prepared = Arc::new(ArcSwap::from_pointee(CachedSettings { config, settings }));
-        AgentSource { agent, token: None, prepared, nodes: Arc::default(), queries: Arc::default() }
+        let cached_settings = Arc::new(ArcSwap::from_pointee(CachedSettings { config, settings }));
+        AgentSource { agent, token: None, cached_settings, nodes: Arc::default(), queries: Arc::default() }
     }
 
     /// Returns a source that performs lookups with `token`.
@@ -99,12 +99,12 @@ impl AgentSource {
 impl Source for AgentSource {
     fn settings(&self) -> Arc<Settings> {
         let config = self.agent.config();
-        let prepared = self.prepared.load();
-        if Arc::ptr_eq(&prepared.config, &config) {
-            return prepared.settings.clone();
+        let cached_settings = self.cached_settings.load();
+        if Arc::ptr_eq(&cached_settings.config, &config) {
+            return cached_settings.settings.clone();
         }
         let settings = Arc::new(Settings::from_config(&config));
-        self.prepared.store(Arc::new(CachedSettings { config, settings: settings.clone() }));
+        self.cached_settings.store(Arc::new(CachedSettings { config, settings: settings.clone() }));
         settings
     }
 
@@ -146,7 +146,7 @@ impl Source for AgentSource {
         client: IpAddr,
     ) -> Result<Option<PreparedQueryExecuteResponse>> {
         let config = self.agent.config();
-        let here = |node: &str, ip: String| QuerySource {
+        let query_source = |node: &str, ip: String| QuerySource {
             datacenter: config.datacenter.clone(),
             node: node.to_owned(),
             ip,
@@ -156,8 +156,8 @@ impl Source for AgentSource {
         let mut args = PreparedQueryExecuteRequest {
             datacenter: datacenter.to_owned(),
             query_id_or_name: name.to_owned(),
-            source: here("", client.to_canonical().to_string()),
-            agent: here(&config.node_name, String::new()),
+            source: query_source("", client.to_canonical().to_string()),
+            agent: query_source(&config.node_name, String::new()),
             query: self.options(&settings),
             ..PreparedQueryExecuteRequest::default()
         };

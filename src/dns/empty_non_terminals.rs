@@ -20,7 +20,7 @@ pub struct NonTerminalCache {
 }
 
 struct CacheEntry {
-    since: Instant,
+    refreshed_at: Instant,
     names: Arc<HashSet<String>>,
 }
 
@@ -38,12 +38,14 @@ impl NonTerminalCache {
             return Ok(names.contains(name));
         }
         let mut names = HashSet::new();
-        for below in list.await? {
-            let below = below.to_ascii_lowercase();
-            names.extend(below.match_indices('.').map(|(at, _)| below[at + 1..].to_owned()));
+        for subdomain in list.await? {
+            let subdomain = subdomain.to_ascii_lowercase();
+            names.extend(subdomain.match_indices('.').map(|(at, _)| subdomain[at + 1..].to_owned()));
         }
         let found = names.contains(name);
-        self.entries.lock().insert(datacenter.to_owned(), CacheEntry { since: Instant::now(), names: Arc::new(names) });
+        self.entries
+            .lock()
+            .insert(datacenter.to_owned(), CacheEntry { refreshed_at: Instant::now(), names: Arc::new(names) });
         Ok(found)
     }
 
@@ -52,8 +54,8 @@ impl NonTerminalCache {
     fn cached(&self, datacenter: &str) -> Option<Arc<HashSet<String>>> {
         let mut entries = self.entries.lock();
         let entry = entries.get_mut(datacenter)?;
-        if entry.since.elapsed() >= CACHE_TTL {
-            entry.since = Instant::now();
+        if entry.refreshed_at.elapsed() >= CACHE_TTL {
+            entry.refreshed_at = Instant::now();
             return None;
         }
         Some(entry.names.clone())

@@ -4,7 +4,7 @@
 use super::name;
 use super::records;
 use super::recursor;
-use super::reply::{is_address, keep_first};
+use super::reply::{is_address_or_cname, keep_first};
 use super::resolve::{Outcome, Query, QueryContext};
 use super::source::Source;
 use hickory_proto::rr::{Name, Record, RecordType};
@@ -16,10 +16,16 @@ const MAX_RESOLVED: usize = 5;
 
 impl<S: Source> QueryContext<'_, S> {
     /// Returns a CNAME to `host`, followed by the records it resolves to.
-    pub(super) async fn host(&self, owner: &Name, ttl: u32, host: &str, ttl_override: Option<u32>) -> Vec<Record> {
-        let Some(target) = records::name(host) else { return Vec::new() };
+    pub(super) async fn host_records(
+        &self,
+        owner: &Name,
+        ttl: u32,
+        host_records: &str,
+        ttl_override: Option<u32>,
+    ) -> Vec<Record> {
+        let Some(target) = records::name(host_records) else { return Vec::new() };
         let mut answers = vec![records::cname(owner, ttl, target)];
-        answers.extend(self.resolve_host(host, ttl_override).await);
+        answers.extend(self.resolve_host(host_records, ttl_override).await);
         answers
     }
 
@@ -40,12 +46,12 @@ impl<S: Source> QueryContext<'_, S> {
         let both_families = matches!(self.query.kind, RecordType::SRV | RecordType::ANY);
         let kind = if both_families { RecordType::ANY } else { self.query.kind };
         let domains = [self.settings.domain.as_str(), self.settings.alt_domain.as_str()];
-        let mut found = match name::split_domain(&text, &domains) {
+        let mut answers = match name::split_domain(&text, &domains) {
             Some((left, domain)) => {
                 let query = Query { name, text: text.clone(), kind, ..*self.query };
                 let inner =
                     QueryContext { source: self.source, settings: self.settings, query: &query, depth: self.depth + 1 };
-                match Box::pin(inner.in_domain(left, domain)).await {
+                match Box::pin(inner.resolve_in_domain(left, domain)).await {
                     Outcome::Answer(reply) => reply.answers,
                     _ => Vec::new(),
                 }
@@ -55,16 +61,16 @@ impl<S: Source> QueryContext<'_, S> {
                 recursor::resolve(self.settings, &name, kinds).await
             }
         };
-        found.retain(|record| match both_families {
-            true => is_address(record),
+        answers.retain(|record| match both_families {
+            true => is_address_or_cname(record),
             false => [kind, RecordType::CNAME].contains(&record.record_type()),
         });
         if let Some(ttl) = ttl_override {
-            found.iter_mut().for_each(|record| record.ttl = ttl);
+            answers.iter_mut().for_each(|record| record.ttl = ttl);
             if !self.query.edns {
-                keep_first(&mut found, MAX_RESOLVED);
+                keep_first(&mut answers, MAX_RESOLVED);
             }
         }
-        found
+        answers
     }
 }

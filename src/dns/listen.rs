@@ -58,15 +58,15 @@ pub async fn serve<S: Source>(
     let waiting = Arc::new(Semaphore::new(MAX_WAITING));
     let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     for address in addresses {
-        let failed = |network: &str, error: io::Error| {
+        let bind_error = |network: &str, error: io::Error| {
             let reason = os_message(&error);
             Error::new(format!("listen {network} {address}: bind: {reason}"))
         };
-        let udp = sockets::udp(*address, addresses).map_err(|error| failed("udp", error))?;
+        let udp = sockets::udp(*address, addresses).map_err(|error| bind_error("udp", error))?;
         let bound = udp.local_addr()?;
         let udp = Arc::new(BatchSocket::new(udp)?);
         let tcp = sockets::tcp(SocketAddr::new(address.ip(), bound.port()), addresses);
-        let tcp = tcp.map_err(|error| failed("tcp", error))?;
+        let tcp = tcp.map_err(|error| bind_error("tcp", error))?;
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             tasks.spawn(udp_loop(udp.clone(), source.clone(), waiting.clone()));
         }
@@ -207,7 +207,9 @@ pub(super) async fn respond<S: Source>(
     let bytes = match outcome {
         Outcome::Answer(reply) => message::encode(&request, &settings, reply, udp, true),
         Outcome::Refused => message::refused(&request, &settings),
-        Outcome::NotImplemented => message::encode(&request, &settings, Reply::code(ResponseCode::NotImp), udp, true),
+        Outcome::NotImplemented => {
+            message::encode(&request, &settings, Reply::from_code(ResponseCode::NotImp), udp, true)
+        }
         Outcome::Recurse { exists } => match Box::pin(recursor::forward(&settings, request.as_slice(), udp)).await {
             Some(mut bytes) => {
                 if exists && bytes[3] & 15 == ResponseCode::NXDomain.low() {
@@ -215,7 +217,7 @@ pub(super) async fn respond<S: Source>(
                 }
                 Some(bytes)
             }
-            None => message::encode(&request, &settings, Reply::code(ResponseCode::ServFail), udp, false),
+            None => message::encode(&request, &settings, Reply::from_code(ResponseCode::ServFail), udp, false),
         },
     };
     tracing::debug!(

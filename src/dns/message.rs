@@ -49,9 +49,9 @@ pub fn encode(
     metadata.recursion_available = !settings.recursors.is_empty();
     metadata.response_code = reply.code;
     let scoped = reply.for_subnet && reply.code == ResponseCode::NoError;
-    let edns = request.edns.as_ref().map(|edns| echo(edns, scoped));
+    let edns = request.edns.as_ref().map(|edns| response_edns(edns, scoped));
     let encoder = ResponseEncoder { request, settings, metadata, edns, size };
-    let all = reply.answers.len();
+    let total_answers = reply.answers.len();
     let max_answers = match (size, reply.answers.first().map(Record::record_type)) {
         (MIN_UDP_SIZE, _) => settings.dns.udp_answer_limit.min(MAX_UDP_ANSWERS),
         (u16::MAX, Some(RecordType::SRV)) => MAX_TCP_SRV_ANSWERS,
@@ -59,23 +59,23 @@ pub fn encode(
         _ => usize::MAX,
     };
     let had_data = has_data(&reply.answers);
-    if all > max_answers {
+    if total_answers > max_answers {
         keep_first(&mut reply.answers, max_answers);
     }
-    let is_complete = reply.answers.len() == all;
+    let is_complete = reply.answers.len() == total_answers;
     let additionals: Vec<&Record> = match is_complete {
         true => reply.additionals.iter().collect(),
-        false => reply.additionals_of(reply.answers.len()),
+        false => reply.additionals_for(reply.answers.len()),
     };
     let (mut bytes, kept) = match encoder.emit(&reply.answers, &reply.authorities, &additionals) {
         Some(bytes) => (bytes, reply.answers.len()),
         None => encoder.truncate(&reply)?,
     };
-    if kept < all {
+    if kept < total_answers {
         tracing::debug!(
             target: "agent.dns",
             protocol = if udp { "udp" } else { "tcp" },
-            records = all,
+            records = total_answers,
             kept,
             size = bytes.len(),
             "DNS response too large, truncated",
@@ -115,7 +115,7 @@ pub fn subnet(request: &Request) -> Option<&ClientSubnet> {
 
 /// Builds the response's OPT record, echoing the client's payload size and subnet. The ECS scope is
 /// the full source prefix if `scoped`, and 0 otherwise.
-fn echo(edns: &Edns, scoped: bool) -> Edns {
+fn response_edns(edns: &Edns, scoped: bool) -> Edns {
     let mut response = Edns::new();
     response.set_max_payload(edns.max_payload());
     if let Some(EdnsOption::Subnet(subnet)) = edns.option(EdnsCode::Subnet) {
@@ -137,18 +137,18 @@ impl ResponseEncoder<'_> {
     /// The authority section is dropped first, along with additional records other than target
     /// addresses. If only one answer remains, its addresses are dropped before the answer itself.
     fn truncate(&self, reply: &Reply) -> Option<(Vec<u8>, usize)> {
-        let first = |count: usize| self.emit(&reply.answers[..count], &[], &reply.additionals_of(count));
+        let emit_first = |count: usize| self.emit(&reply.answers[..count], &[], &reply.additionals_for(count));
         let (mut fits, mut high) = (None, reply.answers.len() + 1);
         let mut low = 1;
         while low < high {
             let middle = usize::midpoint(low, high);
-            match first(middle) {
+            match emit_first(middle) {
                 Some(bytes) => (fits, low) = (Some((bytes, middle)), middle + 1),
                 None => high = middle,
             }
         }
-        let alone = |count: usize| Some((self.emit(reply.answers.get(..count)?, &[], &[])?, count));
-        fits.or_else(|| alone(1)).or_else(|| alone(0))
+        let emit_answers_only = |count: usize| Some((self.emit(reply.answers.get(..count)?, &[], &[])?, count));
+        fits.or_else(|| emit_answers_only(1)).or_else(|| emit_answers_only(0))
     }
 
     /// Encodes the message, or returns `None` if it exceeds the size limit.
@@ -163,13 +163,13 @@ impl ResponseEncoder<'_> {
         };
         let fits = |writer: &Writer| writer.bytes.len() <= usize::from(self.size);
         let mut writer = Writer::new(!self.settings.dns.disable_compression);
-        writer.part(&Header { metadata: self.metadata, counts }).ok()?;
+        writer.emit_uncompressed(&Header { metadata: self.metadata, counts }).ok()?;
         questions.iter().for_each(|question| writer.question(question.original()));
         for record in answers.iter().chain(authorities).chain(additionals.iter().copied()) {
             writer.record(record).ok().filter(|()| fits(&writer))?;
         }
         if let Some(edns) = &self.edns {
-            writer.part(edns).ok()?;
+            writer.emit_uncompressed(edns).ok()?;
         }
         fits(&writer).then_some(writer.bytes)
     }

@@ -146,7 +146,7 @@ fn receive(
     let mut taken = 0;
     for message in recvmmsg(socket, &mut headers, &mut parts, MsgFlags::MSG_DONTWAIT, None)? {
         let packet = message.iovs().next().unwrap_or_default().to_vec();
-        packets.extend(peer_of(&message).map(|peer| (packet, peer)));
+        packets.extend(udp_peer(&message).map(|peer| (packet, peer)));
         taken += 1;
     }
     Ok(taken)
@@ -166,7 +166,7 @@ fn receive_singly(
         match nix::sys::socket::recvmsg(socket, &mut parts, space.as_deref_mut(), MsgFlags::MSG_DONTWAIT) {
             Ok(message) => {
                 let packet = message.iovs().next().unwrap_or_default().to_vec();
-                packets.extend(peer_of(&message).map(|peer| (packet, peer)));
+                packets.extend(udp_peer(&message).map(|peer| (packet, peer)));
             }
             Err(nix::errno::Errno::EAGAIN) => return Ok(taken),
             Err(error) => return Err(error.into()),
@@ -175,7 +175,7 @@ fn receive_singly(
     Ok(BATCH_SIZE)
 }
 
-fn peer_of(message: &RecvMsg<SockaddrStorage>) -> Option<UdpPeer> {
+fn udp_peer(message: &RecvMsg<SockaddrStorage>) -> Option<UdpPeer> {
     let client = message.address.as_ref().and_then(|address| {
         let v4 = address.as_sockaddr_in().map(|address| SocketAddr::from(*address));
         v4.or_else(|| address.as_sockaddr_in6().map(|address| SocketAddr::from(*address)))

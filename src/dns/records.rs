@@ -27,11 +27,11 @@ pub enum Endpoint<'a> {
 /// Builds a name without processing escapes, so every dot separates labels. Returns `None` if a
 /// label exceeds 63 bytes or the name exceeds 255.
 pub fn name(text: &str) -> Option<Name> {
-    name_of(&[text])
+    name_from_parts(&[text])
 }
 
 /// Builds a [`name`] from parts joined by dots.
-pub fn name_of(parts: &[&str]) -> Option<Name> {
+pub fn name_from_parts(parts: &[&str]) -> Option<Name> {
     // Go through the wire format, because `Name::from_labels` makes several allocations.
     let mut bytes = SmallVec::<[u8; 64]>::new();
     for part in parts {
@@ -134,7 +134,7 @@ fn rfc1464_key(key: &str) -> String {
 /// The `wan` address wins unless it is an IP of the wrong family. It takes precedence over
 /// `wan_ipv4` because agents default that tag to the LAN address, which other datacenters cannot
 /// reach.
-fn pick<'a>(
+fn select_address<'a>(
     default: &'a str,
     wan: Option<&'a str>,
     v4: Option<&'a str>,
@@ -142,14 +142,14 @@ fn pick<'a>(
     kind: RecordType,
 ) -> &'a str {
     let [v4, v6] = [v4, v6].map(|address| address.filter(|text| !text.is_empty()));
-    let of_family = match kind {
+    let family_address = match kind {
         RecordType::A => v4,
         RecordType::AAAA => v6,
         _ => v6.or(v4),
     };
-    let Some(wan) = wan else { return of_family.unwrap_or(default) };
+    let Some(wan) = wan else { return family_address.unwrap_or(default) };
     match (wan.parse::<IpAddr>(), kind) {
-        (Ok(IpAddr::V6(_)), RecordType::A) | (Ok(IpAddr::V4(_)), RecordType::AAAA) => of_family.unwrap_or(wan),
+        (Ok(IpAddr::V6(_)), RecordType::A) | (Ok(IpAddr::V4(_)), RecordType::AAAA) => family_address.unwrap_or(wan),
         _ => wan,
     }
 }
@@ -159,7 +159,7 @@ const LAN: (&str, &str) = ("lan_ipv4", "lan_ipv6");
 const WAN: (&str, &str) = ("wan_ipv4", "wan_ipv6");
 
 /// Returns whether to use WAN addresses for rows from this datacenter.
-pub fn translate(settings: &Settings, datacenter: &str) -> bool {
+pub fn use_wan_addresses(settings: &Settings, datacenter: &str) -> bool {
     settings.translate_wan_addrs && !datacenter.eq_ignore_ascii_case(&settings.datacenter)
 }
 
@@ -168,7 +168,7 @@ pub fn node_address(node: &Node, kind: RecordType, wan: bool) -> &str {
     let (v4, v6) = if wan { WAN } else { LAN };
     let tagged = |key: &str| node.tagged_addresses.as_ref().and_then(|map| map.get(key)).map(String::as_str);
     let wan_address = wan::node_address(&node.tagged_addresses).filter(|_| wan);
-    pick(&node.address, wan_address, tagged(v4), tagged(v6), kind)
+    select_address(&node.address, wan_address, tagged(v4), tagged(v6), kind)
 }
 
 /// Returns the service's address for the query type, or an empty string if it has none.
@@ -178,7 +178,7 @@ fn service_address(service: &NodeService, kind: RecordType, wan: bool) -> &str {
         service.tagged_addresses.as_ref().and_then(|map| map.get(key)).map(|address| address.address.as_str())
     };
     let wan_address = wan::service_address(&service.tagged_addresses).filter(|_| wan);
-    pick(&service.address, wan_address, tagged(v4), tagged(v6), kind)
+    select_address(&service.address, wan_address, tagged(v4), tagged(v6), kind)
 }
 
 /// Returns the port for SRV records.
@@ -217,7 +217,7 @@ pub fn hex_name(ip: IpAddr, datacenter: &str, domain: &str) -> Option<Name> {
         IpAddr::V4(v4) => format!("{:08x}", v4.to_bits()),
         IpAddr::V6(v6) => format!("{:032x}", v6.to_bits()),
     };
-    name_of(&[&hex, "addr", datacenter, domain])
+    name_from_parts(&[&hex, "addr", datacenter, domain])
 }
 
 /// Decodes a hex-encoded IP address.
@@ -240,7 +240,7 @@ pub fn hex_address(hex: &str) -> Option<IpAddr> {
 }
 
 /// Returns whether an instance is healthy enough to appear in a response.
-pub fn healthy(row: &CheckServiceNode, only_passing: bool) -> bool {
+pub fn is_healthy(row: &CheckServiceNode, only_passing: bool) -> bool {
     row.checks.iter().all(|check| match check.known_status() {
         Some(CheckStatus::Passing) => true,
         Some(CheckStatus::Critical) => false,

@@ -18,9 +18,9 @@ pub async fn forward(settings: &Settings, packet: &[u8], udp: bool) -> Option<Ve
     if settings.recursors.is_empty() {
         return None;
     }
-    for recursor in order(settings) {
+    for recursor in ordered_recursors(settings) {
         match query_recursor(settings, &recursor, packet, udp).await {
-            Ok(response) if usable(&response) => return Some(response),
+            Ok(response) if is_final_response(&response) => return Some(response),
             Ok(response) => {
                 let code = response.get(3).map_or(0, |flags| flags & 15);
                 tracing::debug!(target: "agent.dns", recursor = %recursor, rcode = code, "recurse failed for question");
@@ -36,7 +36,7 @@ pub async fn forward(settings: &Settings, packet: &[u8], udp: bool) -> Option<Ve
 /// all recursors fail.
 pub async fn resolve(settings: &Settings, name: &Name, kinds: &[RecordType]) -> Vec<Record> {
     let mut records: Vec<Record> = Vec::new();
-    for found in join_all(kinds.iter().map(|kind| records_of(settings, name, *kind))).await {
+    for found in join_all(kinds.iter().map(|kind| query_records(settings, name, *kind))).await {
         for record in found {
             // The response for each type repeats the same CNAMEs.
             if !records.contains(&record) {
@@ -47,7 +47,7 @@ pub async fn resolve(settings: &Settings, name: &Name, kinds: &[RecordType]) -> 
     records
 }
 
-async fn records_of(settings: &Settings, name: &Name, kind: RecordType) -> Vec<Record> {
+async fn query_records(settings: &Settings, name: &Name, kind: RecordType) -> Vec<Record> {
     let mut query = Message::new(rand::random(), MessageType::Query, OpCode::Query);
     query.metadata.recursion_desired = true;
     query.add_query(ProtoQuery::query(name.clone(), kind));
@@ -63,7 +63,7 @@ async fn records_of(settings: &Settings, name: &Name, kind: RecordType) -> Vec<R
     Vec::new()
 }
 
-fn order(settings: &Settings) -> Vec<String> {
+fn ordered_recursors(settings: &Settings) -> Vec<String> {
     let mut recursors = settings.recursors.clone();
     if settings.dns.recursor_strategy == RecursorStrategy::Random {
         recursors.shuffle(&mut rand::rng());
@@ -73,7 +73,7 @@ fn order(settings: &Settings) -> Vec<String> {
 
 /// Returns whether a response is final: NOERROR, NXDOMAIN or truncated. Otherwise the next recursor
 /// is tried.
-fn usable(response: &[u8]) -> bool {
+fn is_final_response(response: &[u8]) -> bool {
     let (Some(flags), true) = (response.get(2..4), response.len() >= HEADER_BYTES) else { return false };
     let (truncated, code) = (flags[0] & 2 != 0, flags[1] & 15);
     truncated || [ResponseCode::NoError, ResponseCode::NXDomain].iter().any(|good| good.low() == code)

@@ -21,28 +21,28 @@ pub struct Reply {
 
 impl Reply {
     /// Creates an empty reply with the given code.
-    pub fn code(code: ResponseCode) -> Reply {
-        Reply { code, ..Reply::default() }
+    pub fn from_code(from_code: ResponseCode) -> Reply {
+        Reply { code: from_code, ..Reply::default() }
     }
 
     /// Returns the additional records needed by the first `count` answers: the addresses of SRV
     /// targets, following CNAMEs.
-    pub fn additionals_of(&self, count: usize) -> Vec<&Record> {
+    pub fn additionals_for(&self, count: usize) -> Vec<&Record> {
         let mut targets: HashSet<&Name> = self.answers[..count].iter().filter_map(target).collect();
-        let mut found = Vec::new();
+        let mut additionals = Vec::new();
         for record in &self.additionals {
-            if is_address(record) && targets.contains(&record.name) {
+            if is_address_or_cname(record) && targets.contains(&record.name) {
                 // A CNAME's target records come later in the section.
                 targets.extend(target(record));
-                found.push(record);
+                additionals.push(record);
             }
         }
-        found
+        additionals
     }
 }
 
 /// Returns whether a record is an A, AAAA or CNAME.
-pub fn is_address(record: &Record) -> bool {
+pub fn is_address_or_cname(record: &Record) -> bool {
     matches!(record.record_type(), RecordType::A | RecordType::AAAA | RecordType::CNAME)
 }
 

@@ -60,16 +60,16 @@ const SERVER_SERVICE: &str = "consul";
 
 /// Resolves a query.
 pub async fn resolve_query<S: Source>(source: &S, settings: &Arc<Settings>, query: &Query) -> Outcome {
-    let lookups = QueryContext { source, settings, query, depth: 0 };
+    let context = QueryContext { source, settings, query, depth: 0 };
     let domains = [settings.domain.as_str(), settings.alt_domain.as_str()];
     let started = Instant::now();
     if let Some((left, domain)) = name::split_domain(&query.text, &domains) {
-        let outcome = lookups.in_domain(left, domain).await;
+        let outcome = context.resolve_in_domain(left, domain).await;
         DOMAIN_QUERY.since(started);
         return outcome;
     }
     if name::split_domain(&query.text, &["arpa"]).is_some() {
-        let outcome = Box::pin(lookups.reverse()).await;
+        let outcome = Box::pin(context.reverse()).await;
         PTR_QUERY.since(started);
         return outcome;
     }
@@ -88,7 +88,7 @@ pub(super) struct QueryContext<'a, S> {
 impl<S: Source> QueryContext<'_, S> {
     /// Resolves a name in `domain`. A negative response always includes the SOA, so that resolvers
     /// treat it as final.
-    pub(super) async fn in_domain(&self, left: &str, domain: &str) -> Outcome {
+    pub(super) async fn resolve_in_domain(&self, left: &str, domain: &str) -> Outcome {
         let mut reply = match self.query.kind {
             RecordType::SOA if left.is_empty() => Box::pin(self.start_of_authority(domain)).await,
             RecordType::NS if left.is_empty() => Box::pin(self.name_servers(domain)).await,
@@ -158,12 +158,12 @@ impl<S: Source> QueryContext<'_, S> {
         let (owner, ttl) = (&self.query.name, self.settings.node_ttl());
         let mut reply = Reply::default();
         if self.query.kind != TXT {
-            let wan = records::translate(self.settings, &node.datacenter);
+            let wan = records::use_wan_addresses(self.settings, &node.datacenter);
             let address = records::node_address(&node, self.query.kind, wan);
             match address.parse::<IpAddr>() {
                 Ok(ip) => reply.answers.extend(records::address(owner, ttl, ip, self.query.kind)),
                 Err(_) if address.is_empty() => {}
-                Err(_) => reply.answers = self.host(owner, ttl, address, None).await,
+                Err(_) => reply.answers = self.host_records(owner, ttl, address, None).await,
             }
         }
         match self.query.kind {
@@ -223,12 +223,12 @@ impl<S: Source> QueryContext<'_, S> {
         };
         let only_passing = self.settings.dns.only_passing;
         let mut rows: Vec<&CheckServiceNode> =
-            rows.nodes.iter().filter(|row| records::healthy(row, only_passing)).collect();
+            rows.nodes.iter().filter(|row| records::is_healthy(row, only_passing)).collect();
         if rows.is_empty() {
             return nxdomain_unless(self.has_tags_below(scope, name, tag).await);
         }
         rows.shuffle(&mut rand::rng());
-        self.instances(&rows, self.settings.dns.ttl_of(name), domain).await
+        self.instances(&rows, self.settings.dns.ttl_for_service(name), domain).await
     }
 
     /// Returns whether a name without instances is an empty non-terminal. For example,
@@ -237,7 +237,7 @@ impl<S: Source> QueryContext<'_, S> {
     async fn has_tags_below(&self, scope: LookupScope<'_>, name: &str, tag: Option<&str>) -> Result<bool, Error> {
         let Some(tag) = tag else { return Ok(name.starts_with('_')) };
         let rows = self.source.service(scope, name, None, Endpoints::Plain).await?;
-        let mut healthy = rows.nodes.iter().filter(|row| records::healthy(row, self.settings.dns.only_passing));
+        let mut healthy = rows.nodes.iter().filter(|row| records::is_healthy(row, self.settings.dns.only_passing));
         Ok(healthy.any(|row| row.service.tags.iter().flatten().any(|service_tag| is_subdomain(service_tag, tag))))
     }
 
@@ -251,15 +251,15 @@ impl<S: Source> QueryContext<'_, S> {
 
     /// Executes a prepared query and preserves the order of its results (`spec/dns.md` 5).
     async fn prepared_query(&self, datacenter: &str, name: &str, domain: &str) -> Reply {
-        let found = match self.source.query(datacenter, name, self.query.client).await {
-            Ok(Some(found)) if !found.nodes.is_empty() => found,
+        let response = match self.source.query(datacenter, name, self.query.client).await {
+            Ok(Some(response)) if !response.nodes.is_empty() => response,
             Ok(_) if name.starts_with('_') => return Reply::default(),
             Ok(_) => return nxdomain_unless(self.source.has_queries_below(datacenter, name).await),
             Err(error) => return error_reply(&error),
         };
-        let ttl = match found.dns.ttl.as_str() {
-            "" => self.settings.dns.ttl_of(&found.service),
-            text => text.parse::<GoDuration>().map(seconds).unwrap_or_else(|reason| {
+        let ttl = match response.dns.ttl.as_str() {
+            "" => self.settings.dns.ttl_for_service(&response.service),
+            text => text.parse::<GoDuration>().map(ttl_seconds).unwrap_or_else(|reason| {
                 tracing::warn!(
                     target: "agent.dns",
                     ttl = %text,
@@ -269,7 +269,7 @@ impl<S: Source> QueryContext<'_, S> {
                 0
             }),
         };
-        let rows: Vec<&CheckServiceNode> = found.nodes.iter().collect();
+        let rows: Vec<&CheckServiceNode> = response.nodes.iter().collect();
         Reply { for_subnet: true, ..self.instances(&rows, ttl, domain).await }
     }
 
@@ -284,7 +284,7 @@ impl<S: Source> QueryContext<'_, S> {
             if reply.answers.len() == limit {
                 break;
             }
-            let wan = records::translate(self.settings, &row.node.datacenter);
+            let wan = records::use_wan_addresses(self.settings, &row.node.datacenter);
             match records::endpoint(row, &self.query.text, kind, wan) {
                 Some(Endpoint::Node(ip) | Endpoint::Ip(ip)) if seen.insert(ip) => {
                     reply.answers.extend(records::address(owner, ttl, ip, kind));
@@ -294,7 +294,7 @@ impl<S: Source> QueryContext<'_, S> {
             }
         }
         if let (true, Some(host)) = (reply.answers.is_empty(), alias) {
-            reply.answers = Box::pin(self.host(owner, ttl, host, Some(ttl))).await;
+            reply.answers = Box::pin(self.host_records(owner, ttl, host, Some(ttl))).await;
         }
         reply
     }
@@ -305,7 +305,7 @@ impl<S: Source> QueryContext<'_, S> {
         let mut seen = HashSet::with_capacity(rows.len());
         for row in rows {
             let datacenter = &row.node.datacenter;
-            let wan = records::translate(self.settings, datacenter);
+            let wan = records::use_wan_addresses(self.settings, datacenter);
             let port = records::port(&row.service, wan);
             if !seen.insert((&row.node.node, &row.service.address, port)) {
                 continue;
@@ -360,7 +360,7 @@ impl<S: Source> QueryContext<'_, S> {
         let rows =
             self.source.service((&*self.settings.datacenter).into(), SERVER_SERVICE, None, Endpoints::Plain).await;
         let (Ok(rows), Some(owner)) = (rows, records::name(domain)) else { return (names, glue) };
-        let mut rows: Vec<_> = rows.nodes.iter().filter(|row| records::healthy(row, false)).collect();
+        let mut rows: Vec<_> = rows.nodes.iter().filter(|row| records::is_healthy(row, false)).collect();
         rows.shuffle(&mut rand::rng());
         let ttl = self.settings.node_ttl();
         for row in rows {
@@ -390,11 +390,11 @@ impl<S: Source> QueryContext<'_, S> {
             Some(Reverse::Network) => (None, true),
             None => (None, false),
         };
-        let found = match address {
-            Some(address) => self.pointer(address, domain).await,
+        let ptr_name = match address {
+            Some(address) => self.ptr_target(address, domain).await,
             None => Ok(None),
         };
-        let mut reply = match found {
+        let mut reply = match ptr_name {
             Ok(Some(_)) if !matches!(self.query.kind, RecordType::PTR | RecordType::ANY) => Reply::default(),
             Ok(Some(target)) => {
                 let record = Record::from_rdata(self.query.name.clone(), 0, RData::PTR(PTR(target)));
@@ -414,7 +414,7 @@ impl<S: Source> QueryContext<'_, S> {
         Outcome::Answer(reply)
     }
 
-    async fn pointer(&self, address: IpAddr, domain: &str) -> Result<Option<Name>, Error> {
+    async fn ptr_target(&self, address: IpAddr, domain: &str) -> Result<Option<Name>, Error> {
         if let Some(node) = self.source.node_by_address(address).await? {
             return Ok(node_name(&node, domain));
         }
@@ -424,20 +424,20 @@ impl<S: Source> QueryContext<'_, S> {
 }
 
 /// Converts a duration to a TTL in seconds.
-fn seconds(duration: GoDuration) -> u32 {
+fn ttl_seconds(duration: GoDuration) -> u32 {
     u32::try_from(duration.0 / 1_000_000_000).unwrap_or(0)
 }
 
 fn node_name(node: &Node, domain: &str) -> Option<Name> {
     match node.peer_name.as_str() {
-        "" => records::name_of(&[&node.node, "node", &node.datacenter, domain]),
-        peer => records::name_of(&[&node.node, "node", peer, "peer", domain]),
+        "" => records::name_from_parts(&[&node.node, "node", &node.datacenter, domain]),
+        peer => records::name_from_parts(&[&node.node, "node", peer, "peer", domain]),
     }
 }
 
 /// Returns an NXDOMAIN reply.
 fn nxdomain() -> Reply {
-    Reply::code(ResponseCode::NXDomain)
+    Reply::from_code(ResponseCode::NXDomain)
 }
 
 /// Returns NXDOMAIN unless the name has subdomains. Resolvers apply NXDOMAIN to the whole subtree
@@ -456,7 +456,7 @@ fn error_reply(error: &Error) -> Reply {
         return nxdomain();
     }
     tracing::error!(target: "agent.dns", %error, "rpc error");
-    Reply::code(ResponseCode::ServFail)
+    Reply::from_code(ResponseCode::ServFail)
 }
 
 /// A parsed reverse lookup name.

@@ -22,10 +22,10 @@ pub struct Settings {
 impl Settings {
     /// Derives the settings from a validated configuration.
     pub fn from_config(config: &RuntimeConfig) -> Settings {
-        let plain = |domain: &str| domain.trim_matches('.').to_ascii_lowercase();
+        let normalize = |domain: &str| domain.trim_matches('.').to_ascii_lowercase();
         Settings {
-            domain: plain(&config.domain),
-            alt_domain: plain(&config.alt_domain),
+            domain: normalize(&config.domain),
+            alt_domain: normalize(&config.alt_domain),
             datacenter: config.datacenter.clone(),
             dns: config.dns_config.clone(),
             recursors: config.recursors.iter().map(|recursor| with_port(recursor)).collect(),

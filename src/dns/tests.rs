@@ -111,7 +111,7 @@ const ROWS: &[Row] = &[
     ("name.with.dots", "10.0.0.9", "dotted", "", 80, "", "passing"),
 ];
 
-fn table() -> FakeCatalog {
+fn fake_catalog() -> FakeCatalog {
     let rows = ROWS.iter().enumerate().map(|(number, (node, address, name, service_address, port, tag, status))| {
         let node = Node {
             node: (*node).into(),
@@ -202,7 +202,7 @@ async fn every_name_form_resolves() {
         ("consul", AXFR, ResponseCode::NotImp, &[], 0, 0),
         ("example.org", A, ResponseCode::Refused, &[], 0, 0),
     ];
-    let source = table();
+    let source = fake_catalog();
     for (name, kind, code, answers, authorities, additionals) in cases {
         let got = lookup(&source, name, *kind).await;
         let answers: Vec<String> = answers.iter().map(|text| (*text).to_owned()).collect();
@@ -215,7 +215,7 @@ async fn every_name_form_resolves() {
 #[tokio::test]
 async fn peered_services_resolve_under_peer_names() {
     use RecordType::{A, SRV};
-    let mut source = table();
+    let mut source = fake_catalog();
     let mut row = source.rows[0].clone();
     let owned = |text: &str| text.to_owned();
     (Arc::make_mut(&mut row.node).peer_name, Arc::make_mut(&mut row.service).peer_name) =
@@ -246,7 +246,7 @@ async fn peered_services_resolve_under_peer_names() {
 #[tokio::test]
 async fn empty_non_terminals_are_not_nxdomain() {
     use RecordType::{A, AAAA, DS, NS, SOA, TXT};
-    let mut source = table();
+    let mut source = fake_catalog();
     let mut rows = source.rows.to_vec();
     Arc::make_mut(&mut rows[0].service).tags = Some(vec!["v1.2".into()]);
     source.rows = Arc::new(rows);
@@ -299,14 +299,14 @@ async fn empty_non_terminals_are_not_nxdomain() {
 
 #[tokio::test]
 async fn cname_loops_terminate() {
-    let (code, answers, ..) = lookup(&table(), "loop.service.consul", RecordType::A).await;
+    let (code, answers, ..) = lookup(&fake_catalog(), "loop.service.consul", RecordType::A).await;
     assert_eq!(code, ResponseCode::NoError);
     assert!(answers.len() <= 4, "{answers:?}");
 }
 
 #[tokio::test]
 async fn only_passing_drops_instances_in_warning() {
-    let mut source = table();
+    let mut source = fake_catalog();
     Arc::make_mut(&mut source.settings).dns.only_passing = true;
     let (code, ..) = lookup(&source, "warm.service.consul", RecordType::A).await;
     assert_eq!(code, ResponseCode::NXDomain);

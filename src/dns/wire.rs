@@ -45,17 +45,17 @@ impl Writer {
     ///
     /// # Errors
     /// Returns an error if the value is too long.
-    pub fn part(&mut self, part: &impl BinEncodable) -> Result<(), ProtoError> {
+    pub fn emit_uncompressed(&mut self, emit_uncompressed: &impl BinEncodable) -> Result<(), ProtoError> {
         let end = self.bytes.len() as u32;
         let mut encoder = BinEncoder::with_offset(&mut self.bytes, end);
         encoder.set_name_encoding(NameEncoding::Uncompressed);
-        part.emit(&mut encoder)
+        emit_uncompressed.emit(&mut encoder)
     }
 
     /// Adds a question.
     pub fn question(&mut self, question: &Query) {
         self.name(question.name(), false);
-        self.numbers([question.query_type().into(), question.query_class().into()]);
+        self.write_u16s([question.query_type().into(), question.query_class().into()]);
     }
 
     /// Adds a record.
@@ -64,9 +64,9 @@ impl Writer {
     /// Returns an error if the record is too long.
     pub fn record(&mut self, record: &Record) -> Result<(), ProtoError> {
         self.name(&record.name, self.compressed);
-        self.numbers([record.record_type().into(), record.dns_class.into()]);
+        self.write_u16s([record.record_type().into(), record.dns_class.into()]);
         self.bytes.extend_from_slice(&record.ttl.to_be_bytes());
-        self.numbers([0]);
+        self.write_u16s([0]);
         let start = self.bytes.len();
         match &record.data {
             RData::A(address) => self.bytes.extend_from_slice(&address.octets()),
@@ -75,7 +75,7 @@ impl Writer {
             RData::NS(name) => self.name(name, self.compressed),
             RData::PTR(name) => self.name(name, self.compressed),
             RData::SRV(srv) => {
-                self.numbers([srv.priority, srv.weight, srv.port]);
+                self.write_u16s([srv.priority, srv.weight, srv.port]);
                 // SRV targets must not be compressed (RFC 2782).
                 self.name(&srv.target, false);
             }
@@ -86,36 +86,36 @@ impl Writer {
                     self.bytes.extend_from_slice(&number.to_be_bytes());
                 }
             }
-            other => self.part(other)?,
+            other => self.emit_uncompressed(other)?,
         }
         let length = (self.bytes.len() - start) as u16;
         self.bytes[start - 2..start].copy_from_slice(&length.to_be_bytes());
         Ok(())
     }
 
-    fn numbers<const N: usize>(&mut self, numbers: [u16; N]) {
-        self.bytes.extend_from_slice(numbers.map(u16::to_be_bytes).as_flattened());
+    fn write_u16s<const N: usize>(&mut self, write_u16s: [u16; N]) {
+        self.bytes.extend_from_slice(write_u16s.map(u16::to_be_bytes).as_flattened());
     }
 
     fn name(&mut self, name: &Name, compress: bool) {
-        let (mut suffix, mut new) = (ROOT, name.iter().len());
+        let (mut suffix, mut new_labels) = (ROOT, name.iter().len());
         for label in name.iter().rev() {
             let Some(offset) = self.find(label, suffix) else { break };
-            (suffix, new) = (offset, new - 1);
+            (suffix, new_labels) = (offset, new_labels - 1);
         }
-        let points = compress && suffix != ROOT;
-        let reachable =
-            self.bytes.len() + Name::MAX_LENGTH <= LAST_OFFSET && self.labels.len() + new <= MAX_TRACKED_LABELS;
-        for (index, label) in name.iter().enumerate().take(if points { new } else { usize::MAX }) {
+        let use_pointer = compress && suffix != ROOT;
+        let can_track =
+            self.bytes.len() + Name::MAX_LENGTH <= LAST_OFFSET && self.labels.len() + new_labels <= MAX_TRACKED_LABELS;
+        for (index, label) in name.iter().enumerate().take(if use_pointer { new_labels } else { usize::MAX }) {
             let offset = self.bytes.len() as u16;
             self.bytes.push(label.len() as u8);
             self.bytes.extend_from_slice(label);
-            if reachable && index < new {
-                let parent = if index + 1 == new { suffix } else { self.bytes.len() as u16 };
+            if can_track && index < new_labels {
+                let parent = if index + 1 == new_labels { suffix } else { self.bytes.len() as u16 };
                 self.labels.push(Label { offset, parent });
             }
         }
-        if points { self.numbers([POINTER | suffix]) } else { self.bytes.push(0) }
+        if use_pointer { self.write_u16s([POINTER | suffix]) } else { self.bytes.push(0) }
     }
 
     /// Returns the offset of `label` followed by `parent`. The comparison is case-sensitive, to
@@ -168,7 +168,7 @@ mod tests {
             let metadata = Message::new(7, MessageType::Response, OpCode::Query).metadata;
             let counts = HeaderCounts { queries: 1, answers: answers.len() as u16, authorities: 0, additionals: 0 };
             let mut writer = Writer::new(compressed);
-            writer.part(&Header { metadata, counts }).expect("a header");
+            writer.emit_uncompressed(&Header { metadata, counts }).expect("a header");
             writer.question(&question);
             answers.iter().for_each(|record| writer.record(record).expect("the record fits"));
             let read = Message::from_vec(&writer.bytes).expect("a message");

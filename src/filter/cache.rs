@@ -24,18 +24,18 @@ fn lock_cache() -> MutexGuard<'static, Programs> {
 }
 
 /// Returns the cached program for an expression and row type.
-pub fn get(rows: &'static str, text: &str) -> Option<Arc<Program>> {
+pub fn get(row_type: &'static str, text: &str) -> Option<Arc<Program>> {
     if text.is_empty() || text.len() > MAX_EXPRESSION_BYTES {
         return None;
     }
-    let key = (rows, text.into());
+    let key = (row_type, text.into());
     lock_cache().get(&key).cloned()
 }
 
 /// Caches a program if it has patterns and is within the limits.
-pub fn put(rows: &'static str, text: &str, program: &Arc<Program>) {
+pub fn put(row_type: &'static str, text: &str, program: &Arc<Program>) {
     if text.len() > MAX_EXPRESSION_BYTES || !(1..=MAX_CACHED_PATTERNS).contains(&program.size().patterns) {
         return;
     }
-    lock_cache().put((rows, text.into()), Arc::clone(program));
+    lock_cache().put((row_type, text.into()), Arc::clone(program));
 }

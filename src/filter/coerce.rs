@@ -62,8 +62,8 @@ fn magnitude(text: &str) -> Result<u64, Reason> {
         (10, text)
     };
     // An underscore is allowed only between digits or after the base prefix.
-    let lone = if radix == 10 { digits.starts_with('_') } else { digits.is_empty() };
-    if lone || digits.is_empty() || digits.ends_with('_') || digits.contains("__") {
+    let lacks_leading_digit = if radix == 10 { digits.starts_with('_') } else { digits.is_empty() };
+    if lacks_leading_digit || digits.is_empty() || digits.ends_with('_') || digits.contains("__") {
         return Err(Reason::Syntax);
     }
     let mut value: u64 = 0;

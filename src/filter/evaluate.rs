@@ -30,7 +30,7 @@ struct Comparison {
     test: Test,
     negated: bool,
     /// The result when a map on the path lacks the key.
-    missing: bool,
+    result_if_missing: bool,
 }
 
 enum Step {
@@ -97,7 +97,7 @@ fn comparison(
         steps,
         test,
         negated: matches!(op, Op::NotEqual | Op::NotIn | Op::IsNotEmpty | Op::NotMatches),
-        missing: !matches!(op, Op::Equal | Op::In | Op::IsNotEmpty),
+        result_if_missing: !matches!(op, Op::Equal | Op::In | Op::IsNotEmpty),
     })
 }
 
@@ -161,7 +161,7 @@ impl Comparison {
             (Some((Step::Key(key), rest)), Value::Map(map)) => match map.and_then(|map| map.get(key)) {
                 Some(value) => self.run(rest, value, absent_matches),
                 None if !absent_matches && matches!(self.test, Test::Regex(_)) => self.negated,
-                None => self.missing,
+                None => self.result_if_missing,
             },
             _ => unreachable!("steps were resolved against the kinds of the row's own table"),
         }

@@ -256,14 +256,14 @@ impl<'p> Translator<'p> {
             self.at += end + 1;
             return Ok(true);
         }
-        let (mut negative, mut seen) = (false, false);
+        let (mut negative, mut saw_flag) = (false, false);
         for (offset, c) in rest.char_indices().skip(2) {
             let end = offset + c.len_utf8();
             match c {
-                'i' => (seen, self.folds_case) = (true, self.folds_case || !negative),
-                'm' | 's' | 'U' => seen = true,
-                '-' if !negative => (negative, seen) = (true, false),
-                ':' | ')' if !negative || seen => {
+                'i' => (saw_flag, self.folds_case) = (true, self.folds_case || !negative),
+                'm' | 's' | 'U' => saw_flag = true,
+                '-' if !negative => (negative, saw_flag) = (true, false),
+                ':' | ')' if !negative || saw_flag => {
                     if end > "(?)".len() || c == ':' {
                         self.out.push_str(&rest[..end]);
                     }

@@ -101,18 +101,18 @@ impl<T: Filterable> Filter<T> {
         self.retain_with_timeout(MAX_TIME, rows)
     }
 
-    fn retain_with_timeout<R: Borrow<T>>(&self, time: Duration, rows: &mut Vec<R>) -> Result<(), Error> {
+    fn retain_with_timeout<R: Borrow<T>>(&self, timeout: Duration, rows: &mut Vec<R>) -> Result<(), Error> {
         let Some(program) = &self.program else { return Ok(()) };
-        let every = if program.size().patterns > 0 { 1 } else { DEADLINE_CHECK_ROWS };
-        let (start, mut seen, mut timed_out) = (Instant::now(), 0, false);
+        let check_every = if program.size().patterns > 0 { 1 } else { DEADLINE_CHECK_ROWS };
+        let (start, mut rows_visited, mut timed_out) = (Instant::now(), 0, false);
         rows.retain(|row| {
-            timed_out = timed_out || (seen % every == 0 && start.elapsed() > time);
-            seen += 1;
+            timed_out = timed_out || (rows_visited % check_every == 0 && start.elapsed() > timeout);
+            rows_visited += 1;
             !timed_out && program.run(Value::Object(row.borrow()))
         });
         if timed_out {
             limits::FILTER_TIME.exceeded();
-            let text = format!("Evaluating the filter takes longer than {} s", time.as_secs());
+            let text = format!("Evaluating the filter takes longer than {} s", timeout.as_secs());
             return Err(Error::with_status(500, text));
         }
         Ok(())

@@ -238,7 +238,7 @@ impl Parser<'_> {
             .or_else(|| self.comparison())
             .or_else(|| {
                 let start = self.at;
-                if inside(self).is_some() && self.lacks(|p| p.literal(")").then_some(())) {
+                if inside(self).is_some() && self.not_followed_by(|p| p.literal(")").then_some(())) {
                     self.report(self.at, "grouping", "Unmatched parentheses");
                 }
                 self.at = start;
@@ -271,7 +271,7 @@ impl Parser<'_> {
                     return Some(Syntax::Match(path, op, value));
                 }
                 p.at = after;
-                if p.lacks(Self::selector) {
+                if p.not_followed_by(Self::selector) {
                     p.report(p.at, "match", "Invalid selector");
                 }
                 None
@@ -306,24 +306,24 @@ impl Parser<'_> {
 
     fn index(&mut self) -> Option<String> {
         let start = self.at;
-        let found = self.attempt(|p| {
+        let parsed_key = self.attempt(|p| {
             let key = p.open_index()?;
             p.space();
             p.literal("]").then_some(key)
         });
-        if found.is_some() {
-            return found;
+        if parsed_key.is_some() {
+            return parsed_key;
         }
         if self.literal("[") {
             self.space();
-            if self.lacks(Self::string) {
+            if self.not_followed_by(Self::string) {
                 self.report(self.at, "index", "Invalid index");
             }
         }
         self.at = start;
         if self.open_index().is_some() {
             self.space();
-            if self.lacks(|p| p.literal("]").then_some(())) {
+            if self.not_followed_by(|p| p.literal("]").then_some(())) {
                 self.report(self.at, "index", "Unclosed index expression");
             }
         }
@@ -379,7 +379,7 @@ impl Parser<'_> {
         let start = self.at;
         let quote = ["`", "\""].into_iter().find(|quote| self.literal(quote))?;
         loop {
-            if self.lacks(|p| p.literal(quote).then_some(())) {
+            if self.not_followed_by(|p| p.literal(quote).then_some(())) {
                 if self.any() {
                     continue;
                 }
@@ -432,11 +432,11 @@ impl Parser<'_> {
     }
 
     fn end(&mut self) -> bool {
-        self.lacks(|p| p.any().then_some(()))
+        self.not_followed_by(|p| p.any().then_some(()))
     }
 
     /// Negative lookahead: returns true if `rule` does not match here. Consumes no input.
-    fn lacks<T>(&mut self, rule: impl FnOnce(&mut Self) -> Option<T>) -> bool {
+    fn not_followed_by<T>(&mut self, rule: impl FnOnce(&mut Self) -> Option<T>) -> bool {
         let start = self.at;
         self.inverted = !self.inverted;
         let found = rule(self).is_some();

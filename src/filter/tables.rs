@@ -192,14 +192,14 @@ impl Typed for Option<Weights> {
 /// of object.
 impl Filterable for Json {
     const FIELDS: &'static [Field<Self>] = &[
-        json_bool("Enabled", |json| is_true(json, "Enabled")),
-        json_bool("DisableListenerLogs", |json| is_true(json, "DisableListenerLogs")),
+        json_bool("Enabled", |json| bool_field(json, "Enabled")),
+        json_bool("DisableListenerLogs", |json| bool_field(json, "DisableListenerLogs")),
         json_str("Type", |json| string_field(json, "Type")),
         json_str("Path", |json| string_field(json, "Path")),
         json_str("JSONFormat", |json| string_field(json, "JSONFormat")),
         json_str("TextFormat", |json| string_field(json, "TextFormat")),
         json_str("Name", |json| string_field(json, "Name")),
-        json_bool("Required", |json| is_true(json, "Required")),
+        json_bool("Required", |json| bool_field(json, "Required")),
         json_str("ConsulVersion", |json| string_field(json, "ConsulVersion")),
         json_str("EnvoyVersion", |json| string_field(json, "EnvoyVersion")),
     ];
@@ -213,7 +213,7 @@ const fn json_str(name: &'static str, get: fn(&Json) -> Value<'_>) -> Field<Json
     Field { name, kind: FieldKind::Str, get }
 }
 
-fn is_true<'a>(json: &'a Json, key: &str) -> Value<'a> {
+fn bool_field<'a>(json: &'a Json, key: &str) -> Value<'a> {
     Value::Bool(json.get(key).and_then(Json::as_bool).unwrap_or_default())
 }
 

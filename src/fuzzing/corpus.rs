@@ -117,9 +117,10 @@ fn mutated_inputs_do_not_panic() {
         }
         println!("{}: {count} inputs in {seconds} s", decoder.name);
     }
-    let found = DECODERS.iter().map(|decoder| fuzz_path(&["artifacts", decoder.name]));
-    let found = found.filter(|path| path.exists() && names(path).iter().any(|name| name.starts_with("panic-")));
-    assert_eq!(found.collect::<Vec<_>>(), Vec::<PathBuf>::new(), "panics");
+    let artifact_dirs = DECODERS.iter().map(|decoder| fuzz_path(&["artifacts", decoder.name]));
+    let with_panics =
+        artifact_dirs.filter(|path| path.exists() && names(path).iter().any(|name| name.starts_with("panic-")));
+    assert_eq!(with_panics.collect::<Vec<_>>(), Vec::<PathBuf>::new(), "panics");
 }
 
 /// Writes the seeds to `fuzz/corpus`, next to the existing inputs. Run it after adding a decoder or

@@ -34,13 +34,13 @@ pub struct Decoder {
     /// Name of the fuzz target and of its corpus directory.
     pub name: &'static str,
     /// Description of the input format.
-    pub about: &'static str,
+    pub description: &'static str,
     /// Runs the decoder on one input.
     pub run: fn(&[u8]),
 }
 
-const fn row(name: &'static str, about: &'static str, run: fn(&[u8])) -> Decoder {
-    Decoder { name, about, run }
+const fn row(name: &'static str, description: &'static str, run: fn(&[u8])) -> Decoder {
+    Decoder { name, description, run }
 }
 
 /// All decoders that are fuzzed.
@@ -87,7 +87,7 @@ pub static DECODERS: &[Decoder] = &[
     row("rpc_subscribe", "A request for an event stream.", rpc::fuzzing::subscribe),
     row("peer_message", "A replication message from a cluster peer.", |data| {
         if let Ok(ReplicationMessage { payload: Some(Payload::Response(response)) }) = Message::decode(data) {
-            let _ = Resource::read(&response);
+            let _ = Resource::from_response(&response);
         }
     }),
     row("peering_token", "A peering token.", |data| {

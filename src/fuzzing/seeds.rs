@@ -74,7 +74,7 @@ fn csr() -> Vec<Vec<u8>> {
 fn auto_config() -> Vec<Vec<u8>> {
     vec![
         b"request\n\x0a\x03dc1\x12\x05web-1\x2a\x05a.b.c\x3a\x03csr".to_vec(),
-        [b"response\n", &tribune_rpc::fuzzing::response_of(PERSISTED_AUTO_CONFIG)[..]].concat(),
+        [b"response\n", &tribune_rpc::fuzzing::response_to_protobuf(PERSISTED_AUTO_CONFIG)[..]].concat(),
         format!("kept\n{PERSISTED_AUTO_CONFIG}").into_bytes(),
     ]
 }
@@ -87,8 +87,8 @@ const SNAPSHOTS: [&[u8]; 2] = [
     include_bytes!("../../tests/vectors/snapshot-connect.snap"),
 ];
 
-fn texts(text: &str, between: &str) -> Vec<Vec<u8>> {
-    text.split(between).map(|text| text.trim_end_matches('\n').as_bytes().to_vec()).collect()
+fn texts(text: &str, separator: &str) -> Vec<Vec<u8>> {
+    text.split(separator).map(|text| text.trim_end_matches('\n').as_bytes().to_vec()).collect()
 }
 
 fn vectors(text: &str) -> Json {
@@ -140,12 +140,12 @@ fn packets() -> Vec<Vec<u8>> {
 /// Returns the user messages in the recorded packets, without their type byte.
 fn serf() -> Vec<Vec<u8>> {
     let streams = gossip(&["captured", "encoded", "stimuli"], "").filter(|bytes| bytes.first() == Some(&8));
-    let own = [
+    let handwritten = [
         &b"\x02\x82\xa5LTime\x05\xa4Node\xa2n2"[..],
         b"\x01\x83\xa5LTime\x06\xa4Node\xa2n3\xa5Prune\xc3",
         b"\x03\x84\xa2CC\xc3\xa5LTime\x07\xa4Name\xa6deploy\xa7Payload\xa3abc",
     ];
-    let mut seeds: Vec<_> = own.iter().map(|message| framed([&[&[9], *message].concat()[..]])).collect();
+    let mut seeds: Vec<_> = handwritten.iter().map(|message| framed([&[&[9], *message].concat()[..]])).collect();
     seeds.extend(streams.map(|bytes| framed([&[&[9], &bytes[1..]].concat()[..]])));
     seeds.push(framed([&[&[2], &hex(&gossip_vectors()["coordinate_encoding"]["ack_payload_hex"])[..]].concat()[..]]));
     seeds

@@ -99,14 +99,14 @@ pub fn stream(data: &[u8]) {
     let layers = Layers::plain();
     let whole = layers.stream_reader(false).read(data);
     let mut reader = layers.stream_reader(false);
-    let mut pieced = Ok(None);
+    let mut chunked = Ok(None);
     for piece in data.chunks(usize::from(*size).max(1)) {
-        pieced = reader.read(piece);
-        if !matches!(pieced, Ok(None)) {
+        chunked = reader.read(piece);
+        if !matches!(chunked, Ok(None)) {
             break;
         }
     }
-    assert_eq!(whole, pieced, "result depends on the chunk size");
+    assert_eq!(whole, chunked, "result depends on the chunk size");
     if let Some(message) = whole.transpose() {
         let mut local = LocalMember::new(None);
         local.stream(message);

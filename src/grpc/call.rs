@@ -75,7 +75,7 @@ impl<In> Call<In> {
     }
 
     /// Requires the caller to have `service:write` on at least one service.
-    pub async fn may_write_some_service(&self) -> Result<(), Status> {
+    pub async fn require_service_write(&self) -> Result<(), Status> {
         require_service_write(&self.agent, &self.token).await.map_err(|error| status(&error))
     }
 }
@@ -85,14 +85,14 @@ pub type Replies<Out> = BoxStream<'static, Result<Out, Status>>;
 
 /// Adapts a handler function to tonic's service traits.
 struct Handler<In, Out, F> {
-    port: ServiceContext,
+    context: ServiceContext,
     handle: fn(Call<In>) -> F,
     types: PhantomData<fn() -> Out>,
 }
 
 impl<In, Out, F> Handler<In, Out, F> {
     fn call(&self, request: tonic::Request<In>) -> F {
-        let ServiceContext { agent, dns } = self.port.clone();
+        let ServiceContext { agent, dns } = self.context.clone();
         (self.handle)(Call { agent, dns, token: token(&request), message: request.into_inner() })
     }
 }
@@ -119,7 +119,7 @@ where
     type Future = BoxFuture<'static, Result<Response<Replies<Out>>, Status>>;
 
     fn call(&mut self, request: tonic::Request<In>) -> Self::Future {
-        let (agent, token) = (self.port.agent.clone(), token(&request));
+        let (agent, token) = (self.context.agent.clone(), token(&request));
         let replies = Handler::call(self, request);
         Box::pin(async move {
             require_service_write(&agent, &token).await.map_err(|error| status(&error))?;
@@ -142,13 +142,17 @@ fn server<Out: Message + 'static, In: Message + Default + 'static>() -> tonic::s
 }
 
 /// Serves a unary call.
-pub fn unary<In, Out, F>(port: ServiceContext, request: Request<Incoming>, handle: fn(Call<In>) -> F) -> ResponseFuture
+pub fn unary<In, Out, F>(
+    context: ServiceContext,
+    request: Request<Incoming>,
+    handle: fn(Call<In>) -> F,
+) -> ResponseFuture
 where
     In: Message + Default + 'static,
     Out: Message + 'static,
     F: Future<Output = Result<Out, Status>> + Send + 'static,
 {
-    let handler = Handler { port, handle, types: PhantomData };
+    let handler = Handler { context, handle, types: PhantomData };
     Box::pin(async move {
         match read_request(request, MAX_REQUEST_BYTES).await {
             Ok(request) => server().unary(handler, request).await,
@@ -160,7 +164,7 @@ where
 /// Serves a server-streaming call. It requires `service:write` on some service, and ends when the
 /// token loses that.
 pub fn streaming<In, Out, F>(
-    port: ServiceContext,
+    context: ServiceContext,
     request: Request<Incoming>,
     handle: fn(Call<In>) -> F,
 ) -> ResponseFuture
@@ -169,7 +173,7 @@ where
     Out: Message + 'static,
     F: Future<Output = Result<Replies<Out>, Status>> + Send + 'static,
 {
-    let handler = Handler { port, handle, types: PhantomData };
+    let handler = Handler { context, handle, types: PhantomData };
     Box::pin(async move {
         match read_request(request, MAX_REQUEST_BYTES).await {
             Ok(request) => server().server_streaming(handler, request).await,

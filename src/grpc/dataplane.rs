@@ -40,7 +40,7 @@ const FEATURES: [(i32, bool); 4] = [(1, true), (2, true), (3, true), (4, false)]
 
 /// `DataplaneService/GetSupportedDataplaneFeatures`.
 pub async fn features(call: Call<Empty>) -> Result<Features, Status> {
-    call.may_write_some_service().await?;
+    call.require_service_write().await?;
     let features = FEATURES.map(|(name, supported)| Feature { name, supported });
     Ok(Features { features: features.to_vec() })
 }
@@ -89,9 +89,9 @@ pub async fn bootstrap(call: Call<BootstrapRequest>) -> Result<BootstrapReply, S
     }
     let query = QueryOptions { token: call.token.clone(), ..QueryOptions::default() };
     let args = NodeRequest { node: node.clone(), merge_central_config: true, query, ..NodeRequest::default() };
-    let found = call.rpc::<CatalogNodeServices>(args).await?.node_services;
-    let node = found.as_ref().and_then(|found| found.node.as_ref());
-    let service = found.as_ref().and_then(|found| found.services.as_ref()?.get(id));
+    let node_services = call.rpc::<CatalogNodeServices>(args).await?.node_services;
+    let node = node_services.as_ref().and_then(|found| found.node.as_ref());
+    let service = node_services.as_ref().and_then(|found| found.services.as_ref()?.get(id));
     let (Some(node), Some(service)) = (node, service) else {
         return Err(Status::not_found("Service not found"));
     };
@@ -137,11 +137,11 @@ pub struct WatchServers {
 
 /// Returns the alive servers of the local datacenter according to gossip.
 fn servers(agent: &Agent, wan: bool) -> Servers {
-    let own = agent.config().datacenter.to_lowercase();
+    let datacenter = agent.config().datacenter.to_lowercase();
     let members = if wan { agent.members_wan() } else { agent.members() };
     let is_server = |member: &tribune_agent::Member| {
         let tag = |name: &str| member.tags.get(name).map_or("", String::as_str);
-        tag("role") == "consul" && tag("dc") == own && member.status == MemberStatus::Alive
+        tag("role") == "consul" && tag("dc") == datacenter && member.status == MemberStatus::Alive
     };
     let mut servers: Vec<Server> = members
         .into_iter()
@@ -165,9 +165,9 @@ pub async fn watch_servers(call: Call<WatchServers>) -> Result<Replies<Servers>,
     let all = futures::stream::unfold(state, |(call, mut changes, last)| async move {
         loop {
             changes.mark_unchanged();
-            let now = servers(&call.agent, call.message.wan);
-            if last.as_ref() != Some(&now) {
-                return Some((Ok(now.clone()), (call, changes, Some(now))));
+            let current = servers(&call.agent, call.message.wan);
+            if last.as_ref() != Some(&current) {
+                return Some((Ok(current.clone()), (call, changes, Some(current))));
             }
             changes.changed().await.ok()?;
         }
@@ -223,15 +223,15 @@ pub async fn watch_roots(call: Call<Empty>) -> Result<Replies<Roots>, Status> {
 /// Runs blocking queries until the roots differ from `last`.
 async fn next_roots(call: &Call<Empty>, mut index: u64, last: Option<&Roots>) -> Result<(Roots, u64), Status> {
     loop {
-        call.may_write_some_service().await?;
+        call.require_service_write().await?;
         let query = QueryOptions {
             token: call.token.clone(),
             min_query_index: index,
             max_query_time: BLOCKING_QUERY_TIME,
             ..QueryOptions::default()
         };
-        let found = call.rpc::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
-        index = found.meta.index;
+        let reply = call.rpc::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
+        index = reply.meta.index;
         let root = |root: &Arc<CaRoot>| Root {
             id: root.id.clone(),
             name: root.name.clone(),
@@ -241,13 +241,13 @@ async fn next_roots(call: &Call<Empty>, mut index: u64, last: Option<&Roots>) ->
             intermediate_certs: root.intermediate_certs.clone().unwrap_or_default(),
             active: root.active,
         };
-        let now = Roots {
-            active: found.active_root_id.clone(),
-            trust_domain: found.trust_domain.clone(),
-            roots: found.roots.iter().map(root).collect(),
+        let current = Roots {
+            active: reply.active_root_id.clone(),
+            trust_domain: reply.trust_domain.clone(),
+            roots: reply.roots.iter().map(root).collect(),
         };
-        if last != Some(&now) {
-            return Ok((now, index));
+        if last != Some(&current) {
+            return Ok((current, index));
         }
     }
 }

@@ -176,19 +176,19 @@ async fn push_updates(
 ) -> Result<(), Status> {
     let follower = proxy.follow();
     let mut states = follower.state();
-    let (mut exchange, mut translator) = (DeltaSession::default(), Translator::new(&agent.config().datacenter));
+    let (mut session, mut translator) = (DeltaSession::default(), Translator::new(&agent.config().datacenter));
     let mut request = Some(first);
     loop {
         if let Some(request) = request.take() {
             if request.type_url.is_empty() {
                 return Err(Status::invalid_argument("type URL is required for ADS"));
             }
-            if let Err(nack) = exchange.handle_request(request) {
+            if let Err(nack) = session.handle_request(request) {
                 let (kind, why) = (nack.kind, nack.reason);
                 tracing::error!(target: "agent.envoy", ?kind, why, "Envoy rejected a configuration update (NACK)");
             }
         }
-        while let Some(response) = exchange.respond() {
+        while let Some(response) = session.respond() {
             if sender.send(Ok(response)).await.is_err() {
                 return Ok(());
             }
@@ -204,7 +204,7 @@ async fn push_updates(
                 }
                 let state = states.borrow_and_update().clone();
                 let was_over_budget = translator.over_budget() > 0;
-                exchange.update(translator.translate(&state));
+                session.update(translator.translate(&state));
                 let rejected = translator.over_budget();
                 if rejected > 0 && !was_over_budget {
                     let message = "xDS resources exceed the proxy's memory budget: those that do not fit reject all traffic";

@@ -153,9 +153,9 @@ async fn http(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Send +
         .keep_alive_interval(PING_AFTER)
         .keep_alive_timeout(PING_TIMEOUT)
         .max_concurrent_streams(MAX_STREAMS);
-    let port = ServiceContext { dns: AgentSource::new(agent.clone()), agent };
+    let context = ServiceContext { dns: AgentSource::new(agent.clone()), agent };
     let service = service_fn(move |request| {
-        let response = services::route(port.clone(), request, transport);
+        let response = services::route(context.clone(), request, transport);
         async move { Ok::<_, Infallible>(response.await) }
     });
     if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {

@@ -36,10 +36,10 @@ pub enum DuplicateKeys {
 }
 
 /// Parses a whole document.
-pub fn parse(source: &str, repeated: DuplicateKeys) -> Result<Vec<Item<'_>>, SyntaxError> {
+pub fn parse(source: &str, duplicate_keys: DuplicateKeys) -> Result<Vec<Item<'_>>, SyntaxError> {
     let scanner = Scanner::new(source);
     let start = Token { kind: TokenKind::Eof, position: Position::default(), text: "" };
-    Parser { scanner, current: start, pending: false, depth: 0, repeated }.items(false)
+    Parser { scanner, current: start, pending: false, depth: 0, duplicate_keys }.items(false)
 }
 
 struct Parser<'a> {
@@ -48,7 +48,7 @@ struct Parser<'a> {
     /// Whether the current token was pushed back and must be read again.
     pending: bool,
     depth: usize,
-    repeated: DuplicateKeys,
+    duplicate_keys: DuplicateKeys,
 }
 
 /// What follows the keys of an item.
@@ -83,7 +83,7 @@ impl<'a> Parser<'a> {
                 }
             }
             let Some((item, is_argument)) = self.item()? else { break };
-            if is_argument && self.repeated == DuplicateKeys::Rejected {
+            if is_argument && self.duplicate_keys == DuplicateKeys::Rejected {
                 let key = &item.keys[0];
                 if !assigned.insert(key.text) {
                     return Err(already_set(key.text, key.position));
@@ -201,7 +201,7 @@ impl<'a> Parser<'a> {
                 let message = format!("error parsing list, expected comma or list end, got: {}", token.kind.name());
                 return Err(SyntaxError::at(token.position, message));
             }
-            let within = |what: &str, error: SyntaxError| {
+            let list_error = |what: &str, error: SyntaxError| {
                 SyntaxError::at(token.position, format!("error while trying to parse {what} within list: {error}"))
             };
             match token.kind {
@@ -215,10 +215,10 @@ impl<'a> Parser<'a> {
                     need_comma = false;
                 }
                 TokenKind::LeftBrace => {
-                    nodes.push(self.object().map_err(|error| within("object", error))?);
+                    nodes.push(self.object().map_err(|error| list_error("object", error))?);
                     need_comma = true;
                 }
-                TokenKind::LeftBracket => nodes.push(self.list().map_err(|error| within("list", error))?),
+                TokenKind::LeftBracket => nodes.push(self.list().map_err(|error| list_error("list", error))?),
                 TokenKind::RightBracket => break,
                 kind => {
                     let message = format!("unexpected token while parsing list: {}", kind.name());

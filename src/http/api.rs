@@ -3,7 +3,7 @@
 //! Layers are listed outermost first: requests pass down the list and responses back up.
 
 use crate::endpoints::pages;
-use crate::middleware::layers::{self, Counted, InfallibleService};
+use crate::middleware::layers::{self, InfallibleService, PermitBody};
 use crate::middleware::{audit, csrf, upload};
 use crate::transport::clients::Origin;
 use crate::transport::timeouts::RequestTracker;
@@ -15,11 +15,11 @@ use std::sync::Arc;
 use tower::{ServiceBuilder, service_fn};
 
 /// Builds the service for one connection.
-pub fn of_connection(
+pub fn connection_service(
     router: Router,
     origin: &Arc<Origin>,
     requests: &Arc<RequestTracker>,
-) -> impl InfallibleService<Incoming, Counted> {
+) -> impl InfallibleService<Incoming, PermitBody> {
     ServiceBuilder::new()
         .layer_fn(|inner| upload::drain_bodies(inner, requests.clone()))
         .layer_fn(|inner| layers::limit_requests(inner, origin.clone(), requests.clone()))

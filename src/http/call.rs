@@ -7,7 +7,7 @@ use crate::encodings::Encodings;
 use crate::endpoints::translate::translate;
 use crate::json::Style;
 use crate::middleware::layers::accepts_gzip;
-use crate::middleware::upload::{BODY_LIMIT, SMALL, Upload};
+use crate::middleware::upload::{BODY_LIMIT, SMALL_BODY_BYTES, Upload};
 use crate::params::{self, Params, unescape};
 use crate::response::ApiResponse;
 use crate::routes::{self, Route};
@@ -91,7 +91,7 @@ pub struct Call<'a> {
     /// The body, until it is read.
     pub body: Option<Upload>,
     /// The body's share of the request body memory budget, held until the response is ready.
-    share: Option<Share>,
+    budget_share: Option<Share>,
     /// Response headers. They are sent even if the handler fails.
     pub headers: HeaderMap,
     /// Query options, parsed if the route has [`routes::READ`].
@@ -120,7 +120,7 @@ impl<'a> Call<'a> {
             params,
             rest,
             body: None,
-            share: None,
+            budget_share: None,
             headers: HeaderMap::new(),
             options: QueryOptions::default(),
             style,
@@ -151,9 +151,9 @@ impl<'a> Call<'a> {
             fields.next().filter(|scheme| scheme.eq_ignore_ascii_case("bearer"))?;
             fields.next()
         };
-        let given = self.params.get("token").filter(|token| !token.is_empty());
-        let given = given.or_else(|| header(&TOKEN).filter(|token| !token.is_empty())).or_else(bearer);
-        given.map_or_else(|| self.agent.tokens().default(), str::to_owned)
+        let supplied = self.params.get("token").filter(|token| !token.is_empty());
+        let supplied = supplied.or_else(|| header(&TOKEN).filter(|token| !token.is_empty())).or_else(bearer);
+        supplied.map_or_else(|| self.agent.tokens().default(), str::to_owned)
     }
 
     /// Resolves the caller's token.
@@ -231,8 +231,8 @@ impl<'a> Call<'a> {
 
     /// Sets the known-leader and last-contact headers.
     pub fn set_contact(&mut self, meta: &QueryMeta) {
-        let known = HeaderValue::from_static(if meta.known_leader { "true" } else { "false" });
-        self.headers.insert(KNOWN_LEADER.clone(), known);
+        let known_leader = HeaderValue::from_static(if meta.known_leader { "true" } else { "false" });
+        self.headers.insert(KNOWN_LEADER.clone(), known_leader);
         let millis = meta.last_contact.0.max(0) / 1_000_000;
         self.headers.insert(LAST_CONTACT.clone(), HeaderValue::from(millis));
     }
@@ -293,10 +293,10 @@ impl<'a> Call<'a> {
     {
         let options = args.options();
         let mode = self.route.has(routes::EFFECTIVE).then(|| consistency(options));
-        let form = encodings.form(self.style, self.gzip);
+        let encoding = encodings.select(self.style, self.gzip);
         if M::CACHED && options.use_cache {
             return Box::pin(async move {
-                let result = self.cached::<M>(args, form).await;
+                let result = self.cached::<M>(args, encoding).await;
                 self.set_result_headers(result, mode)
             });
         }
@@ -304,11 +304,11 @@ impl<'a> Call<'a> {
             let read = any_read::typed::<M>(args);
             return Box::pin(async move {
                 let result =
-                    self.query(read).await.and_then(|response| translated(response.map(Body::into_reply), form));
+                    self.query(read).await.and_then(|response| translated(response.map(Body::into_reply), encoding));
                 self.set_result_headers(result, mode)
             });
         }
-        self.fetch_encoded(any_read::encoded::<M>(args, form), mode)
+        self.fetch_encoded(any_read::encoded::<M>(args, encoding), mode)
     }
 
     fn fetch_encoded(&mut self, read: Box<dyn AnyRead>, mode: Option<&'static str>) -> BoxFuture<'_, Result<Encoded>> {
@@ -336,13 +336,13 @@ impl<'a> Call<'a> {
     /// Executes a read, and repeats it without `stale` if the result exceeds the maximum staleness.
     async fn query(&self, read: Box<dyn AnyRead>) -> Result<ServerResponse<Body>> {
         let options = read.options();
-        let bound = if options.allow_stale { options.max_stale_duration.0 } else { 0 };
-        let again = (bound > 0).then(|| read.clone());
+        let max_stale = if options.allow_stale { options.max_stale_duration.0 } else { 0 };
+        let retry = (max_stale > 0).then(|| read.clone());
         let response = self.agent.query(read).await?;
-        match again {
-            Some(mut again) if response.meta.last_contact.0 > bound => {
-                again.options_mut().allow_stale = false;
-                self.agent.query(again).await
+        match retry {
+            Some(mut retry) if response.meta.last_contact.0 > max_stale => {
+                retry.options_mut().allow_stale = false;
+                self.agent.query(retry).await
             }
             _ => Ok(response),
         }
@@ -355,14 +355,14 @@ impl<'a> Call<'a> {
     }
 
     /// Reads through the agent's cache.
-    async fn cached<M>(&mut self, args: M::Args, form: &Encoding<M::Reply>) -> Result<Encoded>
+    async fn cached<M>(&mut self, args: M::Args, encoding: &Encoding<M::Reply>) -> Result<Encoded>
     where
         M: ReadEndpoint,
     {
         let translates = self.translates(args.datacenter());
         let (value, hit) = self.agent.cached::<M>(args).await?;
         self.set_cache(hit);
-        if translates { translated(value.shared(), form) } else { value.encoded(form) }
+        if translates { translated(value.shared(), encoding) } else { value.encoded(encoding) }
     }
 
     /// Executes a read and responds with the encoded result, or 404 if nothing was found.
@@ -408,7 +408,7 @@ impl<'a> Call<'a> {
 
     /// Returns whether the request has a body that is large or of unknown length.
     pub fn is_large(&self) -> bool {
-        self.body.is_some() && self.content_length().is_none_or(|length| length > SMALL as u64)
+        self.body.is_some() && self.content_length().is_none_or(|length| length > SMALL_BODY_BYTES as u64)
     }
 
     /// Reads the whole body. Callers with an unknown token may send only small bodies.
@@ -443,7 +443,7 @@ impl<'a> Call<'a> {
         if announced > limit as u64 {
             return Err(too_large());
         }
-        if announced > SMALL as u64 {
+        if announced > SMALL_BODY_BYTES as u64 {
             self.reject_unknown_token().await?;
         }
         let mut first = Bytes::new();
@@ -454,10 +454,10 @@ impl<'a> Call<'a> {
             if received > limit {
                 return Err(too_large());
             }
-            if before <= SMALL && received > SMALL && announced <= SMALL as u64 {
+            if before <= SMALL_BODY_BYTES && received > SMALL_BODY_BYTES && announced <= SMALL_BODY_BYTES as u64 {
                 self.reject_unknown_token().await?;
             }
-            let share = self.share.get_or_insert_with(|| Share::of(&self.origin.client.bodies));
+            let share = self.budget_share.get_or_insert_with(|| Share::new(&self.origin.client.body_budget));
             if !share.resize(received) {
                 return Err(Error::with_status(503, TOO_MANY_BODIES));
             }
@@ -500,7 +500,7 @@ impl<'a> Call<'a> {
                 "Partitions",
             ),
         ];
-        for (flags, param, header, shown, plural) in &CASES {
+        for (flags, param, header, header_name, plural) in &CASES {
             if !self.route.has(*flags) {
                 continue;
             }
@@ -511,7 +511,7 @@ impl<'a> Call<'a> {
                 return reject(format!("query parameter: \"{param}\""));
             }
             if self.parts.headers.get(header).is_some_and(|value| !value.is_empty()) {
-                return reject(format!("header: \"{shown}\""));
+                return reject(format!("header: \"{header_name}\""));
             }
         }
         Ok(())
@@ -519,10 +519,10 @@ impl<'a> Call<'a> {
 }
 
 /// Translates the addresses in a reply and encodes it.
-fn translated<R: Clone + 'static>(response: Shared<R>, form: &Encoding<R>) -> Result<Encoded> {
+fn translated<R: Clone + 'static>(response: Shared<R>, encoding: &Encoding<R>) -> Result<Encoded> {
     let mut reply = R::clone(&response.body);
     translate(&mut reply);
-    let body = (form.encode)(&reply)?;
+    let body = (encoding.encode)(&reply)?;
     Ok(response.map(|_| body))
 }
 
@@ -547,11 +547,11 @@ pub fn without_secrets<'t>(parts: &Parts, text: &'t str) -> Cow<'t, str> {
     });
     let headers = [&TOKEN, &hyper::header::AUTHORIZATION].into_iter().filter_map(|name| parts.headers.get(name));
     let headers = headers.filter_map(|value| Some(value.to_str().ok()?.rsplit(' ').next()?.to_owned()));
-    let mut shown = Cow::Borrowed(text);
+    let mut redacted = Cow::Borrowed(text);
     for secret in params.chain(headers).filter(|secret| !secret.is_empty() && text.contains(secret.as_str())) {
-        shown = Cow::Owned(shown.replace(&secret, "<hidden>"));
+        redacted = Cow::Owned(redacted.replace(&secret, "<hidden>"));
     }
-    shown
+    redacted
 }
 
 /// Returns the URI with the token redacted, for logging.

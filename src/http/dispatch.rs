@@ -28,7 +28,7 @@ use tribune_types::{Error, Result};
 pub fn endpoint(route: &'static Route, request: Request) -> BoxFuture<'static, Result<Response, Infallible>> {
     let (mut parts, body) = request.into_parts();
     // Free the router's extensions now, since the request may block for a long time.
-    let origin = Origin::of(&std::mem::take(&mut parts.extensions)).clone();
+    let origin = Origin::from_extensions(&std::mem::take(&mut parts.extensions)).clone();
     let body = Upload::new(body);
     Box::pin(async move {
         let argument = route.argument(parts.uri.path());
@@ -48,7 +48,7 @@ pub fn endpoint(route: &'static Route, request: Request) -> BoxFuture<'static, R
 /// Handles a request that matches no endpoint.
 pub async fn fallback(request: Request) -> Result<Response, Infallible> {
     let (parts, _) = request.into_parts();
-    let settings = &Origin::of(&parts.extensions).settings;
+    let settings = &Origin::from_extensions(&parts.extensions).settings;
     let path = unescape(parts.uri.path());
     Ok(match settings.reject_unprintable && has_unprintable(&path) {
         true => finish(ApiResponse::empty(StatusCode::BAD_REQUEST), HeaderMap::new()),
@@ -111,8 +111,9 @@ async fn respond(call: &mut Call<'_>) -> Result<ApiResponse> {
     }
     call.reject_enterprise()?;
     if route.has(routes::READ) {
-        let bound = if route.has(routes::DISCOVERY) { settings.discovery_max_stale } else { Default::default() };
-        let mut options = call.params.options(bound)?;
+        let default_max_stale =
+            if route.has(routes::DISCOVERY) { settings.discovery_max_stale } else { Default::default() };
+        let mut options = call.params.options(default_max_stale)?;
         call.cache_options(&mut options)?;
         call.options = options;
         if route.has(routes::FILTER) {
@@ -120,8 +121,9 @@ async fn respond(call: &mut Call<'_>) -> Result<ApiResponse> {
         }
     }
     let mut reply = (route.handler)(call).await?;
-    let bare = matches!(&reply.payload, Payload::Whole(body) if body.is_empty());
-    if bare && reply.status == StatusCode::OK && reply.content_type.is_some() && matches!(method, "GET" | "DELETE") {
+    let is_empty = matches!(&reply.payload, Payload::Whole(body) if body.is_empty());
+    if is_empty && reply.status == StatusCode::OK && reply.content_type.is_some() && matches!(method, "GET" | "DELETE")
+    {
         // An empty response to a GET or DELETE echoes the request's content type.
         reply.content_type = parts.headers.get(header::CONTENT_TYPE).cloned().or(reply.content_type);
     }

@@ -12,7 +12,7 @@ pub struct Encodings<R: 'static> {
 
 impl<R> Encodings<R> {
     /// Returns the encoding for a style and compression setting.
-    pub fn form(&self, style: Style, gzip: bool) -> &Encoding<R> {
+    pub fn select(&self, style: Style, gzip: bool) -> &Encoding<R> {
         let style = match style {
             Style::Compact => 0,
             Style::Indented => 1,

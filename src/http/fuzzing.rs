@@ -38,7 +38,7 @@ const BODIES: &[Body] = &[
     ("check_register", |body| {
         if let Some(registration) = object::<agent_checks::Registration>(body, &CHECK_REGISTER) {
             let mut check = registration.check;
-            agent_checks::complete(&mut check);
+            agent_checks::normalize_definition(&mut check);
             if validate(&check).is_ok() {
                 CheckKind::reported(&check);
             }
@@ -47,7 +47,7 @@ const BODIES: &[Body] = &[
     ("check_update", |body| drop(object::<agent_checks::Update>(body, &CHECK_UPDATE))),
     ("service_register", |body| {
         if let Some(definition) = object::<agent_services::Definition>(body, &SERVICE_REGISTER) {
-            let _ = agent_services::checked(definition);
+            let _ = agent_services::validate_and_split(definition);
         }
     }),
     ("catalog_register", |body| assert_round_trip(object::<RegisterRequest>(body, &CATALOG_REGISTER))),
@@ -86,8 +86,8 @@ pub(super) fn assert_round_trip<T: Serialize + DeserializeOwned>(request: Option
 
 /// Decodes the body of a write.
 pub fn body(name: &str, body: &[u8]) {
-    let known = BODIES.iter().chain(acl::fuzzing::BODIES);
-    if let Some((_, run)) = known.into_iter().find(|(known, _)| *known == name) {
+    let decoders = BODIES.iter().chain(acl::fuzzing::BODIES);
+    if let Some((_, run)) = decoders.into_iter().find(|(known, _)| *known == name) {
         run(body);
     }
 }
@@ -128,8 +128,8 @@ pub fn request(data: &[u8]) {
     let mut lines = text.split('\n');
     let target = lines.next().unwrap_or_default();
     let (path, query) = target.split_once('?').map_or((target, None), |(path, query)| (path, Some(query)));
-    if let Some(clean) = routes::cleaned(path) {
-        assert_eq!(routes::cleaned(&clean), None, "cleaning is idempotent");
+    if let Some(clean) = routes::normalized_path(path) {
+        assert_eq!(routes::normalized_path(&clean), None, "cleaning is idempotent");
     }
     has_unprintable(&unescape(path));
     if params::escapes_are_valid(path)

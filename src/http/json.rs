@@ -68,21 +68,21 @@ pub struct NullTags<T>(pub T);
 
 impl<T: Serialize> Serialize for NullTags<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        fn change(value: &mut Value) {
+        fn nullify_empty_tags(value: &mut Value) {
             match value {
-                Value::Array(values) => values.iter_mut().for_each(change),
+                Value::Array(values) => values.iter_mut().for_each(nullify_empty_tags),
                 Value::Object(fields) if fields.contains_key("CheckID") => {
                     if let Some(tags) = fields.get_mut("ServiceTags").filter(|tags| **tags == Value::Array(Vec::new()))
                     {
                         *tags = Value::Null;
                     }
                 }
-                Value::Object(fields) => fields.values_mut().for_each(change),
+                Value::Object(fields) => fields.values_mut().for_each(nullify_empty_tags),
                 _ => {}
             }
         }
         let mut value = serde_json::to_value(&self.0).map_err(serde::ser::Error::custom)?;
-        change(&mut value);
+        nullify_empty_tags(&mut value);
         value.serialize(serializer)
     }
 }

@@ -108,12 +108,12 @@ impl<'a> Params<'a> {
         match self.text("max_stale") {
             "" => {}
             text => {
-                let bound: GoDuration = text
+                let max_stale: GoDuration = text
                     .parse()
                     .map_err(|_| Error::bad_request(format!("Invalid max_stale value {}", go_quote(text))))?;
-                options.max_stale_duration = bound;
-                options.allow_stale |= bound.0 > 0;
-                defaults &= bound.0 <= 0;
+                options.max_stale_duration = max_stale;
+                options.allow_stale |= max_stale.0 > 0;
+                defaults &= max_stale.0 <= 0;
             }
         }
         if defaults && discovery_max_stale.0 > 0 {

@@ -78,7 +78,7 @@ pub struct ApiResponse {
 
 impl ApiResponse {
     /// Returns 200 with an empty body and the JSON content type.
-    pub fn done() -> ApiResponse {
+    pub fn empty_ok() -> ApiResponse {
         ApiResponse {
             status: StatusCode::OK,
             content_type: Some(JSON),

@@ -7,7 +7,7 @@ use crate::endpoints::{
     discovery_chain, event, federation, health, intentions, keyring, kv, metrics_proxy, openapi, operator, peering,
     query, session, snapshot, status, txn, ui, virtual_ip,
 };
-use crate::middleware::layers::{Inner, Request, Response};
+use crate::middleware::layers::{Request, Response, RouteService};
 use crate::params::unescape;
 use crate::response::ApiResponse;
 use axum::Router;
@@ -18,7 +18,7 @@ use std::borrow::Cow;
 use std::convert::Infallible;
 use std::sync::LazyLock;
 use tower::{Service, service_fn};
-use tribune_telemetry::metrics::LabelledSample;
+use tribune_telemetry::metrics::LabeledSample;
 use tribune_types::Result;
 use tribune_types::validate::has_unprintable;
 
@@ -90,22 +90,30 @@ const METHODS: [&str; 8] = ["GET", "PUT", "POST", "DELETE", "HEAD", "OPTIONS", "
 pub struct RouteLatency {
     /// The path label, such as `v1_kv_`.
     pub path: &'static str,
-    by_method: [LabelledSample<2>; METHODS.len()],
+    by_method: [LabeledSample<2>; METHODS.len()],
 }
 
 impl RouteLatency {
     /// Creates the metrics for a path label.
     pub const fn new(path: &'static str) -> RouteLatency {
-        const fn of(method: usize, path: &'static str) -> LabelledSample<2> {
-            LabelledSample::new("api.http", [("method", METHODS[method]), ("path", path)])
+        const fn sample(method: usize, path: &'static str) -> LabeledSample<2> {
+            LabeledSample::new("api.http", [("method", METHODS[method]), ("path", path)])
         }
-        let by_method =
-            [of(0, path), of(1, path), of(2, path), of(3, path), of(4, path), of(5, path), of(6, path), of(7, path)];
+        let by_method = [
+            sample(0, path),
+            sample(1, path),
+            sample(2, path),
+            sample(3, path),
+            sample(4, path),
+            sample(5, path),
+            sample(6, path),
+            sample(7, path),
+        ];
         RouteLatency { path, by_method }
     }
 
     /// Returns the metric for a method.
-    pub fn of(&self, method: &Method) -> &LabelledSample<2> {
+    pub fn for_method(&self, method: &Method) -> &LabeledSample<2> {
         &self.by_method[METHODS.iter().position(|known| method == known).unwrap_or(METHODS.len() - 1)]
     }
 }
@@ -195,7 +203,7 @@ pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static str)> {
 ///
 /// The longest matching prefix wins. An escaped slash is part of the argument, unless the path
 /// matches nothing that way.
-pub(super) fn router<E: Inner>(endpoint: impl Fn(&'static Route) -> E, fallback: impl Inner) -> Router {
+pub(super) fn router<E: RouteService>(endpoint: impl Fn(&'static Route) -> E, fallback: impl RouteService) -> Router {
     let mut table = Router::new();
     for route in all_routes() {
         let service = endpoint(route);
@@ -207,20 +215,21 @@ pub(super) fn router<E: Inner>(endpoint: impl Fn(&'static Route) -> E, fallback:
         }
         table = table.route_service(route.path, service);
     }
-    let mut once_more = table.clone().fallback_service(fallback);
+    let mut retry_router = table.clone().fallback_service(fallback);
     table.fallback_service(service_fn(move |mut request: Request| {
         if let Some(plain) = without_needless_escapes(request.uri()) {
             *request.uri_mut() = plain;
         }
-        once_more.call(request)
+        retry_router.call(request)
     }))
 }
 
 /// Returns a prefix route's path without its trailing slash, if that matches no endpoint.
 fn needs_slash(route: &Route) -> Option<&'static str> {
     let bare = route.path.strip_suffix('/')?;
-    let leads = |other: &Route| other.path == bare || (other.path.ends_with('/') && bare.starts_with(other.path));
-    (!all_routes().any(leads)).then_some(bare)
+    let matches_bare =
+        |other: &Route| other.path == bare || (other.path.ends_with('/') && bare.starts_with(other.path));
+    (!all_routes().any(matches_bare)).then_some(bare)
 }
 
 async fn with_slash(request: Request) -> Result<Response, Infallible> {
@@ -260,7 +269,7 @@ static VERBATIM_PATHS: LazyLock<Vec<&'static str>> =
 
 /// Returns the normalized path if it differs. Removes `//`, `/./` and `/../`, but preserves a
 /// trailing slash and any [`VERBATIM`] argument.
-pub fn cleaned(raw: &str) -> Option<String> {
+pub fn normalized_path(raw: &str) -> Option<String> {
     if !raw.as_bytes().windows(2).any(|pair| matches!(pair, b"//" | b"/.")) {
         return None;
     }
@@ -296,7 +305,7 @@ pub fn cleaned(raw: &str) -> Option<String> {
 
 /// Returns whether a write would create something with an unprintable name. Existing objects with
 /// such names, from a request body or a snapshot, can still be read and deleted.
-pub fn names_unprintable(method: &Method, raw: &str) -> bool {
+pub fn creates_unprintable_name(method: &Method, raw: &str) -> bool {
     if !matches!(*method, Method::PUT | Method::POST) {
         return false;
     }
@@ -380,7 +389,7 @@ mod tests {
             ("/v1/agent/service//register", Some("/v1/agent/service/register")),
         ];
         for (raw, expected) in cases {
-            assert_eq!(cleaned(raw).as_deref(), expected, "{raw}");
+            assert_eq!(normalized_path(raw).as_deref(), expected, "{raw}");
         }
     }
 

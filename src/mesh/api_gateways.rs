@@ -24,7 +24,7 @@ struct Route<'a> {
 }
 
 impl<'a> Route<'a> {
-    fn of(entry: &'a ConfigEntry) -> Option<Route<'a>> {
+    fn from_entry(entry: &'a ConfigEntry) -> Option<Route<'a>> {
         if let Some(HttpRoute { parents, rules, hostnames, .. }) = HttpRoute::of(entry) {
             let services = rules.iter().flat_map(|rule| &rule.services).map(|service| service.name.as_str()).collect();
             return Some(Route { entry, parents, hostnames, services, protocol: "http" });
@@ -70,7 +70,7 @@ impl<'a> Route<'a> {
 /// Returns whether a listener hostname, which may start with `*`, matches `name`.
 pub fn covers(pattern: &str, name: &str) -> bool {
     match pattern.strip_prefix('*') {
-        Some(end) => name.len() > end.len() && name.to_lowercase().ends_with(&end.to_lowercase()),
+        Some(suffix) => name.len() > suffix.len() && name.to_lowercase().ends_with(&suffix.to_lowercase()),
         None => is_same(pattern, name),
     }
 }
@@ -217,37 +217,37 @@ pub fn bind(entries: &dyn Entries, now: Timestamp) -> Vec<(ConfigEntryOp, Config
     let gateways = gateways.iter().filter_map(|entry| Gateway::new(entries, entry));
     let mut gateways: BTreeMap<String, Gateway<'_>> =
         gateways.map(|gateway| (folded(gateway.entry.name()).into_owned(), gateway)).collect();
-    let mut written = Vec::new();
-    for route in routes.iter().filter_map(|entry| Route::of(entry)) {
+    let mut writes = Vec::new();
+    for route in routes.iter().filter_map(|entry| Route::from_entry(entry)) {
         let failure = route.failure(entries);
         let mut conditions = vec![condition("Accepted", failure.clone(), "route is valid", None)];
         for parent in route.parents {
-            let done = match (gateways.get_mut(&*folded(&parent.name)), &failure) {
+            let bind_result = match (gateways.get_mut(&*folded(&parent.name)), &failure) {
                 (None, _) => Err(ConditionFailure::GatewayNotFound),
                 (Some(_), Some(failure)) => Err(ConditionFailure::InvalidRoute(Box::new(failure.clone()))),
                 (Some(gateway), None) => gateway.bind(&route, parent),
             };
-            conditions.push(condition("Bound", done.err(), "successfully bound route", Some(parent.clone())));
+            conditions.push(condition("Bound", bind_result.err(), "successfully bound route", Some(parent.clone())));
         }
-        written.extend(with_status(route.entry, conditions, now));
+        writes.extend(with_status(route.entry, conditions, now));
     }
     for gateway in gateways.values() {
-        written.extend(with_status(gateway.entry, gateway.conditions(), now));
+        writes.extend(with_status(gateway.entry, gateway.conditions(), now));
         let stored = entries.named(Kind::BoundApiGateway, gateway.entry.name());
         let mut bound = ConfigEntry::from(gateway.bound.clone());
         bound.set_indexes(0, stored.as_ref().map_or(0, |stored| stored.modify_index()));
         if !stored.is_some_and(|stored| stored.is_same(&bound)) {
-            written.push(bound);
+            writes.push(bound);
         }
     }
     let orphans = entries.of_kind(Kind::BoundApiGateway);
     let orphans = orphans.iter().filter(|bound| !gateways.contains_key(&*folded(bound.name())));
-    let gone = orphans.map(|bound| (ConfigEntryOp::DeleteCas, ConfigEntry::clone(bound)));
-    let written = written.into_iter().map(|mut entry| {
+    let deletes = orphans.map(|bound| (ConfigEntryOp::DeleteCas, ConfigEntry::clone(bound)));
+    let upserts = writes.into_iter().map(|mut entry| {
         entry.update_hash();
         (ConfigEntryOp::UpsertWithStatusCas, entry)
     });
-    written.chain(gone).collect()
+    upserts.chain(deletes).collect()
 }
 
 /// The reason why a status condition is false. `Display` gives the message of the condition.

@@ -135,12 +135,12 @@ fn check_repeated(entry: &ConfigEntry) -> Result<(), Exceeded> {
 
 /// Checks the number and the compiled size of `patterns`. Each of the `filter_pattern_count`
 /// regular expressions in subset filters is charged the maximum compiled size.
-fn check_patterns(patterns: &[&String], in_filters: usize) -> Result<(), Exceeded> {
-    if patterns.len() + in_filters > MAX_PATTERNS {
+fn check_patterns(patterns: &[&String], filter_pattern_count: usize) -> Result<(), Exceeded> {
+    if patterns.len() + filter_pattern_count > MAX_PATTERNS {
         return Err(Exceeded::Patterns);
     }
     let start = Instant::now();
-    let mut left = MAX_COMPILED_BYTES.checked_sub(in_filters * MAX_COMPILED).ok_or(Exceeded::CompiledSize)?;
+    let mut left = MAX_COMPILED_BYTES.checked_sub(filter_pattern_count * MAX_COMPILED).ok_or(Exceeded::CompiledSize)?;
     for pattern in patterns {
         if start.elapsed() > COMPILE_TIMEOUT {
             return Err(Exceeded::CompileTime);
@@ -162,25 +162,27 @@ fn source_patterns(source: &Source) -> impl Iterator<Item = &String> {
 }
 
 fn patterns(entry: &ConfigEntry) -> Vec<&String> {
-    let mut found = Vec::new();
+    let mut regexes = Vec::new();
     match entry {
         ConfigEntry::ServiceRouter(router) => {
             for http in router.routes.iter().filter_map(|route| route.matching.as_ref()?.http.as_ref()) {
-                found.push(&http.path_regex);
-                found.extend(http.header.iter().map(|header| &header.regex));
-                found.extend(http.query_param.iter().map(|param| &param.regex));
+                regexes.push(&http.path_regex);
+                regexes.extend(http.header.iter().map(|header| &header.regex));
+                regexes.extend(http.query_param.iter().map(|param| &param.regex));
             }
         }
-        ConfigEntry::ServiceIntentions(intentions) => found.extend(intentions.sources.iter().flat_map(source_patterns)),
+        ConfigEntry::ServiceIntentions(intentions) => {
+            regexes.extend(intentions.sources.iter().flat_map(source_patterns))
+        }
         ConfigEntry::HttpRoute(route) => {
             for request in route.rules.iter().flat_map(|rule| &rule.matches) {
-                found.extend((request.path.kind == "regex").then_some(&request.path.value));
+                regexes.extend((request.path.kind == "regex").then_some(&request.path.value));
                 let fields = request.headers.iter().chain(&request.query);
-                found.extend(fields.filter(|field| field.kind == "regex").map(|field| &field.value));
+                regexes.extend(fields.filter(|field| field.kind == "regex").map(|field| &field.value));
             }
         }
         _ => {}
     }
-    found.retain(|pattern| !pattern.is_empty());
-    found
+    regexes.retain(|pattern| !pattern.is_empty());
+    regexes
 }

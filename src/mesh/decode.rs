@@ -135,11 +135,11 @@ impl Report {
     }
 
     fn object(&mut self, value: Value, fields: &'static [Field], path: &str) -> Value {
-        let Value::Object(given) = value else { return self.report_not_a_map(&value, path) };
+        let Value::Object(input) = value else { return self.report_not_a_map(&value, path) };
         let mut coerced = Map::new();
-        for (key, value) in given {
+        for (key, value) in input {
             let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-            match find(fields, &key) {
+            match find_field(fields, &key) {
                 // Treat null as absent.
                 Some(_) if value.is_null() => {}
                 // The canonical name takes precedence over the alias.
@@ -168,7 +168,7 @@ impl Report {
 }
 
 /// Returns the field for a key, and whether the key is its canonical name rather than its alias.
-fn find(fields: &'static [Field], key: &str) -> Option<(&'static Field, bool)> {
+fn find_field(fields: &'static [Field], key: &str) -> Option<(&'static Field, bool)> {
     let named = fields.iter().find(|field| field.name.eq_ignore_ascii_case(key)).map(|field| (field, true));
     named.or_else(|| fields.iter().find(|field| field.alias.eq_ignore_ascii_case(key)).map(|field| (field, false)))
 }

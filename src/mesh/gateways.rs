@@ -28,15 +28,15 @@ pub fn instance_kind(kind: Kind) -> Kind {
     if kind == Kind::BoundApiGateway { Kind::ApiGateway } else { kind }
 }
 
-fn named(name: &str) -> ServiceName {
+fn service_name(name: &str) -> ServiceName {
     ServiceName { name: name.to_owned() }
 }
 
 /// Returns the services that an entry lists, without expanding `*`.
-fn listed(entry: &ConfigEntry) -> Vec<GatewayService> {
+fn listed_services(entry: &ConfigEntry) -> Vec<GatewayService> {
     let row = |service: &str| GatewayService {
-        gateway: named(entry.name()),
-        service: named(service),
+        gateway: service_name(entry.name()),
+        service: service_name(service),
         gateway_kind: instance_kind(entry.kind()).name().to_owned(),
         create_index: entry.modify_index(),
         modify_index: entry.modify_index(),
@@ -92,19 +92,20 @@ fn destinations(entries: &dyn Entries) -> Vec<String> {
 /// Returns the services of a gateway entry, sorted by name and port. An explicit service takes
 /// precedence over the wildcard.
 fn expand_services(entries: &dyn Entries, catalog: &dyn Catalog, entry: &ConfigEntry) -> Vec<GatewayService> {
-    let (all, single): (Vec<_>, Vec<_>) = listed(entry).into_iter().partition(|row| row.service.name == WILDCARD);
+    let (wildcard_rows, explicit_rows): (Vec<_>, Vec<_>) =
+        listed_services(entry).into_iter().partition(|row| row.service.name == WILDCARD);
     let key = |row: &GatewayService| (folded(&row.service.name).into_owned(), row.port);
-    let mut found: BTreeMap<_, _> = single.into_iter().map(|row| (key(&row), row)).collect();
+    let mut rows: BTreeMap<_, _> = explicit_rows.into_iter().map(|row| (key(&row), row)).collect();
     let proxies = proxy_defaults(entries);
     let is_terminating = entry.kind() == Kind::TerminatingGateway;
-    for row in all {
+    for row in wildcard_rows {
         let mut names = catalog.wildcard_services(entry.kind());
         if is_terminating {
             names.extend(destinations(entries));
         }
         for name in names.into_iter().filter(|name| protocol_matches(entries, proxies.as_ref(), &row, name)) {
-            let row = GatewayService { service: named(&name), from_wildcard: true, ..row.clone() };
-            found.entry(key(&row)).or_insert(row);
+            let row = GatewayService { service: service_name(&name), from_wildcard: true, ..row.clone() };
+            rows.entry(key(&row)).or_insert(row);
         }
     }
     let kind = |row: &GatewayService| match row.service.name.as_str() {
@@ -112,33 +113,33 @@ fn expand_services(entries: &dyn Entries, catalog: &dyn Catalog, entry: &ConfigE
         name if service_defaults(entries, name).is_some_and(|defaults| defaults.destination.is_some()) => "destination",
         _ => "",
     };
-    let mut found: Vec<GatewayService> = found.into_values().collect();
+    let mut rows: Vec<GatewayService> = rows.into_values().collect();
     if is_terminating {
-        found.iter_mut().for_each(|row| row.service_kind = kind(row).to_owned());
+        rows.iter_mut().for_each(|row| row.service_kind = kind(row).to_owned());
     }
-    found
+    rows
 }
 
 /// Returns the services that gateway entries list by name, whether or not they are registered.
 pub fn explicit_services(entries: &dyn Entries) -> Vec<GatewayService> {
-    let found = KINDS.iter().flat_map(|kind| entries.of_kind(*kind));
-    found.flat_map(|entry| listed(&entry)).filter(|row| row.service.name != WILDCARD).collect()
+    let gateways = KINDS.iter().flat_map(|kind| entries.of_kind(*kind));
+    gateways.flat_map(|entry| listed_services(&entry)).filter(|row| row.service.name != WILDCARD).collect()
 }
 
 /// Returns the services of a gateway.
 pub fn services(entries: &dyn Entries, catalog: &dyn Catalog, gateway: &str) -> Vec<GatewayService> {
-    let found = KINDS.iter().filter_map(|kind| entries.named(*kind, gateway));
-    found.flat_map(|entry| expand_services(entries, catalog, &entry)).collect()
+    let gateways = KINDS.iter().filter_map(|kind| entries.named(*kind, gateway));
+    gateways.flat_map(|entry| expand_services(entries, catalog, &entry)).collect()
 }
 
 /// Returns the services of all gateways of these kinds.
 pub fn all_services(entries: &dyn Entries, catalog: &dyn Catalog, kinds: &[Kind]) -> Vec<GatewayService> {
-    let found = kinds.iter().flat_map(|kind| entries.of_kind(*kind));
-    found.flat_map(|entry| expand_services(entries, catalog, &entry)).collect()
+    let gateways = kinds.iter().flat_map(|kind| entries.of_kind(*kind));
+    gateways.flat_map(|entry| expand_services(entries, catalog, &entry)).collect()
 }
 
 /// Returns the names of the gateways of one kind that serve a service.
-pub fn of_service(entries: &dyn Entries, catalog: &dyn Catalog, kind: Kind, service: &str) -> Vec<String> {
+pub fn for_service(entries: &dyn Entries, catalog: &dyn Catalog, kind: Kind, service: &str) -> Vec<String> {
     let gateways = entries.of_kind(kind);
     if gateways.is_empty() {
         return Vec::new();
@@ -150,21 +151,21 @@ pub fn of_service(entries: &dyn Entries, catalog: &dyn Catalog, kind: Kind, serv
                 && catalog.matches_wildcard(kind, service)
                 && protocol_matches(entries, proxies.as_ref(), row, service)
     };
-    let found = gateways.iter().filter(|entry| listed(entry).iter().any(is_match));
-    found.map(|entry| entry.name().to_owned()).collect()
+    let matching = gateways.iter().filter(|entry| listed_services(entry).iter().any(is_match));
+    matching.map(|entry| entry.name().to_owned()).collect()
 }
 
 /// Returns the protocol, `http` or `tcp`, under which metrics report an ingress or API gateway's
 /// traffic.
 pub fn protocol(entries: &dyn Entries, gateway: &str) -> &'static str {
-    let ports: Vec<String> = match entries.named(Kind::IngressGateway, gateway).as_deref() {
+    let protocols: Vec<String> = match entries.named(Kind::IngressGateway, gateway).as_deref() {
         Some(ConfigEntry::IngressGateway(entry)) => entry.listeners.iter().map(|port| port.protocol.clone()).collect(),
         _ => match entries.named(Kind::ApiGateway, gateway).as_deref() {
             Some(ConfigEntry::ApiGateway(entry)) => entry.listeners.iter().map(|port| port.protocol.clone()).collect(),
             _ => Vec::new(),
         },
     };
-    if ports.iter().any(|protocol| is_http(protocol)) { "http" } else { "tcp" }
+    if protocols.iter().any(|protocol| is_http(protocol)) { "http" } else { "tcp" }
 }
 
 #[cfg(test)]
@@ -219,12 +220,12 @@ pub(crate) mod tests {
                 {"Port": 81, "Services": [{"Name": "db"}]}]}),
         ]);
         let catalog = FakeCatalog(vec![("api", true), ("alone", false), ("db", true), ("web", true)]);
-        let found = services(&entries, &catalog, "IN");
-        assert_eq!(summarize(&found), ["api:80*", "db:81", "web:80"]);
-        assert_eq!(found[2].hosts, ["a.b"]);
+        let rows = services(&entries, &catalog, "IN");
+        assert_eq!(summarize(&rows), ["api:80*", "db:81", "web:80"]);
+        assert_eq!(rows[2].hosts, ["a.b"]);
         for (service, is_in) in [("api", true), ("web", true), ("db", true), ("alone", false), ("none", false)] {
-            let found = of_service(&entries, &catalog, Kind::IngressGateway, service);
-            assert_eq!(!found.is_empty(), is_in, "{service}");
+            let gateways = for_service(&entries, &catalog, Kind::IngressGateway, service);
+            assert_eq!(!gateways.is_empty(), is_in, "{service}");
         }
         assert_eq!((protocol(&entries, "in"), protocol(&entries, "none")), ("http", "tcp"));
     }
@@ -236,10 +237,10 @@ pub(crate) mod tests {
             json!({"Kind": "terminating-gateway", "Name": "out", "Services": [
                 {"Name": "db", "SNI": "s", "DisableAutoHostRewrite": true}, {"Name": "gone"}, {"Name": "*", "CAFile": "ca"}]}),
         ]);
-        let found = services(&entries, &FakeCatalog(vec![("db", false), ("old", false)]), "out");
-        assert_eq!(summarize(&found), ["db:0", "far:0*", "gone:0", "old:0*"]);
-        let kinds: Vec<_> = found.iter().map(|row| row.service_kind.as_str()).collect();
+        let rows = services(&entries, &FakeCatalog(vec![("db", false), ("old", false)]), "out");
+        assert_eq!(summarize(&rows), ["db:0", "far:0*", "gone:0", "old:0*"]);
+        let kinds: Vec<_> = rows.iter().map(|row| row.service_kind.as_str()).collect();
         assert_eq!(kinds, ["service", "destination", "", "service"]);
-        assert_eq!((found[0].sni.as_str(), found[0].auto_host_rewrite, found[3].ca_file.as_str()), ("s", false, "ca"));
+        assert_eq!((rows[0].sni.as_str(), rows[0].auto_host_rewrite, rows[3].ca_file.as_str()), ("s", false, "ca"));
     }
 }

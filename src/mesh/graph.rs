@@ -69,7 +69,7 @@ pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), GraphError> {
         None => check_delete(after)?,
     }
     let chains = Chains { limits, bytes: Cell::new(0) };
-    let affected = Affected::of(after);
+    let affected = Affected::from_change(after);
     let is_written = |service: &str| after.entry.is_some() && CHAIN_KINDS.contains(&kind) && is_same(service, name);
     let mut compiled = BTreeMap::new();
     for service in affected.services() {
@@ -140,14 +140,17 @@ fn check_delete(after: &Proposed<'_>) -> Result<(), GraphError> {
 /// permissive may remain so.
 fn check_mode(after: &Proposed<'_>, mode: &str) -> Result<(), GraphError> {
     let before = after.entries.named(after.kind, after.name);
-    let was = match before.as_deref() {
+    let previous_mode = match before.as_deref() {
         Some(ConfigEntry::ProxyDefaults(proxies)) => proxies.mutual_tls_mode.as_str(),
         Some(ConfigEntry::ServiceDefaults(service)) => service.mutual_tls_mode.as_str(),
         _ => "",
     };
     let mesh = after.entries.named(Kind::MeshDefaults, MESH);
     let allows = |mesh: &MeshDefaults| mesh.allow_enabling_permissive_mutual_tls;
-    if mode != PERMISSIVE || was == PERMISSIVE || mesh.as_deref().and_then(MeshDefaults::of).is_some_and(allows) {
+    if mode != PERMISSIVE
+        || previous_mode == PERMISSIVE
+        || mesh.as_deref().and_then(MeshDefaults::of).is_some_and(allows)
+    {
         return Ok(());
     }
     Err(GraphError::PermissiveMtlsNotAllowed)
@@ -170,7 +173,7 @@ struct Affected {
 }
 
 impl Affected {
-    fn of(after: &Proposed<'_>) -> Affected {
+    fn from_change(after: &Proposed<'_>) -> Affected {
         let mut affected = Affected::default();
         match after.kind {
             Kind::ProxyDefaults => {
@@ -218,10 +221,11 @@ impl Affected {
 
     /// Returns the services whose chains must be compiled.
     fn services(&self) -> BTreeSet<String> {
-        let behind = self.ingress.iter().flat_map(|gateway| &gateway.listeners).flat_map(|listener| &listener.services);
-        let behind = behind.map(|service| &service.name).filter(|name| *name != WILDCARD);
-        let called = self.intentions.iter().map(|intentions| &intentions.name);
-        self.chains.iter().chain(behind).chain(called).cloned().collect()
+        let ingress_services =
+            self.ingress.iter().flat_map(|gateway| &gateway.listeners).flat_map(|listener| &listener.services);
+        let ingress_services = ingress_services.map(|service| &service.name).filter(|name| *name != WILDCARD);
+        let destinations = self.intentions.iter().map(|intentions| &intentions.name);
+        self.chains.iter().chain(ingress_services).chain(destinations).cloned().collect()
     }
 
     fn check_ingress(&self, gateway: &IngressGateway, chains: &BTreeMap<String, Summary>) -> Result<(), GraphError> {
@@ -280,8 +284,8 @@ fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<
     let before = chains
         .compile(after.entries, service)
         .map_err(|source| GraphError::CurrentChain { service: service.to_owned(), source: Box::new(source) })?;
-    let known: BTreeSet<[&str; 3]> = primary_targets(&before).map(|(_, identity)| identity).collect();
-    match primary_targets(chain).find(|(_, identity)| !known.contains(identity)) {
+    let previous_targets: BTreeSet<[&str; 3]> = primary_targets(&before).map(|(_, identity)| identity).collect();
+    match primary_targets(chain).find(|(_, identity)| !previous_targets.contains(identity)) {
         Some((id, _)) => Err(GraphError::NewExportedTarget {
             service: service.to_owned(),
             protocol: chain.protocol.clone(),
@@ -295,8 +299,8 @@ fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<
 fn primary_targets(chain: &Chain) -> impl Iterator<Item = (&String, [&str; 3])> {
     let failovers = chain.nodes.values().filter_map(|node| node.resolver.as_ref()?.failover.as_ref());
     let failover_ids: BTreeSet<&String> = failovers.flat_map(|failover| &failover.targets).collect();
-    let own = chain.targets.iter().filter(move |(id, _)| !failover_ids.contains(id));
-    own.map(|(id, target)| (id, [target.service.as_str(), &target.datacenter, &target.peer]))
+    let primary = chain.targets.iter().filter(move |(id, _)| !failover_ids.contains(id));
+    primary.map(|(id, target)| (id, [target.service.as_str(), &target.datacenter, &target.peer]))
 }
 
 /// Rejects resolvers in the chain of an exported service that point outside this cluster.
@@ -320,10 +324,10 @@ fn check_export_safe(entries: &dyn Entries, service: &str) -> Result<(), GraphEr
                     return Err(GraphError::CrossPeerRedirect(service.to_owned()));
                 }
             }
-            let leaves = |failover: &resolver::Failover| {
+            let crosses_datacenters = |failover: &resolver::Failover| {
                 !failover.datacenters.is_empty() || failover.targets.iter().any(|target| !target.datacenter.is_empty())
             };
-            if resolver.failover.values().any(leaves) {
+            if resolver.failover.values().any(crosses_datacenters) {
                 return Err(GraphError::CrossDatacenterFailover(service.to_owned()));
             }
         }

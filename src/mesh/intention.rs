@@ -171,7 +171,7 @@ pub struct IntentionQueryCheckResponse {
 
 impl Intention {
     /// Builds the intention for one source of an entry.
-    pub fn of(entry: &ServiceIntentions, source: &Source) -> Intention {
+    pub fn from_source(entry: &ServiceIntentions, source: &Source) -> Intention {
         let mut intention = Intention {
             created_at: source.legacy_create_time.unwrap_or_default(),
             updated_at: source.legacy_update_time.unwrap_or_default(),
@@ -310,35 +310,35 @@ fn sorted(mut intentions: Vec<Intention>) -> Vec<Intention> {
     intentions
 }
 
-fn of_entry(entry: &ConfigEntry) -> impl Iterator<Item = Intention> {
+fn entry_intentions(entry: &ConfigEntry) -> impl Iterator<Item = Intention> {
     let entry = ServiceIntentions::of(entry);
-    entry.into_iter().flat_map(|entry| entry.sources.iter().map(|source| Intention::of(entry, source)))
+    entry.into_iter().flat_map(|entry| entry.sources.iter().map(|source| Intention::from_source(entry, source)))
 }
 
 /// Returns all intentions in precedence order.
 pub fn list(entries: &dyn Entries) -> Vec<Intention> {
     let entries = entries.of_kind(Kind::ServiceIntentions);
-    sorted(entries.iter().flat_map(|entry| of_entry(entry)).collect())
+    sorted(entries.iter().flat_map(|entry| entry_intentions(entry)).collect())
 }
 
 /// Returns the intentions that match a destination, in precedence order.
 pub fn by_destination(entries: &dyn Entries, destination: &str) -> Vec<Intention> {
     let names = if destination == WILDCARD { vec![WILDCARD] } else { vec![destination, WILDCARD] };
     let entries = names.into_iter().filter_map(|name| entries.named(Kind::ServiceIntentions, name));
-    sorted(entries.flat_map(|entry| of_entry(&entry).collect::<Vec<_>>()).collect())
+    sorted(entries.flat_map(|entry| entry_intentions(&entry).collect::<Vec<_>>()).collect())
 }
 
 /// Returns the intentions that match a source, in precedence order.
 pub fn by_source(entries: &dyn Entries, source: &str) -> Vec<Intention> {
-    let mut found = list(entries);
-    found.retain(|intention| intention.is_from(source));
-    found
+    let mut intentions = list(entries);
+    intentions.retain(|intention| intention.is_from(source));
+    intentions
 }
 
 /// Returns the intention with a legacy ID.
 pub fn with_id(entries: &dyn Entries, id: &str) -> Option<Intention> {
-    let of = |entry: &ConfigEntry| of_entry(entry).find(|intention| is_same(&intention.id, id));
-    entries.of_kind(Kind::ServiceIntentions).iter().find_map(|entry| of(entry)).filter(|_| !id.is_empty())
+    let find_in_entry = |entry: &ConfigEntry| entry_intentions(entry).find(|intention| is_same(&intention.id, id));
+    entries.of_kind(Kind::ServiceIntentions).iter().find_map(|entry| find_in_entry(entry)).filter(|_| !id.is_empty())
 }
 
 /// Returns the intention with exactly this source and destination.
@@ -350,7 +350,8 @@ pub fn exact(entries: &dyn Entries, names: &IntentionQueryExact) -> Result<Optio
     let missing = [("SourceName", source_name), ("DestinationName", destination_name)];
     ErrorList::check(missing.into_iter().filter(|(_, name)| name.is_empty()).map(|(field, _)| MissingName(field)))?;
     let Some(entry) = entries.named(Kind::ServiceIntentions, destination_name) else { return Ok(None) };
-    Ok(of_entry(&entry).find(|found| is_same(&found.source_name, source_name) && found.source_peer == *source_peer))
+    Ok(entry_intentions(&entry)
+        .find(|found| is_same(&found.source_name, source_name) && found.source_peer == *source_peer))
 }
 
 /// Returns the highest-precedence intention that matches a source and destination.
@@ -367,7 +368,7 @@ pub fn create(
     destination: &str,
     source: Source,
 ) -> Result<ServiceIntentions, EditError> {
-    let mut entry = editable(stored)?.unwrap_or_else(|| named(destination));
+    let mut entry = editable(stored)?.unwrap_or_else(|| empty_entry(destination));
     entry.sources.push(source);
     normalize_and_check(entry, true)
 }
@@ -398,7 +399,7 @@ pub fn upsert(
     destination: &str,
     source: Source,
 ) -> Result<ServiceIntentions, EditError> {
-    let mut entry = stored.cloned().unwrap_or_else(|| named(destination));
+    let mut entry = stored.cloned().unwrap_or_else(|| empty_entry(destination));
     let is_old = |old: &Source| old.is_local(&source.name);
     let at = entry.sources.iter().position(is_old).unwrap_or(entry.sources.len());
     entry.sources.retain(|old| !is_old(old));
@@ -417,7 +418,7 @@ pub fn delete(stored: &ServiceIntentions, is_match: impl Fn(&Source) -> bool) ->
     (!entry.sources.is_empty()).then_some(entry)
 }
 
-fn named(destination: &str) -> ServiceIntentions {
+fn empty_entry(destination: &str) -> ServiceIntentions {
     ServiceIntentions { name: destination.to_owned(), ..ServiceIntentions::default() }
 }
 

@@ -193,7 +193,7 @@ pub enum Protocol {
 
 impl Protocol {
     /// Parses a protocol name. Unknown names are treated as TCP.
-    pub fn named(name: &str) -> Protocol {
+    pub fn from_name(name: &str) -> Protocol {
         match name.to_ascii_lowercase().as_str() {
             "http" => Protocol::Http,
             "http2" => Protocol::Http2,

@@ -116,7 +116,7 @@ pub fn check_size(entries: &dyn Entries, request: &ServiceConfigRequest) -> Resu
     let names = used.iter().map(|upstream| &upstream.service_name.name).chain(overridden);
     let mut repeated = 0;
     for name in names {
-        repeated += shared + own_protocol(entries, name).len();
+        repeated += shared + configured_protocol(entries, name).len();
         if repeated > MAX_REPEATED_BYTES {
             return Err(Exceeded::Repeated("the default settings for each upstream"));
         }
@@ -125,7 +125,7 @@ pub fn check_size(entries: &dyn Entries, request: &ServiceConfigRequest) -> Resu
 }
 
 /// Returns the protocol in the `service-defaults` of a service, or an empty string.
-fn own_protocol(entries: &dyn Entries, service: &str) -> String {
+fn configured_protocol(entries: &dyn Entries, service: &str) -> String {
     let stored = entries.named(Kind::ServiceDefaults, service);
     stored.as_deref().and_then(ServiceDefaults::of).map(|own| own.protocol.clone()).unwrap_or_default()
 }
@@ -137,13 +137,13 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
     let mut config = ServiceConfig::default();
     // Defaults for upstreams that are not listed. They omit the global protocol, because each
     // upstream's own protocol takes precedence.
-    let mut all_others = Settings::new();
+    let mut wildcard_settings = Settings::new();
     let mut protocol = String::new();
     if let Some(proxies) = proxies {
         protocol = proxies.protocol().to_lowercase();
-        all_others
+        wildcard_settings
             .extend(proxies.config.get("mesh_gateway").map(|gateway| ("mesh_gateway".to_owned(), gateway.clone())));
-        put_gateway(&mut all_others, &proxies.mesh_gateway);
+        put_gateway(&mut wildcard_settings, &proxies.mesh_gateway);
         config = ServiceConfig {
             proxy_config: proxies.config,
             mode: proxies.mode,
@@ -158,7 +158,7 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
     }
     let mut upstreams = None;
     if let Some(service) = service {
-        put_gateway(&mut all_others, &service.mesh_gateway);
+        put_gateway(&mut wildcard_settings, &service.mesh_gateway);
         let texts =
             [("protocol", service.protocol), ("balance_inbound_connections", service.balance_inbound_connections)];
         let numbers = [
@@ -177,14 +177,14 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
             config.transparent_proxy.outbound_listener_port = service.transparent_proxy.outbound_listener_port;
         }
         config.transparent_proxy.dialed_directly |= service.transparent_proxy.dialed_directly;
-        let over = |old: &mut String, new: String| {
+        let override_if_set = |old: &mut String, new: String| {
             if !new.is_empty() {
                 *old = new;
             }
         };
-        over(&mut config.mesh_gateway.mode, service.mesh_gateway.mode);
-        over(&mut config.mode, service.mode);
-        over(&mut config.mutual_tls_mode, service.mutual_tls_mode);
+        override_if_set(&mut config.mesh_gateway.mode, service.mesh_gateway.mode);
+        override_if_set(&mut config.mode, service.mode);
+        override_if_set(&mut config.mutual_tls_mode, service.mutual_tls_mode);
         config.destination = service.destination.unwrap_or_default();
         config.meta = service.meta;
         config.envoy_extensions.extend(service.envoy_extensions);
@@ -203,25 +203,25 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
         defaults
     });
     if let Some(defaults) = &defaults {
-        defaults.apply_to(&mut all_others);
+        defaults.apply_to(&mut wildcard_settings);
     }
-    put_gateway(&mut all_others, &request.mesh_gateway);
-    let mut found: BTreeMap<PeeredServiceName, Settings> = BTreeMap::new();
-    if defaults.is_some() || !all_others.is_empty() {
-        found.insert(PeeredServiceName::of(WILDCARD, ""), all_others.clone());
+    put_gateway(&mut wildcard_settings, &request.mesh_gateway);
+    let mut upstream_settings: BTreeMap<PeeredServiceName, Settings> = BTreeMap::new();
+    if defaults.is_some() || !wildcard_settings.is_empty() {
+        upstream_settings.insert(PeeredServiceName::new(WILDCARD, ""), wildcard_settings.clone());
     }
     // In reverse, so that the first override of an upstream wins.
     let overrides: BTreeMap<PeeredServiceName, &UpstreamSettings> =
-        upstreams.overrides.iter().rev().map(|own| (PeeredServiceName::of(&own.name, &own.peer), own)).collect();
+        upstreams.overrides.iter().rev().map(|own| (PeeredServiceName::new(&own.name, &own.peer), own)).collect();
     let upstream_names: BTreeSet<PeeredServiceName> = used.into_iter().chain(overrides.keys().cloned()).collect();
     for upstream in upstream_names {
         let mut settings = Settings::new();
         if !protocol.is_empty() {
             settings.insert("protocol".into(), protocol.as_str().into());
         }
-        settings.extend(all_others.clone());
+        settings.extend(wildcard_settings.clone());
         // The defaults of an imported service are in the peer's cluster.
-        let own = upstream.peer.is_empty().then(|| own_protocol(entries, &upstream.service_name.name));
+        let own = upstream.peer.is_empty().then(|| configured_protocol(entries, &upstream.service_name.name));
         if let Some(own) = own.filter(|own| !own.is_empty()) {
             settings.insert("protocol".into(), own.into());
         }
@@ -234,10 +234,11 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
             own.apply_to(&mut settings);
         }
         if !settings.is_empty() {
-            found.insert(upstream, settings);
+            upstream_settings.insert(upstream, settings);
         }
     }
-    config.upstream_configs = found.into_iter().map(|(upstream, config)| UpstreamConfig { upstream, config }).collect();
+    config.upstream_configs =
+        upstream_settings.into_iter().map(|(upstream, config)| UpstreamConfig { upstream, config }).collect();
     (config, has_any)
 }
 
@@ -251,7 +252,7 @@ pub fn config_request(service: &NodeService) -> ServiceConfigRequest {
         mesh_gateway: proxy.mesh_gateway.clone(),
         mode: proxy.mode.clone(),
         upstream_service_names: upstreams
-            .map(|upstream| PeeredServiceName::of(&upstream.destination_name, &upstream.destination_peer))
+            .map(|upstream| PeeredServiceName::new(&upstream.destination_name, &upstream.destination_peer))
             .collect(),
         ..ServiceConfigRequest::default()
     }
@@ -286,9 +287,9 @@ fn fill(to: &mut Settings, from: &Settings) {
 pub fn merge(config: &ServiceConfig, service: &NodeService) -> NodeService {
     let mut service = service.clone();
     let proxy = &mut service.proxy;
-    let mut own = proxy.config.take().unwrap_or_default();
-    fill(&mut own, &config.proxy_config);
-    proxy.config = Some(own).filter(|own| !own.is_empty());
+    let mut proxy_config = proxy.config.take().unwrap_or_default();
+    fill(&mut proxy_config, &config.proxy_config);
+    proxy.config = Some(proxy_config).filter(|own| !own.is_empty());
     proxy.expose.checks |= config.expose.checks;
     // Paths that the agent added for checks do not count as set by the registration.
     if proxy.expose.paths.iter().all(|path| path.parsed_from_check) {
@@ -298,21 +299,21 @@ pub fn merge(config: &ServiceConfig, service: &NodeService) -> NodeService {
         proxy.access_logs = Some(Box::new(value(&config.access_logs)));
     }
     proxy.envoy_extensions = config.envoy_extensions.iter().map(value).collect();
-    let own_first = |own: &mut String, other: &String| {
+    let fill_if_empty = |own: &mut String, other: &String| {
         if own.is_empty() {
             own.clone_from(other);
         }
     };
-    own_first(&mut proxy.mesh_gateway.mode, &config.mesh_gateway.mode);
-    own_first(&mut proxy.mode, &config.mode);
-    own_first(&mut proxy.mutual_tls_mode, &config.mutual_tls_mode);
+    fill_if_empty(&mut proxy.mesh_gateway.mode, &config.mesh_gateway.mode);
+    fill_if_empty(&mut proxy.mode, &config.mode);
+    fill_if_empty(&mut proxy.mutual_tls_mode, &config.mutual_tls_mode);
     if proxy.transparent_proxy.outbound_listener_port == 0 {
         proxy.transparent_proxy.outbound_listener_port = config.transparent_proxy.outbound_listener_port;
     }
     proxy.transparent_proxy.dialed_directly |= config.transparent_proxy.dialed_directly;
     let mut missing: Vec<&UpstreamConfig> = config.upstream_configs.iter().collect();
     for upstream in proxy.upstreams.iter_mut().filter(|upstream| upstream.is_service()) {
-        let name = PeeredServiceName::of(&upstream.destination_name, &upstream.destination_peer);
+        let name = PeeredServiceName::new(&upstream.destination_name, &upstream.destination_peer);
         let Some(at) = missing.iter().position(|central| central.upstream == name) else { continue };
         merge_upstream(upstream, &missing.remove(at).config);
     }
@@ -330,18 +331,18 @@ fn merge_upstream(upstream: &mut Upstream, central: &Settings) {
     if upstream.mesh_gateway.mode.is_empty() {
         gateway_mode(central).clone_into(&mut upstream.mesh_gateway.mode);
     }
-    let mut own = upstream.config.take().unwrap_or_default();
-    let protocol = own.get("protocol").cloned();
-    fill(&mut own, central);
+    let mut settings = upstream.config.take().unwrap_or_default();
+    let protocol = settings.get("protocol").cloned();
+    fill(&mut settings, central);
     if !upstream.destination_peer.is_empty() {
         // The exporting peer determines the protocol of its services.
         match protocol {
-            Some(protocol) => drop(own.insert("protocol".into(), protocol)),
-            None => drop(own.remove("protocol")),
+            Some(protocol) => drop(settings.insert("protocol".into(), protocol)),
+            None => drop(settings.remove("protocol")),
         }
     }
-    own.remove("mesh_gateway");
-    upstream.config = Some(own).filter(|own| !own.is_empty());
+    settings.remove("mesh_gateway");
+    upstream.config = Some(settings).filter(|own| !own.is_empty());
 }
 
 /// Builds an upstream that exists only in the central configuration.

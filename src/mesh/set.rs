@@ -29,8 +29,9 @@ impl Entries for Vec<Arc<ConfigEntry>> {
     }
 
     fn referring_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
-        let leads = |entry: &&Arc<ConfigEntry>| related_services(entry).iter().any(|name| is_same(name, service));
-        self.iter().filter(leads).cloned().collect()
+        let refers_to_service =
+            |entry: &&Arc<ConfigEntry>| related_services(entry).iter().any(|name| is_same(name, service));
+        self.iter().filter(refers_to_service).cloned().collect()
     }
 }
 
@@ -54,9 +55,9 @@ pub fn related_services(entry: &ConfigEntry) -> Vec<&str> {
         }
         _ => Vec::new(),
     };
-    let own = if entry.kind() == Kind::IngressGateway { "" } else { entry.name() };
+    let own_name = if entry.kind() == Kind::IngressGateway { "" } else { entry.name() };
     let mut names: Vec<&str> = named.into_iter().map(String::as_str).collect();
-    names.retain(|name| !name.is_empty() && *name != WILDCARD && !is_same(name, own));
+    names.retain(|name| !name.is_empty() && *name != WILDCARD && !is_same(name, own_name));
     names.sort_unstable();
     names.dedup();
     names
@@ -81,12 +82,12 @@ impl Proposed<'_> {
 
     fn replace(
         &self,
-        mut found: Vec<Arc<ConfigEntry>>,
+        mut entries: Vec<Arc<ConfigEntry>>,
         belongs: impl Fn(&ConfigEntry) -> bool,
     ) -> Vec<Arc<ConfigEntry>> {
-        found.retain(|entry| !self.is_changed(entry.kind(), entry.name()));
-        found.extend(self.entry.iter().filter(|entry| belongs(entry)).cloned());
-        found
+        entries.retain(|entry| !self.is_changed(entry.kind(), entry.name()));
+        entries.extend(self.entry.iter().filter(|entry| belongs(entry)).cloned());
+        entries
     }
 }
 
@@ -100,8 +101,8 @@ impl Entries for Proposed<'_> {
     }
 
     fn referring_to(&self, service: &str) -> Vec<Arc<ConfigEntry>> {
-        let leads = |entry: &ConfigEntry| related_services(entry).iter().any(|name| is_same(name, service));
-        self.replace(self.entries.referring_to(service), leads)
+        let refers_to_service = |entry: &ConfigEntry| related_services(entry).iter().any(|name| is_same(name, service));
+        self.replace(self.entries.referring_to(service), refers_to_service)
     }
 }
 

@@ -87,7 +87,7 @@ impl Source {
         }
     }
 
-    fn of(decision: &IntentionDecision, is_default: bool) -> Source {
+    fn from_decision(decision: &IntentionDecision, is_default: bool) -> Source {
         match (decision.has_exact, is_default) {
             (true, _) => Source::Specific,
             (false, true) => Source::Default,
@@ -185,26 +185,27 @@ impl Finder<'_> {
 
     fn upstreams(&self, is_transparent: bool) -> Vec<RelatedService> {
         let TopologyQuery { service, kind, default_allow, .. } = *self.query;
-        let behind = self.callers.gateways.iter();
-        let behind = behind.filter(|row| row.gateway_kind == kind && is_same(&row.gateway.name, service));
+        let gateway_services = self.callers.gateways.iter();
+        let gateway_services =
+            gateway_services.filter(|row| row.gateway_kind == kind && is_same(&row.gateway.name, service));
         let listed: BTreeSet<&String> = match kind {
             "" => self.proxies_of(service).flat_map(|proxy| &proxy.upstreams).collect(),
-            _ => behind.map(|row| &row.service.name).collect(),
+            _ => gateway_services.map(|row| &row.service.name).collect(),
         };
-        let ends = listed.iter().flat_map(|name| self.targets(name));
-        let all = listed.iter().map(|name| (*name).clone()).chain(ends);
-        let mut found: BTreeMap<String, RelatedService> = BTreeMap::new();
+        let chain_targets = listed.iter().flat_map(|name| self.targets(name));
+        let all = listed.iter().map(|name| (*name).clone()).chain(chain_targets);
+        let mut upstreams: BTreeMap<String, RelatedService> = BTreeMap::new();
         for name in all {
-            found.entry(folded(&name).into_owned()).or_insert_with(|| {
+            upstreams.entry(folded(&name).into_owned()).or_insert_with(|| {
                 let (decision, _) = decide(&by_destination(self.entries, &name), service, default_allow);
                 self.related_service(&name, Source::Registration, decision)
             });
         }
         if is_transparent {
-            let more = self.allowed_upstreams(&found);
-            found.extend(more.into_iter().map(|related| (folded(&related.name).into_owned(), related)));
+            let more = self.allowed_upstreams(&upstreams);
+            upstreams.extend(more.into_iter().map(|related| (folded(&related.name).into_owned(), related)));
         }
-        found.into_values().collect()
+        upstreams.into_values().collect()
     }
 
     /// Returns the services that intentions allow as upstreams, except those in `known`.
@@ -216,7 +217,7 @@ impl Finder<'_> {
         let allowed = others.filter_map(|name| {
             let (decision, is_default) = decide(&by_destination(self.entries, name), service, self.query.default_allow);
             let may_call = decision.allowed || decision.has_permissions;
-            may_call.then(|| self.related_service(name, Source::of(&decision, is_default), decision))
+            may_call.then(|| self.related_service(name, Source::from_decision(&decision, is_default), decision))
         });
         allowed.collect()
     }
@@ -225,11 +226,11 @@ impl Finder<'_> {
     /// itself.
     fn upstreams_routed_here(&self) -> BTreeSet<String> {
         let service = self.query.service;
-        let mut leading = BTreeSet::from([folded(service).into_owned()]);
+        let mut candidates = BTreeSet::from([folded(service).into_owned()]);
         let mut todo = vec![service.to_owned()];
         while let Some(name) = todo.pop() {
             for entry in self.entries.referring_to(&name) {
-                if entry.kind() != Kind::IngressGateway && leading.insert(folded(entry.name()).into_owned()) {
+                if entry.kind() != Kind::IngressGateway && candidates.insert(folded(entry.name()).into_owned()) {
                     todo.push(entry.name().to_owned());
                 }
             }
@@ -239,8 +240,8 @@ impl Finder<'_> {
         let listed: BTreeSet<String> = listed.map(|name| folded(name).into_owned()).collect();
         let ends_here =
             |name: &String| is_same(name, service) || self.targets(name).iter().any(|target| is_same(target, service));
-        leading.retain(|name| listed.contains(name) && ends_here(name));
-        leading
+        candidates.retain(|name| listed.contains(name) && ends_here(name));
+        candidates
     }
 
     fn downstreams(&self) -> Vec<RelatedService> {
@@ -250,24 +251,27 @@ impl Finder<'_> {
         let proxies = self.callers.proxies.iter().filter(|proxy| proxy.upstreams.iter().any(leads_here));
         let gateways = self.callers.gateways.iter().filter(|row| leads_here(&row.service.name));
         let names = proxies.map(|proxy| &proxy.service).chain(gateways.map(|row| &row.gateway.name));
-        let mut found: BTreeMap<String, RelatedService> = BTreeMap::new();
+        let mut downstreams: BTreeMap<String, RelatedService> = BTreeMap::new();
         for name in names {
-            found.entry(folded(name).into_owned()).or_insert_with(|| {
+            downstreams.entry(folded(name).into_owned()).or_insert_with(|| {
                 let (decision, _) = decide(&rules, name, default_allow);
                 self.related_service(name, Source::Registration, decision)
             });
         }
         for proxy in self.callers.proxies.iter().filter(|proxy| !is_same(&proxy.service, service)) {
             let key = folded(&proxy.service).into_owned();
-            if found.contains_key(&key) || !self.is_transparent(proxy) {
+            if downstreams.contains_key(&key) || !self.is_transparent(proxy) {
                 continue;
             }
             let (decision, is_default) = decide(&rules, &proxy.service, default_allow);
             if decision.allowed || decision.has_permissions {
-                found.insert(key, self.related_service(&proxy.service, Source::of(&decision, is_default), decision));
+                downstreams.insert(
+                    key,
+                    self.related_service(&proxy.service, Source::from_decision(&decision, is_default), decision),
+                );
             }
         }
-        found.into_values().collect()
+        downstreams.into_values().collect()
     }
 }
 

@@ -172,9 +172,14 @@ impl Writer {
 
     /// Writes one map that has `extra_fields` fields from `write`, followed by the fields of all
     /// `maps`.
-    fn joined(&mut self, more: u16, maps: &[Vec<u8>], write: impl FnOnce(&mut Writer) -> Result<()>) -> Result<()> {
+    fn merged_map(
+        &mut self,
+        extra_fields: u16,
+        maps: &[Vec<u8>],
+        write: impl FnOnce(&mut Writer) -> Result<()>,
+    ) -> Result<()> {
         let mut fields = Vec::new();
-        let mut count = u64::from(more);
+        let mut count = u64::from(extra_fields);
         for map in maps {
             let mut map = Reader(map);
             count += map.container()?;
@@ -230,7 +235,7 @@ impl<'a> Reader<'a> {
             self.0 = rest;
             return Ok(0);
         }
-        let shape = Shape::of(marker);
+        let shape = Shape::for_marker(marker);
         let length = usize::from(shape.length_bytes);
         if !shape.container || rest.len() < length {
             return Err(bad());
@@ -333,7 +338,7 @@ impl Packed for IndexedConfigEntries {
         let mut out = Writer::default();
         out.put(&self.entries.len())?;
         out.put(&self.kind)?;
-        out.joined(2, &[msgpack::to_vec(&self.meta)?], |out| {
+        out.merged_map(2, &[msgpack::to_vec(&self.meta)?], |out| {
             out.put("Entries")?;
             out.array(self.entries.len())?;
             self.entries.iter().try_for_each(|entry| out.entry(entry))?;
@@ -406,7 +411,7 @@ impl Packed for IndexedGenericConfigEntries {
 impl Packed for ServiceConfigResponse {
     fn pack(&self) -> Result<Vec<u8>> {
         let mut out = Writer::default();
-        out.joined(0, &[msgpack::to_vec(&self.config)?, msgpack::to_vec(&self.meta)?], |_| Ok(()))?;
+        out.merged_map(0, &[msgpack::to_vec(&self.config)?, msgpack::to_vec(&self.meta)?], |_| Ok(()))?;
         Ok(out.0)
     }
 

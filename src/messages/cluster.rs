@@ -113,7 +113,7 @@ pub struct AutopilotState {
 
 impl AutopilotState {
     /// Builds the state from the servers' health and their nodes' metadata.
-    pub fn of(
+    pub fn from_health(
         health: &tribune_types::operator::ClusterHealth,
         meta: impl Fn(&ServerHealth) -> StringMap,
     ) -> AutopilotState {
@@ -142,16 +142,16 @@ impl AutopilotState {
             },
             health: AutopilotServerHealth { healthy: server.healthy, stable_since: server.stable_since.clone() },
         };
-        let ids = |chosen: fn(&ServerHealth) -> bool| {
+        let ids = |predicate: fn(&ServerHealth) -> bool| {
             let mut ids: Vec<String> =
-                health.servers.iter().filter(|server| chosen(server)).map(|server| server.id.clone()).collect();
+                health.servers.iter().filter(|server| predicate(server)).map(|server| server.id.clone()).collect();
             ids.sort_unstable();
             ids
         };
         AutopilotState {
             healthy: health.healthy,
             failure_tolerance: health.failure_tolerance,
-            servers: health.servers.iter().map(|known| (known.id.clone(), server(known))).collect(),
+            servers: health.servers.iter().map(|entry| (entry.id.clone(), server(entry))).collect(),
             leader: ids(|server| server.leader).pop().unwrap_or_default(),
             voters: ids(|server| server.voter),
         }

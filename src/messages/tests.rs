@@ -33,27 +33,27 @@ fn struct_fields_are_sorted_and_flattened_parts_join_them() {
 }
 
 /// Decodes the recorded requests of a method and checks that they round-trip.
-fn typed<T: Serialize + for<'de> Deserialize<'de> + PartialEq + fmt::Debug>(method: &str) {
+fn assert_round_trips<T: Serialize + for<'de> Deserialize<'de> + PartialEq + fmt::Debug>(method: &str) {
     let vectors = vectors();
     let calls = vectors["calls"].as_array().expect("calls").iter();
-    let mut seen = 0;
+    let mut count = 0;
     for call in calls.filter(|call| call["method"] == method && call["error"] == "") {
         let request: T = from_slice(&hex(call["request_body_hex"].as_str().expect("hex"))).expect(method);
         let again: T = from_slice(&to_vec(&request).expect("encodes")).expect("decodes");
         assert_eq!(request, again);
-        seen += 1;
+        count += 1;
     }
-    assert!(seen > 0, "no recorded call of {method}");
+    assert!(count > 0, "no recorded call of {method}");
 }
 
 #[test]
 fn recorded_requests_decode_into_our_types() {
-    typed::<KvRequest>("KVS.Apply");
-    typed::<KeyRequest>("KVS.Get");
-    typed::<RegisterRequest>("Catalog.Register");
-    typed::<TxnRequest>("Txn.Apply");
-    typed::<SessionRequest>("Session.Apply");
-    typed::<CoordinateUpdateRequest>("Coordinate.Update");
+    assert_round_trips::<KvRequest>("KVS.Apply");
+    assert_round_trips::<KeyRequest>("KVS.Get");
+    assert_round_trips::<RegisterRequest>("Catalog.Register");
+    assert_round_trips::<TxnRequest>("Txn.Apply");
+    assert_round_trips::<SessionRequest>("Session.Apply");
+    assert_round_trips::<CoordinateUpdateRequest>("Coordinate.Update");
 }
 
 fn entries() -> impl Strategy<Value = DirEntry> {

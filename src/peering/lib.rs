@@ -223,10 +223,10 @@ pub fn server_name(datacenter: &str, trust_domain: &str) -> String {
 /// # Errors
 /// Returns `<name> is not a valid peer name: ...` otherwise.
 pub fn check_name(name: &str) -> Result<(), InvalidName> {
-    let inside = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let ends = [name.bytes().next(), name.bytes().last()];
-    let fits = name.len() <= MAX_NAME_BYTES && name.bytes().all(|byte| inside(byte) || byte == b'-');
-    match fits && ends.iter().all(|end| end.is_some_and(inside)) {
+    let fits = name.len() <= MAX_NAME_BYTES && name.bytes().all(|byte| is_alphanumeric(byte) || byte == b'-');
+    match fits && ends.iter().all(|end| end.is_some_and(is_alphanumeric)) {
         true => Ok(()),
         false => Err(InvalidName { name: name.to_owned() }),
     }

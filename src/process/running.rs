@@ -49,10 +49,10 @@ impl Running {
         Self::with_pipe(command, false)
     }
 
-    fn with_pipe(command: &mut Command, with_errors: bool) -> io::Result<Running> {
+    fn with_pipe(command: &mut Command, with_stderr: bool) -> io::Result<Running> {
         let (read, write) = io::pipe()?;
         let output = pipe::Receiver::from_owned_fd(read.into())?;
-        if with_errors {
+        if with_stderr {
             command.stderr(write.try_clone()?);
         }
         command.stdout(write);
@@ -135,13 +135,13 @@ mod tests {
     #[tokio::test]
     async fn background_process_does_not_delay_exit() {
         // The grandchild holds the pipe open, idle or flooding it, until the test kills it.
-        for left in ["sleep 600", "yes"] {
-            let script = format!("{left} & echo $!; exit 5");
+        for background in ["sleep 600", "yes"] {
+            let script = format!("{background} & echo $!; exit 5");
             let (code, text) = tokio::time::timeout(Duration::from_secs(60), outcome(&script)).await.expect("in time");
             let pid = text.lines().find_map(|line| line.parse().ok()).expect("its id");
             // `yes` may already have exited because of the broken pipe.
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-            assert_eq!(code, Some(5), "{left}");
+            assert_eq!(code, Some(5), "{background}");
         }
     }
 }

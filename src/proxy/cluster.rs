@@ -54,7 +54,7 @@ pub struct Tier {
     pub external_tls: Option<TlsOriginator>,
     members: Vec<Member>,
     /// Prefix sums of the weights of the healthy members, from 0 to the total.
-    sums: Vec<u64>,
+    weight_sums: Vec<u64>,
 }
 
 /// The identity that an upstream must present in the mTLS handshake.
@@ -77,13 +77,13 @@ struct Member {
 #[derive(Debug)]
 pub struct Choice {
     /// The instance. Its load count stays incremented until this is dropped.
-    pub busy: LoadGuard,
+    pub load_guard: LoadGuard,
     /// The target that it belongs to.
     pub tier: Arc<Tier>,
 }
 
 impl ExpectedPeer {
-    fn of(peer: &model::Peer) -> ExpectedPeer {
+    fn from_config(peer: &model::Peer) -> ExpectedPeer {
         // If the name is not valid for SNI, send none: rustls omits SNI for IP addresses.
         let unnamed = || ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
         let sni = ServerName::try_from(peer.sni.clone()).unwrap_or_else(|_| unnamed());
@@ -96,13 +96,13 @@ impl Tier {
     /// counts.
     fn new(proxy: &str, target: &Arc<model::Target>, before: Option<&Tier>) -> Tier {
         let before = before.filter(|tier| tier.target.peer == target.peer && tier.target.tls == target.tls);
-        let known: HashMap<_, _> = before
+        let previous_instances: HashMap<_, _> = before
             .into_iter()
             .flat_map(|tier| &tier.members)
             .map(|member| (&member.instance.address, &member.instance))
             .collect();
         let member = |endpoint: &Endpoint| Member {
-            instance: known
+            instance: previous_instances
                 .get(&endpoint.address)
                 .map_or_else(|| Arc::new(Instance::new(endpoint.address.clone())), |known| (*known).clone()),
             weight: endpoint.weight.max(1),
@@ -111,26 +111,28 @@ impl Tier {
         // Healthy members come first, so that weighted selection only sees them.
         let (healthy, others): (Vec<_>, Vec<_>) =
             target.endpoints.iter().map(member).partition(|member| member.healthy);
-        let mut sums = vec![0];
-        healthy.iter().for_each(|member| sums.push(sums[sums.len() - 1] + u64::from(member.weight)));
+        let mut weight_sums = vec![0];
+        healthy
+            .iter()
+            .for_each(|member| weight_sums.push(weight_sums[weight_sums.len() - 1] + u64::from(member.weight)));
         let members = healthy.into_iter().chain(others).collect();
-        let exit = target.tls.as_deref().map(|tls| TlsOriginator::new(tls, Owner::new(proxy, &target.name)));
-        let peer = target.peer.as_ref().map(ExpectedPeer::of);
-        Tier { target: target.clone(), peer, external_tls: exit, members, sums }
+        let external_tls = target.tls.as_deref().map(|tls| TlsOriginator::new(tls, Owner::new(proxy, &target.name)));
+        let peer = target.peer.as_ref().map(ExpectedPeer::from_config);
+        Tier { target: target.clone(), peer, external_tls: external_tls, members, weight_sums }
     }
 
     fn healthy(&self) -> &[Member] {
-        &self.members[..self.sums.len() - 1]
+        &self.members[..self.weight_sums.len() - 1]
     }
 
     /// Returns the healthy member that covers an offset between 0 and the total weight.
-    fn at(&self, offset: u64) -> &Member {
-        &self.members[self.sums.partition_point(|sum| *sum <= offset) - 1]
+    fn member_at(&self, offset: u64) -> &Member {
+        &self.members[self.weight_sums.partition_point(|sum| *sum <= offset) - 1]
     }
 
-    fn draw(&self, number: impl FnOnce(u64) -> u64) -> Option<&Member> {
-        let all = self.sums[self.sums.len() - 1];
-        (all > 0).then(|| self.at(number(all)))
+    fn pick_weighted(&self, pick_offset: impl FnOnce(u64) -> u64) -> Option<&Member> {
+        let total_weight = self.weight_sums[self.weight_sums.len() - 1];
+        (total_weight > 0).then(|| self.member_at(pick_offset(total_weight)))
     }
 
     /// Selects one of the `usable` members according to the load balancing policy.
@@ -142,13 +144,14 @@ impl Tier {
         usable: &dyn Fn(&Member) -> bool,
     ) -> Option<&Member> {
         let drawn = match (policy, hash) {
-            (Balance::Hash(_), Some(hash)) => return self.hashed(hash, usable),
-            (Balance::RoundRobin, _) => self.draw(|end| rng.even(end)),
+            (Balance::Hash(_), Some(hash)) => return self.pick_by_hash(hash, usable),
+            (Balance::RoundRobin, _) => self.pick_weighted(|end| rng.evenly_spread(end)),
             (Balance::LeastRequests, _) => {
-                let (one, other) = (self.draw(|end| rng.random(end))?, self.draw(|end| rng.random(end))?);
+                let (one, other) =
+                    (self.pick_weighted(|end| rng.random(end))?, self.pick_weighted(|end| rng.random(end))?);
                 Some(if usable(other) && load(other) < load(one) { other } else { one })
             }
-            (Balance::Random | Balance::Hash(_), _) => self.draw(|end| rng.random(end)),
+            (Balance::Random | Balance::Hash(_), _) => self.pick_weighted(|end| rng.random(end)),
         };
         // Few members are unusable, so scan all of them only if the selected one is.
         drawn.filter(|member| usable(member)).or_else(|| {
@@ -161,10 +164,10 @@ impl Tier {
 
     /// Selects a member by weighted rendezvous hashing, which is stable when other members come and
     /// go.
-    fn hashed(&self, hash: u64, usable: &dyn Fn(&Member) -> bool) -> Option<&Member> {
+    fn pick_by_hash(&self, hash: u64, usable: &dyn Fn(&Member) -> bool) -> Option<&Member> {
         let score = |member: &Member| {
-            let own = HASHER.hash_one(&member.instance.address);
-            let part = (mix(hash ^ own) >> 11) as f64 / (1u64 << 53) as f64;
+            let address_hash = HASHER.hash_one(&member.instance.address);
+            let part = (mix(hash ^ address_hash) >> 11) as f64 / (1u64 << 53) as f64;
             f64::from(member.weight) / -part.max(f64::MIN_POSITIVE).ln()
         };
         self.healthy().iter().filter(|member| usable(member)).max_by(|a, b| score(a).total_cmp(&score(b)))
@@ -223,24 +226,24 @@ impl Cluster {
         let now = Instant::now();
         let untried = |member: &Member| !tried.iter().any(|tried| Arc::ptr_eq(tried, &member.instance));
         let available = |member: &Member| !member.instance.is_ejected(now) && untried(member);
-        let among = |usable: &dyn Fn(&Member) -> bool| {
+        let choose_among = |usable: &dyn Fn(&Member) -> bool| {
             view.tiers.iter().find_map(|tier| {
                 let member = tier.choose(&view.config.balance, hash, &self.rng, usable)?;
-                Some(Choice { busy: member.instance.occupy(), tier: tier.clone() })
+                Some(Choice { load_guard: member.instance.occupy(), tier: tier.clone() })
             })
         };
-        among(&available).or_else(|| among(&untried))
+        choose_among(&available).or_else(|| choose_among(&untried))
     }
 
     /// Records a success or failure for outlier detection. An instance that fails repeatedly is
     /// ejected, up to the maximum ejection percentage.
     pub fn record_result(&self, view: &View, choice: &Choice, succeeded: bool) {
-        let instance = choice.busy.instance();
+        let instance = choice.load_guard.instance();
         if succeeded {
-            return instance.succeeded();
+            return instance.record_success();
         }
         let Some(rule) = &view.config.ejection else { return };
-        if !instance.failed(rule) || self.rng.random(100) >= u64::from(rule.enforcing) {
+        if !instance.record_failure(rule) || self.rng.random(100) >= u64::from(rule.enforcing) {
             return;
         }
         let (now, healthy) = (Instant::now(), choice.tier.healthy());

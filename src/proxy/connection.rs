@@ -108,8 +108,8 @@ async fn open(downstream: &mut Downstream, mut raw: Raw, limiter: &ConnectionLim
         }
         Accept::BySni => {
             let name = with_handshake_limits(&policy.config, limiter, raw.server_name()).await?;
-            let found = downstream.shared.virtual_listeners.load().by_name.find(&name).cloned().flatten();
-            downstream.state = found.ok_or(AcceptError::UnknownSni(name))?;
+            let listener_state = downstream.shared.virtual_listeners.load().by_name.find(&name).cloned().flatten();
+            downstream.state = listener_state.ok_or(AcceptError::UnknownSni(name))?;
             let policy = downstream.state.borrow().policy.clone();
             downstream.listener = policy.config.name.as_str().into();
             match &policy.config.accept {
@@ -126,11 +126,11 @@ async fn open(downstream: &mut Downstream, mut raw: Raw, limiter: &ConnectionLim
 async fn with_handshake_limits<T, E: Into<AcceptError>>(
     config: &Listener,
     limiter: &ConnectionLimiter,
-    part: impl Future<Output = Result<T, E>>,
+    step: impl Future<Output = Result<T, E>>,
 ) -> Result<T, AcceptError> {
     let (limit, mut slot) = (config.handshake_timeout, limiter.begin_handshake());
     let done = tokio::select! {
-        done = timeout(limit, part) => done,
+        done = timeout(limit, step) => done,
         () = slot.evicted() => return Err(AcceptError::Evicted),
     };
     let Ok(result) = done else {
@@ -192,7 +192,7 @@ async fn proxy_tcp(mut downstream: Downstream, mut stream: Stream) {
         let (ms, error) = (started.elapsed().as_millis() as u64, broken.as_deref().unwrap_or_default());
         tracing::info!(
             target: "proxy.access", proxy = %shared.name, listener = %downstream.listener, caller = %downstream.name, upstream = %cluster.name,
-            instance = %crate::cluster::DisplayAddress(&connected.choice.busy.instance().address),
+            instance = %crate::cluster::DisplayAddress(&connected.choice.load_guard.instance().address),
             received = counts.received, sent = counts.sent, ms, error, "connection"
         );
     }

@@ -18,14 +18,14 @@ const MAX_HANDSHAKES: usize = 1024;
 /// Tracks the connections and handshakes of a listener.
 #[derive(Debug, Default)]
 pub struct ConnectionLimiter {
-    taken: Mutex<Taken>,
+    counts: Mutex<ConnectionCounts>,
     handshakes: Mutex<BTreeMap<u64, oneshot::Sender<()>>>,
     next: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
-    all: usize,
+struct ConnectionCounts {
+    total: usize,
     by_address: HashMap<IpAddr, usize>,
 }
 
@@ -38,40 +38,46 @@ pub struct ConnectionPermit {
 
 impl ConnectionLimiter {
     /// Acquires one of `limit` permits. A non-loopback address may hold at most half of them.
-    pub fn take(self: &Arc<ConnectionLimiter>, address: Option<IpAddr>, limit: usize) -> Option<ConnectionPermit> {
-        let mut taken = self.taken.lock();
-        let own = address.map_or(0, |address| taken.by_address.get(&address).copied().unwrap_or(0));
-        if taken.all >= limit || own >= limit.div_ceil(2) && address.is_some_and(|address| !address.is_loopback()) {
+    pub fn try_acquire(
+        self: &Arc<ConnectionLimiter>,
+        address: Option<IpAddr>,
+        limit: usize,
+    ) -> Option<ConnectionPermit> {
+        let mut counts = self.counts.lock();
+        let address_count = address.map_or(0, |address| counts.by_address.get(&address).copied().unwrap_or(0));
+        if counts.total >= limit
+            || address_count >= limit.div_ceil(2) && address.is_some_and(|address| !address.is_loopback())
+        {
             return None;
         }
-        taken.all += 1;
-        address.into_iter().for_each(|address| *taken.by_address.entry(address).or_default() += 1);
+        counts.total += 1;
+        address.into_iter().for_each(|address| *counts.by_address.entry(address).or_default() += 1);
         Some(ConnectionPermit { limiter: self.clone(), address })
     }
 
     /// Registers a handshake. If too many are pending, the oldest is evicted.
     pub fn begin_handshake(&self) -> HandshakeSlot<'_> {
-        let (sender, ended) = oneshot::channel();
+        let (sender, eviction) = oneshot::channel();
         let id = self.next.fetch_add(1, Relaxed);
-        let mut all = self.handshakes.lock();
-        if all.len() >= MAX_HANDSHAKES {
+        let mut handshakes = self.handshakes.lock();
+        if handshakes.len() >= MAX_HANDSHAKES {
             limits::PROXY_HANDSHAKES.exceeded();
-            all.pop_first();
+            handshakes.pop_first();
         }
-        all.insert(id, sender);
-        HandshakeSlot { limiter: self, id, ended }
+        handshakes.insert(id, sender);
+        HandshakeSlot { limiter: self, id, eviction }
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut taken = self.limiter.taken.lock();
-        taken.all -= 1;
+        let mut counts = self.limiter.counts.lock();
+        counts.total -= 1;
         let Some(address) = self.address else { return };
-        if let Some(count) = taken.by_address.get_mut(&address) {
+        if let Some(count) = counts.by_address.get_mut(&address) {
             *count -= 1;
             if *count == 0 {
-                taken.by_address.remove(&address);
+                counts.by_address.remove(&address);
             }
         }
     }
@@ -81,13 +87,13 @@ impl Drop for ConnectionPermit {
 pub struct HandshakeSlot<'a> {
     limiter: &'a ConnectionLimiter,
     id: u64,
-    ended: oneshot::Receiver<()>,
+    eviction: oneshot::Receiver<()>,
 }
 
 impl HandshakeSlot<'_> {
     /// Completes when the handshake is evicted.
     pub async fn evicted(&mut self) {
-        let _ = (&mut self.ended).await;
+        let _ = (&mut self.eviction).await;
     }
 }
 
@@ -124,13 +130,13 @@ mod tests {
     #[test]
     fn one_address_gets_half_of_the_permits() {
         let limiter = Arc::new(ConnectionLimiter::default());
-        let take = |address: &str| limiter.take(address.parse().ok(), 4);
+        let take = |address: &str| limiter.try_acquire(address.parse().ok(), 4);
         let one = [take("10.0.0.1"), take("10.0.0.1"), take("10.0.0.1")];
         assert_eq!(one.iter().flatten().count(), 2);
         let other = [take("10.0.0.2"), take("10.0.0.3"), take("10.0.0.4")];
         assert_eq!(other.iter().flatten().count(), 2);
         drop((one, other));
-        assert!(take("10.0.0.1").is_some() && limiter.taken.lock().by_address.is_empty());
+        assert!(take("10.0.0.1").is_some() && limiter.counts.lock().by_address.is_empty());
     }
 
     #[tokio::test]
@@ -138,7 +144,7 @@ mod tests {
         let limiter = ConnectionLimiter::default();
         let mut first = limiter.begin_handshake();
         let rest: Vec<_> = (1..MAX_HANDSHAKES).map(|_| limiter.begin_handshake()).collect();
-        assert!(first.ended.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Empty));
+        assert!(first.eviction.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Empty));
         let _one_more = limiter.begin_handshake();
         first.evicted().await;
         drop(rest);

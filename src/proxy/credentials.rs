@@ -5,7 +5,7 @@
 
 use crate::error::HandshakeError;
 use crate::stream::{Raw, Stream};
-use crate::verifier::{MeshVerifier, RootsError, UntrustedPeer, id_of};
+use crate::verifier::{MeshVerifier, RootsError, UntrustedPeer, spiffe_id_of};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::server::NoServerSessionStorage;
@@ -87,21 +87,21 @@ impl Credentials {
     /// # Errors
     /// Returns an error if the certificate or key cannot be parsed, or if there is no trusted root.
     pub fn new(identity: &Identity, tls: MeshTls) -> Result<Credentials, CredentialsError> {
-        let own = pem::identity_of(identity.chain.as_bytes(), identity.key.as_bytes())?;
-        let id = own.cert.first().map(id_of).ok_or(CredentialsError::NoCertificate)??;
-        let trust = Arc::new(MeshVerifier::new(&identity.roots)?);
-        let resolver = Arc::new(SingleCertAndKey::from(own.clone()));
-        let key = &*own.key;
+        let certificate = pem::parse_identity(identity.chain.as_bytes(), identity.key.as_bytes())?;
+        let id = certificate.cert.first().map(spiffe_id_of).ok_or(CredentialsError::NoCertificate)??;
+        let verifier = Arc::new(MeshVerifier::new(&identity.roots)?);
+        let resolver = Arc::new(SingleCertAndKey::from(certificate.clone()));
+        let key = &*certificate.key;
         let server = build_tls_config("Incoming", tls.incoming.as_ref(), key, |provider, versions| {
             let server = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions)?;
-            let mut server = server.with_client_cert_verifier(trust.clone()).with_cert_resolver(resolver.clone());
+            let mut server = server.with_client_cert_verifier(verifier.clone()).with_cert_resolver(resolver.clone());
             server.session_storage = Arc::new(NoServerSessionStorage {});
             server.send_tls13_tickets = 0;
             Ok(server)
         });
         let client = build_tls_config("Outgoing", tls.outgoing.as_ref(), key, |provider, versions| {
             let client = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions)?;
-            let client = client.dangerous().with_custom_certificate_verifier(trust.clone());
+            let client = client.dangerous().with_custom_certificate_verifier(verifier.clone());
             let mut client = client.with_client_cert_resolver(resolver.clone());
             client.resumption = rustls::client::Resumption::disabled();
             Ok(client)
@@ -115,7 +115,7 @@ impl Credentials {
         Ok(Credentials {
             id,
             generation: GENERATIONS.fetch_add(1, Relaxed),
-            certificate: own,
+            certificate: certificate,
             tls,
             servers: server.map(by_protocol),
             client: client.map(|client| TlsConnector::from(Arc::new(client))),
@@ -137,7 +137,7 @@ impl Credentials {
         let stream = TlsAcceptor::from(config.clone()).accept(stream).await.map_err(HandshakeError::failed)?;
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let leaf = leaf.ok_or(HandshakeError::NoClientCertificate)?;
-        let caller = Caller { id: id_of(leaf)?, fingerprint: sha256(leaf) };
+        let caller = Caller { id: spiffe_id_of(leaf)?, fingerprint: sha256(leaf) };
         Ok((Stream::tls(stream.into()), caller))
     }
 
@@ -161,7 +161,7 @@ impl Credentials {
         };
         let stream = connecting.await.map_err(HandshakeError::failed)?;
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let id = id_of(leaf.ok_or(HandshakeError::NoServerCertificate)?)?;
+        let id = spiffe_id_of(leaf.ok_or(HandshakeError::NoServerCertificate)?)?;
         if !expected.iter().any(|expected| is_same(expected, &id)) {
             return Err(HandshakeError::UnexpectedIdentity(id.uri()));
         }
@@ -197,9 +197,9 @@ fn build_tls_config<T>(
     if ["TLSv1_0", "TLSv1_1"].contains(&min_version.as_str()) {
         tracing::warn!(target: "proxy", direction, min_version, "the mesh entry allows TLS versions that this proxy does not support; its minimum is 1.2");
     }
-    let made = versions_between(min_version, max_version)
+    let config = versions_between(min_version, max_version)
         .and_then(|versions| Ok(make(provider_for_key(cipher_suites, key), versions)?));
-    made.map_err(|source| {
+    config.map_err(|source| {
         let error = source.to_string();
         tracing::error!(target: "proxy", direction, error, "the TLS settings of the mesh entry allow no connection");
         MeshTlsError { direction, source }
@@ -234,8 +234,8 @@ mod tests {
         {
             let bounds = serde_json::json!({ "TLSMaxVersion": "TLSv1_2", "CipherSuites": [suite] });
             let entry = mesh(serde_json::json!({ "Kind": "mesh", "TLS": { "Incoming": bounds, "Outgoing": bounds } }));
-            let made = Credentials::new(&identity, entry.tls.clone().unwrap_or_default()).expect("credentials");
-            assert_eq!((made.servers.is_ok(), made.client.is_ok()), (is_usable, is_usable), "{suite}");
+            let credentials = Credentials::new(&identity, entry.tls.clone().unwrap_or_default()).expect("credentials");
+            assert_eq!((credentials.servers.is_ok(), credentials.client.is_ok()), (is_usable, is_usable), "{suite}");
         }
     }
 }

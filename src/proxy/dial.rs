@@ -44,7 +44,7 @@ pub async fn connect(
         match connect_instance(cluster, view, credentials, &choice, view.config.protocol).await {
             Ok(stream) => return Ok(Connected { stream, choice }),
             Err(error) => {
-                tried.push(choice.busy.instance().clone());
+                tried.push(choice.load_guard.instance().clone());
                 failure = Some(error);
             }
         }
@@ -64,12 +64,12 @@ pub async fn connect_instance(
     protocol: Protocol,
 ) -> Result<Stream, ConnectError> {
     let labels = cluster.labels();
-    let (started, address) = (Instant::now(), &choice.busy.instance().address);
+    let (started, address) = (Instant::now(), &choice.load_guard.instance().address);
     let connecting = async {
         let raw = open(address).await?;
         let Some(peer) = &choice.tier.peer else {
             return match &choice.tier.external_tls {
-                Some(exit) => Ok(exit.connect(raw, address, protocol).await?),
+                Some(originator) => Ok(originator.connect(raw, address, protocol).await?),
                 None => Ok(Stream::plain(raw)),
             };
         };
@@ -77,8 +77,8 @@ pub async fn connect_instance(
         Ok(credentials.connect(raw, peer.sni.clone(), &peer.ids, protocol).await?)
     };
     let limit = view.config.connect_timeout;
-    let made = timeout(limit, connecting).await.unwrap_or(Err(DialError::Timeout(limit)));
-    match made {
+    let result = timeout(limit, connecting).await.unwrap_or(Err(DialError::Timeout(limit)));
+    match result {
         Ok(stream) => {
             metrics::measure_since_labels("proxy.upstream.connect_time", started, &labels);
             Ok(stream)

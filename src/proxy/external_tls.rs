@@ -60,16 +60,16 @@ pub enum CertificateError {
 struct Reloadable<T> {
     owner: Owner,
     sources: Vec<Pem>,
-    make: fn(&[Vec<u8>]) -> Result<T, CertificateError>,
+    build: fn(&[Vec<u8>]) -> Result<T, CertificateError>,
     /// Digest of the sources at the last reload.
-    seen: Mutex<String>,
+    last_digest: Mutex<String>,
     value: ArcSwap<Result<T, Arc<CertificateError>>>,
 }
 
 impl<T> Reloadable<T> {
-    fn new(owner: Owner, sources: Vec<Pem>, make: fn(&[Vec<u8>]) -> Result<T, CertificateError>) -> Reloadable<T> {
+    fn new(owner: Owner, sources: Vec<Pem>, build: fn(&[Vec<u8>]) -> Result<T, CertificateError>) -> Reloadable<T> {
         let value = ArcSwap::from_pointee(Err(Arc::new(CertificateError::NotLoaded)));
-        let reloadable = Reloadable { owner, sources, make, seen: Mutex::default(), value };
+        let reloadable = Reloadable { owner, sources, build, last_digest: Mutex::default(), value };
         reloadable.refresh();
         reloadable
     }
@@ -82,10 +82,10 @@ impl<T> Reloadable<T> {
         };
         let pems: Result<Vec<_>, FileError> = self.sources.iter().map(load).collect();
         let digest = sha256(&pems.as_ref().map_or_else(|error| error.to_string().into_bytes(), |pems| pems.concat()));
-        if std::mem::replace(&mut *self.seen.lock(), digest.clone()) == digest {
+        if std::mem::replace(&mut *self.last_digest.lock(), digest.clone()) == digest {
             return;
         }
-        let new = pems.map_err(CertificateError::from).and_then(|pems| (self.make)(&pems)).map_err(Arc::new);
+        let new = pems.map_err(CertificateError::from).and_then(|pems| (self.build)(&pems)).map_err(Arc::new);
         if let Err(error) = &new {
             let Owner { proxy, name } = &self.owner;
             let remedy = match self.sources.iter().any(|source| matches!(source, Pem::File(_))) {
@@ -101,9 +101,9 @@ impl<T> Reloadable<T> {
     }
 }
 
-fn pair(pems: &[Vec<u8>]) -> Result<Identity, CertificateError> {
+fn parse_key_pair(pems: &[Vec<u8>]) -> Result<Identity, CertificateError> {
     let [chain, key] = pems else { return Err(CertificateError::NotKeyPair) };
-    Ok(pem::identity_of(chain, key)?)
+    Ok(pem::parse_identity(chain, key)?)
 }
 
 /// One of the certificates of a listener.
@@ -114,7 +114,7 @@ enum CertSource {
 
 /// Selects a listener's certificate by SNI.
 struct SniResolver {
-    own: SharedCredentials,
+    mesh_credentials: SharedCredentials,
     certificates: Vec<CertSource>,
 }
 
@@ -133,13 +133,13 @@ fn is_valid_for(identity: &CertifiedKey, name: &ServerName<'_>) -> bool {
 impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let source = |source: &CertSource| match source {
-            CertSource::Own => self.own.load().as_ref().map(|own| own.certificate.clone()),
+            CertSource::Own => self.mesh_credentials.load().as_ref().map(|credentials| credentials.certificate.clone()),
             CertSource::Configured(reloadable) => reloadable.value.load().as_ref().as_ref().ok().cloned(),
         };
-        let mut all: Vec<Arc<CertifiedKey>> = self.certificates.iter().filter_map(source).collect();
+        let mut identities: Vec<Arc<CertifiedKey>> = self.certificates.iter().filter_map(source).collect();
         let sni = hello.server_name().and_then(|name| ServerName::try_from(name).ok());
-        let found = sni.and_then(|name| all.iter().position(|identity| is_valid_for(identity, &name)));
-        (!all.is_empty()).then(|| all.swap_remove(found.unwrap_or(0)))
+        let matching_index = sni.and_then(|name| identities.iter().position(|identity| is_valid_for(identity, &name)));
+        (!identities.is_empty()).then(|| identities.swap_remove(matching_index.unwrap_or(0)))
     }
 }
 
@@ -157,21 +157,23 @@ impl TlsTerminator {
     pub fn new(
         settings: &ServerTls,
         protocol: Protocol,
-        own: &SharedCredentials,
+        mesh_credentials: &SharedCredentials,
         owner: &Owner,
     ) -> Result<TlsTerminator, ProtocolError> {
         let source = |certificate: &Certificate| match certificate {
             Certificate::Own => Some(CertSource::Own),
-            Certificate::Pem(KeyPair { chain, key }) => {
-                Some(CertSource::Configured(Reloadable::new(owner.clone(), vec![chain.clone(), key.clone()], pair)))
-            }
+            Certificate::Pem(KeyPair { chain, key }) => Some(CertSource::Configured(Reloadable::new(
+                owner.clone(),
+                vec![chain.clone(), key.clone()],
+                parse_key_pair,
+            ))),
             Certificate::Sds { cluster, resource } => {
                 tracing::error!(target: "proxy", cluster, resource, "only Envoy can fetch a certificate (SDS)");
                 None
             }
         };
         let certificates = settings.certificates.iter().filter_map(source).collect();
-        let resolver = Arc::new(SniResolver { own: own.clone(), certificates });
+        let resolver = Arc::new(SniResolver { mesh_credentials: mesh_credentials.clone(), certificates });
         let mut config = ServerConfig::builder_with_provider(provider_with(&settings.ciphers))
             .with_protocol_versions(versions_between(&settings.min_version, &settings.max_version)?)?
             .with_no_client_auth()
@@ -219,12 +221,12 @@ impl fmt::Debug for TlsOriginator {
 impl TlsOriginator {
     /// Builds the TLS client configuration.
     pub fn new(settings: &ClientTls, owner: Owner) -> TlsOriginator {
-        let own = settings.certificate.iter().flat_map(|pair| [&pair.chain, &pair.key]);
-        let sources = std::iter::once(&settings.ca_certs).chain(own).cloned().collect();
+        let client_pair = settings.certificate.iter().flat_map(|pair| [&pair.chain, &pair.key]);
+        let sources = std::iter::once(&settings.ca_certs).chain(client_pair).cloned().collect();
         let clients = |pems: &[Vec<u8>]| {
-            let (ca_certs, own) = pems.split_first().ok_or(CertificateError::NoCa)?;
-            let roots = Roots::Given(Arc::new(pem::store(&pem::certificates(ca_certs)?)));
-            Ok(Clients::new(roots, if own.is_empty() { None } else { Some(pair(own)?) }))
+            let (ca_certs, client_pair) = pems.split_first().ok_or(CertificateError::NoCa)?;
+            let roots = Roots::Custom(Arc::new(pem::store(&pem::certificates(ca_certs)?)));
+            Ok(Clients::new(roots, if client_pair.is_empty() { None } else { Some(parse_key_pair(client_pair)?) }))
         };
         TlsOriginator { name: settings.name.clone(), clients: Reloadable::new(owner, sources, clients) }
     }

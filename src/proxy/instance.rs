@@ -17,7 +17,7 @@ pub struct Instance {
     pub pool: Pool,
     /// Number of active connections and requests.
     active: AtomicUsize,
-    record: Mutex<OutlierState>,
+    outlier: Mutex<OutlierState>,
 }
 
 /// The outlier detection state of an instance.
@@ -29,13 +29,13 @@ struct OutlierState {
     /// healthy.
     ejections: u32,
     /// End of the current or last ejection.
-    until: Option<Instant>,
+    ejected_until: Option<Instant>,
 }
 
 impl Instance {
     /// Creates an instance without load or failures.
     pub fn new(address: Address) -> Instance {
-        Instance { address, pool: Pool::default(), active: AtomicUsize::new(0), record: Mutex::default() }
+        Instance { address, pool: Pool::default(), active: AtomicUsize::new(0), outlier: Mutex::default() }
     }
 
     /// Returns the number of active connections and requests.
@@ -51,34 +51,34 @@ impl Instance {
 
     /// Returns whether the instance is currently ejected.
     pub fn is_ejected(&self, now: Instant) -> bool {
-        self.record.lock().until.is_some_and(|until| now < until)
+        self.outlier.lock().ejected_until.is_some_and(|until| now < until)
     }
 
     /// Records a success.
-    pub fn succeeded(&self) {
-        let mut record = self.record.lock();
-        record.failures = 0;
-        let Some(until) = record.until else { return };
+    pub fn record_success(&self) {
+        let mut outlier = self.outlier.lock();
+        outlier.failures = 0;
+        let Some(until) = outlier.ejected_until else { return };
         let now = Instant::now();
-        if now > until + Duration::from_secs(60) && record.ejections > 0 {
-            record.ejections -= 1;
-            record.until = (record.ejections > 0).then_some(now);
+        if now > until + Duration::from_secs(60) && outlier.ejections > 0 {
+            outlier.ejections -= 1;
+            outlier.ejected_until = (outlier.ejections > 0).then_some(now);
         }
     }
 
     /// Records a failure and returns whether the instance should be ejected.
-    pub fn failed(&self, rule: &Ejection) -> bool {
-        let mut record = self.record.lock();
-        record.failures = record.failures.saturating_add(1);
-        record.failures >= rule.failures.max(1) && record.until.is_none_or(|until| until <= Instant::now())
+    pub fn record_failure(&self, rule: &Ejection) -> bool {
+        let mut outlier = self.outlier.lock();
+        outlier.failures = outlier.failures.saturating_add(1);
+        outlier.failures >= rule.failures.max(1) && outlier.ejected_until.is_none_or(|until| until <= Instant::now())
     }
 
     /// Ejects the instance and returns the duration, which grows with each ejection.
     pub fn eject(&self, rule: &Ejection) -> Duration {
-        let mut record = self.record.lock();
-        record.ejections = record.ejections.saturating_add(1);
-        let time = (rule.time * record.ejections).min(MAX_EJECTION_TIME.max(rule.time));
-        (record.failures, record.until) = (0, Some(Instant::now() + time));
+        let mut outlier = self.outlier.lock();
+        outlier.ejections = outlier.ejections.saturating_add(1);
+        let time = (rule.time * outlier.ejections).min(MAX_EJECTION_TIME.max(rule.time));
+        (outlier.failures, outlier.ejected_until) = (0, Some(Instant::now() + time));
         time
     }
 }

@@ -116,7 +116,7 @@ pub enum JwtMatch {
 impl Providers {
     /// Returns an authenticator for the providers that the rules refer to. New providers start
     /// fetching their keys immediately.
-    pub fn of(&self, rules: &Rules) -> JwtAuthenticator {
+    pub fn authenticator_for(&self, rules: &Rules) -> JwtAuthenticator {
         let mut configs: Vec<&Arc<JwtProvider>> = Vec::new();
         for rule in &rules.rules {
             let Verdict::Jwt(rules) = &rule.verdict else { continue };
@@ -126,13 +126,13 @@ impl Providers {
                 }
             }
         }
-        let mut known = self.0.lock();
-        known.retain(|provider| provider.strong_count() > 0);
+        let mut live_providers = self.0.lock();
+        live_providers.retain(|provider| provider.strong_count() > 0);
         let provider = |config: &Arc<JwtProvider>| {
-            let found = known.iter().filter_map(Weak::upgrade).find(|provider| provider.config == *config);
+            let found = live_providers.iter().filter_map(Weak::upgrade).find(|provider| provider.config == *config);
             found.unwrap_or_else(|| {
                 let provider = Provider::new(config);
-                known.push(Arc::downgrade(&provider));
+                live_providers.push(Arc::downgrade(&provider));
                 provider
             })
         };
@@ -159,16 +159,17 @@ fn trusted_cas(keys: &RemoteKeys) -> Result<String, ProviderError> {
 }
 
 /// Converts a duration from a config entry. Negative values become zero.
-fn time(nanos: Nanos) -> Duration {
+fn to_duration(nanos: Nanos) -> Duration {
     Duration::from_nanos(u64::try_from(nanos.0.0).unwrap_or(0))
 }
 
 fn retries(policy: &KeyRetries) -> Retries {
     let default = Retries::default();
-    let or = |given: Option<Nanos>, default| given.map(time).filter(|given| !given.is_zero()).unwrap_or(default);
+    let interval_or =
+        |given: Option<Nanos>, default| given.map(to_duration).filter(|given| !given.is_zero()).unwrap_or(default);
     let backoff = policy.retry_policy_back_off.as_ref();
-    let base_interval = or(backoff.map(|backoff| backoff.base_interval), default.initial_backoff);
-    let max_interval = or(backoff.map(|backoff| backoff.max_interval), default.max_backoff.max(base_interval));
+    let base_interval = interval_or(backoff.map(|backoff| backoff.base_interval), default.initial_backoff);
+    let max_interval = interval_or(backoff.map(|backoff| backoff.max_interval), default.max_backoff.max(base_interval));
     Retries {
         attempts: u32::try_from(policy.num_retries).unwrap_or(0),
         initial_backoff: base_interval,
@@ -176,7 +177,7 @@ fn retries(policy: &KeyRetries) -> Retries {
     }
 }
 
-fn source(keys: Option<&KeySet>) -> Result<KeySource, ProviderError> {
+fn key_source(keys: Option<&KeySet>) -> Result<KeySource, ProviderError> {
     match keys {
         Some(KeySet { local: Some(local), .. }) if !local.filename.is_empty() => {
             Ok(KeySource::Inline(file::read(&local.filename)?))
@@ -185,9 +186,13 @@ fn source(keys: Option<&KeySet>) -> Result<KeySource, ProviderError> {
         Some(KeySet { remote: Some(remote), .. }) => Ok(KeySource::Url {
             url: remote.uri.clone(),
             ca: trusted_cas(remote)?,
-            connect: remote.jwks_cluster.as_ref().map(|cluster| time(cluster.connect_timeout)).unwrap_or_default(),
+            connect: remote
+                .jwks_cluster
+                .as_ref()
+                .map(|cluster| to_duration(cluster.connect_timeout))
+                .unwrap_or_default(),
             timeout: Duration::from_millis(u64::try_from(remote.request_timeout_ms).unwrap_or(0)),
-            cache_ttl: time(remote.cache_duration),
+            cache_ttl: to_duration(remote.cache_duration),
             retries: remote.retry_policy.as_ref().map(retries).unwrap_or_default(),
         }),
         _ => Err(ProviderError::NoJwks),
@@ -198,16 +203,16 @@ impl Provider {
     fn new(config: &Arc<JwtProvider>) -> Arc<Provider> {
         let skew = Duration::from_secs(u64::try_from(config.clock_skew_seconds).unwrap_or(0));
         let cache_size = config.cache_config.as_ref().and_then(|cache| usize::try_from(cache.size).ok()).unwrap_or(0);
-        let issuer = source(config.json_web_key_set.as_ref())
+        let issuer = key_source(config.json_web_key_set.as_ref())
             .and_then(|keys| Ok(Issuer::new(&keys, &config.issuer, &config.audiences, skew, cache_size)?));
         let provider = Arc::new(Provider { config: config.clone(), issuer });
-        let early = provider.clone();
+        let prefetched = provider.clone();
         tokio::spawn(async move {
             let report = |error: &dyn std::error::Error| {
-                let provider = early.config.name.as_str();
+                let provider = prefetched.config.name.as_str();
                 tracing::error!(target: "proxy", provider, %error, "failed to load JWKS, rejecting the provider's tokens");
             };
-            match &early.issuer {
+            match &prefetched.issuer {
                 Ok(issuer) => issuer.refresh().await.unwrap_or_else(|error| report(&error)),
                 Err(error) => report(error),
             }
@@ -340,8 +345,8 @@ impl JwtResults {
             let Ok(name) = HeaderName::from_bytes(forwarding.header_name.as_bytes()) else { continue };
             remove_with_aliases(headers, &name);
             let Ok(VerifiedJwt { payload, .. }) = result else { continue };
-            let missing = if forwarding.pad_forward_payload_header { (4 - payload.len() % 4) % 4 } else { 0 };
-            if let Ok(value) = HeaderValue::from_str(&format!("{payload}{}", "=".repeat(missing))) {
+            let padding = if forwarding.pad_forward_payload_header { (4 - payload.len() % 4) % 4 } else { 0 };
+            if let Ok(value) = HeaderValue::from_str(&format!("{payload}{}", "=".repeat(padding))) {
                 headers.insert(name, value);
             }
         }

@@ -57,19 +57,19 @@ pub struct VirtualListeners {
 impl VirtualListeners {
     /// Indexes the listeners that have no socket.
     pub fn new<'a>(passthrough: bool, all: impl Iterator<Item = &'a Listener>) -> VirtualListeners {
-        let mut found = VirtualListeners { passthrough, ..VirtualListeners::default() };
+        let mut index = VirtualListeners { passthrough, ..VirtualListeners::default() };
         for listener in all {
-            let now = || listener.state.subscribe();
+            let subscribe = || listener.state.subscribe();
             match &listener.policy().config.bind {
                 Bind::Redirected(addresses) => {
-                    found.listeners.extend(addresses.iter().map(|address| (*address, now())));
+                    index.listeners.extend(addresses.iter().map(|address| (*address, subscribe())));
                 }
-                Bind::Sni(names) => names.iter().for_each(|name| *found.by_name.entry(name) = Some(now())),
-                Bind::Port(port) => drop(found.ports.insert(*port, now())),
+                Bind::Sni(names) => names.iter().for_each(|name| *index.by_name.entry(name) = Some(subscribe())),
+                Bind::Port(port) => drop(index.ports.insert(*port, subscribe())),
                 Bind::Tcp(_) | Bind::Unix(..) => {}
             }
         }
-        found
+        index
     }
 
     /// Returns the listener for a redirected connection with this original destination.
@@ -84,12 +84,12 @@ impl Listener {
     /// listener.
     pub fn start(shared: Arc<Shared>, policy: Policy, alive: mpsc::Sender<()>, is_outbound: bool) -> Listener {
         let has_socket = matches!(policy.config.bind, Bind::Tcp(_) | Bind::Unix(..));
-        let (now, receiver) = watch::channel(ListenerState { phase: Phase::Open, policy: Arc::new(policy) });
+        let (state_tx, receiver) = watch::channel(ListenerState { phase: Phase::Open, policy: Arc::new(policy) });
         let (sender, bound) = watch::channel((!has_socket).then_some(None));
         if has_socket {
             tokio::spawn(run(shared, receiver, sender, alive, is_outbound));
         }
-        Listener { state: now, bound }
+        Listener { state: state_tx, bound }
     }
 
     /// Returns the current policy.
@@ -105,15 +105,15 @@ impl Listener {
     }
 
     /// Replaces the policy, including for open connections.
-    pub fn change(&self, policy: Policy) {
-        self.state.send_modify(|now| now.policy = Arc::new(policy));
+    pub fn set_policy(&self, policy: Policy) {
+        self.state.send_modify(|state| state.policy = Arc::new(policy));
     }
 
     /// Advances the listener to a later shutdown phase.
-    pub fn end(&self, phase: Phase) {
-        self.state.send_if_modified(|now| {
-            let changes = now.phase < phase;
-            now.phase = now.phase.max(phase);
+    pub fn advance_to(&self, phase: Phase) {
+        self.state.send_if_modified(|state| {
+            let changes = state.phase < phase;
+            state.phase = state.phase.max(phase);
             changes
         });
     }
@@ -121,13 +121,13 @@ impl Listener {
 
 async fn run(
     shared: Arc<Shared>,
-    mut now: watch::Receiver<ListenerState>,
+    mut state: watch::Receiver<ListenerState>,
     bound: watch::Sender<Bound>,
     alive: mpsc::Sender<()>,
     is_outbound: bool,
 ) {
-    let config = now.borrow().policy.config.clone();
-    let is_over = |now: &ListenerState| now.phase != Phase::Open;
+    let config = state.borrow().policy.config.clone();
+    let is_over = |state: &ListenerState| state.phase != Phase::Open;
     let mut logged = false;
     let socket = loop {
         match bind(&config.bind) {
@@ -145,7 +145,7 @@ async fn run(
             Err(_) => {}
         }
         tokio::select! {
-            _ = now.wait_for(is_over) => return,
+            _ = state.wait_for(is_over) => return,
             () = sleep(RETRY_BACKOFF) => {}
         }
     };
@@ -155,10 +155,10 @@ async fn run(
     };
     bound.send_replace(Some(address));
     let limiter = Arc::new(ConnectionLimiter::default());
-    let mut open = now.clone();
+    let mut phase_rx = state.clone();
     loop {
         let accepted = tokio::select! {
-            _ = open.wait_for(is_over) => break,
+            _ = phase_rx.wait_for(is_over) => break,
             accepted = accept(&socket) => accepted,
         };
         let (raw, from) = match accepted {
@@ -171,33 +171,33 @@ async fn run(
                 continue;
             }
         };
-        let policy = now.borrow().policy.clone();
+        let policy = state.borrow().policy.clone();
         let max_connections =
             if policy.config.max_connections == 0 { DEFAULT_MAX_CONNECTIONS } else { policy.config.max_connections };
-        let Some(permit) = limiter.take(from, max_connections) else {
+        let Some(permit) = limiter.try_acquire(from, max_connections) else {
             limits::PROXY_CONNECTIONS.exceeded();
             continue;
         };
         let name = from.map_or_else(|| "unix socket".to_owned(), |address| address.to_string());
         let virtual_listeners = shared.virtual_listeners.load();
         let original_dst = if is_outbound || !virtual_listeners.ports.is_empty() { raw.original_dst() } else { None };
-        let found = original_dst.and_then(|to| virtual_listeners.find(is_outbound, to));
-        if is_outbound && found.is_none() && (original_dst.is_none() || !virtual_listeners.passthrough) {
+        let virtual_listener = original_dst.and_then(|to| virtual_listeners.find(is_outbound, to));
+        if is_outbound && virtual_listener.is_none() && (original_dst.is_none() || !virtual_listeners.passthrough) {
             tracing::debug!(target: "proxy", proxy = &*shared.name, from = name, "closing outbound connection without a matching original destination");
             continue;
         }
-        let now = found.unwrap_or(&now);
+        let state = virtual_listener.unwrap_or(&state);
         let downstream = Downstream {
             shared: shared.clone(),
-            listener: now.borrow().policy.config.name.as_str().into(),
-            state: now.clone(),
+            listener: state.borrow().policy.config.name.as_str().into(),
+            state: state.clone(),
             address: from,
             caller: None,
             name: name.into(),
             _alive: alive.clone(),
         };
         let limiter = limiter.clone();
-        let passthrough = original_dst.filter(|_| is_outbound && found.is_none());
+        let passthrough = original_dst.filter(|_| is_outbound && virtual_listener.is_none());
         tokio::spawn(async move {
             match passthrough {
                 Some(to) => proxy_passthrough(downstream, raw, to).await,
@@ -245,7 +245,7 @@ fn bind(target: &Bind) -> io::Result<Socket> {
 /// name any file of this user.
 fn remove_socket(path: &Path) -> io::Result<()> {
     match std::fs::symlink_metadata(path) {
-        Ok(found) if !found.file_type().is_socket() => Err(io::ErrorKind::AlreadyExists.into()),
+        Ok(metadata) if !metadata.file_type().is_socket() => Err(io::ErrorKind::AlreadyExists.into()),
         Ok(_) => std::fs::remove_file(path),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),

@@ -96,20 +96,20 @@ impl StringMatcher {
 
     /// Compiles a path condition. `interpret` is applied to its literal value, as it is to request
     /// paths.
-    fn of_path(
+    fn from_path_match(
         path: &PathMatch,
         ignore_case: bool,
-        read: fn(&str) -> Cow<'_, str>,
+        interpret: fn(&str) -> Cow<'_, str>,
     ) -> Result<StringMatcher, MatchError> {
         Ok(match path {
             PathMatch::Any => StringMatcher::Any,
-            PathMatch::Exact(text) => StringMatcher::Exact(read(text).into_owned()).folded(ignore_case),
-            PathMatch::Prefix(text) => StringMatcher::Prefix(read(text).into_owned()).folded(ignore_case),
+            PathMatch::Exact(text) => StringMatcher::Exact(interpret(text).into_owned()).folded(ignore_case),
+            PathMatch::Prefix(text) => StringMatcher::Prefix(interpret(text).into_owned()).folded(ignore_case),
             PathMatch::Regex(text) => StringMatcher::regex(text, ignore_case)?,
         })
     }
 
-    fn of_value(value: &ValueMatch, ignore_case: bool) -> Result<StringMatcher, MatchError> {
+    fn from_value_match(value: &ValueMatch, ignore_case: bool) -> Result<StringMatcher, MatchError> {
         Ok(match value {
             ValueMatch::Present => StringMatcher::Any,
             ValueMatch::Exact(text) => StringMatcher::Exact(text.clone()).folded(ignore_case),
@@ -133,11 +133,11 @@ impl StringMatcher {
     }
 
     /// Returns the length of the matched prefix, which a rewrite replaces.
-    fn matched(&self) -> Option<usize> {
+    fn matched_len(&self) -> Option<usize> {
         match self {
             StringMatcher::Any => Some(0),
             StringMatcher::Exact(text) | StringMatcher::Prefix(text) => Some(text.len()),
-            StringMatcher::Folded(text) => text.matched(),
+            StringMatcher::Folded(text) => text.matched_len(),
             _ => None,
         }
     }
@@ -145,7 +145,7 @@ impl StringMatcher {
 
 impl<N> Field<N> {
     fn new(name: N, field: &FieldMatch) -> Result<Field<N>, MatchError> {
-        let value = StringMatcher::of_value(&field.value, field.ignore_case)?;
+        let value = StringMatcher::from_value_match(&field.value, field.ignore_case)?;
         Ok(Field { name, value, invert: field.invert, repeat_mode: RepeatMode::Joined })
     }
 
@@ -161,7 +161,7 @@ impl<N> Field<N> {
 impl Field<HeaderName> {
     /// Returns whether a request meets the condition. In a permission, a header that swaps `-` and
     /// `_` in its name can trigger a deny or prevent an allow, but never the reverse.
-    fn is_in(&self, head: &Parts) -> bool {
+    fn matches_request(&self, head: &Parts) -> bool {
         match (self.repeat_mode, self.invert) {
             (RepeatMode::Joined, _) => self.matches_exact_name(head),
             // The condition belongs to a deny.
@@ -193,11 +193,11 @@ impl Field<HeaderName> {
         };
         let fits = |text: &str| self.value.matches(text);
         let mut lines = head.headers.get_all(&self.name).iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
-        let found = match self.repeat_mode {
+        let is_match = match self.repeat_mode {
             RepeatMode::Every => fits(all) && lines.all(|line| fits(&line)),
             _ => fits(all) || lines.any(|line| fits(&line) || line.split(',').any(|part| fits(part.trim()))),
         };
-        found != self.invert
+        is_match != self.invert
     }
 }
 
@@ -206,13 +206,14 @@ impl Matcher {
     ///
     /// # Errors
     /// Returns the errors of [`Matcher::new`].
-    pub fn of(permission: &Permission) -> Result<Matcher, MatchError> {
+    pub fn from_permission(permission: &Permission) -> Result<Matcher, MatchError> {
         let mut matcher = Matcher::new(&permission.matches)?;
         let RequestMatch { path, ignore_case, .. } = &permission.matches;
         let is_encoded = matches!(path, PathMatch::Exact(text) | PathMatch::Prefix(text) if text.contains('%'));
         if is_encoded && permission.action == Action::Deny {
-            let decoded =
-                StringMatcher::of_path(path, *ignore_case, |text| percent_decode_str(text).decode_utf8_lossy())?;
+            let decoded = StringMatcher::from_path_match(path, *ignore_case, |text| {
+                percent_decode_str(text).decode_utf8_lossy()
+            })?;
             matcher.decoded_path = Some(decoded);
         }
         for (field, condition) in matcher.headers.iter_mut().zip(&permission.matches.headers) {
@@ -235,10 +236,10 @@ impl Matcher {
         let method = |name: &String| {
             Method::from_bytes(name.to_ascii_uppercase().as_bytes()).map_err(|_| MatchError::Method(name.clone()))
         };
-        let path = StringMatcher::of_path(&criteria.path, criteria.ignore_case, |text| text.into())?;
+        let path = StringMatcher::from_path_match(&criteria.path, criteria.ignore_case, |text| text.into())?;
         let interpreted = |interpret| match &path {
             StringMatcher::Regex(_) => Ok(path.clone()),
-            _ => StringMatcher::of_path(&criteria.path, criteria.ignore_case, interpret),
+            _ => StringMatcher::from_path_match(&criteria.path, criteria.ignore_case, interpret),
         };
         Ok(Matcher {
             interpreted_paths: INTERPRETATIONS.into_iter().map(interpreted).collect::<Result<_, _>>()?,
@@ -267,13 +268,13 @@ impl Matcher {
 
     fn matches_rest(&self, head: &Parts) -> bool {
         (self.methods.is_empty() || self.methods.contains(&head.method))
-            && self.headers.iter().all(|field| field.is_in(head))
+            && self.headers.iter().all(|field| field.matches_request(head))
             && self.query.iter().all(|field| field.matches(parameter(&head.uri, &field.name)))
     }
 
     /// Returns the number of bytes of the path that a rewrite replaces.
-    pub fn matched(&self) -> Option<usize> {
-        self.path.matched()
+    pub fn matched_len(&self) -> Option<usize> {
+        self.path.matched_len()
     }
 }
 
@@ -343,17 +344,17 @@ pub fn loose(path: &str) -> Cow<'_, str> {
         return Cow::Borrowed(path);
     }
     let decoded = percent_decode_str(path).decode_utf8_lossy();
-    let mut read = String::with_capacity(decoded.len());
+    let mut merged = String::with_capacity(decoded.len());
     for segment in decoded.split(['/', '\\']) {
         let name = segment.split(';').next().unwrap_or_default();
         if !name.is_empty() {
-            read.extend(["/", name]);
+            merged.extend(["/", name]);
         }
     }
-    if read.is_empty() || decoded.ends_with(['/', '\\']) {
-        read.push('/');
+    if merged.is_empty() || decoded.ends_with(['/', '\\']) {
+        merged.push('/');
     }
-    Cow::Owned(normalize_path(&read).into_owned())
+    Cow::Owned(normalize_path(&merged).into_owned())
 }
 
 /// Returns the path that Envoy gives to intentions: it unescapes slashes, removes dot segments, and
@@ -378,9 +379,9 @@ fn decoded(path: &str) -> Cow<'_, str> {
 pub fn unescape_slashes(path: &str) -> Cow<'_, str> {
     let forms = [("%2F", "/"), ("%2f", "/"), ("%5C", "\\"), ("%5c", "\\")];
     let mut plain = Cow::Borrowed(path);
-    for (number, slash) in forms {
-        if plain.contains(number) {
-            plain = plain.replace(number, slash).into();
+    for (escape, slash) in forms {
+        if plain.contains(escape) {
+            plain = plain.replace(escape, slash).into();
         }
     }
     plain
@@ -388,18 +389,18 @@ pub fn unescape_slashes(path: &str) -> Cow<'_, str> {
 
 /// Merges consecutive slashes.
 pub fn merge_slashes(path: &str) -> String {
-    let mut one = String::with_capacity(path.len());
-    one.extend(
+    let mut merged = String::with_capacity(path.len());
+    merged.extend(
         path.chars()
             .scan('\0', |before, now| Some((std::mem::replace(before, now), now)))
             .filter_map(|(before, now)| (before != '/' || now != '/').then_some(now)),
     );
-    one
+    merged
 }
 
 /// Decodes percent-encoded unreserved characters: letters, digits, `-`, `.`, `_` and `~`.
 fn decode_unreserved(path: &str) -> Cow<'_, str> {
-    let number = |at: usize| {
+    let unreserved_at = |at: usize| {
         let digits = path.get(at + 1..at + 3)?;
         let byte = u8::from_str_radix(digits, 16).ok()?;
         (byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)).then_some(char::from(byte))
@@ -407,7 +408,7 @@ fn decode_unreserved(path: &str) -> Cow<'_, str> {
     let mut rest = 0;
     let mut text = String::new();
     for (at, _) in path.match_indices('%') {
-        if let Some(letter) = number(at) {
+        if let Some(letter) = unreserved_at(at) {
             text.push_str(&path[rest..at]);
             text.push(letter);
             rest = at + 3;

@@ -33,9 +33,9 @@ impl<T> HostMap<T> {
     /// patterns win.
     pub fn find(&self, name: &str) -> Option<&T> {
         let dots = || name.match_indices('.').map(|(at, _)| at).filter(|_| name.len() <= MAX_HOST_BYTES);
-        let by_end = || dots().find_map(|at| self.0.get(&format!("*{}", &name[at..])));
-        let by_beginning = || dots().rev().find_map(|at| self.0.get(&format!("{}.*", &name[..at])));
-        self.0.get(name).or_else(by_end).or_else(by_beginning).or_else(|| self.0.get(ANY))
+        let by_suffix = || dots().find_map(|at| self.0.get(&format!("*{}", &name[at..])));
+        let by_prefix = || dots().rev().find_map(|at| self.0.get(&format!("{}.*", &name[..at])));
+        self.0.get(name).or_else(by_suffix).or_else(by_prefix).or_else(|| self.0.get(ANY))
     }
 }
 

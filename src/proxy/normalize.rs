@@ -19,7 +19,7 @@ pub struct Normalizer {
     pub sanitize_xfcc: bool,
     /// The listener accepts mesh connections and enforces intentions.
     pub from_mesh: bool,
-    merges: bool,
+    merges_slashes: bool,
     slashes: Slashes,
     underscores: Underscores,
 }
@@ -72,12 +72,12 @@ impl Normalizer {
 
     /// Converts the settings of the `mesh` entry. By default, only the path is normalized.
     fn new(settings: Option<&Normalization>) -> Normalizer {
-        let action = |of: fn(&Normalization) -> &String| settings.map(of).map_or("", String::as_str);
+        let action = |field: fn(&Normalization) -> &String| settings.map(field).map_or("", String::as_str);
         Normalizer {
             literal: settings.is_some_and(|settings| settings.insecure_disable_path_normalization),
             sanitize_xfcc: false,
             from_mesh: false,
-            merges: settings.is_some_and(|settings| settings.merge_slashes),
+            merges_slashes: settings.is_some_and(|settings| settings.merge_slashes),
             slashes: match action(|settings| &settings.path_with_escaped_slashes_action) {
                 "REJECT_REQUEST" => Slashes::Reject,
                 "UNESCAPE_AND_REDIRECT" => Slashes::Redirect,
@@ -121,19 +121,19 @@ impl Normalizer {
             return reject(StatusCode::BAD_REQUEST, "The path contains a NUL byte");
         }
         if !self.literal
-            && let Cow::Owned(short) = normalize_path(&path)
+            && let Cow::Owned(normalized) = normalize_path(&path)
         {
             // In `/a%2Fb/../c`, the segment that `..` removes depends on when `%2F` is decoded.
-            if self.from_mesh && envoy_normalized(&path) != envoy_normalized(&short) {
+            if self.from_mesh && envoy_normalized(&path) != envoy_normalized(&normalized) {
                 return reject(StatusCode::BAD_REQUEST, "The path is ambiguous");
             }
-            path = short.into();
+            path = normalized.into();
         }
-        if self.merges && path.contains("//") {
+        if self.merges_slashes && path.contains("//") {
             path = merge_slashes(&path).into();
         }
         if let Cow::Owned(path) = path {
-            replace(head, path);
+            replace_path(head, path);
         }
         if is_unescaped && self.slashes == Slashes::Redirect {
             return reject(StatusCode::TEMPORARY_REDIRECT, "Redirecting to the normalized path");
@@ -142,7 +142,7 @@ impl Normalizer {
     }
 }
 
-fn replace(head: &mut Parts, path: String) {
+fn replace_path(head: &mut Parts, path: String) {
     let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     let mut parts = std::mem::take(&mut head.uri).into_parts();
     parts.path_and_query = PathAndQuery::try_from(path + &query).ok();
@@ -184,10 +184,10 @@ mod tests {
             (slashes("UNESCAPE_AND_FORWARD"), "/a%5C..%2Fadmin", Ok(()), "/admin"),
             (merging("UNESCAPE_AND_FORWARD"), "/%2Fadmin", Ok(()), "/admin"),
         ];
-        for (settings, path, expected, seen) in cases {
+        for (settings, path, expected, normalized_path) in cases {
             let mut head = Request::builder().uri(path).body(()).expect("a request").into_parts().0;
             let read = normalizer(settings.clone()).normalize(&mut head).map_err(|rejection| rejection.status.as_u16());
-            assert_eq!((read, head.uri.to_string().as_str()), (expected, seen), "{settings} {path}");
+            assert_eq!((read, head.uri.to_string().as_str()), (expected, normalized_path), "{settings} {path}");
         }
     }
 

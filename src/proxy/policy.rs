@@ -41,7 +41,7 @@ pub struct Policy {
     /// Request normalization.
     pub normalizer: Normalizer,
     /// JWT providers that the rules refer to.
-    pub tokens: JwtAuthenticator,
+    pub jwt_authenticator: JwtAuthenticator,
     /// Listener-specific credentials, if any.
     pub credentials: Option<Arc<Credentials>>,
     /// TLS termination for clients outside the mesh, or the error that prevents it.
@@ -124,7 +124,7 @@ impl Route {
             [] | [Split { cumulative_weight: 0, .. }] => None,
             [only] => Some(only),
             all => {
-                let offset = self.rng.even(all.last().map_or(0, |last| last.cumulative_weight).max(1));
+                let offset = self.rng.evenly_spread(all.last().map_or(0, |last| last.cumulative_weight).max(1));
                 all.iter().find(|split| offset < split.cumulative_weight)
             }
         }
@@ -143,17 +143,19 @@ impl Policy {
     ) -> Policy {
         let seed = shared.rng.random(u64::MAX);
         let route = |route: &model::Route| {
-            let ready = Route::new(route, clusters, seed);
-            ready
+            let compiled = Route::new(route, clusters, seed);
+            compiled
                 .inspect_err(
                     |error| tracing::error!(target: "proxy", listener = config.name, %error, "skipping invalid route"),
                 )
                 .ok()
         };
         let normalizer = normalizer_for(config, state);
-        let (authorizer, tokens) = match &config.accept {
+        let (authorizer, jwt_authenticator) = match &config.accept {
             Accept::Plain | Accept::SameHost | Accept::Tls(_) | Accept::BySni => (None, JwtAuthenticator::default()),
-            Accept::Mesh(rules) => (Some(Authorizer::new(rules, normalizer.literal)), shared.providers.of(rules)),
+            Accept::Mesh(rules) => {
+                (Some(Authorizer::new(rules, normalizer.literal)), shared.providers.authenticator_for(rules))
+            }
         };
         let terminator = match &config.accept {
             Accept::Tls(tls) => Some(TlsTerminator::new(
@@ -176,7 +178,7 @@ impl Policy {
             config: config.clone(),
             authorizer,
             normalizer,
-            tokens,
+            jwt_authenticator,
             credentials,
             terminator,
             routes,
@@ -244,18 +246,18 @@ fn credentials(
     state: &model::ProxyState,
 ) -> Option<Arc<Credentials>> {
     let (identity, tls) = (config.identity.as_ref()?, tls(state));
-    let held = before.and_then(|before| before.credentials.clone());
-    let is_same = |held: &Arc<Credentials>| held.tls == tls;
-    if held.as_ref().is_some_and(is_same)
+    let previous = before.and_then(|before| before.credentials.clone());
+    let is_same = |previous: &Arc<Credentials>| previous.tls == tls;
+    if previous.as_ref().is_some_and(is_same)
         && before.is_some_and(|before| before.config.identity.as_ref() == Some(identity))
     {
-        return held;
+        return previous;
     }
     match Credentials::new(identity, tls) {
         Ok(credentials) => Some(Arc::new(credentials)),
         Err(error) => {
             tracing::error!(target: "proxy", listener = config.name, %error, "ignoring invalid certificate");
-            held
+            previous
         }
     }
 }

@@ -69,7 +69,7 @@ impl Proxy {
     /// the load balancers.
     pub fn start(name: &str, state: watch::Receiver<Arc<ProxyState>>, seed: u64) -> Proxy {
         let (stop, phase) = watch::channel(Phase::Open);
-        let (published, status) = watch::channel(Status::default());
+        let (status_tx, status) = watch::channel(Status::default());
         let shared = Arc::new(Shared {
             name: name.into(),
             credentials: SharedCredentials::default(),
@@ -85,7 +85,7 @@ impl Proxy {
             clusters: Clusters::new(),
             listeners: HashMap::new(),
             draining: Vec::new(),
-            published,
+            status_tx,
         };
         let span = tracing::error_span!(target: "proxy", "proxy", proxy = name);
         Proxy { stop, status, task: tokio::spawn(worker.run(state, phase).instrument(span)) }
@@ -129,25 +129,25 @@ struct Worker {
     listeners: HashMap<Bind, Listener>,
     /// Removed listeners, each with its drain deadline.
     draining: Vec<(Instant, Listener)>,
-    published: watch::Sender<Status>,
+    status_tx: watch::Sender<Status>,
 }
 
 impl Worker {
     async fn run(mut self, mut state: watch::Receiver<Arc<ProxyState>>, mut phase: watch::Receiver<Phase>) {
-        let (alive, mut last) = mpsc::channel::<()>(1);
-        let (changed, mut bound) = mpsc::channel::<()>(1);
+        let (alive, mut alive_rx) = mpsc::channel::<()>(1);
+        let (bound_tx, mut bound_rx) = mpsc::channel::<()>(1);
         let mut sweep = interval(SWEEP_INTERVAL);
         state.mark_changed();
-        let (mut followed, mut applied) = (true, Arc::default());
+        let (mut has_sender, mut applied) = (true, Arc::default());
         loop {
             tokio::select! {
-                change = state.changed(), if followed => {
+                change = state.changed(), if has_sender => {
                     // If the sender is gone, the last configuration stays in effect.
-                    followed = change.is_ok();
+                    has_sender = change.is_ok();
                     applied = state.borrow_and_update().clone();
-                    self.apply(&applied, &alive, &changed);
+                    self.apply(&applied, &alive, &bound_tx);
                 }
-                _ = bound.recv() => {}
+                _ = bound_rx.recv() => {}
                 _ = sweep.tick() => {
                     self.clusters.values().for_each(|cluster| cluster.sweep());
                     self.listeners.values().for_each(Listener::refresh);
@@ -158,17 +158,17 @@ impl Worker {
             self.publish(&applied);
         }
         drop(alive);
-        self.listeners.values().for_each(|listener| listener.end(Phase::Draining));
+        self.listeners.values().for_each(|listener| listener.advance_to(Phase::Draining));
         tokio::select! {
             // Nothing is ever sent: `recv` returns when the last connection drops its sender.
-            _ = last.recv() => {}
+            _ = alive_rx.recv() => {}
             _ = phase.wait_for(|phase| *phase == Phase::Closed) => {}
         }
     }
 
     /// Applies a configuration. Clusters are updated before the listeners that route to them, so no
     /// request sees a missing cluster.
-    fn apply(&mut self, state: &ProxyState, alive: &mpsc::Sender<()>, changed: &mpsc::Sender<()>) {
+    fn apply(&mut self, state: &ProxyState, alive: &mpsc::Sender<()>, bound_tx: &mpsc::Sender<()>) {
         self.update_credentials(state.identity.as_ref(), policy::tls(state));
         let seed = || self.shared.rng.random(u64::MAX);
         let cluster = |(name, config): (&String, _)| {
@@ -184,14 +184,16 @@ impl Worker {
         self.clusters = state.clusters.iter().map(cluster).collect();
         let outbound = state.outbound.as_ref().map(outbound);
         for config in state.listeners.iter().chain(&outbound) {
-            let ready = |before: Option<&Policy>| Policy::new(config, before, &self.clusters, &self.shared, state);
+            let compile_policy =
+                |before: Option<&Policy>| Policy::new(config, before, &self.clusters, &self.shared, state);
             match self.listeners.get(&config.bind) {
                 Some(listener) if listener.policy().is_current(config, &self.clusters, state) => {}
-                Some(listener) => listener.change(ready(Some(&listener.policy()))),
+                Some(listener) => listener.set_policy(compile_policy(Some(&listener.policy()))),
                 None => {
                     let is_outbound = outbound.as_ref().is_some_and(|outbound| Arc::ptr_eq(outbound, config));
-                    let listener = Listener::start(self.shared.clone(), ready(None), alive.clone(), is_outbound);
-                    let (mut bound, changed) = (listener.bound.clone(), changed.clone());
+                    let listener =
+                        Listener::start(self.shared.clone(), compile_policy(None), alive.clone(), is_outbound);
+                    let (mut bound, changed) = (listener.bound.clone(), bound_tx.clone());
                     tokio::spawn(async move {
                         if bound.changed().await.is_ok() {
                             let _ = changed.try_send(());
@@ -202,10 +204,10 @@ impl Worker {
             }
         }
         let configured: HashSet<&Bind> = state.listeners.iter().chain(&outbound).map(|config| &config.bind).collect();
-        let gone = self.listeners.extract_if(|bind, _| !configured.contains(bind));
+        let removed = self.listeners.extract_if(|bind, _| !configured.contains(bind));
         let until = Instant::now() + DRAIN_TIMEOUT;
-        self.draining.extend(gone.map(|(_, listener)| (until, listener)));
-        self.draining.iter().for_each(|(_, listener)| listener.end(Phase::Draining));
+        self.draining.extend(removed.map(|(_, listener)| (until, listener)));
+        self.draining.iter().for_each(|(_, listener)| listener.advance_to(Phase::Draining));
         let passthrough = state.outbound.is_some_and(|outbound| outbound.passthrough);
         self.shared.virtual_listeners.store(Arc::new(VirtualListeners::new(passthrough, self.listeners.values())));
     }
@@ -213,7 +215,7 @@ impl Worker {
     /// Installs a new certificate. If it is invalid, the previous one stays in use.
     fn update_credentials(&mut self, identity: Option<&Arc<Identity>>, tls: MeshTls) {
         if self.identity.as_ref() == identity
-            && self.shared.credentials.load().as_ref().is_none_or(|own| own.tls == tls)
+            && self.shared.credentials.load().as_ref().is_none_or(|current| current.tls == tls)
         {
             return;
         }
@@ -235,10 +237,10 @@ impl Worker {
             Some((listener.policy().config.name.clone(), bound))
         };
         let (applied, listening) = (applied.clone(), self.listeners.values().filter_map(open).collect());
-        self.published.send_if_modified(|now| {
-            let is_other = now.listening != listening || !Arc::ptr_eq(&now.applied, &applied);
-            *now = Status { applied, listening };
-            is_other
+        self.status_tx.send_if_modified(|status| {
+            let is_modified = status.listening != listening || !Arc::ptr_eq(&status.applied, &applied);
+            *status = Status { applied, listening };
+            is_modified
         });
     }
 }

@@ -45,15 +45,20 @@ struct CompiledPermission {
     requirement: Option<JwtRequirement>,
     /// For an allow with a JWT requirement, matches the requests to deny if they have no token. It
     /// matches as broadly as a deny.
-    guarded: Option<Matcher>,
+    token_guard: Option<Matcher>,
 }
 
 impl CompiledPermission {
     fn new(permission: &Permission, requirement: Option<&JwtRequirement>) -> Result<CompiledPermission, MatchError> {
         let action = permission.action;
-        let as_deny = || Matcher::of(&Permission { action: Action::Deny, ..permission.clone() });
-        let guarded = (action == Action::Allow && requirement.is_some()).then(as_deny).transpose()?;
-        Ok(CompiledPermission { action, matcher: Matcher::of(permission)?, requirement: requirement.cloned(), guarded })
+        let as_deny = || Matcher::from_permission(&Permission { action: Action::Deny, ..permission.clone() });
+        let token_guard = (action == Action::Allow && requirement.is_some()).then(as_deny).transpose()?;
+        Ok(CompiledPermission {
+            action,
+            matcher: Matcher::from_permission(permission)?,
+            requirement: requirement.cloned(),
+            token_guard,
+        })
     }
 }
 
@@ -85,9 +90,9 @@ fn first_match(
     let fits = |matcher: &Matcher| {
         path.map_or_else(|| matcher.matches(head), |(index, path)| matcher.matches_interpreted(index, path, head))
     };
-    for CompiledPermission { action, matcher, requirement, guarded } in compiled_permissions {
+    for CompiledPermission { action, matcher, requirement, token_guard } in compiled_permissions {
         let is_match = fits(matcher);
-        if !is_match && !guarded.as_ref().is_some_and(fits) {
+        if !is_match && !token_guard.as_ref().is_some_and(fits) {
             continue;
         }
         match requirement.as_ref().map_or(JwtMatch::Matched, |requirement| jwts.check(requirement)) {
@@ -107,7 +112,7 @@ impl Authorizer {
             CompiledRule {
             name: rule.name.clone(),
             source: rule.source.clone(),
-            verdict: CompiledVerdict::of(&rule.verdict).unwrap_or_else(|error| {
+            verdict: CompiledVerdict::compile(&rule.verdict).unwrap_or_else(|error| {
                 tracing::error!(target: "proxy", rule = %rule.name, %error, "invalid rule, denying all traffic from its source");
                 CompiledVerdict::Always(Action::Deny)
             }),
@@ -148,7 +153,7 @@ impl Authorizer {
         self.decide(caller, |verdict| match verdict {
             CompiledVerdict::Always(action) => (Some(*action), false),
             CompiledVerdict::Requests(compiled_permissions) => (any(compiled_permissions), false),
-            CompiledVerdict::Jwt(_, compiled_permissions, rest) => (any(compiled_permissions).or(*rest), false),
+            CompiledVerdict::Jwt(_, compiled_permissions, fallback) => (any(compiled_permissions).or(*fallback), false),
         })
     }
 
@@ -156,27 +161,33 @@ impl Authorizer {
     /// path.
     pub fn request(&self, caller: &SpiffeId, head: &Parts, jwts: &JwtResults) -> Decision<'_> {
         let head = &*jwts.applied_to(head);
-        let decision = self.request_read(caller, head, None, jwts);
+        let decision = self.decide_for_path(caller, head, None, jwts);
         if !decision.allowed || self.literal {
             return decision;
         }
         let mut others = INTERPRETATIONS.iter().enumerate().filter_map(|(index, interpret)| {
             let Cow::Owned(path) = interpret(head.uri.path()) else { return None };
-            Some(self.request_read(caller, head, Some((index, &path)), jwts))
+            Some(self.decide_for_path(caller, head, Some((index, &path)), jwts))
         });
         others.find(|other| !other.allowed).unwrap_or(decision)
     }
 
-    fn request_read(&self, caller: &SpiffeId, head: &Parts, path: Interpreted<'_>, jwts: &JwtResults) -> Decision<'_> {
+    fn decide_for_path(
+        &self,
+        caller: &SpiffeId,
+        head: &Parts,
+        path: Interpreted<'_>,
+        jwts: &JwtResults,
+    ) -> Decision<'_> {
         self.decide(caller, |verdict| match verdict {
             CompiledVerdict::Always(action) => (Some(*action), false),
             CompiledVerdict::Requests(compiled_permissions) => first_match(compiled_permissions, head, path, jwts),
-            CompiledVerdict::Jwt(requirement, compiled_permissions, rest) => {
+            CompiledVerdict::Jwt(requirement, compiled_permissions, fallback) => {
                 match requirement.as_ref().map_or(JwtMatch::Matched, |requirement| jwts.check(requirement)) {
                     JwtMatch::Missing => (Some(Action::Deny), true),
                     JwtMatch::ClaimMismatch => (Some(Action::Deny), false),
                     JwtMatch::Matched => match first_match(compiled_permissions, head, path, jwts) {
-                        (None, _) => (*rest, false),
+                        (None, _) => (*fallback, false),
                         outcome => outcome,
                     },
                 }
@@ -191,7 +202,7 @@ impl Authorizer {
 }
 
 impl CompiledVerdict {
-    fn of(verdict: &Verdict) -> Result<CompiledVerdict, MatchError> {
+    fn compile(verdict: &Verdict) -> Result<CompiledVerdict, MatchError> {
         Ok(match verdict {
             Verdict::Always(action) => CompiledVerdict::Always(*action),
             Verdict::Requests(permissions) => {
@@ -351,8 +362,8 @@ mod tests {
                 let matches = RequestMatch { headers: vec![field], ..RequestMatch::default() };
                 let rules = vec![rule(Some("web"), Verdict::Requests(vec![Permission { action, matches }]))];
                 let default = if action == Action::Deny { Action::Allow } else { Action::Deny };
-                let decision = Authorizer::new(&Rules { rules, default }, false);
-                let allowed = decision.request(&service("web"), &head, &JwtResults::default()).allowed;
+                let authorizer = Authorizer::new(&Rules { rules, default }, false);
+                let allowed = authorizer.request(&service("web"), &head, &JwtResults::default()).allowed;
                 assert_eq!(allowed == (action == Action::Allow), is_match, "{action:?} {value:?} {invert} {sent:?}");
             }
         }

@@ -18,7 +18,7 @@ impl Rng {
 
     /// Returns a number below `end`, which must not be 0. Even short runs of results are evenly
     /// distributed.
-    pub fn even(&self, end: u64) -> u64 {
+    pub fn evenly_spread(&self, end: u64) -> u64 {
         scale(self.0.fetch_add(STEP, Relaxed), end)
     }
 
@@ -49,7 +49,7 @@ mod tests {
         for seed in [0, 1, 77, u64::MAX] {
             let rng = Rng::new(seed);
             for _ in 0..20 {
-                let low = (0..100).filter(|_| rng.even(100) < 10).count();
+                let low = (0..100).filter(|_| rng.evenly_spread(100) < 10).count();
                 assert!((8..=12).contains(&low), "{low} of 100 with seed {seed}");
             }
         }

@@ -58,10 +58,10 @@ impl Raw {
     #[cfg(target_os = "linux")]
     pub fn original_dst(&self) -> Option<SocketAddr> {
         let Raw::Tcp(stream, _) = self else { return None };
-        let here = stream.local_addr().ok()?;
+        let local_addr = stream.local_addr().ok()?;
         let socket = socket2::SockRef::from(stream);
-        let original = if here.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
-        original.ok()?.as_socket().filter(|original| *original != here)
+        let original = if local_addr.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
+        original.ok()?.as_socket().filter(|original| *original != local_addr)
     }
 
     /// Returns `None`, because transparent proxying needs Linux's netfilter.
@@ -79,12 +79,12 @@ impl Raw {
         let Raw::Tcp(stream, ahead) = self else { return Err(AcceptError::SniOnUnixSocket) };
         let mut hello = Acceptor::default();
         loop {
-            let known = ahead.len();
+            let previous_len = ahead.len();
             ahead.reserve(CLIENT_HELLO_READ_BYTES);
             if stream.read_buf(ahead).await? == 0 {
                 return Err(AcceptError::Closed);
             }
-            let mut new = &ahead[known..];
+            let mut new = &ahead[previous_len..];
             while !new.is_empty() {
                 hello.read_tls(&mut new)?;
             }

@@ -24,7 +24,7 @@ use tribune_types::spiffe::{SpiffeError, SpiffeId};
 ///
 /// # Errors
 /// Returns an error unless the certificate has exactly one valid ID.
-pub fn id_of(certificate: &CertificateDer<'_>) -> Result<SpiffeId, UntrustedPeer> {
+pub fn spiffe_id_of(certificate: &CertificateDer<'_>) -> Result<SpiffeId, UntrustedPeer> {
     Ok(SpiffeId::parse(&peer_uri(certificate)?)?)
 }
 
@@ -38,7 +38,7 @@ pub struct MeshVerifier {
 #[derive(Debug)]
 struct Domain {
     roots: Arc<RootCertStore>,
-    callers: Arc<dyn ClientCertVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
 }
 
 /// The role in which a peer presents its certificate.
@@ -49,9 +49,9 @@ enum Role {
 }
 
 /// Returns the cache key of a presented chain.
-fn digest_of<'a>(side: Role, chain: impl Iterator<Item = &'a [u8]>) -> [u8; 32] {
+fn digest_of<'a>(role: Role, chain: impl Iterator<Item = &'a [u8]>) -> [u8; 32] {
     let mut digest = digest::Context::new(&digest::SHA256);
-    digest.update(&[side as u8]);
+    digest.update(&[role as u8]);
     for certificate in chain {
         digest.update(&(certificate.len() as u64).to_be_bytes());
         digest.update(certificate);
@@ -144,8 +144,8 @@ impl MeshVerifier {
         for (name, texts) in roots {
             let roots = Arc::new(pem::store(&pem::valid_certificates(texts)));
             let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build();
-            let callers = verifier.map_err(|source| RootsError::Invalid { domain: name.clone(), source })?;
-            domains.insert(name.to_ascii_lowercase(), Domain { roots, callers });
+            let client_verifier = verifier.map_err(|source| RootsError::Invalid { domain: name.clone(), source })?;
+            domains.insert(name.to_ascii_lowercase(), Domain { roots, client_verifier });
         }
         if domains.is_empty() {
             Err(RootsError::Empty)
@@ -156,7 +156,7 @@ impl MeshVerifier {
 
     /// Returns the roots of the trust domain in a certificate's SPIFFE ID.
     fn domain_of(&self, certificate: &CertificateDer<'_>) -> Result<&Domain, Error> {
-        let id = id_of(certificate)?;
+        let id = spiffe_id_of(certificate)?;
         let domain = self.domains.get(&id.host.to_ascii_lowercase());
         domain.ok_or_else(|| UntrustedPeer::TrustDomain(id.uri()).into())
     }
@@ -164,14 +164,14 @@ impl MeshVerifier {
     /// Verifies a chain against the roots of its trust domain, unless it is cached.
     fn verify_cached(
         &self,
-        side: Role,
+        role: Role,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
         verify: impl FnOnce(&Domain) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let chain = || std::iter::once(end_entity.as_ref()).chain(intermediates.iter().map(AsRef::as_ref));
-        let digest = digest_of(side, chain());
+        let digest = digest_of(role, chain());
         if !self.cache.contains(&digest, now) {
             verify(self.domain_of(end_entity)?)?;
             self.cache.insert(digest, chain().map(expiry_of).min().unwrap_or(0));
@@ -192,7 +192,7 @@ impl ClientCertVerifier for MeshVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         self.verify_cached(Role::Client, end_entity, intermediates, now, |domain| {
-            domain.callers.verify_client_cert(end_entity, intermediates, now).map(drop)
+            domain.client_verifier.verify_client_cert(end_entity, intermediates, now).map(drop)
         })?;
         Ok(ClientCertVerified::assertion())
     }
@@ -277,22 +277,22 @@ mod tests {
     fn cached_chain_is_still_checked_for_expiry_and_role() {
         let ca = TestCa::new(DOMAIN);
         let identity = ca.identity("web");
-        let trust = MeshVerifier::new(&identity.roots).expect("roots");
+        let verifier = MeshVerifier::new(&identity.roots).expect("roots");
         let (leaf, now) = (leaf_of(&identity), UnixTime::now());
         let hour = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs() + 3700));
         for _ in 0..2 {
-            trust.verify_client_cert(&leaf, &[], now).expect("the certificate is valid");
-            let error = trust.verify_client_cert(&leaf, &[], hour).expect_err("the certificate has expired");
+            verifier.verify_client_cert(&leaf, &[], now).expect("the certificate is valid");
+            let error = verifier.verify_client_cert(&leaf, &[], hour).expect_err("the certificate has expired");
             assert!(matches!(error, Error::InvalidCertificate(CertificateError::ExpiredContext { .. })), "{error}");
         }
         let name = ServerName::try_from("any").expect("a name");
-        assert_eq!(trust.cache.0.lock().len(), 1);
-        trust.verify_server_cert(&leaf, &[], &name, &[], now).expect("the certificate is valid for both roles");
-        assert_eq!(trust.cache.0.lock().len(), 2, "each role is verified separately");
+        assert_eq!(verifier.cache.0.lock().len(), 1);
+        verifier.verify_server_cert(&leaf, &[], &name, &[], now).expect("the certificate is valid for both roles");
+        assert_eq!(verifier.cache.0.lock().len(), 2, "each role is verified separately");
         let foreign = TestCa::new(DOMAIN).identity("web");
         for _ in 0..2 {
             let certificate = pem::certificates(foreign.chain.as_bytes()).expect("certificates").remove(0);
-            trust.verify_client_cert(&certificate, &[], now).expect_err("the certificate is untrusted");
+            verifier.verify_client_cert(&certificate, &[], now).expect_err("the certificate is untrusted");
         }
     }
 }

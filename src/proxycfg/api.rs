@@ -107,11 +107,11 @@ impl Api {
                 ApiRequest::read(Path::from("/v1/config").part(kind.name()).part(name))
             }
             DataQuery::GatewayServices(name) => named("/v1/catalog/gateway-services", name),
-            DataQuery::Chain(of) => chain(of, named("/v1/discovery-chain", &of.service)),
-            DataQuery::Instances(of) => named("/v1/health/connect", &of.service)
-                .with("dc", &of.datacenter)
-                .with("peer", &of.peer)
-                .with("filter", &of.filter_in_mesh()),
+            DataQuery::Chain(key) => chain(key, named("/v1/discovery-chain", &key.service)),
+            DataQuery::Instances(key) => named("/v1/health/connect", &key.service)
+                .with("dc", &key.datacenter)
+                .with("peer", &key.peer)
+                .with("filter", &key.filter_in_mesh()),
             DataQuery::Members(InstancesKey { service, datacenter, peer, filter }) => {
                 named("/v1/health/service", service).with("dc", datacenter).with("peer", peer).with("filter", filter)
             }
@@ -130,14 +130,14 @@ impl Api {
         }
     }
 
-    async fn fetch(&self, query: &DataQuery, seen: &Cursor) -> Result<(DataResult, Cursor), QueryError> {
+    async fn fetch(&self, query: &DataQuery, last_cursor: &Cursor) -> Result<(DataResult, Cursor), QueryError> {
         let request = Api::request(query);
-        let known = Some(seen.as_str()).filter(|seen| !seen.is_empty());
-        let cursor = request.cursor.filter(|_| seen != NO_CURSOR);
-        let params = match (known, cursor) {
+        let previous = Some(last_cursor.as_str()).filter(|last_cursor| !last_cursor.is_empty());
+        let cursor = request.cursor.filter(|_| last_cursor != NO_CURSOR);
+        let params = match (previous, cursor) {
             (None, _) => request.params,
-            (Some(known), Some(name)) => {
-                request.params.with(name, known).with("wait", format!("{}s", BLOCKING_WAIT.as_secs()))
+            (Some(previous), Some(name)) => {
+                request.params.with(name, previous).with("wait", format!("{}s", BLOCKING_WAIT.as_secs()))
             }
             (Some(_), None) => {
                 sleep(POLL_INTERVAL).await;
@@ -148,7 +148,7 @@ impl Api {
         let response = timeout(REQUEST_TIMEOUT, sending)
             .await
             .map_err(|_| QueryError::Failed("the agent did not respond".to_owned()))?;
-        let response = response.map_err(reason)?;
+        let response = response.map_err(classify_error)?;
         let is_entry = matches!(
             query,
             DataQuery::ProxyDefaults(())
@@ -170,7 +170,7 @@ impl Api {
             400 | 500 if is_entry && is_unknown_kind(&response) => read(query, json!({})),
             // Consul agents do not have this endpoint.
             404 if *query == DataQuery::Peers(()) => read(query, json!([])),
-            _ => read(query, response.success().map_err(reason)?.json().map_err(reason)?),
+            _ => read(query, response.success().map_err(classify_error)?.json().map_err(classify_error)?),
         };
         Ok((
             result.map_err(|error| QueryError::Failed(error.to_string()))?,
@@ -180,18 +180,18 @@ impl Api {
 }
 
 /// Adds the overrides of a discovery chain query to a request.
-fn chain(of: &ChainKey, request: ApiRequest) -> ApiRequest {
+fn chain(key: &ChainKey, request: ApiRequest) -> ApiRequest {
     let mut body = Map::new();
-    if !of.protocol.is_empty() {
-        body.insert("OverrideProtocol".into(), of.protocol.as_str().into());
+    if !key.protocol.is_empty() {
+        body.insert("OverrideProtocol".into(), key.protocol.as_str().into());
     }
-    if !of.mesh_gateway.is_empty() {
-        body.insert("OverrideMeshGateway".into(), json!({ "Mode": of.mesh_gateway }));
+    if !key.mesh_gateway.is_empty() {
+        body.insert("OverrideMeshGateway".into(), json!({ "Mode": key.mesh_gateway }));
     }
-    if of.connect_timeout_ms > 0 {
-        body.insert("OverrideConnectTimeout".into(), format!("{}ms", of.connect_timeout_ms).into());
+    if key.connect_timeout_ms > 0 {
+        body.insert("OverrideConnectTimeout".into(), format!("{}ms", key.connect_timeout_ms).into());
     }
-    let request = request.with("compile-dc", &of.datacenter);
+    let request = request.with("compile-dc", &key.datacenter);
     if body.is_empty() {
         request
     } else {
@@ -209,7 +209,7 @@ fn is_unknown_kind(response: &Response) -> bool {
 }
 
 /// Classifies an error. The message omits the URL, which differs for each query.
-fn reason(error: Error) -> QueryError {
+fn classify_error(error: Error) -> QueryError {
     let message = error.to_string();
     let text = message.split_once("\": ").map_or(message.as_str(), |(_, reason)| reason).to_owned();
     match &error {
@@ -238,7 +238,7 @@ fn typed<T: DeserializeOwned>(value: Value) -> serde_json::Result<Arc<T>> {
 }
 
 /// Returns the list in an object that has a single key.
-fn only(value: Value) -> Value {
+fn sole_list(value: Value) -> Value {
     let Value::Object(fields) = value else { return Value::Null };
     fields.into_iter().next().map_or_else(|| json!([]), |(_, value)| list(value))
 }
@@ -260,10 +260,10 @@ pub fn read(query: &DataQuery, mut body: Value) -> serde_json::Result<DataResult
         DataQuery::Roots(()) => DataResult::Roots(typed(body)?),
         DataQuery::Leaf(_) => DataResult::Leaf(typed(body)?),
         DataQuery::IngressLeaf(_) => DataResult::IngressLeaf(typed(body)?),
-        DataQuery::Entry(of) => DataResult::Entry(Arc::new(of.kind.typed(without_null(body))?)),
+        DataQuery::Entry(key) => DataResult::Entry(Arc::new(key.kind.typed(without_null(body))?)),
         DataQuery::GatewayServices(_) => DataResult::GatewayServices(typed(list(body))?),
-        DataQuery::Intentions(_) => DataResult::Intentions(typed(only(body))?),
-        DataQuery::IntentionsOf(_) => DataResult::IntentionsOf(typed(only(body))?),
+        DataQuery::Intentions(_) => DataResult::Intentions(typed(sole_list(body))?),
+        DataQuery::IntentionsOf(_) => DataResult::IntentionsOf(typed(sole_list(body))?),
         DataQuery::OpenByDefault(_) => DataResult::OpenByDefault(typed(body["Authorized"].take())?),
         DataQuery::ProxyDefaults(()) => DataResult::ProxyDefaults(typed(body)?),
         DataQuery::MeshDefaults(()) => DataResult::MeshDefaults(typed(body)?),
@@ -290,8 +290,8 @@ impl Source for Api {
     fn fetch<'a>(
         &'a self,
         query: &'a DataQuery,
-        seen: &'a Cursor,
+        last_cursor: &'a Cursor,
     ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
-        Box::pin(self.fetch(query, seen))
+        Box::pin(self.fetch(query, last_cursor))
     }
 }

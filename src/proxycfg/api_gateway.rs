@@ -4,8 +4,8 @@
 use crate::compute::{LocalIdentity, Parts, StateBuilder, identity, merged_registration};
 use crate::data_sources::{Inputs, Missing};
 use crate::gateway::{listen_addresses, listener, name_at, public};
-use crate::routes::{Clusters, RouteBuilder, changes, retry, time};
-use crate::upstream::chain_of;
+use crate::routes::{Clusters, RouteBuilder, header_changes, positive_duration, retry};
+use crate::upstream::chain_key;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,44 +31,45 @@ pub fn compute(inputs: &Inputs<'_>, gateway: &NodeService, before: &ProxyState) 
     let (merged, identity) = (merged_registration(inputs, gateway), identity(inputs, name, inputs.leaf(name.clone())));
     let entry = inputs.typed_entry(Kind::ApiGateway, name, ApiGateway::of);
     let bound = inputs.typed_entry(Kind::BoundApiGateway, name, BoundApiGateway::of);
-    let (merged, (identity, own), entry, bound) = (merged.ok()?, identity.ok()?, entry.ok()?, bound.ok()?);
+    let (merged, (identity, local_identity), entry, bound) = (merged.ok()?, identity.ok()?, entry.ok()?, bound.ok()?);
     let (mut state, bind_addresses) = (StateBuilder::new(before), listen_addresses(&merged));
     let ports: BTreeSet<i64> = entry.listeners.iter().map(|port| port.port).collect();
     for port in &ports {
         // Listeners on the same port share their hostname and protocol.
-        let all: Vec<&ApiListener> = entry.listeners.iter().filter(|listener| listener.port == *port).collect();
-        state.add(&port.to_string(), at_port(inputs, &own, &all, bound, &bind_addresses));
+        let port_listeners: Vec<&ApiListener> =
+            entry.listeners.iter().filter(|listener| listener.port == *port).collect();
+        state.add(&port.to_string(), port_parts(inputs, &local_identity, &port_listeners, bound, &bind_addresses));
     }
-    let ready: Vec<SocketAddr> =
+    let health_addresses: Vec<SocketAddr> =
         bind_addresses.iter().filter(|address| !ports.contains(&i64::from(address.port()))).copied().collect();
-    state.add("", Ok(public(&ready, &Accept::Plain, Protocol::Http)));
+    state.add("", Ok(public(&health_addresses, &Accept::Plain, Protocol::Http)));
     Some(state.into_proxy_state(Some(identity), &merged))
 }
 
 /// Builds the listeners and clusters for one port from its bound routes.
-fn at_port(
+fn port_parts(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     listeners: &[&ApiListener],
     bound: &BoundApiGateway,
     bind_addresses: &[SocketAddr],
 ) -> Result<Parts, Missing> {
     let Some(first) = listeners.first() else { return Ok(Parts::default()) };
     let Ok(number @ 1..) = u16::try_from(first.port) else { return Ok(Parts::default()) };
-    let protocol = Protocol::named(&first.protocol);
+    let protocol = Protocol::from_name(&first.protocol);
     let is_here = |bound: &&BoundListener| listeners.iter().any(|listener| listener.name == bound.name);
     let bound: Vec<&BoundListener> = bound.listeners.iter().filter(is_here).collect();
     let mut parts = Parts::default();
     let mut routes = Vec::new();
     for route in bound.iter().flat_map(|bound| &bound.routes) {
-        let builder = PortRouteBuilder { inputs, own, port: first.port, protocol: &first.protocol };
-        let found = match route.kind.as_str() {
+        let builder = PortRouteBuilder { inputs, local_identity, port: first.port, protocol: &first.protocol };
+        let built_routes = match route.kind.as_str() {
             "tcp-route" => builder.tcp(&route.name, &mut parts.clusters),
             _ => builder.http(&route.name, &first.hostname, &mut parts.clusters),
         };
-        match found {
+        match built_routes {
             Err(Missing::Unavailable) => {}
-            found => routes.extend(found?),
+            built_routes => routes.extend(built_routes?),
         }
     }
     routes.sort_by_key(|route| std::cmp::Reverse(specificity(&route.matches)));
@@ -114,7 +115,7 @@ fn accept(inputs: &Inputs<'_>, listeners: &[&ApiListener], bound: &[&BoundListen
 /// Builds the routes of one port.
 struct PortRouteBuilder<'a> {
     inputs: &'a Inputs<'a>,
-    own: &'a LocalIdentity,
+    local_identity: &'a LocalIdentity,
     port: i64,
     protocol: &'a str,
 }
@@ -134,11 +135,17 @@ impl PortRouteBuilder<'_> {
     /// in the mesh.
     fn service(&self, name: &str, clusters: &mut Clusters) -> Result<Route, Missing> {
         let settings = UpstreamSettings { protocol: self.protocol.to_owned(), ..UpstreamSettings::default() };
-        let chain = self.inputs.chain(chain_of(name, "", &settings))?;
+        let chain = self.inputs.chain(chain_key(name, "", &settings))?;
         let cluster = format!("{}/{name}", self.port);
-        let builder = RouteBuilder { inputs: self.inputs, own: self.own, name: &cluster, chain, settings: &settings };
-        let (route, found) = builder.default_route()?;
-        clusters.extend(found);
+        let builder = RouteBuilder {
+            inputs: self.inputs,
+            local_identity: self.local_identity,
+            name: &cluster,
+            chain,
+            settings: &settings,
+        };
+        let (route, service_clusters) = builder.default_route()?;
+        clusters.extend(service_clusters);
         Ok(route)
     }
 
@@ -170,18 +177,18 @@ impl PortRouteBuilder<'_> {
 
     fn rule(&self, rule: &HttpRule, clusters: &mut Clusters) -> Result<Route, Missing> {
         let weight = |service: &HttpService| service.weight.max(1) as f64;
-        let all: f64 = rule.services.iter().map(weight).sum();
+        let total_weight: f64 = rule.services.iter().map(weight).sum();
         let (mut splits, mut timeout) = (Vec::new(), None);
         for service in &rule.services {
-            let found = self.service(&service.name, clusters)?;
-            timeout = timeout.or(found.timeout);
-            let within: f64 = found.splits.iter().map(|split| f64::from(split.weight)).sum();
-            let own = headers(&service.filters.headers, &service.response_filters.headers);
-            for mut split in found.splits {
-                let part = weight(service) / all * f64::from(split.weight) / within.max(1.0);
+            let service_route = self.service(&service.name, clusters)?;
+            timeout = timeout.or(service_route.timeout);
+            let split_total: f64 = service_route.splits.iter().map(|split| f64::from(split.weight)).sum();
+            let service_headers = headers(&service.filters.headers, &service.response_filters.headers);
+            for mut split in service_route.splits {
+                let part = weight(service) / total_weight * f64::from(split.weight) / split_total.max(1.0);
                 split.weight = (part * TOTAL_WEIGHT).round() as u32;
-                split.headers.request.extend(&own.request);
-                split.headers.response.extend(&own.response);
+                split.headers.request.extend(&service_headers.request);
+                split.headers.response.extend(&service_headers.response);
                 splits.push(split);
             }
         }
@@ -201,8 +208,8 @@ impl PortRouteBuilder<'_> {
         Ok(Route {
             splits,
             rewrite: rewrite.map(|rewrite| rewrite.path.clone()).filter(|path| !path.is_empty()),
-            timeout: times.and_then(|times| time(times.request_timeout.0)).or(timeout),
-            idle_timeout: times.and_then(|times| time(times.idle_timeout.0)),
+            timeout: times.and_then(|times| positive_duration(times.request_timeout.0)).or(timeout),
+            idle_timeout: times.and_then(|times| positive_duration(times.idle_timeout.0)),
             retry: retry_filter.as_ref().map(retry).unwrap_or_default(),
             headers: headers(&filters.headers, &rule.response_filters.headers),
             ..Route::default()
@@ -215,8 +222,8 @@ fn headers(request: &[HeaderFilter], response: &[HeaderFilter]) -> Headers {
     let all = |filters: &[HeaderFilter]| {
         let mut all = HeaderChanges::default();
         for HeaderFilter { add, remove, set } in filters {
-            let one = HeaderModifiers { add: add.clone(), remove: remove.clone(), set: set.clone() };
-            all.extend(&changes(Some(&one), None).request);
+            let modifiers = HeaderModifiers { add: add.clone(), remove: remove.clone(), set: set.clone() };
+            all.extend(&header_changes(Some(&modifiers), None).request);
         }
         all
     };

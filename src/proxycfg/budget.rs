@@ -89,8 +89,8 @@ impl ChainBudget {
 
     /// Returns the source for one query. It charges the results if they are chains.
     pub(crate) fn source(&mut self, source: &Arc<dyn Source>, query: &DataQuery) -> Arc<dyn Source> {
-        let DataQuery::Chain(of) = query else { return source.clone() };
-        let service = self.services.entry(of.service.clone()).or_insert_with(|| {
+        let DataQuery::Chain(key) = query else { return source.clone() };
+        let service = self.services.entry(key.service.clone()).or_insert_with(|| {
             Arc::new(Service {
                 account: Account::new(MAX_SERVICE_CHAIN_BYTES, MAX_SERVICE_READS),
                 watches: Arc::new(Semaphore::new(MAX_SERVICE_WATCHES)),
@@ -133,18 +133,18 @@ impl Source for Mutex<ChainQuery> {
     fn fetch<'a>(
         &'a self,
         query: &'a DataQuery,
-        seen: &'a Cursor,
+        last_cursor: &'a Cursor,
     ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
-        Box::pin(async move { self.lock().await.next(query, seen).await })
+        Box::pin(async move { self.lock().await.next(query, last_cursor).await })
     }
 }
 
 impl ChainQuery {
-    async fn next(&mut self, query: &DataQuery, seen: &Cursor) -> Result<(DataResult, Cursor), QueryError> {
-        if !seen.is_empty() {
+    async fn next(&mut self, query: &DataQuery, last_cursor: &Cursor) -> Result<(DataResult, Cursor), QueryError> {
+        if !last_cursor.is_empty() {
             if self.watch.is_some() {
-                let (result, next) = self.source.fetch(query, seen).await?;
-                if next != *seen {
+                let (result, next) = self.source.fetch(query, last_cursor).await?;
+                if next != *last_cursor {
                     self.service.changes.send_replace(());
                 }
                 return Ok((self.admit(result), next));

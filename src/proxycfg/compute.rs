@@ -79,21 +79,21 @@ fn sidecar(inputs: &Inputs<'_>, registration: &NodeService, before: &ProxyState)
     let (merged, identity) =
         (merged_registration(inputs, registration), identity(inputs, service, inputs.leaf(service.clone())));
     let _ = (inputs.intentions(service.clone()), inputs.open_by_default(service.clone()));
-    let (merged, (identity, own)) = (merged.ok()?, identity.ok()?);
+    let (merged, (identity, local_identity)) = (merged.ok()?, identity.ok()?);
     let mut state = StateBuilder::new(before);
-    state.add(inbound::PUBLIC, inbound::public(inputs, &own, &identity, &merged));
+    state.add(inbound::PUBLIC, inbound::public(inputs, &local_identity, &identity, &merged));
     state.add("", Ok(inbound::exposed(&merged)));
     for configured in merged.proxy.upstreams.iter().filter(|configured| upstream::has_local_bind(configured)) {
-        state.add(&upstream::name(configured), upstream::listener(inputs, &own, &merged, configured));
+        state.add(&upstream::name(configured), upstream::listener(inputs, &local_identity, &merged, configured));
     }
     let outbound = transparent::outbound(inputs, &merged);
     if outbound.is_some() {
-        for name in transparent::allowed_upstreams(inputs, &own) {
-            state.add(&name, transparent::listener(inputs, &own, &merged, &name));
+        for name in transparent::allowed_upstreams(inputs, &local_identity) {
+            state.add(&name, transparent::listener(inputs, &local_identity, &merged, &name));
         }
         for (peer, service) in transparent::imported_services(inputs) {
-            let name = upstream::named(&service, "", &peer);
-            state.add(&name, transparent::imported_listener(inputs, &own, &merged, (&peer, &service)));
+            let name = upstream::qualified_name(&service, "", &peer);
+            state.add(&name, transparent::imported_listener(inputs, &local_identity, &merged, (&peer, &service)));
         }
     }
     Some(ProxyState { outbound, ..state.into_proxy_state(Some(identity), &merged) })
@@ -107,7 +107,7 @@ fn reuse_arc<T: PartialEq>(new: T, old: Option<&Arc<T>>) -> Arc<T> {
     }
 }
 
-fn same(new: Arc<Cluster>, old: Option<&Arc<Cluster>>) -> Arc<Cluster> {
+fn reuse_cluster(new: Arc<Cluster>, old: Option<&Arc<Cluster>>) -> Arc<Cluster> {
     old.filter(|old| **old == new).cloned().unwrap_or(new)
 }
 
@@ -129,15 +129,15 @@ impl StateBuilder<'_> {
     /// Builds the state for a proxy with this registration.
     pub fn into_proxy_state(self, identity: Option<Identity>, proxy: &NodeService) -> ProxyState {
         let before = self.before;
-        let known: HashMap<&str, &Arc<Listener>> =
+        let previous_listeners: HashMap<&str, &Arc<Listener>> =
             before.listeners.iter().map(|listener| (listener.name.as_str(), listener)).collect();
         let listener = |listener: Listener| {
-            let old = known.get(listener.name.as_str()).copied();
+            let old = previous_listeners.get(listener.name.as_str()).copied();
             reuse_arc(listener, old)
         };
         let cluster = |(name, new)| {
             let old = before.clusters.get(&name);
-            (name, same(new, old))
+            (name, reuse_cluster(new, old))
         };
         ProxyState {
             kind: proxy.kind.as_str().to_owned(),
@@ -153,11 +153,11 @@ impl StateBuilder<'_> {
 
     /// Adds the listeners and clusters for a name. If their inputs are missing, the previous ones
     /// are used.
-    pub fn add(&mut self, name: &str, found: Result<Parts, Missing>) {
-        if found.is_err() && !self.restored.insert(name.to_owned()) {
+    pub fn add(&mut self, name: &str, built: Result<Parts, Missing>) {
+        if built.is_err() && !self.restored.insert(name.to_owned()) {
             return;
         }
-        let parts = found.unwrap_or_else(|_| {
+        let parts = built.unwrap_or_else(|_| {
             let belongs =
                 |other: &str| other.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
             let listeners = self.before.listeners.iter().filter(|listener| belongs(&listener.name));
@@ -205,7 +205,7 @@ pub fn identity(
     service: &str,
     leaf: Result<&IssuedCert, Missing>,
 ) -> Result<(Identity, LocalIdentity), Missing> {
-    let (roots, peers) = (inputs.roots(()), peers::known(inputs));
+    let (roots, peers) = (inputs.roots(()), peers::list(inputs));
     let (leaf, roots, peers) = (leaf?, roots?, peers?);
     let id = SpiffeId::parse(&leaf.service_uri).map_err(|_| Missing::Unavailable)?;
     let trusted = roots.roots.iter().map(|root| root.root_cert.clone()).collect();

@@ -106,7 +106,7 @@ pub enum Input {
 
 /// The inputs of one computation. It records every query that the computation requests.
 pub struct Inputs<'a> {
-    known: &'a BTreeMap<DataQuery, Input>,
+    results: &'a BTreeMap<DataQuery, Input>,
     requested: RefCell<BTreeSet<DataQuery>>,
     /// Memory used by the routes of this computation.
     pub(crate) routes: RefCell<RouteBudget>,
@@ -114,8 +114,8 @@ pub struct Inputs<'a> {
 
 impl<'a> Inputs<'a> {
     /// Wraps the known results, with no query requested yet.
-    pub fn new(known: &'a BTreeMap<DataQuery, Input>) -> Inputs<'a> {
-        Inputs { known, requested: RefCell::default(), routes: RefCell::default() }
+    pub fn new(results: &'a BTreeMap<DataQuery, Input>) -> Inputs<'a> {
+        Inputs { results, requested: RefCell::default(), routes: RefCell::default() }
     }
 
     /// Returns the queries that were requested.
@@ -137,7 +137,7 @@ impl<'a> Inputs<'a> {
     }
 
     fn find(&self, query: DataQuery) -> Result<&'a DataResult, Missing> {
-        let input = self.known.get(&query);
+        let input = self.results.get(&query);
         self.requested.borrow_mut().insert(query);
         match input {
             Some(Input::Known(result)) => Ok(result),
@@ -152,7 +152,7 @@ impl DataQuery {
     /// time.
     pub(crate) fn is_remote(&self) -> bool {
         match self {
-            DataQuery::Instances(of) | DataQuery::Members(of) => !of.datacenter.is_empty(),
+            DataQuery::Instances(key) | DataQuery::Members(key) => !key.datacenter.is_empty(),
             DataQuery::MeshGateways(datacenter) => !datacenter.is_empty(),
             // A prepared query can fail over to other datacenters.
             DataQuery::Query(_) => true,

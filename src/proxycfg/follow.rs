@@ -60,7 +60,7 @@ pub trait Source: Send + Sync + 'static {
     fn fetch<'a>(
         &'a self,
         query: &'a DataQuery,
-        seen: &'a Cursor,
+        last_cursor: &'a Cursor,
     ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>>;
 
     /// Returns the current result of a query, and leaves no cache entry that stores or refreshes
@@ -123,11 +123,11 @@ impl Drop for Follower {
 impl Follower {
     /// Starts watching the proxy with this ID. The `fixed_results` are used as given and never
     /// queried.
-    pub fn start(source: Arc<dyn Source>, proxy: &str, known: Vec<(DataQuery, DataResult)>) -> Follower {
+    pub fn start(source: Arc<dyn Source>, proxy: &str, fixed_results: Vec<(DataQuery, DataResult)>) -> Follower {
         let (publish, state) = watch::channel(Arc::default());
         let (publish_kind, kind) = watch::channel(String::new());
         let (publish_revocation, revocation) = watch::channel(None);
-        let follow = follow(source, proxy.to_owned(), known, publish, publish_kind, publish_revocation);
+        let follow = follow(source, proxy.to_owned(), fixed_results, publish, publish_kind, publish_revocation);
         let task = tokio::spawn(follow.instrument(tracing::error_span!(target: "proxy", "follower", proxy)));
         Follower { state, kind, revocation, task }
     }
@@ -152,20 +152,20 @@ impl Follower {
 async fn follow(
     source: Arc<dyn Source>,
     proxy: String,
-    known: Vec<(DataQuery, DataResult)>,
+    fixed_results: Vec<(DataQuery, DataResult)>,
     publish: watch::Sender<Arc<ProxyState>>,
     publish_kind: watch::Sender<String>,
     publish_revocation: watch::Sender<Option<String>>,
 ) {
     let (update_tx, mut update_rx) = mpsc::channel(UPDATE_QUEUE_LEN);
-    let given: BTreeMap<DataQuery, Input> =
-        known.into_iter().map(|(query, result)| (query, Input::Known(result))).collect();
-    let (mut open, mut failure) = (BTreeMap::<DataQuery, RunningQuery>::new(), String::new());
+    let fixed_inputs: BTreeMap<DataQuery, Input> =
+        fixed_results.into_iter().map(|(query, result)| (query, Input::Known(result))).collect();
+    let (mut running, mut failure) = (BTreeMap::<DataQuery, RunningQuery>::new(), String::new());
     let (mut is_started, mut remote_deadline) = (false, None);
     let (mut chains, mut over_budget) = (ChainBudget::new(&proxy), BTreeSet::new());
     loop {
-        let results = open.iter().filter_map(|(query, open)| Some((query.clone(), open.input.clone()?)));
-        let inputs: BTreeMap<DataQuery, Input> = given.clone().into_iter().chain(results).collect();
+        let results = running.iter().filter_map(|(query, running)| Some((query.clone(), running.input.clone()?)));
+        let inputs: BTreeMap<DataQuery, Input> = fixed_inputs.clone().into_iter().chain(results).collect();
         let before = publish.borrow().clone();
         let (state, kind, requested) = {
             let inputs = Inputs::new(&inputs);
@@ -181,23 +181,23 @@ async fn follow(
         };
         // Without a state the computation ended early, and did not reach all queries that it needs.
         if state.is_some() {
-            open.retain(|query, _| requested.contains(query));
+            running.retain(|query, _| requested.contains(query));
         }
-        start(&mut open, &requested, &given, |query| {
+        start(&mut running, &requested, &fixed_inputs, |query| {
             tokio::spawn(watch_query(chains.source(&source, &query), query, update_tx.clone()))
         });
         chains.prune();
         if !is_started {
-            let unresolved = || open.iter().filter(|(_, open)| !open.is_resolved);
+            let unresolved = || running.iter().filter(|(_, running)| !running.is_resolved);
             let is_local_known = state.is_some() && unresolved().all(|(query, _)| query.is_remote());
             is_started = is_local_known && unresolved().next().is_none();
             remote_deadline = (is_local_known && !is_started)
                 .then(|| remote_deadline.unwrap_or_else(|| Instant::now() + REMOTE_TIMEOUT));
         }
-        let revocation = revocation(&open);
+        let revocation = revocation(&running);
         if is_started {
-            let resolved = open.iter().filter(|(_, open)| open.is_resolved && revocation.is_none());
-            source.record_inputs(&mut resolved.filter_map(|(query, open)| Some((query, open.input.as_ref()?))));
+            let resolved = running.iter().filter(|(_, running)| running.is_resolved && revocation.is_none());
+            source.record_inputs(&mut resolved.filter_map(|(query, running)| Some((query, running.input.as_ref()?))));
         }
         if let Some(state) = state.filter(|state| is_started && *state != *before) {
             publish_kind.send_replace(kind);
@@ -211,9 +211,9 @@ async fn follow(
             None => Ok(update_rx.recv().await),
         };
         let Ok(first) = received else {
-            for (pending_query, open) in open.iter_mut().filter(|(_, open)| !open.is_resolved) {
+            for (pending_query, running) in running.iter_mut().filter(|(_, running)| !running.is_resolved) {
                 tracing::warn!(target: "proxy", query = ?pending_query, "starting without a result from another datacenter");
-                (open.input, open.is_resolved) = (Some(Input::Unavailable), true);
+                (running.input, running.is_resolved) = (Some(Input::Unavailable), true);
             }
             continue;
         };
@@ -221,8 +221,8 @@ async fn follow(
         // Apply all queued updates before recomputing.
         let mut next = Some(first);
         while let Some((query, result)) = next {
-            if let Some(open) = open.get_mut(&query) {
-                apply_update(&query, open, result, &mut failure);
+            if let Some(running) = running.get_mut(&query) {
+                apply_update(&query, running, result, &mut failure);
             }
             next = update_rx.try_recv().ok();
         }
@@ -231,20 +231,21 @@ async fn follow(
 
 /// Returns the denial if the proxy has lost its last intentions. A terminating gateway may still
 /// have those of other services.
-fn revocation(open: &BTreeMap<DataQuery, RunningQuery>) -> Option<String> {
-    let has_intentions = open.values().any(|open| matches!(open.input, Some(Input::Known(DataResult::Intentions(_)))));
-    open.values().find_map(|open| open.revocation.clone()).filter(|_| !has_intentions)
+fn revocation(running: &BTreeMap<DataQuery, RunningQuery>) -> Option<String> {
+    let has_intentions =
+        running.values().any(|running| matches!(running.input, Some(Input::Known(DataResult::Intentions(_)))));
+    running.values().find_map(|running| running.revocation.clone()).filter(|_| !has_intentions)
 }
 
 /// Starts the queries that are not running yet.
 fn start(
-    open: &mut BTreeMap<DataQuery, RunningQuery>,
+    running: &mut BTreeMap<DataQuery, RunningQuery>,
     requested: &BTreeSet<DataQuery>,
-    given: &BTreeMap<DataQuery, Input>,
+    fixed_inputs: &BTreeMap<DataQuery, Input>,
     mut begin: impl FnMut(DataQuery) -> JoinHandle<()>,
 ) {
-    for query in requested.iter().filter(|query| !given.contains_key(query)) {
-        open.entry(query.clone()).or_insert_with(|| RunningQuery {
+    for query in requested.iter().filter(|query| !fixed_inputs.contains_key(query)) {
+        running.entry(query.clone()).or_insert_with(|| RunningQuery {
             input: None,
             is_resolved: false,
             revocation: None,
@@ -255,24 +256,24 @@ fn start(
 
 /// Applies an update to a query's state. After an error the last result stays in use. `failure` is
 /// the last logged error: an unreachable agent fails every query, and is logged only once.
-fn apply_update(query: &DataQuery, open: &mut RunningQuery, update: Update, failure: &mut String) {
+fn apply_update(query: &DataQuery, running: &mut RunningQuery, update: Update, failure: &mut String) {
     match update {
         Update::Result(result) => {
             failure.clear();
-            (open.input, open.is_resolved, open.revocation) = (Some(Input::Known(result)), true, None);
+            (running.input, running.is_resolved, running.revocation) = (Some(Input::Known(result)), true, None);
         }
         Update::Revoked(error) => {
             tracing::error!(target: "proxy", ?query, %error, "the token may no longer read intentions");
-            (open.input, open.revocation) = (Some(Input::Unavailable), Some(error.to_string()));
+            (running.input, running.revocation) = (Some(Input::Unavailable), Some(error.to_string()));
         }
         Update::Error(error) => {
-            open.is_resolved |= error.is_rejection();
+            running.is_resolved |= error.is_rejection();
             let error = error.to_string();
             if *failure != error {
                 tracing::warn!(target: "proxy", ?query, error, "query failed, keeping the current configuration");
                 *failure = error;
             }
-            open.input.get_or_insert(Input::Unavailable);
+            running.input.get_or_insert(Input::Unavailable);
         }
     }
 }
@@ -280,14 +281,14 @@ fn apply_update(query: &DataQuery, open: &mut RunningQuery, update: Update, fail
 /// Runs one query in a loop and reports changes: new results, the first of consecutive errors, a
 /// rejection after failures, and a lasting denial of intentions.
 async fn watch_query(source: Arc<dyn Source>, query: DataQuery, update_tx: mpsc::Sender<QueryUpdate>) {
-    let (mut seen, mut last, mut backoff) = (Cursor::new(), None, RETRY_BACKOFF);
+    let (mut last_cursor, mut last, mut backoff) = (Cursor::new(), None, RETRY_BACKOFF);
     let (mut last_error, mut denied_since) = (None, None);
     loop {
-        let begun = Instant::now();
-        match source.fetch(&query, &seen).await {
+        let started = Instant::now();
+        match source.fetch(&query, &last_cursor).await {
             Ok((result, next)) => {
-                let is_same = next == seen && begun.elapsed() < MIN_QUERY_INTERVAL;
-                (seen, backoff) = (next, RETRY_BACKOFF);
+                let is_same = next == last_cursor && started.elapsed() < MIN_QUERY_INTERVAL;
+                (last_cursor, backoff) = (next, RETRY_BACKOFF);
                 (last_error, denied_since) = (None, None);
                 if last.as_ref() != Some(&result) {
                     last = Some(result.clone());
@@ -316,7 +317,7 @@ async fn watch_query(source: Arc<dyn Source>, query: DataQuery, update_tx: mpsc:
                     return;
                 }
                 backoff.wait().await;
-                seen = Cursor::new();
+                last_cursor = Cursor::new();
             }
         }
     }

@@ -31,33 +31,33 @@ fn socket_address(address: &str, port: i64) -> Option<SocketAddr> {
 pub fn listen_addresses(gateway: &NodeService) -> Vec<SocketAddr> {
     let settings = Opaque(gateway.proxy.config.as_ref());
     let is_set = |name: &str| setting(name).iter().any(|name| settings.flag(name));
-    let mut found = Vec::new();
+    let mut addresses = Vec::new();
     if !is_set("no_default_bind") {
-        found.extend(socket_address(&gateway.address, gateway.port));
+        addresses.extend(socket_address(&gateway.address, gateway.port));
     }
     if is_set("bind_tagged_addresses") {
         let tagged = gateway.tagged_addresses.iter().flatten();
-        found.extend(tagged.filter_map(|(_, tagged)| socket_address(&tagged.address, tagged.port)));
+        addresses.extend(tagged.filter_map(|(_, tagged)| socket_address(&tagged.address, tagged.port)));
     }
     for name in setting("bind_addresses") {
-        for (_, given) in settings.object(&name) {
+        for (_, bind_address) in settings.object(&name) {
             let field = |name: &str| {
-                let mut fields = given.as_object().into_iter().flatten();
+                let mut fields = bind_address.as_object().into_iter().flatten();
                 fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
             };
             let address = field("address").and_then(Value::as_str).unwrap_or_default();
-            found.extend(socket_address(address, field("port").and_then(Value::as_i64).unwrap_or(0)));
+            addresses.extend(socket_address(address, field("port").and_then(Value::as_i64).unwrap_or(0)));
         }
     }
     let mut seen = BTreeSet::new();
-    found.retain(|addr| seen.insert(*addr));
+    addresses.retain(|addr| seen.insert(*addr));
     // A wildcard address already covers the specific ones on its port.
-    let everywhere: Vec<SocketAddr> = found.iter().filter(|addr| addr.ip().is_unspecified()).copied().collect();
-    found.retain(|addr| {
+    let wildcards: Vec<SocketAddr> = addresses.iter().filter(|addr| addr.ip().is_unspecified()).copied().collect();
+    addresses.retain(|addr| {
         addr.ip().is_unspecified()
-            || !everywhere.iter().any(|all| all.port() == addr.port() && all.is_ipv4() == addr.is_ipv4())
+            || !wildcards.iter().any(|all| all.port() == addr.port() && all.is_ipv4() == addr.is_ipv4())
     });
-    found
+    addresses
 }
 
 /// Builds a gateway listener without routes.
@@ -106,14 +106,18 @@ pub struct ServiceSubset {
 }
 
 /// Returns the whole service followed by each of its subsets.
-pub fn service_subsets(own: &LocalIdentity, service: &str, resolver: &ServiceResolver) -> Vec<ServiceSubset> {
-    let whole = own.sni(service, &own.datacenter).to_lowercase();
-    let of_subset = |(name, subset): (&String, &Subset)| ServiceSubset {
+pub fn service_subsets(
+    local_identity: &LocalIdentity,
+    service: &str,
+    resolver: &ServiceResolver,
+) -> Vec<ServiceSubset> {
+    let whole = local_identity.sni(service, &local_identity.datacenter).to_lowercase();
+    let to_service_subset = |(name, subset): (&String, &Subset)| ServiceSubset {
         name: format!("{service}/{name}"),
         sni: format!("{}.{whole}", name.to_lowercase()),
         subset: subset.clone(),
     };
-    let subsets: Vec<ServiceSubset> = resolver.subsets.iter().map(of_subset).collect();
+    let subsets: Vec<ServiceSubset> = resolver.subsets.iter().map(to_service_subset).collect();
     let whole = ServiceSubset { name: service.to_owned(), sni: whole, subset: Subset::default() };
     std::iter::once(whole).chain(subsets).collect()
 }

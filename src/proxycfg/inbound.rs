@@ -30,7 +30,7 @@ const SOCKET_MODE: u32 = 0o666;
 
 /// Returns the bind address of a proxy. By default it is the wildcard address, unless the proxy is
 /// registered on loopback.
-fn listening(proxy: &NodeService, settings: Opaque<'_>) -> IpAddr {
+fn bind_address(proxy: &NodeService, settings: Opaque<'_>) -> IpAddr {
     let registered = proxy.address.parse::<IpAddr>().ok();
     let default = match registered {
         Some(address) if address.is_loopback() => address,
@@ -42,7 +42,7 @@ fn listening(proxy: &NodeService, settings: Opaque<'_>) -> IpAddr {
 
 /// Returns the address on which a proxy exposes health checks to the local agent.
 pub fn check_address(proxy: &NodeService) -> IpAddr {
-    let address = listening(proxy, Opaque(proxy.proxy.config.as_ref()));
+    let address = bind_address(proxy, Opaque(proxy.proxy.config.as_ref()));
     if address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address }
 }
 
@@ -68,7 +68,7 @@ fn local_cluster(name: &str, address: Address, protocol: Protocol, connect_timeo
 }
 
 /// Builds a route that sends everything to one cluster.
-fn to(cluster: &str) -> Route {
+fn route_to(cluster: &str) -> Route {
     let split = Split { cluster: cluster.to_owned(), weight: 1, ..Split::default() };
     Route { splits: vec![split], ..Route::default() }
 }
@@ -80,7 +80,7 @@ fn to(cluster: &str) -> Route {
 /// Returns an error if the inputs of the RBAC rules are not known.
 pub fn public(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     identity: &Identity,
     proxy: &NodeService,
 ) -> Result<Parts, Missing> {
@@ -88,43 +88,48 @@ pub fn public(
     let port = settings.number("bind_port").and_then(|port| i64::try_from(port).ok()).unwrap_or(proxy.port);
     let bind = match u16::try_from(port) {
         _ if !proxy.socket_path.is_empty() => Bind::Unix(proxy.socket_path.clone().into(), SOCKET_MODE),
-        Ok(port @ 1..) => Bind::Tcp((listening(proxy, settings), port).into()),
+        Ok(port @ 1..) => Bind::Tcp((bind_address(proxy, settings), port).into()),
         _ => return Ok(Parts::default()),
     };
     let Some(application) = application(&proxy.proxy, proxy.proxy.local_service_port) else {
         return Ok(Parts::default());
     };
-    let intentions = inputs.intentions(own.service.clone())?;
-    let open = inputs.open_by_default(own.service.clone())?;
+    let intentions = inputs.intentions(local_identity.service.clone())?;
+    let default_allow = inputs.open_by_default(local_identity.service.clone())?;
     let providers = rbac::providers(inputs, intentions)?;
-    let peers = peers::known(inputs)?;
-    let protocol = Protocol::named(settings.string("protocol"));
+    let peers = peers::list(inputs)?;
+    let protocol = Protocol::from_name(settings.string("protocol"));
     let listener = Listener {
         name: PUBLIC.to_owned(),
         bind,
-        identity: peers::inbound(inputs, own, identity)?,
-        accept: Accept::Mesh(Arc::new(rbac::rules(intentions, &providers, *open, (&own.trust_domain, peers)))),
+        identity: peers::inbound(inputs, local_identity, identity)?,
+        accept: Accept::Mesh(Arc::new(rbac::rules(
+            intentions,
+            &providers,
+            *default_allow,
+            (&local_identity.trust_domain, peers),
+        ))),
         protocol,
         routes: vec![Route {
             timeout: settings.millis("local_request_timeout_ms"),
             idle_timeout: settings.millis("local_idle_timeout_ms"),
-            ..to(APPLICATION)
+            ..route_to(APPLICATION)
         }],
         max_connections: settings.number("max_inbound_connections").map_or(0, |max| max as usize),
         handshake_timeout: settings.millis("handshake_timeout_ms").unwrap_or(HANDSHAKE_TIMEOUT),
     };
-    let open = permissive_port(proxy).map(|port| Listener {
+    let permissive = permissive_port(proxy).map(|port| Listener {
         name: format!("{PUBLIC}/permissive"),
         bind: Bind::Port(port),
         identity: None,
         accept: Accept::Plain,
         protocol: Protocol::Tcp,
-        routes: vec![to(APPLICATION)],
+        routes: vec![route_to(APPLICATION)],
         ..listener.clone()
     });
     let connect_timeout = settings.millis("local_connect_timeout_ms").unwrap_or(CONNECT_TIMEOUT);
     let cluster = local_cluster(APPLICATION, application, protocol, connect_timeout);
-    let listeners = iter::once(listener).chain(open).collect();
+    let listeners = iter::once(listener).chain(permissive).collect();
     Ok(Parts { listeners, clusters: Clusters::from([(APPLICATION.to_owned(), cluster)]) })
 }
 
@@ -146,7 +151,7 @@ pub fn exposed(proxy: &NodeService) -> Parts {
         let Some(application) = application(&proxy.proxy, *local_path_port) else { continue };
         let (address, accept) = match parsed_from_check {
             true => (check_address(proxy), Accept::SameHost),
-            false => (listening(proxy, settings), Accept::Plain),
+            false => (bind_address(proxy, settings), Accept::Plain),
         };
         let protocol = if protocol == "http2" { Protocol::Http2 } else { Protocol::Http };
         let name = format!("exposed:{port}");
@@ -157,7 +162,7 @@ pub fn exposed(proxy: &NodeService) -> Parts {
             identity: None,
             accept,
             protocol,
-            routes: vec![Route { matches, ..to(&name) }],
+            routes: vec![Route { matches, ..route_to(&name) }],
             max_connections: 0,
             handshake_timeout: HANDSHAKE_TIMEOUT,
         });

@@ -4,8 +4,8 @@
 use crate::compute::{LocalIdentity, Parts, StateBuilder, identity, merged_registration};
 use crate::data_sources::{IngressLeafKey, Inputs, Missing};
 use crate::gateway::{MAX_SERVICES, listen_addresses, listener, name_at, public};
-use crate::routes::{RouteBuilder, changes};
-use crate::upstream::chain_of;
+use crate::routes::{RouteBuilder, header_changes};
+use crate::upstream::chain_key;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -30,42 +30,46 @@ pub fn compute(inputs: &Inputs<'_>, gateway: &NodeService, before: &ProxyState) 
         Some(hosts) => inputs.ingress_leaf(IngressLeafKey { service: name.clone(), hosts }),
         None => inputs.leaf(name.clone()),
     };
-    let (identity, own) = identity(inputs, name, leaf).ok()?;
+    let (identity, local_identity) = identity(inputs, name, leaf).ok()?;
     let (mut state, bind_addresses) = (StateBuilder::new(before), listen_addresses(&merged));
     for port in &entry.listeners {
-        state.add(&port.port.to_string(), at_port(inputs, &own, entry, port, rows, &bind_addresses));
+        state.add(&port.port.to_string(), port_parts(inputs, &local_identity, entry, port, rows, &bind_addresses));
     }
     // Add listeners for health checks, unless a configured listener already uses the port.
     let is_free = |address: &&SocketAddr| !entry.listeners.iter().any(|port| port.port == i64::from(address.port()));
-    let ready: Vec<SocketAddr> = bind_addresses.iter().filter(is_free).copied().collect();
-    state.add("", Ok(public(&ready, &Accept::Plain, Protocol::Http)));
+    let health_addresses: Vec<SocketAddr> = bind_addresses.iter().filter(is_free).copied().collect();
+    state.add("", Ok(public(&health_addresses, &Accept::Plain, Protocol::Http)));
     Some(state.into_proxy_state(Some(identity), &merged))
 }
 
 /// The TLS settings of a listener, with the gateway's settings as the fallback.
 struct Tls<'a> {
     enabled: bool,
-    own: Option<&'a GatewayTls>,
-    all: &'a GatewayTls,
+    listener_tls: Option<&'a GatewayTls>,
+    gateway_tls: &'a GatewayTls,
 }
 
 impl<'a> Tls<'a> {
-    fn of(entry: &'a IngressGateway, port: &'a IngressListener) -> Tls<'a> {
-        let (own, all) = (port.tls.as_ref(), &entry.tls);
+    fn for_listener(entry: &'a IngressGateway, port: &'a IngressListener) -> Tls<'a> {
+        let (listener_tls, gateway_tls) = (port.tls.as_ref(), &entry.tls);
         let uses_tls = |tls: &GatewayTls| tls.enabled || tls.sds.is_some();
-        let of_services = port.services.iter().any(|service| sds_of(service).is_some());
-        Tls { enabled: uses_tls(all) || own.is_some_and(uses_tls) || of_services, own, all }
+        let has_service_sds = port.services.iter().any(|service| sds_of(service).is_some());
+        Tls {
+            enabled: uses_tls(gateway_tls) || listener_tls.is_some_and(uses_tls) || has_service_sds,
+            listener_tls,
+            gateway_tls,
+        }
     }
 
     fn setting(&self, field: fn(&GatewayTls) -> &String) -> String {
-        self.own.map(field).filter(|text| !text.is_empty()).unwrap_or_else(|| field(self.all)).clone()
+        self.listener_tls.map(field).filter(|text| !text.is_empty()).unwrap_or_else(|| field(self.gateway_tls)).clone()
     }
 
     /// Builds an SDS certificate. Unset fields are inherited from the listener and then from the
     /// gateway.
     fn sds_certificate(&self, sds: &Sds) -> Certificate {
-        let of_port = self.own.and_then(|tls| tls.sds.as_ref());
-        let levels = [Some(sds), of_port, self.all.sds.as_ref()];
+        let listener_sds = self.listener_tls.and_then(|tls| tls.sds.as_ref());
+        let levels = [Some(sds), listener_sds, self.gateway_tls.sds.as_ref()];
         let first = |field: fn(&Sds) -> &String| {
             levels.iter().flatten().map(|sds| field(sds)).find(|text| !text.is_empty()).cloned().unwrap_or_default()
         };
@@ -76,18 +80,18 @@ impl<'a> Tls<'a> {
         if !self.enabled {
             return Accept::Plain;
         }
-        let of_port = self.own.and_then(|tls| tls.sds.as_ref()).or(self.all.sds.as_ref());
+        let listener_sds = self.listener_tls.and_then(|tls| tls.sds.as_ref()).or(self.gateway_tls.sds.as_ref());
         let mut certificates: Vec<Certificate> =
-            port.services.iter().filter_map(sds_of).chain(of_port).map(|sds| self.sds_certificate(sds)).collect();
-        if of_port.is_none() {
+            port.services.iter().filter_map(sds_of).chain(listener_sds).map(|sds| self.sds_certificate(sds)).collect();
+        if listener_sds.is_none() {
             certificates.push(Certificate::Own);
         }
-        let ciphers = self.own.map(|tls| &tls.cipher_suites).filter(|ciphers| !ciphers.is_empty());
+        let ciphers = self.listener_tls.map(|tls| &tls.cipher_suites).filter(|ciphers| !ciphers.is_empty());
         Accept::Tls(Arc::new(ServerTls {
             certificates,
             min_version: self.setting(|tls| &tls.tls_min_version),
             max_version: self.setting(|tls| &tls.tls_max_version),
-            ciphers: ciphers.unwrap_or(&self.all.cipher_suites).clone(),
+            ciphers: ciphers.unwrap_or(&self.gateway_tls.cipher_suites).clone(),
         }))
     }
 }
@@ -99,7 +103,7 @@ fn sds_of(service: &IngressService) -> Option<&Sds> {
 /// Returns the additional DNS names for the gateway's leaf certificate, or `None` if no listener
 /// uses TLS.
 fn hosts(entry: &IngressGateway) -> Option<Vec<String>> {
-    let mut ports = entry.listeners.iter().filter(|port| Tls::of(entry, port).enabled).peekable();
+    let mut ports = entry.listeners.iter().filter(|port| Tls::for_listener(entry, port).enabled).peekable();
     ports.peek()?;
     let hosts = ports.flat_map(|port| &port.services).flat_map(|service| &service.hosts);
     let hosts: BTreeSet<String> = hosts.filter(|host| *host != WILDCARD).map(|host| host.to_lowercase()).collect();
@@ -107,27 +111,29 @@ fn hosts(entry: &IngressGateway) -> Option<Vec<String>> {
 }
 
 /// Builds the listeners and clusters for one port. Services that the token cannot read are skipped.
-fn at_port(
+fn port_parts(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     entry: &IngressGateway,
     port: &IngressListener,
     rows: &[GatewayService],
     bind_addresses: &[SocketAddr],
 ) -> Result<Parts, Missing> {
-    let protocol = Protocol::named(&port.protocol);
+    let protocol = Protocol::from_name(&port.protocol);
     let Ok(number @ 1..) = u16::try_from(port.port) else { return Ok(Parts::default()) };
     let mut parts = Parts::default();
     let mut routes = Vec::new();
-    let behind = port.services.iter().flat_map(|service| {
+    let services = port.services.iter().flat_map(|service| {
         let all = rows.iter().filter(|row| row.from_wildcard && row.port == port.port);
         let all = all.filter(|_| service.name == WILDCARD).map(|row| row.service.name.clone());
-        let own = Some(service.name.clone()).filter(|name| name != WILDCARD);
-        all.chain(own).map(move |name| (service, name))
+        let explicit = Some(service.name.clone()).filter(|name| name != WILDCARD);
+        all.chain(explicit).map(move |name| (service, name))
     });
-    let found: Vec<_> =
-        behind.take(MAX_SERVICES).map(|(service, name)| of_service(inputs, own, entry, port, service, &name)).collect();
-    for service in found {
+    let results: Vec<_> = services
+        .take(MAX_SERVICES)
+        .map(|(service, name)| service_routes(inputs, local_identity, entry, port, service, &name))
+        .collect();
+    for service in results {
         match service {
             Err(Missing::Unavailable) => {}
             service => {
@@ -137,7 +143,7 @@ fn at_port(
             }
         }
     }
-    let accept = Tls::of(entry, port).accept(port);
+    let accept = Tls::for_listener(entry, port).accept(port);
     let addresses: BTreeSet<SocketAddr> = bind_addresses.iter().map(|address| (address.ip(), number).into()).collect();
     for (at, address) in addresses.into_iter().enumerate() {
         let name = name_at(&port.port.to_string(), at, address);
@@ -148,16 +154,18 @@ fn at_port(
 }
 
 /// Builds the routes and clusters for one service on a port.
-fn of_service(
+fn service_routes(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     entry: &IngressGateway,
     port: &IngressListener,
     service: &IngressService,
     name: &str,
 ) -> Result<(Vec<Route>, crate::routes::Clusters), Missing> {
     let defaults = entry.defaults.clone().unwrap_or_default();
-    let limit = |own: u32, all: u32| Some(if own > 0 { own } else { all }).filter(|limit| *limit > 0).map(i64::from);
+    let limit = |value: u32, default: u32| {
+        Some(if value > 0 { value } else { default }).filter(|limit| *limit > 0).map(i64::from)
+    };
     let settings = UpstreamSettings {
         protocol: port.protocol.clone(),
         limits: Some(UpstreamLimits {
@@ -168,16 +176,16 @@ fn of_service(
         passive_health_check: service.passive_health_check.clone().or(defaults.passive_health_check),
         ..UpstreamSettings::default()
     };
-    let chain = inputs.chain(chain_of(name, "", &settings))?;
+    let chain = inputs.chain(chain_key(name, "", &settings))?;
     let cluster = format!("{}/{name}", port.port);
     let (mut routes, clusters) =
-        RouteBuilder { inputs, own, name: &cluster, chain, settings: &settings }.all_routes()?;
-    if Protocol::named(&port.protocol).is_http() {
+        RouteBuilder { inputs, local_identity, name: &cluster, chain, settings: &settings }.all_routes()?;
+    if Protocol::from_name(&port.protocol).is_http() {
         let hosts: Vec<String> = match service.hosts.is_empty() {
             true => vec![format!("{}.ingress.*", name.to_lowercase())],
             false => service.hosts.iter().map(|host| host.to_lowercase()).collect(),
         };
-        let headers = changes(service.request_headers.as_ref(), service.response_headers.as_ref());
+        let headers = header_changes(service.request_headers.as_ref(), service.response_headers.as_ref());
         for route in &mut routes {
             route.hosts.clone_from(&hosts);
             route.headers.request.extend(&headers.request);

@@ -6,7 +6,7 @@ use crate::compute::{LocalIdentity, Parts, StateBuilder, identity, merged_regist
 use crate::data_sources::{Inputs, InstancesKey, Missing};
 use crate::gateway::{ServiceSubset, listen_addresses, listener, public, service_subsets};
 use crate::routes::{Clusters, RouteBuilder, endpoint};
-use crate::upstream::chain_of;
+use crate::upstream::chain_key;
 use crate::{peers, servers};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,8 +33,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// Returns an error if they are not known.
-pub fn gateways(inputs: &Inputs<'_>, own: &LocalIdentity, datacenter: &str) -> Result<Vec<Endpoint>, Missing> {
-    let is_remote = datacenter != own.datacenter;
+pub fn gateways(
+    inputs: &Inputs<'_>,
+    local_identity: &LocalIdentity,
+    datacenter: &str,
+) -> Result<Vec<Endpoint>, Missing> {
+    let is_remote = datacenter != local_identity.datacenter;
     let query_datacenter = if is_remote { datacenter.to_owned() } else { String::new() };
     let names = inputs.mesh_gateways(query_datacenter.clone())?;
     let key = |name: &String| InstancesKey {
@@ -44,14 +48,14 @@ pub fn gateways(inputs: &Inputs<'_>, own: &LocalIdentity, datacenter: &str) -> R
     };
     // Old agents ignore the filter and list all services, so try the default name first.
     let (usual, others): (Vec<_>, Vec<_>) = names.iter().partition(|name| *name == MESH_GATEWAY);
-    let found: Vec<_> =
+    let results: Vec<_> =
         usual.into_iter().chain(others).take(MAX_GATEWAY_NAMES).map(|name| inputs.members(key(name))).collect();
-    let mut all = Vec::new();
-    for rows in found {
+    let mut endpoints = Vec::new();
+    for rows in results {
         let gateways = rows?.iter().filter(|row| row.service.kind == MESH_GATEWAY);
-        all.extend(gateways.filter_map(|row| endpoint(row, is_remote, false)));
+        endpoints.extend(gateways.filter_map(|row| endpoint(row, is_remote, false)));
     }
-    Ok(all)
+    Ok(endpoints)
 }
 
 /// Computes the configuration of a mesh gateway.
@@ -65,29 +69,29 @@ pub fn compute(inputs: &Inputs<'_>, gateway: &NodeService, before: &ProxyState) 
     if exposes_servers {
         servers::request_inputs(inputs);
     }
-    let (merged, (identity, own)) = (merged.ok()?, identity.ok()?);
+    let (merged, (identity, local_identity)) = (merged.ok()?, identity.ok()?);
     let (services, resolvers) = (services.ok()?, resolvers.ok()?);
     let mut state = StateBuilder::new(before);
     let is_routable = |name: &&String| *name != CONSUL_SERVICE && !is_proxy(name);
     for service in services.iter().filter(is_routable).take(MAX_SERVICES) {
         let resolver = resolvers.iter().find(|resolver| is_same(&resolver.name, service));
-        state.add(service, local_service(inputs, &own, service, resolver));
+        state.add(service, local_service(inputs, &local_identity, service, resolver));
     }
-    for datacenter in datacenters.into_iter().flatten().filter(|datacenter| **datacenter != own.datacenter) {
-        state.add(&format!("*.{datacenter}"), remote_datacenter(inputs, &own, datacenter, exposes_servers));
+    for datacenter in datacenters.into_iter().flatten().filter(|datacenter| **datacenter != local_identity.datacenter) {
+        state.add(&format!("*.{datacenter}"), remote_datacenter(inputs, &local_identity, datacenter, exposes_servers));
     }
     if exposes_servers {
-        state.add(servers::NAME, servers::server_routes(inputs, &own));
+        state.add(servers::NAME, servers::server_routes(inputs, &local_identity));
     }
-    for peer in peers::known(inputs).unwrap_or_default() {
+    for peer in peers::list(inputs).unwrap_or_default() {
         for service in peer.exported.iter().take(MAX_SERVICES) {
             let name = format!("exported~{service}.{}", peer.name);
-            state.add(&name, exported(inputs, &own, &name, service, &peer.name));
+            state.add(&name, exported(inputs, &local_identity, &name, service, &peer.name));
         }
         let services = inputs.services(peer.name.clone()).map_or(&[][..], Vec::as_slice);
         for service in services.iter().filter(is_routable).take(MAX_SERVICES) {
             let name = format!("imported~{service}.{}", peer.name);
-            state.add(&name, imported(inputs, &own, &name, service, &peer.name));
+            state.add(&name, imported(inputs, &local_identity, &name, service, &peer.name));
         }
     }
     state.add("", Ok(public(&listen_addresses(&merged), &Accept::BySni, Protocol::Tcp)));
@@ -119,13 +123,13 @@ pub fn passthrough(name: String, names: Vec<String>, endpoints: Vec<Endpoint>) -
 /// omitted.
 fn local_service(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     service: &str,
     resolver: Option<&ServiceResolver>,
 ) -> Result<Parts, Missing> {
-    let mut all = Parts::default();
+    let mut parts = Parts::default();
     for ServiceSubset { name, sni, subset } in
-        service_subsets(own, service, resolver.unwrap_or(&ServiceResolver::default()))
+        service_subsets(local_identity, service, resolver.unwrap_or(&ServiceResolver::default()))
     {
         let key =
             InstancesKey { service: service.to_owned(), filter: subset.filter.clone(), ..InstancesKey::default() };
@@ -135,10 +139,10 @@ fn local_service(
         }
         let endpoints = instances.iter().filter_map(|row| endpoint(row, false, subset.only_passing)).collect();
         let Parts { listeners, clusters } = passthrough(name, vec![sni], endpoints);
-        all.listeners.extend(listeners);
-        all.clusters.extend(clusters);
+        parts.listeners.extend(listeners);
+        parts.clusters.extend(clusters);
     }
-    Ok(all)
+    Ok(parts)
 }
 
 /// Builds the listener for a remote datacenter. With WAN federation through mesh gateways, that
@@ -146,49 +150,61 @@ fn local_service(
 /// state.
 fn remote_datacenter(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     datacenter: &str,
     is_federated: bool,
 ) -> Result<Parts, Missing> {
     let federated = if is_federated { inputs.federated_gateways(())?.get(datacenter) } else { None };
     let gateways = match federated {
         Some(federated) => federated.iter().filter_map(|row| endpoint(row, true, false)).collect(),
-        None => gateways(inputs, own, datacenter)?,
+        None => gateways(inputs, local_identity, datacenter)?,
     };
-    let sni = format!("*.{datacenter}.internal.{}", own.trust_domain).to_lowercase();
+    let sni = format!("*.{datacenter}.internal.{}", local_identity.trust_domain).to_lowercase();
     Ok(passthrough(format!("*.{datacenter}"), vec![sni], gateways))
 }
 
 /// Builds the listener for a service exported to a peer. Callers perform the mTLS handshake with
 /// the service's own proxy, which sees their identity. The gateway therefore follows the chain only
 /// at L4, and routers do not apply.
-fn exported(inputs: &Inputs<'_>, own: &LocalIdentity, name: &str, service: &str, peer: &str) -> Result<Parts, Missing> {
+fn exported(
+    inputs: &Inputs<'_>,
+    local_identity: &LocalIdentity,
+    name: &str,
+    service: &str,
+    peer: &str,
+) -> Result<Parts, Missing> {
     let settings = UpstreamSettings::default();
-    let chain = inputs.chain(chain_of(service, "", &settings))?;
+    let chain = inputs.chain(chain_key(service, "", &settings))?;
     let (Route { splits, .. }, clusters) =
-        RouteBuilder { inputs, own, name, chain, settings: &settings }.default_route()?;
+        RouteBuilder { inputs, local_identity, name, chain, settings: &settings }.default_route()?;
     let local_ids: BTreeSet<&str> = chain.local_targets().map(|target| target.id.as_str()).collect();
-    let passed = |cluster: &Cluster| {
+    let to_passthrough = |cluster: &Cluster| {
         let targets = cluster.targets.iter().filter(|target| local_ids.contains(target.name.as_str()));
         let bare = |target: &Arc<Target>| Arc::new(Target { peer: None, ..Target::clone(target) });
         Arc::new(Cluster { targets: targets.map(bare).collect(), protocol: Protocol::Tcp, ..cluster.clone() })
     };
-    let clusters: Clusters = clusters.into_iter().map(|(name, cluster)| (name, passed(&cluster))).collect();
+    let clusters: Clusters = clusters.into_iter().map(|(name, cluster)| (name, to_passthrough(&cluster))).collect();
     if clusters.values().flat_map(|cluster| &cluster.targets).all(|target| target.endpoints.is_empty()) {
         return Ok(Parts::default());
     }
-    let sni = peered_sni(service, peer, &own.trust_domain).to_lowercase();
+    let sni = peered_sni(service, peer, &local_identity.trust_domain).to_lowercase();
     let listener = listener(name.to_owned(), Bind::Sni(vec![sni]), Accept::Plain, Protocol::Tcp);
     let routes = vec![Route { splits, ..Route::default() }];
     Ok(Parts { listeners: vec![Listener { routes, ..listener }], clusters })
 }
 
 /// Builds the listener for an imported service, for local callers that leave through this gateway.
-fn imported(inputs: &Inputs<'_>, own: &LocalIdentity, name: &str, service: &str, peer: &str) -> Result<Parts, Missing> {
-    let found = peers::imported(inputs, own, peer, service, "")?.target;
-    match found.peer {
-        Some(Peer { sni, .. }) if !found.endpoints.is_empty() => {
-            Ok(passthrough(name.to_owned(), vec![sni], found.endpoints))
+fn imported(
+    inputs: &Inputs<'_>,
+    local_identity: &LocalIdentity,
+    name: &str,
+    service: &str,
+    peer: &str,
+) -> Result<Parts, Missing> {
+    let target = peers::imported(inputs, local_identity, peer, service, "")?.target;
+    match target.peer {
+        Some(Peer { sni, .. }) if !target.endpoints.is_empty() => {
+            Ok(passthrough(name.to_owned(), vec![sni], target.endpoints))
         }
         _ => Ok(Parts::default()),
     }

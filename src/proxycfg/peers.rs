@@ -25,7 +25,7 @@ use tribune_types::{CheckServiceNode, CheckStatus};
 ///
 /// # Errors
 /// Returns an error while the query is pending.
-pub fn known<'a>(inputs: &Inputs<'a>) -> Result<&'a [MeshPeer], Missing> {
+pub fn list<'a>(inputs: &Inputs<'a>) -> Result<&'a [MeshPeer], Missing> {
     match inputs.peers(()) {
         Err(Missing::Unavailable) => Ok(&[]),
         found => found.map(Vec::as_slice),
@@ -35,14 +35,14 @@ pub fn known<'a>(inputs: &Inputs<'a>) -> Result<&'a [MeshPeer], Missing> {
 /// Returns the trusted roots by trust domain: the local roots, and each peer's roots for its own
 /// domain. If several peers claim the same domain, only the roots that all of them list are
 /// trusted, so that one peer cannot inject a root for another's domain.
-pub fn trust_bundles(own: (&str, Vec<String>), peers: &[MeshPeer]) -> BTreeMap<String, Vec<String>> {
+pub fn trust_bundles(local_bundle: (&str, Vec<String>), peers: &[MeshPeer]) -> BTreeMap<String, Vec<String>> {
     let mut domains: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for peer in peers {
-        let known = domains.entry(peer.trust_domain.clone()).or_insert_with(|| peer.root_pems.clone());
-        known.retain(|root| peer.root_pems.contains(root));
+        let roots = domains.entry(peer.trust_domain.clone()).or_insert_with(|| peer.root_pems.clone());
+        roots.retain(|root| peer.root_pems.contains(root));
     }
     domains.retain(|_, roots| !roots.is_empty());
-    domains.insert(own.0.to_owned(), own.1);
+    domains.insert(local_bundle.0.to_owned(), local_bundle.1);
     domains
 }
 
@@ -53,17 +53,17 @@ pub fn trust_bundles(own: (&str, Vec<String>), peers: &[MeshPeer]) -> BTreeMap<S
 /// Returns an error while the peers are not known.
 pub fn inbound(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     identity: &Identity,
 ) -> Result<Option<Arc<Identity>>, Missing> {
-    let peers = known(inputs)?;
+    let peers = list(inputs)?;
     if peers.is_empty() {
         return Ok(None);
     }
-    let may_call = |peer: &&MeshPeer| peer.reached.iter().any(|name| is_same(name, &own.service));
+    let may_call = |peer: &&MeshPeer| peer.reached.iter().any(|name| is_same(name, &local_identity.service));
     let callers: Vec<&String> = peers.iter().filter(may_call).map(|peer| &peer.trust_domain).collect();
     let mut identity = identity.clone();
-    identity.roots.retain(|domain, _| *domain == own.trust_domain || callers.contains(&domain));
+    identity.roots.retain(|domain, _| *domain == local_identity.trust_domain || callers.contains(&domain));
     Ok(Some(Arc::new(identity)))
 }
 
@@ -103,23 +103,24 @@ fn meta(row: &CheckServiceNode) -> Meta {
 /// Returns an error while the peer's data is not known.
 pub fn imported(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     peer: &str,
     service: &str,
     mode: &str,
 ) -> Result<Imported, Missing> {
     // Request all inputs before returning early, so that their queries run concurrently.
-    let (peers, rows) = (known(inputs), inputs.instances(instances_of(peer, service)));
-    let behind = inputs.members(instances_of(peer, service));
-    let local_gateways = (mode == "local").then(|| gateways(inputs, own, &own.datacenter));
+    let (peers, rows) = (list(inputs), inputs.instances(instances_of(peer, service)));
+    let backing_instances = inputs.members(instances_of(peer, service));
+    let local_gateways = (mode == "local").then(|| gateways(inputs, local_identity, &local_identity.datacenter));
     let domain = peers?.iter().find(|known| known.name == peer).map(|known| known.trust_domain.as_str());
     let domain = domain.unwrap_or_default();
     let rows = rows?;
     let Meta { sni, ids, protocol } = rows.first().map(meta).unwrap_or_default();
     let is_in_peer_domain = |id: &String| SpiffeId::parse(id).is_ok_and(|id| id.host.eq_ignore_ascii_case(domain));
     let ids: Vec<String> = ids.into_iter().filter(is_in_peer_domain).collect();
-    let end = format!(".external.{domain}");
-    let sni = sni.into_iter().map(|sni| sni.to_lowercase()).find(|sni| !domain.is_empty() && sni.ends_with(&end));
+    let sni_suffix = format!(".external.{domain}");
+    let sni =
+        sni.into_iter().map(|sni| sni.to_lowercase()).find(|sni| !domain.is_empty() && sni.ends_with(&sni_suffix));
     let mut endpoints = Vec::new();
     if sni.is_some() && !ids.is_empty() {
         endpoints = match local_gateways {
@@ -127,10 +128,11 @@ pub fn imported(
             None => rows.iter().filter_map(|row| endpoint(row, true, false)).collect(),
         };
         // Mark the gateways unhealthy if all instances behind them are critical.
-        let behind = behind.map_or(&[][..], Vec::as_slice);
+        let backing_instances = backing_instances.map_or(&[][..], Vec::as_slice);
         let status =
             |row: &CheckServiceNode| row.checks.iter().map(|check| check.known_status().unwrap_or_default()).max();
-        let is_critical = !behind.is_empty() && behind.iter().all(|row| status(row) == Some(CheckStatus::Critical));
+        let is_critical = !backing_instances.is_empty()
+            && backing_instances.iter().all(|row| status(row) == Some(CheckStatus::Critical));
         endpoints.iter_mut().filter(|_| is_critical).for_each(|gateway| gateway.healthy = false);
     }
     let sni = sni.unwrap_or_else(|| peered_sni(service, peer, domain));
@@ -142,7 +144,7 @@ pub fn imported(
             endpoints,
             ..Target::default()
         },
-        protocol: Protocol::named(&protocol),
+        protocol: Protocol::from_name(&protocol),
         addresses: tagged.take(1).collect(),
     })
 }

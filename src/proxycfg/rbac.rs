@@ -56,24 +56,24 @@ fn provider_names(intention: &Intention) -> impl Iterator<Item = &str> {
 pub fn providers(inputs: &Inputs<'_>, intentions: &[Intention]) -> Result<Vec<Arc<JwtProvider>>, Missing> {
     let names: BTreeSet<&str> = intentions.iter().flat_map(provider_names).collect();
     // Request all inputs before returning early, so that their queries run concurrently.
-    let found: Vec<_> = names.into_iter().map(|name| inputs.jwt_provider(name.to_owned())).collect();
-    let found = found.into_iter().filter(|provider| *provider != Err(Missing::Unavailable));
-    found.map(|provider| provider.map(|provider| Arc::new(provider.clone()))).collect()
+    let results: Vec<_> = names.into_iter().map(|name| inputs.jwt_provider(name.to_owned())).collect();
+    let results = results.into_iter().filter(|provider| *provider != Err(Missing::Unavailable));
+    results.map(|provider| provider.map(|provider| Arc::new(provider.clone()))).collect()
 }
 
 fn verdict(intention: &Intention, providers: &[Arc<JwtProvider>]) -> Verdict {
     let needs_token = intention.jwt.is_some() || intention.permissions.iter().any(|one| one.jwt.is_some());
-    let rest = intention.permissions.is_empty().then(|| action(&intention.action));
-    match rest {
+    let fallback = intention.permissions.is_empty().then(|| action(&intention.action));
+    match fallback {
         Some(action) if !needs_token => Verdict::Always(action),
         None if !needs_token => Verdict::Requests(intention.permissions.iter().map(permission).collect()),
-        rest => {
+        fallback => {
             let named = |provider: &&Arc<JwtProvider>| provider_names(intention).any(|name| name == provider.name);
             Verdict::Jwt(Arc::new(JwtRules {
                 providers: providers.iter().filter(named).cloned().collect(),
                 required: intention.jwt.clone(),
                 permissions: intention.permissions.iter().map(|one| (permission(one), one.jwt.clone())).collect(),
-                fallback: rest,
+                fallback: fallback,
             }))
         }
     }

@@ -91,7 +91,7 @@ pub struct Restricted {
 
 /// Restricts the state of a proxy of this kind. Without `paths`, every path is allowed.
 pub fn restrict(state: &ProxyState, kind: &str, paths: Option<&PathPolicy>) -> Restricted {
-    let fatal = required_extension(state, kind).or_else(|| own_socket(state, paths?));
+    let fatal = required_extension(state, kind).or_else(|| forbidden_socket(state, paths?));
     if fatal.is_some() {
         return Restricted { state: ProxyState::default(), fatal, skipped: BTreeSet::new() };
     }
@@ -115,7 +115,7 @@ fn required_extension(state: &ProxyState, kind: &str) -> Option<Violation> {
 }
 
 /// Returns the first socket of the proxy's own registration that is not allowed.
-fn own_socket(state: &ProxyState, policy: &PathPolicy) -> Option<Violation> {
+fn forbidden_socket(state: &ProxyState, policy: &PathPolicy) -> Option<Violation> {
     let binds = state.listeners.iter().filter_map(|listener| match &listener.bind {
         Bind::Unix(path, _) => Some(path.as_path()),
         _ => None,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tribune_mesh::chain::{self, Chain, ChainRoute, Node};
 use tribune_mesh::entries::defaults::{UpstreamLimits, UpstreamSettings};
-use tribune_mesh::entries::extensions::function;
+use tribune_mesh::entries::extensions::lambda_function;
 use tribune_mesh::entries::parts::{HeaderModifiers, Meta, PassiveHealthCheck};
 use tribune_mesh::entries::resolver::{HashPolicy, LoadBalancer};
 use tribune_mesh::entries::routing::{HeaderMatch, HttpMatch, QueryMatch, RouteDestination};
@@ -25,7 +25,7 @@ pub struct RouteBuilder<'a> {
     /// Query results.
     pub inputs: &'a Inputs<'a>,
     /// The proxy's own identity.
-    pub own: &'a LocalIdentity,
+    pub local_identity: &'a LocalIdentity,
     /// Name of the upstream, which prefixes its cluster names.
     pub name: &'a str,
     /// Discovery chain of the upstream.
@@ -116,7 +116,8 @@ impl RouteBuilder<'_> {
         let Some(node) = self.chain.nodes.get(key) else { return Ok(Route::default()) };
         let mut timeout = None;
         let mut split = |node: &Node, weight: u32, headers: Headers| -> Result<Split, Missing> {
-            timeout = timeout.or(node.resolver.as_ref().and_then(|resolved| time(resolved.request_timeout.0)));
+            timeout =
+                timeout.or(node.resolver.as_ref().and_then(|resolved| positive_duration(resolved.request_timeout.0)));
             Ok(Split { cluster: self.cluster(node, clusters)?, weight, headers })
         };
         let splits = if node.splits.is_empty() {
@@ -126,7 +127,7 @@ impl RouteBuilder<'_> {
             let parts = parts.map(|(part, next)| {
                 let definition = part.definition.as_ref();
                 let headers = definition.map_or_else(Headers::default, |split| {
-                    changes(split.request_headers.as_ref(), split.response_headers.as_ref())
+                    header_changes(split.request_headers.as_ref(), split.response_headers.as_ref())
                 });
                 split(next, u32::try_from(part.weight.0).unwrap_or(0), headers)
             });
@@ -140,16 +141,16 @@ impl RouteBuilder<'_> {
         let definition = route.definition.as_ref();
         let http = definition.and_then(|route| route.matching.as_ref()?.http.as_ref());
         let matches = http.map(request).unwrap_or_default();
-        let Some(to) = definition.and_then(|route| route.destination.as_ref()) else {
+        let Some(destination) = definition.and_then(|route| route.destination.as_ref()) else {
             return Ok(Route { matches, ..base });
         };
         Ok(Route {
             matches,
-            rewrite: Some(to.prefix_rewrite.clone()).filter(|path| !path.is_empty()),
-            timeout: time(to.request_timeout).or(base.timeout),
-            idle_timeout: time(to.idle_timeout),
-            retry: retry(to),
-            headers: changes(to.request_headers.as_ref(), to.response_headers.as_ref()),
+            rewrite: Some(destination.prefix_rewrite.clone()).filter(|path| !path.is_empty()),
+            timeout: positive_duration(destination.request_timeout).or(base.timeout),
+            idle_timeout: positive_duration(destination.idle_timeout),
+            retry: retry(destination),
+            headers: header_changes(destination.request_headers.as_ref(), destination.response_headers.as_ref()),
             splits: base.splits,
             ..Route::default()
         })
@@ -171,13 +172,13 @@ impl RouteBuilder<'_> {
             let Some(target) = self.chain.targets.get(id) else { continue };
             match self.target(target) {
                 Err(Missing::Pending) if priority == 0 => return Err(Missing::Pending),
-                found => targets.push(Arc::new(found.unwrap_or_else(|_| self.of_instances(target, &[])))),
+                found => targets.push(Arc::new(found.unwrap_or_else(|_| self.target_with_instances(target, &[])))),
             }
         }
         let cluster = Cluster {
             targets,
-            protocol: Protocol::named(&self.chain.protocol),
-            connect_timeout: time(resolved.connect_timeout).unwrap_or(CONNECT_TIMEOUT),
+            protocol: Protocol::from_name(&self.chain.protocol),
+            connect_timeout: positive_duration(resolved.connect_timeout).unwrap_or(CONNECT_TIMEOUT),
             balance: balance(node.load_balancer.as_ref()),
             limits: limits(self.settings.limits.as_ref()),
             ejection: Some(ejection(self.settings.passive_health_check.as_ref())),
@@ -205,29 +206,29 @@ impl RouteBuilder<'_> {
     fn target(&self, target: &chain::Target) -> Result<Target, Missing> {
         if !target.peer.is_empty() {
             let mode = &target.mesh_gateway.mode;
-            return Ok(imported(self.inputs, self.own, &target.peer, &target.service, mode)?.target);
+            return Ok(imported(self.inputs, self.local_identity, &target.peer, &target.service, mode)?.target);
         }
         let datacenter =
-            if target.datacenter == self.own.datacenter { String::new() } else { target.datacenter.clone() };
+            if target.datacenter == self.local_identity.datacenter { String::new() } else { target.datacenter.clone() };
         let is_remote = !datacenter.is_empty();
         let (service, filter) = (target.service.clone(), target.subset.filter.clone());
         let key = InstancesKey { service, datacenter, filter, ..InstancesKey::default() };
         // Request both inputs before returning early, so that their queries run concurrently.
         let gateways = match target.mesh_gateway.mode.as_str() {
-            "local" if is_remote => Some(gateways(self.inputs, self.own, &self.own.datacenter)),
-            "remote" if is_remote => Some(gateways(self.inputs, self.own, &target.datacenter)),
+            "local" if is_remote => Some(gateways(self.inputs, self.local_identity, &self.local_identity.datacenter)),
+            "remote" if is_remote => Some(gateways(self.inputs, self.local_identity, &target.datacenter)),
             _ => None,
         };
         let instances = self.inputs.instances(key)?;
         let function = self.function(target, instances)?;
-        let mut found = Target { function, ..self.of_instances(target, instances) };
+        let mut resolved = Target { function, ..self.target_with_instances(target, instances) };
         if let Some(gateways) = gateways {
             // A gateway counts as healthy only if an instance behind it is.
-            let has_healthy_instance = found.endpoints.iter().any(|endpoint| endpoint.healthy);
+            let has_healthy_instance = resolved.endpoints.iter().any(|endpoint| endpoint.healthy);
             let through = |gateway: Endpoint| Endpoint { healthy: gateway.healthy && has_healthy_instance, ..gateway };
-            found.endpoints = gateways?.into_iter().map(through).collect();
+            resolved.endpoints = gateways?.into_iter().map(through).collect();
         }
-        Ok(found)
+        Ok(resolved)
     }
 
     /// Returns the Lambda function that replaces a target. For a target other than the upstream
@@ -237,23 +238,23 @@ impl RouteBuilder<'_> {
         target: &chain::Target,
         instances: &[CheckServiceNode],
     ) -> Result<Option<Arc<LambdaFunction>>, Missing> {
-        let found = match instances {
+        let lambda = match instances {
             // A terminating gateway invokes the function itself.
             instances if instances.iter().any(|row| row.service.kind == TERMINATING_GATEWAY) => None,
-            _ if target.service == self.chain.service_name => function(&self.chain.envoy_extensions),
-            [] => function(&self.inputs.service_defaults(target.service.clone())?.envoy_extensions),
+            _ if target.service == self.chain.service_name => lambda_function(&self.chain.envoy_extensions),
+            [] => lambda_function(&self.inputs.service_defaults(target.service.clone())?.envoy_extensions),
             _ => None,
         };
-        Ok(found.map(Arc::new))
+        Ok(lambda.map(Arc::new))
     }
 
-    fn of_instances(&self, target: &chain::Target, instances: &[CheckServiceNode]) -> Target {
+    fn target_with_instances(&self, target: &chain::Target, instances: &[CheckServiceNode]) -> Target {
         let (service, datacenter) = (&target.service, &target.datacenter);
-        let sni = if target.sni.is_empty() { self.own.sni(service, datacenter) } else { target.sni.clone() };
-        let is_remote = *datacenter != self.own.datacenter;
+        let sni = if target.sni.is_empty() { self.local_identity.sni(service, datacenter) } else { target.sni.clone() };
+        let is_remote = *datacenter != self.local_identity.datacenter;
         Target {
             name: target.id.clone(),
-            peer: Some(Peer { sni, ids: vec![self.own.id_of(service, datacenter)] }),
+            peer: Some(Peer { sni, ids: vec![self.local_identity.id_of(service, datacenter)] }),
             endpoints: instances
                 .iter()
                 .filter_map(|row| endpoint(row, is_remote, target.subset.only_passing))
@@ -267,8 +268,8 @@ impl RouteBuilder<'_> {
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Converts a duration, treating zero and negative values as unset.
-pub fn time(time: GoDuration) -> Option<Duration> {
-    (time.0 > 0).then(|| time.to_std())
+pub fn positive_duration(positive_duration: GoDuration) -> Option<Duration> {
+    (positive_duration.0 > 0).then(|| positive_duration.to_std())
 }
 
 /// Builds an address from a host and port. Returns `None` if the port is invalid or 0.
@@ -324,16 +325,16 @@ fn request(http: &HttpMatch) -> RequestMatch {
 }
 
 /// Converts the header modifiers of a config entry.
-pub fn changes(request: Option<&HeaderModifiers>, response: Option<&HeaderModifiers>) -> Headers {
+pub fn header_changes(request: Option<&HeaderModifiers>, response: Option<&HeaderModifiers>) -> Headers {
     let pairs = |pairs: &Meta| pairs.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
-    let of = |given: Option<&HeaderModifiers>| {
-        given.map_or_else(HeaderChanges::default, |given| HeaderChanges {
-            add: pairs(&given.add),
-            set: pairs(&given.set),
-            remove: given.remove.clone(),
+    let convert = |modifiers: Option<&HeaderModifiers>| {
+        modifiers.map_or_else(HeaderChanges::default, |modifiers| HeaderChanges {
+            add: pairs(&modifiers.add),
+            set: pairs(&modifiers.set),
+            remove: modifiers.remove.clone(),
         })
     };
-    Headers { request: of(request), response: of(response) }
+    Headers { request: convert(request), response: convert(response) }
 }
 
 /// Retry conditions by their names in `service-router` entries. `envoy-ratelimited` is omitted
@@ -353,16 +354,18 @@ const RETRY_CONDITIONS: [(&str, RetryOn); 11] = [
 ];
 
 /// Converts the retry settings of a route destination.
-pub fn retry(to: &RouteDestination) -> Retry {
-    let named = RETRY_CONDITIONS.iter().filter(|(name, _)| to.retry_on.iter().any(|configured| configured == name));
+pub fn retry(destination: &RouteDestination) -> Retry {
+    let named =
+        RETRY_CONDITIONS.iter().filter(|(name, _)| destination.retry_on.iter().any(|configured| configured == name));
     let mut on: Vec<RetryOn> = named.map(|(_, reason)| *reason).collect();
-    if to.retry_on_connect_failure && !on.contains(&RetryOn::ConnectFailure) {
+    if destination.retry_on_connect_failure && !on.contains(&RetryOn::ConnectFailure) {
         on.push(RetryOn::ConnectFailure);
     }
-    let statuses: Vec<u16> = to.retry_on_status_codes.iter().filter_map(|code| u16::try_from(*code).ok()).collect();
+    let statuses: Vec<u16> =
+        destination.retry_on_status_codes.iter().filter_map(|code| u16::try_from(*code).ok()).collect();
     let has_conditions = !on.is_empty() || !statuses.is_empty();
     // Conditions without a retry count imply one retry.
-    let attempts = if has_conditions { to.num_retries.max(1) } else { to.num_retries };
+    let attempts = if has_conditions { destination.num_retries.max(1) } else { destination.num_retries };
     Retry { attempts, on, statuses }
 }
 
@@ -385,7 +388,10 @@ fn hash_on(policy: &HashPolicy) -> Option<HashOn> {
         "query_parameter" => HashPart::Query(name),
         "cookie" => {
             let new = policy.cookie_config.as_ref().filter(|cookie| cookie.session || cookie.ttl.0.0 > 0);
-            HashPart::Cookie(name, new.map(|cookie| NewCookie { ttl: time(cookie.ttl.0), path: cookie.path.clone() }))
+            HashPart::Cookie(
+                name,
+                new.map(|cookie| NewCookie { ttl: positive_duration(cookie.ttl.0), path: cookie.path.clone() }),
+            )
         }
         _ => return None,
     };
@@ -410,7 +416,7 @@ pub fn ejection(check: Option<&PassiveHealthCheck>) -> Ejection {
     Ejection {
         failures: if check.max_failures == 0 { default.failures } else { check.max_failures },
         enforcing: check.enforcing_consecutive_5xx.unwrap_or(default.enforcing),
-        time: check.base_ejection_time.and_then(|base| time(base.0)).unwrap_or(default.time),
+        time: check.base_ejection_time.and_then(|base| positive_duration(base.0)).unwrap_or(default.time),
         max_percent: check.max_ejection_percent.unwrap_or(default.max_percent),
     }
 }

@@ -23,16 +23,16 @@ pub struct Sidecar {
 
 impl Sidecar {
     /// Starts the proxy with this ID. The `fixed_results` are used as given and never queried.
-    pub fn start(source: Arc<dyn Source>, id: &str, known: Vec<(DataQuery, DataResult)>) -> Sidecar {
-        Sidecar::of(Follower::start(source, id, known), id, None)
+    pub fn start(source: Arc<dyn Source>, id: &str, fixed_results: Vec<(DataQuery, DataResult)>) -> Sidecar {
+        Sidecar::from_follower(Follower::start(source, id, fixed_results), id, None)
     }
 
     /// Starts a proxy that uses only the sockets and files that `paths` allows.
     pub fn start_confined(source: Arc<dyn Source>, id: &str, paths: watch::Receiver<PathPolicy>) -> Sidecar {
-        Sidecar::of(Follower::start(source, id, Vec::new()), id, Some(paths))
+        Sidecar::from_follower(Follower::start(source, id, Vec::new()), id, Some(paths))
     }
 
-    fn of(follower: Follower, id: &str, paths: Option<watch::Receiver<PathPolicy>>) -> Sidecar {
+    fn from_follower(follower: Follower, id: &str, paths: Option<watch::Receiver<PathPolicy>>) -> Sidecar {
         let (publish, state) = watch::channel(Arc::default());
         let (report, violation) = watch::channel(None);
         let (states, kind, revocation) = (follower.state(), follower.kind(), follower.revocation());
@@ -53,7 +53,7 @@ impl Sidecar {
     }
 
     /// Waits until the public listener is bound. Returns `false` if the proxy stops first.
-    pub fn listens(&self) -> impl Future<Output = bool> + Send + use<> {
+    pub fn wait_listening(&self) -> impl Future<Output = bool> + Send + use<> {
         let mut status = self.status();
         async move { status.wait_for(|status| status.listening.contains_key(PUBLIC)).await.is_ok() }
     }

@@ -29,42 +29,42 @@ pub fn request_inputs(inputs: &Inputs<'_>) {
 ///
 /// # Errors
 /// Returns an error if the servers or the federation states are not known.
-pub fn server_routes(inputs: &Inputs<'_>, own: &LocalIdentity) -> Result<Parts, Missing> {
+pub fn server_routes(inputs: &Inputs<'_>, local_identity: &LocalIdentity) -> Result<Parts, Missing> {
     let domain = match inputs.domain(()) {
         Err(Missing::Unavailable) => DOMAIN,
         found => found?,
     };
     let (servers, gateways) = (inputs.members(local_servers())?, inputs.federated_gateways(())?);
     let name_in = |datacenter: &str| format!("server.{datacenter}.{domain}").to_lowercase();
-    let mut all = Parts::default();
-    let mut add = |what: &str, names: Vec<String>, endpoints: Vec<Endpoint>| {
+    let mut parts = Parts::default();
+    let mut add = |suffix: &str, names: Vec<String>, endpoints: Vec<Endpoint>| {
         if !endpoints.is_empty() {
-            let Parts { listeners, clusters } = passthrough(format!("{NAME}/{what}"), names, endpoints);
-            all.listeners.extend(listeners);
-            all.clusters.extend(clusters);
+            let Parts { listeners, clusters } = passthrough(format!("{NAME}/{suffix}"), names, endpoints);
+            parts.listeners.extend(listeners);
+            parts.clusters.extend(clusters);
         }
     };
-    let local_name = name_in(&own.datacenter);
+    let local_name = name_in(&local_identity.datacenter);
     for server in servers {
         let node = &server.node.node;
         // A client that names one server cannot use another, so ignore its health.
         let target = endpoint(server, false, false).map(|target| Endpoint { healthy: true, ..target });
         add(
-            &format!("{}/{node}", own.datacenter),
+            &format!("{}/{node}", local_identity.datacenter),
             vec![format!("{node}.{local_name}").to_lowercase()],
             target.into_iter().collect(),
         );
     }
     add(
-        &own.datacenter,
+        &local_identity.datacenter,
         vec![local_name],
         servers.iter().filter_map(|server| endpoint(server, false, false)).collect(),
     );
-    for (datacenter, gateways) in gateways.iter().filter(|(datacenter, _)| **datacenter != own.datacenter) {
+    for (datacenter, gateways) in gateways.iter().filter(|(datacenter, _)| **datacenter != local_identity.datacenter) {
         let exposing = gateways.iter().filter(|gateway| exposes_servers(&gateway.service));
         let remote_name = name_in(datacenter);
         let names = vec![format!("*.{remote_name}"), remote_name];
         add(datacenter, names, exposing.filter_map(|gateway| endpoint(gateway, true, false)).collect());
     }
-    Ok(all)
+    Ok(parts)
 }

@@ -4,13 +4,13 @@
 use crate::compute::{Parts, StateBuilder, identity, merged_registration};
 use crate::data_sources::{Inputs, InstancesKey, Missing};
 use crate::gateway::{MAX_SERVICES, ServiceSubset, listen_addresses, listener, public, service_subsets};
-use crate::routes::{address, balance, endpoint, time};
+use crate::routes::{address, balance, endpoint, positive_duration};
 use crate::{peers, rbac};
 use std::iter;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tribune_mesh::entries::extensions::function;
+use tribune_mesh::entries::extensions::lambda_function;
 use tribune_mesh::proxy_state::*;
 use tribune_types::NodeService;
 use tribune_types::mesh::GatewayService;
@@ -42,10 +42,10 @@ fn file(path: &str) -> Pem {
 }
 
 fn tls(row: &GatewayService) -> Option<Arc<ClientTls>> {
-    let own = || KeyPair { chain: file(&row.cert_file), key: file(&row.key_file) };
+    let client_pair = || KeyPair { chain: file(&row.cert_file), key: file(&row.key_file) };
     let tls = || ClientTls {
         ca_certs: file(&row.ca_file),
-        certificate: (!row.cert_file.is_empty()).then(own),
+        certificate: (!row.cert_file.is_empty()).then(client_pair),
         name: row.sni.clone(),
     };
     (!row.ca_file.is_empty()).then(|| Arc::new(tls()))
@@ -56,26 +56,32 @@ fn linked_service(inputs: &Inputs<'_>, row: &GatewayService) -> Result<Parts, Mi
     let name = &row.service.name;
     // Request all inputs before returning early, so that their queries run concurrently.
     let identity = identity(inputs, name, inputs.leaf(name.clone()));
-    let (intentions, open) = (inputs.intentions(name.clone()), inputs.open_by_default(name.clone()));
+    let (intentions, default_allow) = (inputs.intentions(name.clone()), inputs.open_by_default(name.clone()));
     let (defaults, proxies) = (inputs.service_defaults(name.clone()), inputs.proxy_defaults(()));
     let resolvers = inputs.resolvers(());
-    let (identity, own) = identity?;
+    let (identity, local_identity) = identity?;
     let (intentions, defaults, resolvers) = (intentions?, defaults?, resolvers?);
     let resolver = resolvers.iter().find(|resolver| is_same(&resolver.name, name)).cloned().unwrap_or_default();
     let providers = rbac::providers(inputs, intentions)?;
-    let peers = peers::known(inputs)?;
-    let accept = Accept::Mesh(Arc::new(rbac::rules(intentions, &providers, *open?, (&own.trust_domain, peers))));
+    let peers = peers::list(inputs)?;
+    let accept = Accept::Mesh(Arc::new(rbac::rules(
+        intentions,
+        &providers,
+        *default_allow?,
+        (&local_identity.trust_domain, peers),
+    )));
     let protocol = match defaults.protocol.as_str() {
-        "" => Protocol::named(&proxies?.protocol()),
-        own => Protocol::named(own),
+        "" => Protocol::from_name(&proxies?.protocol()),
+        protocol => Protocol::from_name(protocol),
     };
-    let function = function(&defaults.envoy_extensions).map(Arc::new);
-    let (identity, tls) = (peers::inbound(inputs, &own, &identity)?.unwrap_or_else(|| Arc::new(identity)), tls(row));
-    let mut found = Parts::default();
-    for ServiceSubset { name: part, sni, subset } in service_subsets(&own, name, &resolver) {
+    let function = lambda_function(&defaults.envoy_extensions).map(Arc::new);
+    let (identity, tls) =
+        (peers::inbound(inputs, &local_identity, &identity)?.unwrap_or_else(|| Arc::new(identity)), tls(row));
+    let mut parts = Parts::default();
+    for ServiceSubset { name: part, sni, subset } in service_subsets(&local_identity, name, &resolver) {
         let endpoints = match &defaults.destination {
-            Some(outside) if row.service_kind == "destination" => {
-                let addresses = outside.addresses.iter().filter_map(|host| address(host, outside.port));
+            Some(destination) if row.service_kind == "destination" => {
+                let addresses = destination.addresses.iter().filter_map(|host| address(host, destination.port));
                 addresses.map(|address| Endpoint { address, weight: 1, healthy: true }).collect()
             }
             _ => {
@@ -89,15 +95,15 @@ fn linked_service(inputs: &Inputs<'_>, row: &GatewayService) -> Result<Parts, Mi
         let route = Route {
             splits: vec![split],
             rewrite_host: row.auto_host_rewrite,
-            timeout: time(resolver.request_timeout),
+            timeout: positive_duration(resolver.request_timeout),
             ..Route::default()
         };
         // A mesh gateway forwards callers from peers with their original peered SNI.
         let may_call =
             peers.iter().filter(|peer| part == *name && peer.exported.iter().any(|other| is_same(other, name)));
-        let names = may_call.map(|peer| peered_sni(name, &peer.name, &own.trust_domain).to_lowercase());
+        let names = may_call.map(|peer| peered_sni(name, &peer.name, &local_identity.trust_domain).to_lowercase());
         let names = iter::once(sni).chain(names).collect();
-        found.listeners.push(Listener {
+        parts.listeners.push(Listener {
             identity: Some(identity.clone()),
             routes: vec![route],
             ..listener(part.clone(), Bind::Sni(names), accept.clone(), protocol)
@@ -107,12 +113,12 @@ fn linked_service(inputs: &Inputs<'_>, row: &GatewayService) -> Result<Parts, Mi
         let cluster = Cluster {
             targets: vec![Arc::new(target)],
             protocol,
-            connect_timeout: time(resolver.connect_timeout).unwrap_or(CONNECT_TIMEOUT),
+            connect_timeout: positive_duration(resolver.connect_timeout).unwrap_or(CONNECT_TIMEOUT),
             balance: balance(resolver.load_balancer.as_ref()),
             limits: Limits::default(),
             ejection: None,
         };
-        found.clusters.insert(part, Arc::new(cluster));
+        parts.clusters.insert(part, Arc::new(cluster));
     }
-    Ok(found)
+    Ok(parts)
 }

@@ -7,9 +7,9 @@ use crate::data_sources::Inputs;
 use crate::data_sources::Missing;
 use crate::inbound::HANDSHAKE_TIMEOUT;
 use crate::mesh_gateway::is_proxy;
-use crate::peers::{imported, known};
+use crate::peers::{imported, list};
 use crate::routes::RouteBuilder;
-use crate::upstream::{self, chain_of, settings};
+use crate::upstream::{self, chain_key, settings};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use tribune_mesh::entries::defaults::UpstreamSettings;
@@ -39,35 +39,37 @@ pub fn outbound(inputs: &Inputs<'_>, proxy: &NodeService) -> Option<Outbound> {
 }
 
 /// Returns the services that intentions allow the application to call.
-pub fn allowed_upstreams(inputs: &Inputs<'_>, own: &LocalIdentity) -> Vec<String> {
-    let Ok(intentions) = inputs.intentions_of(own.service.clone()) else { return Vec::new() };
+pub fn allowed_upstreams(inputs: &Inputs<'_>, local_identity: &LocalIdentity) -> Vec<String> {
+    let Ok(intentions) = inputs.intentions_of(local_identity.service.clone()) else { return Vec::new() };
     let allows = |intention: &Intention| intention.action == "allow" || !intention.permissions.is_empty();
-    let deciding = |name: &str| {
-        let is_about = |intention: &&Intention| [WILDCARD, name].contains(&intention.destination_name.as_str());
-        intentions.iter().find(is_about).map(allows)
+    let intention_allows = |name: &str| {
+        let matches_destination =
+            |intention: &&Intention| [WILDCARD, name].contains(&intention.destination_name.as_str());
+        intentions.iter().find(matches_destination).map(allows)
     };
     let mut names: BTreeSet<&str> = intentions.iter().map(|intention| intention.destination_name.as_str()).collect();
     names.remove(WILDCARD);
     // The empty name matches only wildcard intentions, so it represents all services without their
     // own.
-    let others = deciding("").unwrap_or_else(|| inputs.open_by_default(own.service.clone()).is_ok_and(|open| *open));
-    if others && let Ok(services) = inputs.services(String::new()) {
+    let allows_others = intention_allows("")
+        .unwrap_or_else(|| inputs.open_by_default(local_identity.service.clone()).is_ok_and(|open| *open));
+    if allows_others && let Ok(services) = inputs.services(String::new()) {
         names.extend(services.iter().map(String::as_str));
     }
-    names.retain(|name| *name != own.service && deciding(name).unwrap_or(others));
+    names.retain(|name| *name != local_identity.service && intention_allows(name).unwrap_or(allows_others));
     names.into_iter().take(MAX_UPSTREAMS).map(str::to_owned).collect()
 }
 
 /// Returns the peer and name of every imported service. The exporting cluster enforces the
 /// intentions.
 pub fn imported_services(inputs: &Inputs<'_>) -> Vec<(String, String)> {
-    let mut found = Vec::new();
-    for peer in known(inputs).unwrap_or_default() {
+    let mut services = Vec::new();
+    for peer in list(inputs).unwrap_or_default() {
         let names = inputs.services(peer.name.clone()).map_or(&[][..], Vec::as_slice);
         let names = names.iter().filter(|name| !is_proxy(name));
-        found.extend(names.map(|name| (peer.name.clone(), name.clone())).take(MAX_UPSTREAMS - found.len()));
+        services.extend(names.map(|name| (peer.name.clone(), name.clone())).take(MAX_UPSTREAMS - services.len()));
     }
-    found
+    services
 }
 
 /// Builds the listener for the virtual IP of an imported service. The result is empty if it has no
@@ -77,17 +79,18 @@ pub fn imported_services(inputs: &Inputs<'_>) -> Vec<(String, String)> {
 /// Returns an error if its endpoints are not known.
 pub fn imported_listener(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     proxy: &NodeService,
     (peer, service): (&str, &str),
 ) -> Result<Parts, Missing> {
     let settings = upstream::imported_settings(proxy, settings_for(proxy, service, peer));
-    let found = imported(inputs, own, peer, service, &settings.mesh_gateway.mode)?;
-    if found.addresses.is_empty() {
+    let imported_service = imported(inputs, local_identity, peer, service, &settings.mesh_gateway.mode)?;
+    if imported_service.addresses.is_empty() {
         return Ok(Parts::default());
     }
-    let (name, addresses) = (format!("{}/virtual", upstream::named(service, "", peer)), found.addresses.clone());
-    Ok(found.listener(name, Bind::Redirected(addresses), &settings))
+    let (name, addresses) =
+        (format!("{}/virtual", upstream::qualified_name(service, "", peer)), imported_service.addresses.clone());
+    Ok(imported_service.listener(name, Bind::Redirected(addresses), &settings))
 }
 
 /// Returns the settings of an upstream, falling back to those of the wildcard upstream.
@@ -105,24 +108,25 @@ fn settings_for(proxy: &NodeService, service: &str, peer: &str) -> UpstreamSetti
 /// Returns an error if its discovery chain or instances are not known.
 pub fn listener(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     proxy: &NodeService,
     service: &str,
 ) -> Result<Parts, Missing> {
     let settings = settings_for(proxy, service, "");
-    let chain = inputs.chain(chain_of(service, "", &settings))?;
-    let given = chain.auto_virtual_ips.iter().chain(&chain.manual_virtual_ips).flatten();
-    let addresses: Vec<IpAddr> = given.filter_map(|address| address.parse().ok()).collect();
+    let chain = inputs.chain(chain_key(service, "", &settings))?;
+    let virtual_ips = chain.auto_virtual_ips.iter().chain(&chain.manual_virtual_ips).flatten();
+    let addresses: Vec<IpAddr> = virtual_ips.filter_map(|address| address.parse().ok()).collect();
     if addresses.is_empty() {
         return Ok(Parts::default());
     }
-    let (routes, clusters) = RouteBuilder { inputs, own, name: service, chain, settings: &settings }.all_routes()?;
+    let (routes, clusters) =
+        RouteBuilder { inputs, local_identity, name: service, chain, settings: &settings }.all_routes()?;
     let listener = Listener {
         name: format!("{service}/virtual"),
         bind: Bind::Redirected(addresses),
         identity: None,
         accept: Accept::Plain,
-        protocol: Protocol::named(&chain.protocol),
+        protocol: Protocol::from_name(&chain.protocol),
         routes,
         max_connections: 0,
         handshake_timeout: HANDSHAKE_TIMEOUT,

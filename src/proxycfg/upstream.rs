@@ -29,11 +29,11 @@ pub fn has_local_bind(upstream: &Upstream) -> bool {
 /// Returns the upstream's name in logs and metrics: `db`, `db?dc=dc2`, `prepared_query:db`.
 pub fn name(upstream: &Upstream) -> String {
     let kind = if upstream.destination_type == QUERY { "prepared_query:" } else { "" };
-    format!("{kind}{}", named(&upstream.destination_name, &upstream.datacenter, &upstream.destination_peer))
+    format!("{kind}{}", qualified_name(&upstream.destination_name, &upstream.datacenter, &upstream.destination_peer))
 }
 
 /// Returns the name of a service qualified by its datacenter or peer.
-pub fn named(service: &str, datacenter: &str, peer: &str) -> String {
+pub fn qualified_name(service: &str, datacenter: &str, peer: &str) -> String {
     match (datacenter, peer) {
         ("", "") => service.to_owned(),
         ("", peer) => format!("{service}?peer={peer}"),
@@ -43,12 +43,12 @@ pub fn named(service: &str, datacenter: &str, peer: &str) -> String {
 
 /// Parses the upstream's settings. An invalid configuration is ignored.
 pub fn settings(upstream: &Upstream) -> UpstreamSettings {
-    let given = upstream.config.as_ref().map(UpstreamSettings::read).and_then(Result::ok);
-    UpstreamSettings { mesh_gateway: upstream.mesh_gateway.clone(), ..given.unwrap_or_default() }
+    let configured = upstream.config.as_ref().map(UpstreamSettings::read).and_then(Result::ok);
+    UpstreamSettings { mesh_gateway: upstream.mesh_gateway.clone(), ..configured.unwrap_or_default() }
 }
 
 /// Returns the query key for the discovery chain of an upstream with these settings.
-pub fn chain_of(service: &str, datacenter: &str, settings: &UpstreamSettings) -> ChainKey {
+pub fn chain_key(service: &str, datacenter: &str, settings: &UpstreamSettings) -> ChainKey {
     ChainKey {
         service: service.to_owned(),
         datacenter: datacenter.to_owned(),
@@ -64,7 +64,7 @@ pub fn chain_of(service: &str, datacenter: &str, settings: &UpstreamSettings) ->
 /// Returns an error if its destination is not known.
 pub fn listener(
     inputs: &Inputs<'_>,
-    own: &LocalIdentity,
+    local_identity: &LocalIdentity,
     proxy: &NodeService,
     upstream: &Upstream,
 ) -> Result<Parts, Missing> {
@@ -77,15 +77,16 @@ pub fn listener(
     };
     if !peer.is_empty() {
         let settings = imported_settings(proxy, settings);
-        let found = imported(inputs, own, peer, service, &settings.mesh_gateway.mode)?;
-        return Ok(found.listener(name, bind(upstream), &settings));
+        let imported_service = imported(inputs, local_identity, peer, service, &settings.mesh_gateway.mode)?;
+        return Ok(imported_service.listener(name, bind(upstream), &settings));
     }
     let (protocol, routes, clusters) = if let Some(query) = query {
-        prepared_query_cluster(query, own, upstream, &name)
+        prepared_query_cluster(query, local_identity, upstream, &name)
     } else {
-        let chain = inputs.chain(chain_of(service, &upstream.datacenter, &settings))?;
-        let (routes, clusters) = RouteBuilder { inputs, own, name: &name, chain, settings: &settings }.all_routes()?;
-        (Protocol::named(&chain.protocol), routes, clusters)
+        let chain = inputs.chain(chain_key(service, &upstream.datacenter, &settings))?;
+        let (routes, clusters) =
+            RouteBuilder { inputs, local_identity, name: &name, chain, settings: &settings }.all_routes()?;
+        (Protocol::from_name(&chain.protocol), routes, clusters)
     };
     let listener = Listener {
         name,
@@ -124,13 +125,13 @@ fn bind(upstream: &Upstream) -> Bind {
 /// Builds the route and cluster for the results of a prepared query in this cluster. They may
 /// belong to several services.
 fn prepared_query_cluster(
-    found: &PreparedQueryExecuteResponse,
-    own: &LocalIdentity,
+    response: &PreparedQueryExecuteResponse,
+    local_identity: &LocalIdentity,
     upstream: &Upstream,
     name: &str,
 ) -> (Protocol, Vec<Route>, Clusters) {
-    let datacenter = if found.datacenter.is_empty() { &own.datacenter } else { &found.datacenter };
-    let services: BTreeSet<&String> = found
+    let datacenter = if response.datacenter.is_empty() { &local_identity.datacenter } else { &response.datacenter };
+    let services: BTreeSet<&String> = response
         .nodes
         .iter()
         .map(|row| match row.service.proxy.destination_service_name.as_str() {
@@ -138,16 +139,19 @@ fn prepared_query_cluster(
             _ => &row.service.proxy.destination_service_name,
         })
         .collect();
-    let is_remote = *datacenter != own.datacenter;
-    let sni = format!("{}.default.{datacenter}.query.{}", upstream.destination_name, own.trust_domain);
+    let is_remote = *datacenter != local_identity.datacenter;
+    let sni = format!("{}.default.{datacenter}.query.{}", upstream.destination_name, local_identity.trust_domain);
     let target = Target {
         name: name.to_owned(),
-        peer: Some(Peer { sni, ids: services.into_iter().map(|service| own.id_of(service, datacenter)).collect() }),
-        endpoints: found.nodes.iter().filter_map(|row| endpoint(row, is_remote, false)).collect(),
+        peer: Some(Peer {
+            sni,
+            ids: services.into_iter().map(|service| local_identity.id_of(service, datacenter)).collect(),
+        }),
+        endpoints: response.nodes.iter().filter_map(|row| endpoint(row, is_remote, false)).collect(),
         ..Target::default()
     };
     let settings = settings(upstream);
-    let protocol = Protocol::named(&settings.protocol);
+    let protocol = Protocol::from_name(&settings.protocol);
     let timeout_ms = u64::try_from(settings.connect_timeout_ms).ok().filter(|timeout_ms| *timeout_ms > 0);
     let cluster = Cluster {
         targets: vec![Arc::new(target)],

@@ -50,7 +50,7 @@ pub enum Affiliation {
     Foreign,
 }
 
-fn unexpected(peer: &Peer) -> Error {
+fn unexpected_response(peer: &Peer) -> Error {
     Error::new(format!("unexpected response from server {}", peer.id))
 }
 
@@ -124,7 +124,7 @@ impl Raft {
                     self.0.peers.log_foreign(peer, cluster);
                     Ok(Affiliation::Foreign)
                 }
-                Some(_) => Err(unexpected(peer)),
+                Some(_) => Err(unexpected_response(peer)),
             }
         })
     }
@@ -146,13 +146,13 @@ impl Raft {
                 self.0.peers.set_fault(&peer.id, None);
                 Ok(())
             }
-            _ => Err(unexpected(peer)),
+            _ => Err(unexpected_response(peer)),
         }
     }
 
     fn other_peers(&self) -> Vec<Peer> {
-        let own = self.id();
-        self.configuration().1.into_iter().filter(|peer| peer.id != own).collect()
+        let local_id = self.id();
+        self.configuration().1.into_iter().filter(|peer| peer.id != local_id).collect()
     }
 
     /// Stores the ID of an upgraded cluster, unless this server has one.
@@ -202,13 +202,13 @@ impl Raft {
             }
         };
         // A change of the configuration that cannot be committed would block all later ones.
-        timeout(self.0.config.election_limit(), self.confirm()).await.map_err(|_| Error::no_leader())??;
-        let changing = self.0.changing.lock().await;
+        timeout(self.0.config.election_limit(), self.confirm_leadership()).await.map_err(|_| Error::no_leader())??;
+        let membership_lock = self.0.changing.lock().await;
         let Some(peer) = find() else { return Ok(()) };
         let uuid = parse_id(id)?;
         if fault == Fault::Foreign {
             tracing::warn!(target: "agent.server.raft", %id, "removing a server that belongs to another cluster");
-            return self.remove_locked(&changing, &peer).await;
+            return self.remove_locked(&membership_lock, &peer).await;
         }
         // Removing a server is also what resets openraft's record of how far its log is.
         if peer.voter || self.0.peers.acknowledged(id, self.term()).is_some() {
@@ -218,9 +218,9 @@ impl Raft {
                 reason = %fault,
                 "server has lost its Raft state, adding it again as a non-voter",
             );
-            self.remove_locked(&changing, &peer).await?;
+            self.remove_locked(&membership_lock, &peer).await?;
             let node = ServerNode { address: peer.address.clone() };
-            self.change_locked(&changing, ChangeMembers::AddNodes(BTreeMap::from([(uuid, node)]))).await?;
+            self.change_locked(&membership_lock, ChangeMembers::AddNodes(BTreeMap::from([(uuid, node)]))).await?;
         }
         let Some(nonce) = nonce else {
             self.0.peers.set_fault(id, None);
@@ -266,7 +266,7 @@ impl Raft {
     pub(crate) async fn admit_without_leader(&self) -> Result<bool> {
         let identity = self.0.local.get();
         let Some(last) = self.0.log.last().filter(|_| !self.0.local.is_behind_fence()) else { return Ok(false) };
-        let indispensable = self.is_in_every_quorum();
+        let in_every_quorum = self.is_in_every_quorum();
         let voters: Vec<Peer> = self.other_peers().into_iter().filter(|peer| peer.voter).collect();
         let responses = try_join_all(voters.iter().map(|peer| self.control(peer, Request::Probe))).await?;
         let (mut empty, mut term) = (Vec::new(), self.term());
@@ -274,12 +274,12 @@ impl Raft {
             match response {
                 Some(Response::Empty { nonce }) => empty.push((peer, nonce)),
                 Some(Response::Member { .. }) | None
-                    if indispensable && self.0.peers.fault(&peer.id) == Some(Fault::Reverted) =>
+                    if in_every_quorum && self.0.peers.fault(&peer.id) == Some(Fault::Reverted) =>
                 {
                     return self.rewind_replication(peer).await;
                 }
-                Some(Response::Member { term: theirs, last: their_last, .. }) if their_last <= Some(last) => {
-                    term = term.max(theirs);
+                Some(Response::Member { term: their_term, last: their_last, .. }) if their_last <= Some(last) => {
+                    term = term.max(their_term);
                 }
                 None if last.index == 0 => {}
                 _ => return Ok(false),

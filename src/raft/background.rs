@@ -62,7 +62,7 @@ async fn watch_leadership(raft: Raft) {
         count_role(&raft, &mut role);
         let leads = raft.is_leader() && !*stop.borrow();
         let leader = raft.leader().map(|leader| leader.id);
-        raft.0.elected.send_if_modified(|known| {
+        raft.0.leader_id.send_if_modified(|known| {
             let changed = *known != leader;
             *known = leader;
             changed
@@ -111,21 +111,21 @@ impl Raft {
 
 /// Updates the role change counters and, on a leader, the last contact metric of each voter.
 fn count_role(raft: &Raft, role: &mut Option<ServerState>) {
-    let now = raft.metrics(|metrics| metrics.state);
-    if *role != Some(now) {
-        *role = Some(now);
-        match now {
+    let state = raft.metrics(|metrics| metrics.state);
+    if *role != Some(state) {
+        *role = Some(state);
+        match state {
             ServerState::Leader => LEADER.add(1),
             ServerState::Candidate => CANDIDATE.add(1),
             ServerState::Follower => FOLLOWER.add(1),
             ServerState::Learner | ServerState::Shutdown => {}
         }
     }
-    if now == ServerState::Leader {
+    if state == ServerState::Leader {
         let contacts = raft.peer_contacts();
         for voter in raft.configuration().1.iter().filter(|peer| peer.voter) {
-            if let Some(silent) = contacts.get(&voter.id) {
-                LAST_CONTACT.add(silent.as_secs_f64() * 1e3);
+            if let Some(since_contact) = contacts.get(&voter.id) {
+                LAST_CONTACT.add(since_contact.as_secs_f64() * 1e3);
             }
         }
     }
@@ -134,8 +134,8 @@ fn count_role(raft: &Raft, role: &mut Option<ServerState>) {
 /// Updates this server's address in the Raft configuration if it has changed.
 async fn announce_address(raft: Raft) {
     let (id, address) = (raft.0.id, raft.0.config.address.clone());
-    let known = raft.configuration().1.into_iter().find(|peer| peer.id == id.to_string());
-    if known.is_none_or(|known| known.address == address) {
+    let configured = raft.configuration().1.into_iter().find(|peer| peer.id == id.to_string());
+    if configured.is_none_or(|known| known.address == address) {
         return;
     }
     let nodes = BTreeMap::from([(id, ServerNode { address })]);
@@ -162,13 +162,13 @@ async fn run_snapshots(inner: Arc<Inner>) {
             () = inner.log.snapshot_requested() => {}
             _ = stop.wait_for(|stop| *stop) => return,
         }
-        let taken = match need(&inner) {
-            Need::None => true,
-            Need::Snapshot => snapshot_and_purge(&inner).await,
-            Need::DiskSpace => reclaim_disk_space(&inner).await,
+        let succeeded = match needed_maintenance(&inner) {
+            Maintenance::None => true,
+            Maintenance::Snapshot => snapshot_and_purge(&inner).await,
+            Maintenance::DiskSpace => reclaim_disk_space(&inner).await,
         };
         inner.restores.release(inner.log.first_index(), inner.metrics.borrow_watched().last_applied);
-        if !taken {
+        if !succeeded {
             tokio::select! {
                 () = tokio::time::sleep(SNAPSHOT_BACKOFF) => {}
                 _ = stop.wait_for(|stop| *stop) => return,
@@ -178,20 +178,20 @@ async fn run_snapshots(inner: Arc<Inner>) {
 }
 
 /// The maintenance that the log size and free disk space call for.
-enum Need {
+enum Maintenance {
     None,
     Snapshot,
     DiskSpace,
 }
 
-fn need(inner: &Inner) -> Need {
+fn needed_maintenance(inner: &Inner) -> Maintenance {
     let newest = inner.snapshots.newest().map(|snapshot| snapshot.meta);
     let (index, size) = newest.as_ref().map_or((0, 0), |meta| (meta.index, meta.size));
     let free = inner.config.data_dir.as_deref().and_then(free_space);
     if free.is_some_and(|free| free < LOW_SPACE_BYTES.max(2 * size))
         && inner.log.bytes_from(0) >= MIN_RECLAIMABLE_BYTES.max(size / 4)
     {
-        return Need::DiskSpace;
+        return Maintenance::DiskSpace;
     }
     let covered = newest.and_then(|meta| Position::from_meta(&meta).ok()).map_or(0, |at| at.applied.index + 1);
     let entries = inner.progress.applied().saturating_sub(index);
@@ -199,8 +199,8 @@ fn need(inner: &Inner) -> Need {
     match entries >= inner.snapshot_rules.borrow().threshold
         || inner.log.bytes_from(covered) >= SNAPSHOT_CHECK_BYTES.max(size / 2)
     {
-        true => Need::Snapshot,
-        false => Need::None,
+        true => Maintenance::Snapshot,
+        false => Maintenance::None,
     }
 }
 
@@ -250,14 +250,14 @@ pub(crate) async fn take_snapshot(inner: &Arc<Inner>) -> Result<StoredSnapshot, 
     let snapshots = inner.snapshots.clone();
     let stored =
         tribune_env::spawn_blocking(move || view.write(&snapshots)).await.map_err(|error| stopped(&error))??;
-    *inner.prepared.lock() = Some(stored.clone());
+    *inner.prepared_snapshot.lock() = Some(stored.clone());
     inner.engine.trigger().snapshot().await.map_err(|error| stopped(&error))?;
-    let noted = inner
+    let registered = inner
         .engine
         .wait(Some(SNAPSHOT_REGISTER_TIMEOUT))
         .metrics(|metrics| metrics.snapshot >= Some(at), "snapshot")
         .await;
-    noted.map_err(|error| stopped(&error))?;
+    registered.map_err(|error| stopped(&error))?;
     Ok(stored)
 }
 
@@ -268,7 +268,7 @@ async fn purge(inner: &Arc<Inner>) {
     let position = |snapshot: &StoredSnapshot| Position::from_meta(&snapshot.meta).map(|at| at.applied.index);
     let (Ok(newest), Ok(oldest)) = (position(&newest), position(&oldest)) else { return };
     let trailing = newest.saturating_sub(inner.snapshot_rules.borrow().trailing_logs);
-    let upto = trailing.max(inner.log.within(newest + 1, TRAILING_BYTES).saturating_sub(1)).min(oldest);
+    let upto = trailing.max(inner.log.first_index_within(newest + 1, TRAILING_BYTES).saturating_sub(1)).min(oldest);
     purge_to(inner, upto).await;
 }
 

@@ -23,7 +23,7 @@ fn is_quiet_phase(without_quorum: Duration, election_limit: Duration) -> bool {
 pub(crate) async fn run(raft: Raft) {
     let (engine, lease) = (&raft.0.engine, raft.0.config.lease());
     let mut roles = engine.server_metrics();
-    let mut had_quorum = Instant::now();
+    let mut had_quorum_at = Instant::now();
     loop {
         let (state, alone) = {
             let role = roles.borrow_watched();
@@ -40,9 +40,9 @@ pub(crate) async fn run(raft: Raft) {
         };
         engine.runtime_config().tick(ticks);
         if state != ServerState::Leader || raft.is_leader() {
-            had_quorum = Instant::now();
+            had_quorum_at = Instant::now();
         }
-        let is_quiet = is_quiet_phase(had_quorum.elapsed(), raft.0.config.election_limit());
+        let is_quiet = is_quiet_phase(had_quorum_at.elapsed(), raft.0.config.election_limit());
         if state == ServerState::Leader && !is_quiet && engine.trigger().heartbeat().await.is_err() {
             return;
         }

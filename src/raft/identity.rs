@@ -99,7 +99,7 @@ pub(crate) fn successor_cluster_id(cluster: Uuid, survivors: &Membership) -> Uui
 
 fn hash_to_uuid(input: &[u8], version: Version) -> Uuid {
     let mut bytes = [0; 16];
-    bytes.copy_from_slice(&Sha256::of(input)[..16]);
+    bytes.copy_from_slice(&Sha256::digest(input)[..16]);
     Builder::from_bytes(bytes).with_variant(Variant::RFC4122).with_version(version).into_uuid()
 }
 
@@ -398,15 +398,15 @@ impl Raft {
     fn check_fence(&self, claim: Claim) -> Result<(), Response> {
         let Some(fence) = self.0.local.get().fence else { return Ok(()) };
         // The sender adopts this term, so its next election is not rejected for the same reason.
-        let own = Vote { leader_id: LeaderId { term: fence.term, voted_for: self.0.id }, committed: false };
+        let fence_vote = Vote { leader_id: LeaderId { term: fence.term, voted_for: self.0.id }, committed: false };
         match claim {
-            Claim::Leader { vote, .. } if vote.leader_id.term < fence.term => Err(Response::HigherVote(own)),
+            Claim::Leader { vote, .. } if vote.leader_id.term < fence.term => Err(Response::HigherVote(fence_vote)),
             Claim::Candidate { vote, last } if vote.leader_id.term < fence.term => {
-                Err(Response::Vote(VoteResponse::new(own, fence.last.max(last), false)))
+                Err(Response::Vote(VoteResponse::new(fence_vote, fence.last.max(last), false)))
             }
             Claim::Candidate { last, .. } if last < fence.last => {
-                let none = Vote { leader_id: LeaderId { term: 0, voted_for: self.0.id }, committed: false };
-                Err(Response::Vote(VoteResponse::new(none, fence.last, false)))
+                let zero_vote = Vote { leader_id: LeaderId { term: 0, voted_for: self.0.id }, committed: false };
+                Err(Response::Vote(VoteResponse::new(zero_vote, fence.last, false)))
             }
             _ => Ok(()),
         }
@@ -425,7 +425,7 @@ pub(crate) enum Claim {
 }
 
 impl Claim {
-    pub fn of(request: &Request) -> Claim {
+    pub fn from_request(request: &Request) -> Claim {
         match request {
             Request::Append(append) => Claim::Leader { vote: append.vote, committed: append.leader_commit },
             Request::Vote(request) | Request::PreVote(request) => {

@@ -178,7 +178,7 @@ struct Inner {
     restoring: tokio::sync::Mutex<()>,
     /// The fatal error that stopped Raft, if any.
     failure: watch::Sender<Option<String>>,
-    prepared: Arc<Mutex<Option<StoredSnapshot>>>,
+    prepared_snapshot: Arc<Mutex<Option<StoredSnapshot>>>,
     /// Serializes snapshots.
     snapshotting: tokio::sync::Mutex<()>,
     leadership: watch::Sender<bool>,
@@ -186,7 +186,7 @@ struct Inner {
     /// The same object as `transport`.
     peers: Arc<peers::Peers>,
     /// ID of the current leader, if known.
-    elected: watch::Sender<Option<String>>,
+    leader_id: watch::Sender<Option<String>>,
     /// Notified when a leader makes contact after a period without a known leader.
     leader_contacted: tokio::sync::Notify,
     /// The last term in which a leadership transfer was started. In that term another server may
@@ -263,8 +263,8 @@ impl Raft {
             if leadership.wait_for(|leads| !leads).await.is_err() {
                 return std::future::pending().await;
             }
-            let again = leadership.wait_for(|leads| *leads);
-            if tokio::time::timeout(self.0.config.election_limit(), again).await.is_err() {
+            let regained = leadership.wait_for(|leads| *leads);
+            if tokio::time::timeout(self.0.config.election_limit(), regained).await.is_err() {
                 return;
             }
         }
@@ -296,13 +296,13 @@ impl Raft {
 
     /// Returns whether this server is the leader and a quorum has acknowledged it recently.
     pub fn is_leader(&self) -> bool {
-        self.metrics(|metrics| self.leads(metrics, self.0.config.election_limit()))
+        self.metrics(|metrics| self.is_leader_within(metrics, self.0.config.election_limit()))
     }
 
-    fn leads(&self, metrics: &Metrics, within: Duration) -> bool {
+    fn is_leader_within(&self, metrics: &Metrics, within: Duration) -> bool {
         metrics.state == ServerState::Leader
             && metrics.running_state.is_ok()
-            && (only_voter(&metrics.membership_config, self.0.id)
+            && (is_only_voter(&metrics.membership_config, self.0.id)
                 || metrics.last_quorum_acked.is_some_and(|acked| acked.into_inner().elapsed() < within))
     }
 
@@ -313,7 +313,7 @@ impl Raft {
         let heard = (*self.0.leader_contact.lock()).is_some_and(|heard| heard.elapsed() < limit);
         self.metrics(|metrics| {
             let id = metrics.current_leader?;
-            let present = if id == self.0.id { self.leads(metrics, limit) } else { heard };
+            let present = if id == self.0.id { self.is_leader_within(metrics, limit) } else { heard };
             if !present {
                 return None;
             }
@@ -332,7 +332,7 @@ impl Raft {
         let transfer_term = self.0.transfer_term.load(Ordering::Acquire);
         self.metrics(|metrics| {
             metrics.current_term > transfer_term
-                && self.leads(metrics, self.0.config.lease())
+                && self.is_leader_within(metrics, self.0.config.lease())
                 && metrics.membership_config.get_joint_config().iter().any(|voters| voters.contains(&self.0.id))
                 && metrics.last_applied.as_ref().is_some_and(|applied| term_of(applied) == metrics.current_term)
         })
@@ -344,10 +344,10 @@ impl Raft {
         Box::pin(async move {
             // A sole voter has applied everything it acknowledged, and no other server can become
             // leader.
-            if self.metrics(|metrics| only_voter(&metrics.membership_config, self.0.id)) && self.has_lease() {
+            if self.metrics(|metrics| is_only_voter(&metrics.membership_config, self.0.id)) && self.has_lease() {
                 return Ok(());
             }
-            self.confirm().await
+            self.confirm_leadership().await
         })
     }
 
@@ -363,7 +363,7 @@ impl Raft {
 
     /// Watches the node ID of the current leader, as known to this server.
     pub fn elections(&self) -> watch::Receiver<Option<String>> {
-        self.0.elected.subscribe()
+        self.0.leader_id.subscribe()
     }
 
     /// Returns whether this server has Raft state, meaning that it is or was part of a cluster.
@@ -400,7 +400,7 @@ impl Raft {
     pub fn stats(&self) -> BTreeMap<String, String> {
         let (index, peers) = self.configuration();
         let state = self.metrics(|metrics| match metrics.state {
-            ServerState::Leader if self.leads(metrics, self.0.config.election_limit()) => "Leader",
+            ServerState::Leader if self.is_leader_within(metrics, self.0.config.election_limit()) => "Leader",
             // openraft stays in the leader state after losing its quorum.
             ServerState::Leader | ServerState::Candidate => "Candidate",
             ServerState::Shutdown => "Shutdown",
@@ -526,7 +526,7 @@ impl Raft {
     }
 
     /// Returns whether Raft is healthy. Does not return while openraft is unresponsive.
-    pub fn responds(&self) -> BoxFuture<'_, bool> {
+    pub fn is_responsive(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move { self.0.failure.borrow().is_none() && self.0.engine.is_initialized().await.is_ok() })
     }
 
@@ -557,12 +557,12 @@ fn parse_id(id: &str) -> Result<Uuid, Error> {
 
 /// Returns whether `id` is the only server, counting non-voters.
 fn is_alone(membership: &StoredMembership, id: Uuid) -> bool {
-    membership.nodes().all(|(other, _)| *other == id) && only_voter(membership, id)
+    membership.nodes().all(|(other, _)| *other == id) && is_only_voter(membership, id)
 }
 
 /// Returns whether `id` is the only voter. Every read calls this, so it avoids `voter_ids`, which
 /// allocates a set.
-fn only_voter(membership: &StoredMembership, id: Uuid) -> bool {
+fn is_only_voter(membership: &StoredMembership, id: Uuid) -> bool {
     let mut voters = membership.get_joint_config().iter().flatten();
     voters.next() == Some(&id) && voters.all(|other| *other == id)
 }

@@ -62,7 +62,7 @@ pub(crate) struct Machine {
     restores: Arc<Restores>,
     /// The store already reflects all entries up to this one, although openraft has not delivered
     /// them yet.
-    ahead: Option<LogId>,
+    store_ahead_to: Option<LogId>,
     applied: Option<LogId>,
     offset: u64,
     membership: StoredMembership,
@@ -83,24 +83,24 @@ impl Machine {
             progress,
             prepared: Arc::default(),
             restores,
-            ahead: None,
+            store_ahead_to: None,
             applied: None,
             offset: FIRST_OFFSET,
             membership: StoredMembership::default(),
         };
         if let Some(at) = at {
-            machine.moved_to(at);
+            machine.set_position(at);
         }
         machine
     }
 
-    fn moved_to(&mut self, at: Position) {
+    fn set_position(&mut self, at: Position) {
         (self.applied, self.offset, self.membership) = (Some(at.applied), at.offset, at.membership);
-        self.ahead = None;
-        self.report();
+        self.store_ahead_to = None;
+        self.publish_progress();
     }
 
-    fn report(&self) {
+    fn publish_progress(&self) {
         self.progress.cluster_version.store(self.store.snapshot().cluster_version(), Ordering::Relaxed);
         self.progress.offset.store(self.offset, Ordering::Relaxed);
         self.progress.applied.store(self.applied.map_or(0, |id| id.index + self.offset), Ordering::Release);
@@ -114,7 +114,7 @@ impl Machine {
     /// Returns a point-in-time view of the state, or `None` before the first entry and while the
     /// store is ahead of the log.
     pub fn view(&self) -> Option<View> {
-        if self.ahead.is_some() {
+        if self.store_ahead_to.is_some() {
             return None;
         }
         Some(View {
@@ -133,13 +133,13 @@ impl Machine {
         if batch.commands.is_empty() {
             return Ok(());
         }
-        let brief = batch.is_brief();
+        let is_cheap = batch.is_cheap();
         let (store, commands) = (self.store.clone(), std::mem::take(&mut batch.commands));
         let apply = move || store.apply(&commands);
         // A long batch on a runtime thread could delay heartbeats.
-        let outcomes = if brief { apply() } else { tribune_env::spawn_blocking(apply).await? };
+        let outcomes = if is_cheap { apply() } else { tribune_env::spawn_blocking(apply).await? };
         debug_assert_eq!(outcomes.len(), batch.responders.len(), "one outcome for each command");
-        self.report();
+        self.publish_progress();
         for (responder, outcome) in batch.responders.drain(..).zip(outcomes) {
             if let Some(responder) = responder {
                 responder.send(outcome);
@@ -170,10 +170,10 @@ impl Machine {
                         return Ok(outcome);
                     }
                 }
-                Obtained::Newer(arrived) => {
+                Obtained::Newer(snapshot) => {
                     let store = self.store.clone();
                     let restored = tribune_env::spawn_blocking(move || -> io::Result<Position> {
-                        let mut state = State::open(arrived.received.open()?)?;
+                        let mut state = State::open(snapshot.received.open()?)?;
                         let at = Position::from_meta(state.meta()).map_err(io::Error::other)?;
                         read_ahead(&mut state, |state| store.restore(state)).map_err(io::Error::other)?;
                         Ok(at)
@@ -181,7 +181,7 @@ impl Machine {
                     match restored.await.map_err(io::Error::other)? {
                         Ok(at) => {
                             self.offset = at.offset;
-                            self.ahead = Some(at.applied).filter(|ahead| ahead.index > entry.index);
+                            self.store_ahead_to = Some(at.applied).filter(|ahead| ahead.index > entry.index);
                             return Ok(Outcome::Done);
                         }
                         Err(error) if is_unsupported_version(&error) => return Err(error),
@@ -202,13 +202,13 @@ impl Machine {
 
     /// Skips an entry that the store already reflects. Returns whether it did.
     fn skip_if_applied(&mut self, log_id: LogId, payload: &Payload) -> bool {
-        let Some(ahead) = self.ahead else { return false };
+        let Some(ahead) = self.store_ahead_to else { return false };
         if let Payload::Membership(membership) = payload {
             self.membership = StoredMembership::new(Some(log_id), membership.clone());
         }
         self.applied = Some(log_id);
-        self.ahead = Some(ahead).filter(|ahead| ahead.index > log_id.index);
-        self.report();
+        self.store_ahead_to = Some(ahead).filter(|ahead| ahead.index > log_id.index);
+        self.publish_progress();
         true
     }
 
@@ -218,7 +218,7 @@ impl Machine {
         let store = self.store.clone();
         let restored = tribune_env::spawn_blocking(move || {
             let archive = archive.open().map_err(|error| error.to_string())?;
-            let mut state = State::open_own(archive).map_err(|error| error.to_string())?;
+            let mut state = State::open_trusted(archive).map_err(|error| error.to_string())?;
             let meta_index = state.meta().index;
             read_ahead(&mut state, |state| store.restore_archive(state)).map_err(|error| error.to_string())?;
             Ok::<_, String>(meta_index)
@@ -254,7 +254,7 @@ impl View {
 /// # Errors
 /// Returns an error for an unknown command type, which other servers may be able to apply, and for
 /// a cluster version that this release does not support.
-fn read(index: u64, proposal: &Proposal) -> io::Result<(Command, Option<Outcome>)> {
+fn decode_command(index: u64, proposal: &Proposal) -> io::Result<(Command, Option<Outcome>)> {
     match proposal.read_command() {
         Ok(command @ Command::ClusterVersion(cluster)) => {
             UnsupportedVersion::check(cluster).map_err(io::Error::other)?;
@@ -292,9 +292,10 @@ struct Batch {
 impl Batch {
     /// Returns whether the batch is cheap to apply: it is not full and each command changes one
     /// key. Other commands may touch any number of rows.
-    fn is_brief(&self) -> bool {
-        let of_one_key = |command: &Command| matches!(command, Command::Kvs(request) if request.op != KvOp::DeleteTree);
-        self.commands.len() < BATCH && self.commands.iter().all(|(_, command)| of_one_key(command))
+    fn is_cheap(&self) -> bool {
+        let changes_one_key =
+            |command: &Command| matches!(command, Command::Kvs(request) if request.op != KvOp::DeleteTree);
+        self.commands.len() < BATCH && self.commands.iter().all(|(_, command)| changes_one_key(command))
     }
 }
 
@@ -324,7 +325,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             }
             match payload {
                 Payload::Normal(proposal) if proposal.kind == ProposalKind::Command => {
-                    let (command, decode_error) = read(log_id.index, &proposal)?;
+                    let (command, decode_error) = decode_command(log_id.index, &proposal)?;
                     batch.commands.push((log_id.index + self.offset, command));
                     match (responder, decode_error) {
                         (Some(responder), Some(decode_error)) => {
@@ -340,7 +341,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                     self.flush(&mut batch).await?;
                     let outcome = self.restore(log_id, proposal).await?;
                     self.applied = Some(log_id);
-                    self.report();
+                    self.publish_progress();
                     if let Some(responder) = responder {
                         responder.send(outcome);
                     }
@@ -354,7 +355,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             // Respond to the proposers of earlier commands first.
             self.flush(&mut batch).await?;
             self.applied = Some(log_id);
-            self.report();
+            self.publish_progress();
             if let Some(responder) = responder {
                 responder.send(Outcome::Done);
             }
@@ -378,7 +379,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         .await
         .map_err(io::Error::other)?
         .map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
-        self.moved_to(at);
+        self.set_position(at);
         Ok(())
     }
 

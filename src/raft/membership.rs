@@ -27,10 +27,10 @@ pub(crate) fn is_majority(voters: &BTreeSet<Uuid>, selected: impl Fn(&Uuid) -> b
 impl Raft {
     /// Returns whether there are voters and `predicate` is true for each voter set. There are two
     /// sets during a joint consensus, and one otherwise.
-    pub(crate) fn all_voter_sets(&self, holds: impl Fn(&BTreeSet<Uuid>) -> bool) -> bool {
+    pub(crate) fn all_voter_sets(&self, predicate: impl Fn(&BTreeSet<Uuid>) -> bool) -> bool {
         self.metrics(|metrics| {
             let sets = metrics.membership_config.get_joint_config();
-            !sets.is_empty() && sets.iter().all(&holds)
+            !sets.is_empty() && sets.iter().all(&predicate)
         })
     }
 
@@ -112,8 +112,8 @@ impl Raft {
                 }
                 Some(_) => {}
             }
-            let votes = self.configuration().1.iter().any(|peer| peer.id == id && peer.voter);
-            match (voter, votes) {
+            let is_voter = self.configuration().1.iter().any(|peer| peer.id == id && peer.voter);
+            match (voter, is_voter) {
                 (true, false) => self.promote(uuid).await,
                 _ => Ok(()),
             }

@@ -114,11 +114,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut bytes = 0;
-        let fits = request.entries.iter().position(|entry| {
+        let overflow_index = request.entries.iter().position(|entry| {
             bytes += codec::entry_size(entry);
             bytes > MESSAGE_BYTES
         });
-        let cut = fits.map(|fits| fits.max(1)).filter(|fits| *fits < request.entries.len());
+        let cut = overflow_index.map(|fits| fits.max(1)).filter(|fits| *fits < request.entries.len());
         if let Some(cut) = cut {
             request.entries.truncate(cut);
         }
@@ -189,11 +189,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
             closed = cancel => return Err(closed.into()),
         };
         match Response::decode(response) {
-            Ok(Response::Snapshot(theirs) | Response::HigherVote(theirs)) => {
-                if theirs == vote {
+            Ok(Response::Snapshot(peer_vote) | Response::HigherVote(peer_vote)) => {
+                if peer_vote == vote {
                     self.transport.acknowledge(&self.peer.id, vote.leader_id.term, snapshot.meta.last_log_id);
                 }
-                Ok(SnapshotResponse::new(theirs))
+                Ok(SnapshotResponse::new(peer_vote))
             }
             Ok(Response::Failed(message)) => Err(StreamingError::Unreachable(unreachable(message))),
             Ok(_) => Err(StreamingError::Unreachable(unreachable("unexpected response type"))),

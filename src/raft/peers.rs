@@ -8,7 +8,7 @@
 use super::codec::{self, Malformed, Request, Response};
 use super::engine::LogId;
 use super::identity::{LocalIdentity, LogTopic, display_id};
-use super::restores::NOT_HERE;
+use super::restores::NOT_AVAILABLE;
 use super::{LentArchive, Peer, Transport};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -41,7 +41,7 @@ pub(crate) enum Fault {
 #[derive(Default)]
 struct Record {
     /// When the peer last failed to decode a stamp.
-    outdated_at: Option<Instant>,
+    stamp_rejected_at: Option<Instant>,
     fault: Option<Fault>,
     /// A term in which this server was the leader, and the last entry that the peer acknowledged in
     /// it.
@@ -114,7 +114,7 @@ impl Peers {
     }
 
     /// Turns a rejection by an empty or foreign server into an error, and records it.
-    fn screen(&self, to: &Peer, response: Bytes) -> io::Result<Bytes> {
+    fn check_rejection(&self, to: &Peer, response: Bytes) -> io::Result<Bytes> {
         let fault = match Response::decode(response.clone()) {
             Ok(Response::Empty { .. }) => Fault::Empty,
             Ok(Response::Foreign { cluster }) => {
@@ -150,18 +150,18 @@ fn is_version_error(response: &Bytes) -> bool {
 #[async_trait]
 impl Transport for Peers {
     async fn call(&self, to: &Peer, request: Bytes) -> io::Result<Bytes> {
-        let outdated_at = self.records.lock().get(&to.id).and_then(|record| record.outdated_at);
+        let outdated_at = self.records.lock().get(&to.id).and_then(|record| record.stamp_rejected_at);
         if outdated_at.is_none_or(|at| at.elapsed() >= UNSTAMPED_INTERVAL) {
             let response = self.transport.call(to, codec::stamped(self.local.stamp(), &request)).await?;
             if !is_version_error(&response) {
-                return self.screen(to, response);
+                return self.check_rejection(to, response);
             }
-            self.update(&to.id, |record| record.outdated_at = Some(Instant::now()));
+            self.update(&to.id, |record| record.stamp_rejected_at = Some(Instant::now()));
         }
-        let response = self.transport.call(to, request).await.and_then(|response| self.screen(to, response));
+        let response = self.transport.call(to, request).await.and_then(|response| self.check_rejection(to, response));
         if response.is_err() {
             // The peer may be restarting for its upgrade.
-            self.update(&to.id, |record| record.outdated_at = None);
+            self.update(&to.id, |record| record.stamp_rejected_at = None);
         }
         response
     }
@@ -169,14 +169,14 @@ impl Transport for Peers {
     async fn send_snapshot(&self, to: &Peer, header: Bytes, archive: File) -> io::Result<Bytes> {
         // Older versions ignore what follows the header, so the stamp goes last here.
         let header = [&header[..], &codec::stamped(self.local.stamp(), &[])].concat();
-        self.screen(to, self.transport.send_snapshot(to, header.into(), archive).await?)
+        self.check_rejection(to, self.transport.send_snapshot(to, header.into(), archive).await?)
     }
 
     async fn fetch_archive(&self, from: &Peer, request: Bytes) -> io::Result<(Bytes, LentArchive)> {
         let stamped = [&request[..], &codec::stamped(self.local.stamp(), &[])].concat();
         let (response, archive) = self.transport.fetch_archive(from, stamped.into()).await?;
         // Older versions respond with this to a request that they cannot decode.
-        if response.first() == Some(&NOT_HERE) {
+        if response.first() == Some(&NOT_AVAILABLE) {
             return self.transport.fetch_archive(from, request).await;
         }
         Ok((response, archive))

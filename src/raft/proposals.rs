@@ -76,8 +76,8 @@ pub(crate) async fn run(raft: Raft, mut queue: mpsc::UnboundedReceiver<PendingWr
             // writes instead of blocking until the quorum is back.
             () = raft.deposed() => {
                 // The queued writes are not in any log, so they can be retried safely.
-                let behind = std::iter::from_fn(|| queue.try_recv().ok()).map(|(_, proposer)| proposer);
-                fail_all(behind, &Error::no_leader());
+                let queued = std::iter::from_fn(|| queue.try_recv().ok()).map(|(_, proposer)| proposer);
+                fail_all(queued, &Error::no_leader());
                 Err(Error::new(LEADERSHIP_LOST))
             }
         };

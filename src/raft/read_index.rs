@@ -13,7 +13,7 @@ pub(crate) type ReadWaiter = oneshot::Sender<Result<()>>;
 impl Raft {
     /// Waits for a ReadIndex round that starts after this call, and until all entries committed
     /// before it are applied.
-    pub(crate) async fn confirm(&self) -> Result<()> {
+    pub(crate) async fn confirm_leadership(&self) -> Result<()> {
         let (waiter, confirmed) = oneshot::channel();
         self.0.read_index.send(waiter).map_err(|_| Error::new(STOPPED))?;
         confirmed.await.unwrap_or_else(|_| Err(Error::new(STOPPED)))

@@ -130,8 +130,8 @@ pub(crate) async fn recover(dir: &Path, opened: &mut Opened, id: Uuid, address: 
         move |error: io::Error| RaftError::access(&path, error)
     };
     if !info.exists() {
-        let made = File::options().write(true).create(true).truncate(true).mode(0o600).open(&info);
-        made.and_then(|mut file| file.write_all(INFO.as_bytes())).map_err(access(&info))?;
+        let created = File::options().write(true).create(true).truncate(true).mode(0o600).open(&info);
+        created.and_then(|mut file| file.write_all(INFO.as_bytes())).map_err(access(&info))?;
         if peers.exists() {
             fs::remove_file(&peers).map_err(access(&peers))?;
             tracing::info!(target: "agent.server", "deleted peers.json file (see peers.info for details)");
@@ -215,7 +215,7 @@ async fn rewrite(opened: &mut Opened, membership: Membership) -> Result<(), io::
         ));
     };
     let mut next = opened.machine.applied_state().await?.0.map_or(0, |applied| applied.index + 1);
-    if let Some(entry) = opened.look_ahead(next).await?.missing {
+    if let Some(entry) = opened.scan_unapplied(next).await?.missing_archive {
         return Err(io::Error::other(format!(
             "raft entry {entry} restores an archive that this server has not received; use a server that has"
         )));

@@ -31,15 +31,15 @@ impl Raft {
     /// the leader, or no majority could store the archive.
     pub async fn restore_snapshot(&self, mut archive: impl AsyncRead + Send + Unpin) -> Result<(), Error> {
         let failed = |error: std::io::Error| Error::new(format!("failed to store snapshot: {error}"));
-        let arrived = self.0.restores.receive(&mut archive).await.map_err(failed)?;
-        let (arrived, version) = verified(arrived).await?;
+        let incoming = self.0.restores.receive(&mut archive).await.map_err(failed)?;
+        let (incoming, version) = verify_archive(incoming).await?;
         let _one_at_a_time = self.0.restoring.lock().await;
         if !self.metrics(|metrics| metrics.state == ServerState::Leader) {
             return Err(Error::no_leader());
         }
         self.check_archive_version(version).map_err(|error| error.prefixed(RESTORE_ERROR))?;
         let (term, restores) = (self.term(), self.0.restores.clone());
-        let stored = tribune_env::spawn_blocking(move || restores.persist(arrived, term, 0));
+        let stored = tribune_env::spawn_blocking(move || restores.persist(incoming, term, 0));
         let id = stored.await.map_err(|error| Error::new(error.to_string()))?.map_err(failed)?;
         if let Err(error) = self.distribute(id, term).await {
             self.0.restores.discard(&id);
@@ -60,9 +60,9 @@ impl Raft {
     /// Waits until a majority of the voters has stored the archive. The rest fetch it on their own.
     async fn distribute(&self, archive: ArchiveId, term: u64) -> Result<(), Error> {
         let (_, peers) = self.configuration();
-        let (own, others): (Vec<Peer>, Vec<Peer>) =
+        let (local, others): (Vec<Peer>, Vec<Peer>) =
             peers.into_iter().filter(|peer| peer.voter).partition(|peer| peer.id == self.id());
-        let mut missing = ((own.len() + others.len()) / 2 + 1).saturating_sub(own.len());
+        let mut missing = ((local.len() + others.len()) / 2 + 1).saturating_sub(local.len());
         let request = Request::Hold { term, leader: self.0.id, archive }.encode();
         let mut requests: FuturesUnordered<_> =
             others.iter().map(|peer| self.request_hold(peer, request.clone())).collect();
@@ -106,11 +106,11 @@ impl Raft {
 }
 
 /// Verifies the archive's checksums and returns it with its cluster version.
-async fn verified(arrived: ReceivedArchive) -> Result<(ReceivedArchive, Option<u32>), Error> {
-    let verifying = tribune_env::spawn_blocking(move || match arrived.received.open().map(archive::verify) {
+async fn verify_archive(incoming: ReceivedArchive) -> Result<(ReceivedArchive, Option<u32>), Error> {
+    let verifying = tribune_env::spawn_blocking(move || match incoming.received.open().map(archive::verify) {
         Ok(Ok(_)) => {
-            let version = arrived.received.open().ok().and_then(archive_version);
-            Ok((arrived, version))
+            let version = incoming.received.open().ok().and_then(archive_version);
+            Ok((incoming, version))
         }
         Ok(Err(error @ (archive::ArchiveError::Version(_) | archive::ArchiveError::Size { .. }))) => {
             Err(Error::new(error.to_string()).prefixed(RESTORE_ERROR))

@@ -67,7 +67,7 @@ impl ArchiveId {
 }
 
 /// A locally stored archive, and the entries that may need it.
-pub(crate) struct Held {
+pub(crate) struct HeldArchive {
     location: ArchiveBytes,
     /// The term whose leader may still append an entry for this archive, or 0 once the entry was
     /// applied.
@@ -77,7 +77,7 @@ pub(crate) struct Held {
 }
 
 /// The archives that a server has stored.
-pub(crate) type HeldArchives = Arc<Mutex<HashMap<ArchiveId, Held>>>;
+pub(crate) type HeldArchives = Arc<Mutex<HashMap<ArchiveId, HeldArchive>>>;
 
 /// The handles needed to fetch archives from peers.
 pub(crate) struct PeerAccess {
@@ -117,7 +117,7 @@ pub(crate) struct Restores {
     held: HeldArchives,
     /// Serializes archive downloads.
     fetching: tokio::sync::Mutex<()>,
-    others: OnceLock<PeerAccess>,
+    peer_access: OnceLock<PeerAccess>,
 }
 
 /// A received archive that is still in a temporary file.
@@ -149,7 +149,7 @@ impl Restores {
         for path in list(&dir, EXTENSION)? {
             let stem = path.file_stem().and_then(|stem| stem.to_str());
             if let Some((id, term, entry)) = stem.and_then(parse_name) {
-                held.insert(id, Held { location: ArchiveBytes::File(path), term, entry });
+                held.insert(id, HeldArchive { location: ArchiveBytes::File(path), term, entry });
             }
         }
         Ok(Restores { dir: Some(dir), ..Restores::in_memory(Arc::new(Mutex::new(held))) })
@@ -157,12 +157,12 @@ impl Restores {
 
     /// Stores archives in `held`, which may have some from an earlier run.
     pub fn in_memory(held: HeldArchives) -> Restores {
-        Restores { dir: None, held, fetching: tokio::sync::Mutex::default(), others: OnceLock::new() }
+        Restores { dir: None, held, fetching: tokio::sync::Mutex::default(), peer_access: OnceLock::new() }
     }
 
     /// Provides access to the peers once Raft is running.
-    pub fn connect(&self, others: PeerAccess) {
-        let _ = self.others.set(others);
+    pub fn connect(&self, peer_access: PeerAccess) {
+        let _ = self.peer_access.set(peer_access);
     }
 
     /// Returns whether the archive is stored locally.
@@ -199,10 +199,10 @@ impl Restores {
 
     /// Durably stores an archive for a future entry of `term`, or for the entry at index `entry` (0
     /// for none). Does blocking I/O.
-    pub fn persist(&self, arrived: ReceivedArchive, term: u64, entry: u64) -> io::Result<ArchiveId> {
-        let ReceivedArchive { id, received } = arrived;
+    pub fn persist(&self, incoming: ReceivedArchive, term: u64, entry: u64) -> io::Result<ArchiveId> {
+        let ReceivedArchive { id, received } = incoming;
         let location = received.persist_as(&name(&id, term, entry))?;
-        let before = self.held.lock().insert(id, Held { location, term, entry });
+        let before = self.held.lock().insert(id, HeldArchive { location, term, entry });
         if let Some(before) = before {
             self.change(&id, |held| held.entry = held.entry.max(before.entry));
             remove(&before.location, self.get(&id).as_ref());
@@ -211,7 +211,7 @@ impl Restores {
     }
 
     /// Updates an archive's term and entry, and renames its file to match.
-    fn change(&self, id: &ArchiveId, change: impl FnOnce(&mut Held)) {
+    fn change(&self, id: &ArchiveId, change: impl FnOnce(&mut HeldArchive)) {
         let mut all = self.held.lock();
         let Some(held) = all.get_mut(id) else { return };
         change(held);
@@ -238,11 +238,11 @@ impl Restores {
             self.change(&id, |held| held.term = held.term.max(term));
             return Ok(());
         }
-        let others = self.others.get().ok_or_else(|| io::Error::other("raft is starting"))?;
-        match self.fetch(others, from, &id, u64::MAX).await? {
-            Fetched::Archive(arrived) => {
+        let peer_access = self.peer_access.get().ok_or_else(|| io::Error::other("raft is starting"))?;
+        match self.fetch(peer_access, from, &id, u64::MAX).await? {
+            Fetched::Archive(incoming) => {
                 let restores = self.clone();
-                tribune_env::spawn_blocking(move || restores.persist(arrived, term, 0))
+                tribune_env::spawn_blocking(move || restores.persist(incoming, term, 0))
                     .await
                     .map_err(io::Error::other)??;
                 Ok(())
@@ -251,8 +251,9 @@ impl Restores {
         }
     }
 
-    async fn fetch(&self, others: &PeerAccess, from: &Peer, id: &ArchiveId, entry: u64) -> io::Result<Fetched> {
-        let (response, mut archive) = others.transport.fetch_archive(from, encode_fetch_request(id, entry)).await?;
+    async fn fetch(&self, peer_access: &PeerAccess, from: &Peer, id: &ArchiveId, entry: u64) -> io::Result<Fetched> {
+        let (response, mut archive) =
+            peer_access.transport.fetch_archive(from, encode_fetch_request(id, entry)).await?;
         let newer = match response.first() {
             Some(&ARCHIVE_FOLLOWS) => false,
             Some(&SNAPSHOT_FOLLOWS) => true,
@@ -263,10 +264,10 @@ impl Restores {
                 ));
             }
         };
-        let arrived = self.receive(&mut archive).await?;
+        let incoming = self.receive(&mut archive).await?;
         match newer {
-            true => Ok(Fetched::Newer(arrived)),
-            false if arrived.id == *id => Ok(Fetched::Archive(arrived)),
+            true => Ok(Fetched::Newer(incoming)),
+            false if incoming.id == *id => Ok(Fetched::Archive(incoming)),
             false => Err(io::Error::new(ErrorKind::InvalidData, format!("server {} sent the wrong archive", from.id))),
         }
     }
@@ -283,22 +284,22 @@ impl Restores {
                 self.change(&id, |held| (held.term, held.entry) = (0, held.entry.max(entry)));
                 return Ok(Obtained::Archive(self.get(&id).unwrap_or(location)));
             }
-            if let Some(others) = self.others.get() {
+            if let Some(peer_access) = self.peer_access.get() {
                 let _one_at_a_time = self.fetching.lock().await;
-                let peers = if self.has(&id) { Vec::new() } else { others.peers() };
+                let peers = if self.has(&id) { Vec::new() } else { peer_access.peers() };
                 for peer in peers {
-                    let mut stop = others.stop.clone();
+                    let mut stop = peer_access.stop.clone();
                     let fetched = tokio::select! {
-                        fetched = self.fetch(others, &peer, &id, entry) => fetched,
+                        fetched = self.fetch(peer_access, &peer, &id, entry) => fetched,
                         _ = stop.wait_for(|stop| *stop) => return Err(io::Error::other("raft is stopping")),
                     };
                     let stored = match fetched {
-                        Ok(Fetched::Archive(arrived)) => {
+                        Ok(Fetched::Archive(incoming)) => {
                             let restores = self.clone();
-                            let keeping = tribune_env::spawn_blocking(move || restores.persist(arrived, 0, entry));
-                            keeping.await.map_err(io::Error::other)?
+                            let persisting = tribune_env::spawn_blocking(move || restores.persist(incoming, 0, entry));
+                            persisting.await.map_err(io::Error::other)?
                         }
-                        Ok(Fetched::Newer(arrived)) => return Ok(Obtained::Newer(arrived)),
+                        Ok(Fetched::Newer(incoming)) => return Ok(Obtained::Newer(incoming)),
                         Err(error) => Err(error),
                     };
                     match stored {
@@ -318,7 +319,7 @@ impl Restores {
                 if self.has(&id) {
                     continue;
                 }
-                if *others.stop.borrow() {
+                if *peer_access.stop.borrow() {
                     return Err(io::Error::other("raft is stopping"));
                 }
             }
@@ -379,7 +380,7 @@ enum Fetched {
 }
 
 /// Response to [`encode_fetch_request`]: the archive is not available.
-pub(crate) const NOT_HERE: u8 = 0;
+pub(crate) const NOT_AVAILABLE: u8 = 0;
 /// Response: the archive follows.
 pub(crate) const ARCHIVE_FOLLOWS: u8 = 1;
 /// Response: a snapshot that includes the entry's effect follows.
@@ -442,8 +443,8 @@ mod tests {
     use crate::engine::log_id;
 
     async fn store_archive(restores: &Restores, bytes: &[u8], term: u64) -> ArchiveId {
-        let arrived = restores.receive(&mut &bytes[..]).await.unwrap();
-        restores.persist(arrived, term, 0).unwrap()
+        let incoming = restores.receive(&mut &bytes[..]).await.unwrap();
+        restores.persist(incoming, term, 0).unwrap()
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 
 use super::codec::{Reader, Request, Response, get_vote};
 use super::identity::{Claim, Stamp};
-use super::restores::{self, ARCHIVE_FOLLOWS, FETCH_REQUEST_LEN, NOT_HERE, REJECTED, SNAPSHOT_FOLLOWS};
+use super::restores::{self, ARCHIVE_FOLLOWS, FETCH_REQUEST_LEN, NOT_AVAILABLE, REJECTED, SNAPSHOT_FOLLOWS};
 use super::snapshots::{Position, StoredSnapshot};
 use super::{Peer, Raft};
 use bytes::Bytes;
@@ -32,7 +32,7 @@ impl Raft {
         let lock = match request {
             // These two come from outside the cluster, and only affect a server without a log.
             Request::Reserve | Request::Admit { .. } => None,
-            _ => match self.authorize(stamp, Claim::of(&request)).await {
+            _ => match self.authorize(stamp, Claim::from_request(&request)).await {
                 Ok(lock) => lock,
                 Err(rejection) => return Ok(rejection),
             },
@@ -99,14 +99,14 @@ impl Raft {
             });
             match found.await.ok().flatten() {
                 Some((response, archive)) => (Bytes::copy_from_slice(&[response]), Some(archive)),
-                None => (Bytes::from_static(&[NOT_HERE]), None),
+                None => (Bytes::from_static(&[NOT_AVAILABLE]), None),
             }
         })
     }
 
     fn record_leader_contact(&self) {
         *self.0.leader_contact.lock() = Some(Instant::now());
-        if self.0.elected.borrow().is_none() {
+        if self.0.leader_id.borrow().is_none() {
             self.0.leader_contacted.notify_one();
         }
     }

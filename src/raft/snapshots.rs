@@ -89,7 +89,8 @@ impl Position {
             configuration_term: meta.term,
             joint: Vec::new(),
         });
-        let below = |index: u64| index.checked_sub(position.offset).ok_or("index below the beginning of the log");
+        let to_log_index =
+            |index: u64| index.checked_sub(position.offset).ok_or("index below the beginning of the log");
         let uuid = |id: &str| Uuid::parse_str(id).map_err(|_| format!("server id {id:?} is not a UUID"));
         let mut nodes = BTreeMap::new();
         let mut voters = BTreeSet::new();
@@ -111,10 +112,10 @@ impl Position {
         let membership = Membership::new(sets, nodes).map_err(|error| error.to_string())?;
         let configured = match meta.configuration_index {
             0 => None,
-            index => Some(log_id(position.configuration_term, below(index)?)),
+            index => Some(log_id(position.configuration_term, to_log_index(index)?)),
         };
         Ok(Position {
-            applied: log_id(meta.term, below(meta.index)?),
+            applied: log_id(meta.term, to_log_index(meta.index)?),
             offset: position.offset,
             membership: StoredMembership::new(configured, membership),
         })
@@ -241,15 +242,15 @@ impl Snapshots {
             newest.iter().try_for_each(restore).map_err(RaftError::Engine)?;
             return Ok(newest);
         };
-        let mut found: Vec<(u64, u64, u128, PathBuf)> = list(dir, EXTENSION)?
+        let mut candidates: Vec<(u64, u64, u128, PathBuf)> = list(dir, EXTENSION)?
             .into_iter()
             .filter_map(|path| {
                 parse_id(path.file_stem()?.to_str()?).map(|(term, index, millis)| (term, index, millis, path))
             })
             .collect();
-        found.sort();
+        candidates.sort();
         let mut newest = None;
-        for (.., path) in found.into_iter().rev() {
+        for (.., path) in candidates.into_iter().rev() {
             let usable = match read_meta(&path) {
                 Ok(meta) if newest.is_some() => Ok(StoredSnapshot { meta, location: ArchiveBytes::File(path.clone()) }),
                 Ok(meta) => {
@@ -348,7 +349,7 @@ impl Snapshots {
 
 /// Checks that a new snapshot can be restored, while the log that it replaces still exists.
 fn read_back(archive: impl Read + Send) -> io::Result<()> {
-    let read = State::open_own(archive).map_err(io::Error::from).and_then(|mut state| {
+    let read = State::open_trusted(archive).map_err(io::Error::from).and_then(|mut state| {
         archive::read_ahead(&mut state, |state| tribune_state::verify(state))
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     });
@@ -414,14 +415,14 @@ impl Write for Receiving {
 pub(crate) struct Incoming {
     file: File,
     path: PathBuf,
-    named: bool,
+    persisted: bool,
 }
 
 impl Incoming {
     fn new(dir: &Path, id: &str) -> io::Result<Incoming> {
         let path = dir.join(format!("{id}-{}.{TEMPORARY}", tribune_env::uuid().simple()));
         let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-        Ok(Incoming { file, path, named: false })
+        Ok(Incoming { file, path, persisted: false })
     }
 
     /// Syncs the file and renames it to `name`.
@@ -429,7 +430,7 @@ impl Incoming {
         sync::all(&self.file)?;
         let path = self.path.with_file_name(name);
         fs::rename(&self.path, &path)?;
-        self.named = true;
+        self.persisted = true;
         sync::path(path.parent().expect("it is in a directory"))?;
         Ok(ArchiveBytes::File(path))
     }
@@ -437,7 +438,7 @@ impl Incoming {
 
 impl Drop for Incoming {
     fn drop(&mut self) {
-        if !self.named {
+        if !self.persisted {
             // If this fails, the file is removed at the next start.
             let _ = fs::remove_file(&self.path);
         }
@@ -473,5 +474,5 @@ pub(crate) fn list(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, RaftErro
 /// Reads the metadata at the start of an archive.
 fn read_meta(path: &Path) -> Result<Meta, String> {
     let file = File::open(path).map_err(|error| error.to_string())?;
-    State::open_own(file).map(|state| state.meta().clone()).map_err(|error| error.to_string())
+    State::open_trusted(file).map(|state| state.meta().clone()).map_err(|error| error.to_string())
 }

@@ -14,7 +14,8 @@ use super::peers::Peers;
 use super::restores::{ArchiveId, PeerAccess, Restores};
 use super::snapshots::{Position, Snapshots};
 use super::{
-    Inner, Peer, Raft, RaftConfig, RaftError, admission, background, clock, only_voter, proposals, read_index, recovery,
+    Inner, Peer, Raft, RaftConfig, RaftError, admission, background, clock, is_only_voter, proposals, read_index,
+    recovery,
 };
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Config, RaftLogReader, SnapshotPolicy};
@@ -106,11 +107,11 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
     if let Some(dir) = &dir {
         create_dir(dir)?;
     }
-    let (backend, found): (Box<dyn LogBackend>, Recovered) = match &dir {
+    let (backend, recovered): (Box<dyn LogBackend>, Recovered) = match &dir {
         None => (Box::new(config.memory.log.clone()), config.memory.log.recover()),
         Some(dir) => {
-            let (log, found) = DiskLog::open(&dir.join("log"), CACHE_BYTES)?;
-            (Box::new(log), found)
+            let (log, recovered) = DiskLog::open(&dir.join("log"), CACHE_BYTES)?;
+            (Box::new(log), recovered)
         }
     };
     let (snapshots, restores) = match &dir {
@@ -125,7 +126,7 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
         let mut state = snapshot
             .open()
             .map_err(|error| error.to_string())
-            .and_then(|file| State::open_own(file).map_err(|error| error.to_string()))?;
+            .and_then(|file| State::open_trusted(file).map_err(|error| error.to_string()))?;
         Position::from_meta(state.meta())?;
         let restored = read_ahead(&mut state, |state| store.restore(state));
         // This snapshot is not corrupt. It must stay in place for the release that can read it.
@@ -150,13 +151,13 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
         Some(snapshot) => Some(Position::from_meta(&snapshot.meta).map_err(RaftError::Engine)?),
         None => None,
     };
-    let lost_log = found.last.is_none() && found.vote.is_none() && found.identity == Identity::default();
+    let lost_log = recovered.last.is_none() && recovered.vote.is_none() && recovered.identity == Identity::default();
     if let (Some(dir), true) = (&dir, lost_log && at.is_some()) {
         let reason = "there are snapshots, but the log is empty, so this server has lost its vote and its cluster ID";
         return Err(RaftError::corrupt(&dir.join("log"), reason));
     }
-    let committed_at = found.committed_at;
-    let log = LogStore::new(backend, found).map_err(|error| RaftError::Engine(error.to_string()))?;
+    let committed_at = recovered.committed_at;
+    let log = LogStore::new(backend, recovered).map_err(|error| RaftError::Engine(error.to_string()))?;
     let next = at.as_ref().map_or(0, |at| at.applied.index + 1);
     if let (Some(dir), true) = (&dir, log.first_index() > next) {
         return Err(RaftError::corrupt(
@@ -171,39 +172,41 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
 
 /// The result of scanning the entries that have not been applied yet.
 #[derive(Default)]
-pub(crate) struct Ahead {
+pub(crate) struct UnappliedScan {
     /// The last configuration change among them.
     membership: Option<StoredMembership>,
     /// Index of the first restore whose archive is missing locally.
-    pub missing: Option<u64>,
+    pub missing_archive: Option<u64>,
     /// The entry before that restore, if it is among them.
-    before: Option<LogId>,
+    last_before_missing: Option<LogId>,
 }
 
 impl Opened {
     /// Scans the entries starting at `next`.
-    pub async fn look_ahead(&mut self, mut next: u64) -> io::Result<Ahead> {
-        let mut ahead = Ahead::default();
+    pub async fn scan_unapplied(&mut self, mut next: u64) -> io::Result<UnappliedScan> {
+        let mut scan = UnappliedScan::default();
         loop {
             let entries = self.log.try_get_log_entries(next..next + SCAN_BATCH).await?;
             for Entry { log_id, payload } in &entries {
                 match payload {
                     Payload::Membership(membership) => {
-                        ahead.membership = Some(StoredMembership::new(Some(*log_id), membership.clone()));
+                        scan.membership = Some(StoredMembership::new(Some(*log_id), membership.clone()));
                     }
-                    Payload::Normal(proposal) if proposal.kind == ProposalKind::Archive && ahead.missing.is_none() => {
-                        let here = ArchiveId::decode(&proposal.bytes).is_some_and(|id| self.restores.has(&id));
-                        ahead.missing = (!here).then_some(log_id.index);
+                    Payload::Normal(proposal)
+                        if proposal.kind == ProposalKind::Archive && scan.missing_archive.is_none() =>
+                    {
+                        let has_archive = ArchiveId::decode(&proposal.bytes).is_some_and(|id| self.restores.has(&id));
+                        scan.missing_archive = (!has_archive).then_some(log_id.index);
                     }
                     _ => {}
                 }
-                if ahead.missing.is_none() {
-                    ahead.before = Some(*log_id);
+                if scan.missing_archive.is_none() {
+                    scan.last_before_missing = Some(*log_id);
                 }
             }
             match entries.last() {
                 Some(last) => next = last.log_id.index + 1,
-                None => return Ok(ahead),
+                None => return Ok(scan),
             }
         }
     }
@@ -217,22 +220,22 @@ impl Opened {
     /// state that it may serve.
     async fn init_commit_index(&mut self, id: Uuid) -> io::Result<Option<Duration>> {
         let (applied, membership) = self.machine.applied_state().await?;
-        let ahead = self.look_ahead(applied.map_or(0, |applied| applied.index + 1)).await?;
+        let scan = self.scan_unapplied(applied.map_or(0, |applied| applied.index + 1)).await?;
         let mut committed = self.log.read_committed().await?;
         // A server that is still replaying the history may have been the only voter long ago.
-        let current = !self.log.identity().is_behind_fence(self.log.last());
-        let membership = ahead.membership.as_ref().unwrap_or(&membership);
+        let is_caught_up = !self.log.identity().is_behind_fence(self.log.last());
+        let membership = scan.membership.as_ref().unwrap_or(&membership);
         let mut age = self.committed_at.map(|at| tribune_env::now().duration_since(at).unwrap_or_default());
-        if current && only_voter(membership, id) {
+        if is_caught_up && is_only_voter(membership, id) {
             (committed, age) = (self.log.last(), Some(Duration::ZERO));
         }
-        if ahead.missing.is_some_and(|missing| committed.is_some_and(|committed| committed.index >= missing)) {
-            (committed, age) = (ahead.before.max(applied), None);
+        if scan.missing_archive.is_some_and(|missing| committed.is_some_and(|committed| committed.index >= missing)) {
+            (committed, age) = (scan.last_before_missing.max(applied), None);
         }
         self.log.save_committed(committed).await?;
         // Term 0 is the initial configuration. A server that is not listed was removed, or has not
         // caught up yet.
-        let has_state = current && committed.max(applied).is_some_and(|last| term_of(&last) > 0);
+        let has_state = is_caught_up && committed.max(applied).is_some_and(|last| term_of(&last) > 0);
         Ok((has_state && membership.get_node(&id).is_some()).then(|| age.unwrap_or(UNKNOWN_AGE)))
     }
 }
@@ -273,22 +276,22 @@ pub(crate) async fn start(
         stop: stop.subscribe(),
     });
     let (proposals, proposed) = mpsc::unbounded_channel();
-    let (confirmations, unconfirmed) = mpsc::unbounded_channel();
+    let (read_index_sender, read_index_queue) = mpsc::unbounded_channel();
     let raft = Raft(Arc::new(Inner {
         metrics: engine.metrics(),
         engine,
         id,
         proposals,
-        read_index: confirmations,
+        read_index: read_index_sender,
         log,
         progress,
         snapshots,
-        prepared,
+        prepared_snapshot: prepared,
         snapshotting: tokio::sync::Mutex::new(()),
         leadership: watch::Sender::new(false),
         local,
         peers,
-        elected: watch::Sender::new(None),
+        leader_id: watch::Sender::new(None),
         leader_contacted: tokio::sync::Notify::new(),
         transfer_term: 0.into(),
         changing: tokio::sync::Mutex::new(()),
@@ -304,15 +307,15 @@ pub(crate) async fn start(
     }));
     tokio::spawn(clock::run(raft.clone()));
     tokio::spawn(proposals::run(raft.clone(), proposed));
-    tokio::spawn(read_index::run(raft.clone(), unconfirmed));
+    tokio::spawn(read_index::run(raft.clone(), read_index_queue));
     background::start(&raft);
     raft.note_log_progress();
     tokio::spawn(admission::run(raft.clone()));
     let initialized = raft.0.engine.is_initialized().await.map_err(|error| start_error(&error))?;
     if !initialized && raft.0.config.bootstrap {
-        let own = Peer { id: raft.id(), address: raft.0.config.address.clone(), voter: true };
-        raft.bootstrap(&[own]).await.map_err(|error| start_error(&error))?;
-    } else if !raft.0.local.is_behind_fence() && raft.metrics(|metrics| only_voter(&metrics.membership_config, id)) {
+        let local_peer = Peer { id: raft.id(), address: raft.0.config.address.clone(), voter: true };
+        raft.bootstrap(&[local_peer]).await.map_err(|error| start_error(&error))?;
+    } else if !raft.0.local.is_behind_fence() && raft.metrics(|metrics| is_only_voter(&metrics.membership_config, id)) {
         raft.0.engine.trigger().elect(false).await.map_err(|error| start_error(&error))?;
     }
     Ok(raft)

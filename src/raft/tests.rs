@@ -51,7 +51,7 @@ fn config(n: u128, dir: Option<&Path>) -> RaftConfig {
     }
 }
 
-async fn alone(dir: Option<&Path>) -> (Raft, Arc<Store>) {
+async fn single_server(dir: Option<&Path>) -> (Raft, Arc<Store>) {
     let store = Arc::new(Store::new());
     let raft = Raft::start(RaftConfig { bootstrap: true, ..config(1, dir) }, store.clone()).await.unwrap();
     raft.leadership().wait_for(|leads| *leads).await.unwrap();
@@ -68,7 +68,7 @@ struct Switch {
 struct Wire(Arc<Switch>, String);
 
 impl Wire {
-    fn other(&self, to: &Peer) -> std::io::Result<Raft> {
+    fn reachable_server(&self, to: &Peer) -> std::io::Result<Raft> {
         let isolated = self.0.isolated.lock();
         let target = self.0.servers.lock().get(&to.id).cloned();
         match target {
@@ -81,16 +81,16 @@ impl Wire {
 #[async_trait]
 impl Transport for Wire {
     async fn call(&self, to: &Peer, request: Bytes) -> std::io::Result<Bytes> {
-        let response = self.other(to)?.handle(request).await;
-        self.other(to).map(|_| response)
+        let response = self.reachable_server(to)?.handle(request).await;
+        self.reachable_server(to).map(|_| response)
     }
 
     async fn send_snapshot(&self, to: &Peer, header: Bytes, archive: File) -> std::io::Result<Bytes> {
-        Ok(self.other(to)?.handle_snapshot(header, tokio::fs::File::from_std(archive)).await)
+        Ok(self.reachable_server(to)?.handle_snapshot(header, tokio::fs::File::from_std(archive)).await)
     }
 
     async fn fetch_archive(&self, from: &Peer, request: Bytes) -> std::io::Result<(Bytes, LentArchive)> {
-        let (response, archive) = self.other(from)?.lend_archive(request).await;
+        let (response, archive) = self.reachable_server(from)?.lend_archive(request).await;
         Ok((
             response,
             match archive {
@@ -161,7 +161,7 @@ impl Cluster {
         self.members[at].raft.propose(set(key, value)).await.unwrap();
     }
 
-    async fn everywhere(&self, key: &str, expected: &str) {
+    async fn wait_for_value_everywhere(&self, key: &str, expected: &str) {
         for member in &self.members {
             until(&format!("{key} is {expected}"), || value(&member.store, key).as_deref() == Some(expected)).await;
         }
@@ -170,7 +170,7 @@ impl Cluster {
 
 #[tokio::test]
 async fn single_server_leads_immediately_and_indexes_start_at_one() {
-    let (raft, store) = alone(None).await;
+    let (raft, store) = single_server(None).await;
     assert_eq!(raft.propose(set("a", "1")).await.unwrap(), Outcome::Bool(true));
     assert!(raft.is_leader() && raft.has_lease());
     let (index, peers) = raft.configuration();
@@ -188,7 +188,7 @@ async fn single_server_leads_immediately_and_indexes_start_at_one() {
 
 #[tokio::test]
 async fn stats_have_the_keys_that_tools_read() {
-    let (raft, _) = alone(None).await;
+    let (raft, _) = single_server(None).await;
     raft.propose(set("a", "1")).await.unwrap();
     let stats = raft.stats();
     let keys: Vec<_> = stats.keys().map(String::as_str).collect();
@@ -235,7 +235,7 @@ async fn stats_have_the_keys_that_tools_read() {
 #[tokio::test]
 async fn concurrent_proposals_are_applied_once_with_distinct_indexes() {
     let dir = tempfile::tempdir().unwrap();
-    let (raft, store) = alone(Some(dir.path())).await;
+    let (raft, store) = single_server(Some(dir.path())).await;
     let writers = (0..200).map(|n| {
         let raft = raft.clone();
         async move { raft.propose(set(&format!("k{n}"), "v")).await.unwrap() }
@@ -249,7 +249,7 @@ async fn concurrent_proposals_are_applied_once_with_distinct_indexes() {
 #[tokio::test]
 async fn acknowledged_writes_survive_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let (raft, _) = alone(Some(dir.path())).await;
+    let (raft, _) = single_server(Some(dir.path())).await;
     for n in 0..30 {
         raft.propose(set("n", &n.to_string())).await.unwrap();
         if n == 20 {
@@ -259,7 +259,7 @@ async fn acknowledged_writes_survive_restart() {
     let (index, term) = (raft.applied_index(), raft.term());
     raft.shutdown().await;
     drop(raft);
-    let (raft, store) = alone(Some(dir.path())).await;
+    let (raft, store) = single_server(Some(dir.path())).await;
     raft.verify_leader().await.unwrap();
     assert_eq!(value(&store, "n").as_deref(), Some("29"));
     assert_eq!((raft.applied_index(), raft.term()), (index + 1, term + 1));
@@ -271,7 +271,7 @@ async fn acknowledged_writes_survive_restart() {
 #[ignore = "runs as a child process of the crash test"]
 async fn child_that_writes_until_it_is_killed() {
     let dir = PathBuf::from(std::env::var("TRIBUNE_CRASH_DIR").expect("set by the crash test"));
-    let (raft, store) = alone(Some(&dir)).await;
+    let (raft, store) = single_server(Some(&dir)).await;
     raft.verify_leader().await.unwrap();
     let mut next: u64 = value(&store, "n").map_or(0, |n| n.parse().unwrap());
     let archive = format!("{}/../../tests/vectors/snapshot-acl.snap", env!("CARGO_MANIFEST_DIR"));
@@ -322,7 +322,7 @@ async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
     for enough in [1, 7, 40] {
         let path = dir.path().to_owned();
         let last = tokio::task::spawn_blocking(move || run_child_and_kill(&path, false, enough)).await.unwrap();
-        let (raft, store) = alone(Some(dir.path())).await;
+        let (raft, store) = single_server(Some(dir.path())).await;
         raft.verify_leader().await.unwrap();
         let acknowledged: u64 = last.parse().unwrap();
         for key in ["n", "w0", "w7"] {
@@ -338,7 +338,7 @@ async fn an_acknowledged_restore_survives_a_kill() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_owned();
     let last = tokio::task::spawn_blocking(move || run_child_and_kill(&path, true, 1)).await.unwrap();
-    let (raft, store) = alone(Some(dir.path())).await;
+    let (raft, store) = single_server(Some(dir.path())).await;
     raft.verify_leader().await.unwrap();
     assert!(value(&store, "app/lock").is_some(), "a key of the archive, after {last}");
     assert!(raft.applied_index() > 66, "above the index of the archive");
@@ -350,7 +350,7 @@ async fn three_servers_replicate_and_outlive_their_leader() {
     let cluster = Cluster::start().await;
     let first = cluster.leader(&[]).await;
     cluster.write(first, "a", "1").await;
-    cluster.everywhere("a", "1").await;
+    cluster.wait_for_value_everywhere("a", "1").await;
     let follower = (first + 1) % 3;
     let rejected = cluster.members[follower].raft.propose(set("a", "2")).await;
     assert_eq!(rejected.unwrap_err(), Error::no_leader());
@@ -383,12 +383,12 @@ async fn an_isolated_leader_stops_leading_and_follows_when_it_is_back() {
     cluster.write(second, "a", "1").await;
     assert_eq!(value(&cluster.members[first].store, "a"), None);
     cluster.switch.isolated.lock().clear();
-    cluster.everywhere("a", "1").await;
+    cluster.wait_for_value_everywhere("a", "1").await;
 }
 
 #[tokio::test]
 async fn batched_writes_get_own_outcomes_despite_cancellations() {
-    let (raft, store) = alone(None).await;
+    let (raft, store) = single_server(None).await;
     // More writes than fit in one batch. Every third one uses a CAS index that does not match.
     let write = |number: u64| {
         let dir_ent =
@@ -488,11 +488,11 @@ async fn a_server_that_lags_behind_the_log_receives_a_snapshot() {
         cluster.members[leader].raft.applied_index()
     );
     cluster.switch.isolated.lock().clear();
-    cluster.everywhere("k39", "2").await;
+    cluster.wait_for_value_everywhere("k39", "2").await;
     let received = cluster.members[away].raft.0.snapshots.newest().expect("a snapshot came");
     assert_eq!(received.meta.configuration.servers.len(), 3);
     cluster.write(leader, "after", "1").await;
-    cluster.everywhere("after", "1").await;
+    cluster.wait_for_value_everywhere("after", "1").await;
 
     // The server can also restart from that snapshot.
     let (id, n) = (cluster.id(away), away as u128 + 1);
@@ -535,7 +535,7 @@ async fn restore_replaces_state_everywhere_and_raises_the_index() {
     let peers = cluster.members[leader].raft.configuration().1;
     cluster.restore(leader).await;
     cluster.write(leader, "after", "1").await;
-    cluster.everywhere("after", "1").await;
+    cluster.wait_for_value_everywhere("after", "1").await;
     for member in &cluster.members {
         assert_eq!(value(&member.store, "before"), None);
         assert!(value(&member.store, "app/lock").is_some());
@@ -570,7 +570,7 @@ impl Cluster {
     }
 }
 
-fn empty(dir: &Path) {
+fn remove_dir(dir: &Path) {
     std::fs::remove_dir_all(dir).unwrap();
 }
 
@@ -580,7 +580,7 @@ async fn a_server_without_the_archive_of_a_restore_fetches_it() {
     let leader = cluster.leader(&[]).await;
     let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.write(leader, "before", "1").await;
-    cluster.everywhere("before", "1").await;
+    cluster.wait_for_value_everywhere("before", "1").await;
     cluster.switch.isolated.lock().insert(cluster.id(away));
     cluster.restore(leader).await;
     let archives = |at: usize| std::fs::read_dir(cluster.members[at].dir.path().join("raft/restores")).unwrap().count();
@@ -588,14 +588,14 @@ async fn a_server_without_the_archive_of_a_restore_fetches_it() {
     assert_eq!(value(&cluster.members[away].store, "before").as_deref(), Some("1"));
     cluster.switch.isolated.lock().clear();
     cluster.write(leader, "after", "1").await;
-    cluster.everywhere("after", "1").await;
+    cluster.wait_for_value_everywhere("after", "1").await;
     let expected = entry(&cluster.members[leader].store, "after");
     for member in &cluster.members {
         assert_eq!((value(&member.store, "before"), entry(&member.store, "after")), (None, expected.clone()));
         assert!(value(&member.store, "app/lock").is_some());
     }
     // A server that crashed after the entry but before storing the archive fetches it on restart.
-    cluster.restart(away, |dir| empty(&dir.join("raft/restores"))).await;
+    cluster.restart(away, |dir| remove_dir(&dir.join("raft/restores"))).await;
     let store = &cluster.members[away].store;
     until("it has all again", || entry(store, "after") == expected).await;
     assert!(value(store, "app/lock").is_some());
@@ -608,7 +608,7 @@ async fn snapshot_replaces_an_archive_that_all_peers_deleted() {
     let (late, other) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.restore(leader).await;
     cluster.write(leader, "a", "1").await;
-    cluster.everywhere("a", "1").await;
+    cluster.wait_for_value_everywhere("a", "1").await;
     let id = cluster.id(late);
     cluster.switch.isolated.lock().insert(id);
     for n in 0..20 {
@@ -623,10 +623,10 @@ async fn snapshot_replaces_an_archive_that_all_peers_deleted() {
         assert_eq!(std::fs::read_dir(cluster.members[at].dir.path().join("raft/restores")).unwrap().count(), 0);
     }
     cluster.switch.isolated.lock().clear();
-    cluster.restart(late, |dir| empty(&dir.join("raft/restores"))).await;
+    cluster.restart(late, |dir| remove_dir(&dir.join("raft/restores"))).await;
     let leader = cluster.leader(&[]).await;
     cluster.write(leader, "after", "1").await;
-    cluster.everywhere("after", "1").await;
+    cluster.wait_for_value_everywhere("after", "1").await;
     let expected = ["a", "n", "after", "app/lock"].map(|key| entry(&cluster.members[leader].store, key));
     assert_eq!(["a", "n", "after", "app/lock"].map(|key| entry(&cluster.members[late].store, key)), expected);
     let indexes = cluster.members.iter().map(|member| member.raft.applied_index()).collect::<HashSet<_>>();
@@ -636,13 +636,13 @@ async fn snapshot_replaces_an_archive_that_all_peers_deleted() {
 #[tokio::test]
 async fn a_log_that_holds_a_whole_archive_is_still_applied() {
     let dir = tempfile::tempdir().unwrap();
-    let (raft, _) = alone(Some(dir.path())).await;
+    let (raft, _) = single_server(Some(dir.path())).await;
     let archive = std::fs::read(recorded_archive()).unwrap();
     raft.write(Proposal::encoded(ProposalKind::Restore, archive.into())).await.unwrap();
     raft.propose(set("after", "1")).await.unwrap();
     raft.shutdown().await;
     drop(raft);
-    let (raft, store) = alone(Some(dir.path())).await;
+    let (raft, store) = single_server(Some(dir.path())).await;
     raft.verify_leader().await.unwrap();
     assert!(value(&store, "app/lock").is_some() && value(&store, "after").is_some());
     raft.shutdown().await;
@@ -656,20 +656,20 @@ async fn a_restore_that_no_majority_can_store_changes_nothing() {
     for at in (0..3).filter(|at| *at != leader) {
         // Put a file in place of the archive directory.
         let dir = cluster.members[at].dir.path().join("raft/restores");
-        empty(&dir);
+        remove_dir(&dir);
         std::fs::write(dir, "").unwrap();
     }
     let archive = tokio::fs::File::open(recorded_archive()).await.unwrap();
     let rejected = cluster.members[leader].raft.restore_snapshot(archive).await.unwrap_err().message;
     assert!(rejected.contains("no majority of the servers could store the archive: server "), "{rejected}");
     cluster.write(leader, "b", "1").await;
-    cluster.everywhere("b", "1").await;
+    cluster.wait_for_value_everywhere("b", "1").await;
     assert_eq!(value(&cluster.members[leader].store, "a").as_deref(), Some("1"));
 }
 
 #[tokio::test]
 async fn peer_contacts_exclude_the_leader() {
-    let (raft, _) = alone(None).await;
+    let (raft, _) = single_server(None).await;
     raft.propose(set("a", "1")).await.unwrap();
     assert_eq!(raft.peer_contacts(), BTreeMap::new());
     let cluster = Cluster::start().await;
@@ -681,7 +681,7 @@ async fn peer_contacts_exclude_the_leader() {
 #[tokio::test]
 async fn a_broken_archive_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let (raft, store) = alone(None).await;
+    let (raft, store) = single_server(None).await;
     raft.propose(set("a", "1")).await.unwrap();
     let mut bytes =
         std::fs::read(format!("{}/../../tests/vectors/snapshot-acl.snap", env!("CARGO_MANIFEST_DIR"))).unwrap();
@@ -700,7 +700,7 @@ async fn a_broken_archive_changes_nothing() {
 
 #[tokio::test]
 async fn reloaded_snapshot_settings_apply_immediately() {
-    let (raft, _store) = alone(None).await;
+    let (raft, _store) = single_server(None).await;
     let write = async |count: u32| {
         for n in 0..count {
             raft.propose(set("n", &n.to_string())).await.unwrap();
@@ -723,7 +723,7 @@ async fn reloaded_snapshot_settings_apply_immediately() {
 #[tokio::test]
 async fn corrupt_snapshot_is_renamed_and_older_one_used() {
     let dir = tempfile::tempdir().unwrap();
-    let (raft, _) = alone(Some(dir.path())).await;
+    let (raft, _) = single_server(Some(dir.path())).await;
     for round in 0..3 {
         for n in 0..50 {
             raft.propose(set(&format!("k{n}"), &round.to_string())).await.unwrap();
@@ -737,7 +737,7 @@ async fn corrupt_snapshot_is_renamed_and_older_one_used() {
     let bytes = std::fs::read(&newest).unwrap();
     std::fs::write(&newest, &bytes[..bytes.len() - 20]).unwrap();
 
-    let (raft, store) = alone(Some(dir.path())).await;
+    let (raft, store) = single_server(Some(dir.path())).await;
     raft.verify_leader().await.unwrap();
     assert_eq!(value(&store, "k49").as_deref(), Some("2"));
     assert!(Path::new(&format!("{newest}.damaged")).exists() && !Path::new(&newest).exists());
@@ -754,13 +754,13 @@ async fn corrupt_snapshot_is_renamed_and_older_one_used() {
 #[tokio::test]
 async fn a_snapshot_under_a_temporary_name_does_not_count() {
     let dir = tempfile::tempdir().unwrap();
-    let (raft, _) = alone(Some(dir.path())).await;
+    let (raft, _) = single_server(Some(dir.path())).await;
     raft.propose(set("a", "1")).await.unwrap();
     raft.shutdown().await;
     drop(raft);
     let half = dir.path().join("raft/snapshots/1-9-9-abc.tmp");
     std::fs::write(&half, b"half").unwrap();
-    let (raft, store) = alone(Some(dir.path())).await;
+    let (raft, store) = single_server(Some(dir.path())).await;
     raft.verify_leader().await.unwrap();
     assert_eq!(value(&store, "a").as_deref(), Some("1"));
     assert!(!half.exists());
@@ -770,7 +770,7 @@ async fn a_snapshot_under_a_temporary_name_does_not_count() {
 #[tokio::test]
 async fn undecodable_commands_are_rejected_or_skipped() {
     let dir = tempfile::tempdir().unwrap();
-    let (raft, _) = alone(Some(dir.path())).await;
+    let (raft, _) = single_server(Some(dir.path())).await;
     let rejected = raft.propose(set("large", &"x".repeat(33 << 20))).await.unwrap_err();
     assert_eq!(rejected, Error::bad_request("Request cannot be stored: longer than 33554432 bytes"));
     raft.propose(set("a", "1")).await.unwrap();
@@ -782,7 +782,7 @@ async fn undecodable_commands_are_rejected_or_skipped() {
     raft.propose(set("b", "2")).await.unwrap();
     raft.shutdown().await;
     drop(raft);
-    let (raft, store) = alone(Some(dir.path())).await;
+    let (raft, store) = single_server(Some(dir.path())).await;
     raft.verify_leader().await.unwrap();
     assert_eq!((value(&store, "a").as_deref(), value(&store, "b").as_deref()), (Some("1"), Some("2")));
     raft.propose(set("c", "3")).await.unwrap();
@@ -794,7 +794,7 @@ async fn peers_json_gives_a_server_a_new_configuration() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader(&[]).await;
     cluster.write(leader, "a", "1").await;
-    cluster.everywhere("a", "1").await;
+    cluster.wait_for_value_everywhere("a", "1").await;
     for member in &cluster.members {
         member.raft.shutdown().await;
     }
@@ -818,7 +818,7 @@ async fn peers_json_gives_a_server_a_new_configuration() {
     assert!(!peers.exists());
     raft.shutdown().await;
     drop(raft);
-    let (raft, store) = alone(Some(dir.path())).await;
+    let (raft, store) = single_server(Some(dir.path())).await;
     raft.verify_leader().await.unwrap();
     assert_eq!(value(&store, "b").as_deref(), Some("2"));
     raft.shutdown().await;
@@ -827,7 +827,7 @@ async fn peers_json_gives_a_server_a_new_configuration() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_stops_at_a_cluster_version_that_it_does_not_support() {
     let dir = tempfile::tempdir().unwrap();
-    let (raft, _) = alone(Some(dir.path())).await;
+    let (raft, _) = single_server(Some(dir.path())).await;
     // The leader never proposes this. It simulates an entry from a newer leader.
     assert!(raft.propose(Command::ClusterVersion(99)).await.is_err());
     let reason = timeout(TEST_TIMEOUT, raft.failure()).await.unwrap();

@@ -44,5 +44,5 @@ impl Raft {
 /// Returns the version of the cluster that wrote an archive, or `None` if its header is unreadable,
 /// in which case the restore reports the error. Does blocking I/O.
 pub(crate) fn archive_version(archive: impl Read) -> Option<u32> {
-    cluster_version_of(&mut State::open_own(archive).ok()?).ok()
+    cluster_version_of(&mut State::open_trusted(archive).ok()?).ok()
 }

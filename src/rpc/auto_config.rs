@@ -20,7 +20,7 @@ pub struct Protobuf(pub Blob);
 
 impl Protobuf {
     /// Encodes a message.
-    pub fn of(message: &impl Message) -> Protobuf {
+    pub fn from_message(message: &impl Message) -> Protobuf {
         Protobuf(message.encode_to_vec().into())
     }
 
@@ -28,7 +28,7 @@ impl Protobuf {
     ///
     /// # Errors
     /// Returns an error if the bytes are not a valid `M`.
-    pub fn read<M: Message + Default>(&self) -> Result<M, String> {
+    pub fn decode<M: Message + Default>(&self) -> Result<M, String> {
         M::decode(self.0.0.clone()).map_err(|error| error.to_string())
     }
 }
@@ -341,7 +341,7 @@ impl From<ProtoTimestamp> for Instant {
     }
 }
 
-fn indexes(create_index: u64, modify_index: u64) -> Option<RaftIndex> {
+fn raft_index(create_index: u64, modify_index: u64) -> Option<RaftIndex> {
     Some(RaftIndex { create_index, modify_index })
 }
 
@@ -361,7 +361,7 @@ impl From<&CaRoot> for Root {
             rotated_out_at: (!root.rotated_out_at.is_zero()).then(|| root.rotated_out_at.into()),
             private_key_type: root.private_key_type.clone(),
             private_key_bits: i32::try_from(root.private_key_bits).unwrap_or(0),
-            raft_index: indexes(root.create_index, root.modify_index),
+            raft_index: raft_index(root.create_index, root.modify_index),
         }
     }
 }
@@ -421,7 +421,7 @@ impl From<&OwnCert> for IssuedCert {
             agent_uri: cert.agent_uri.clone(),
             valid_after: Some(cert.valid_after.into()),
             valid_before: Some(cert.valid_before.into()),
-            raft_index: indexes(cert.create_index, cert.modify_index),
+            raft_index: raft_index(cert.create_index, cert.modify_index),
         }
     }
 }
@@ -476,8 +476,8 @@ mod tests {
     #[test]
     fn response_round_trips_and_debug_hides_secrets() {
         let response = response();
-        let bytes = Protobuf::of(&response);
-        assert!(bytes.read::<AutoConfigResponse>().expect("decodes") == response);
+        let bytes = Protobuf::from_message(&response);
+        assert!(bytes.decode::<AutoConfigResponse>().expect("decodes") == response);
         let json = serde_json::to_string(&response).expect("encodes");
         assert!(
             json.contains(r#""ValidBefore":"2026-11-30T00:53:20Z""#) && json.contains(r#""SerialNumber":"9""#),
@@ -499,6 +499,6 @@ mod tests {
         assert_eq!((roots.roots.len(), roots.roots[0].serial_number), (1, 10));
         let cert: OwnCert = (&read.certificate.expect("a certificate")).into();
         assert_eq!(cert.valid_before.to_string(), "2026-12-03T16:23:02Z");
-        assert!(tribune_tls::pem::identity_of(cert.cert_pem.as_bytes(), cert.private_key_pem.as_bytes()).is_ok());
+        assert!(tribune_tls::pem::parse_identity(cert.cert_pem.as_bytes(), cert.private_key_pem.as_bytes()).is_ok());
     }
 }

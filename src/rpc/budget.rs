@@ -26,7 +26,7 @@ pub const EXEMPT_STREAMS: usize = 256;
 pub struct Budget {
     limit: usize,
     /// A share up to this size is not counted.
-    free: usize,
+    exempt: usize,
     used: AtomicUsize,
     parent: Option<Arc<Budget>>,
     counter: &'static Limit,
@@ -35,27 +35,27 @@ pub struct Budget {
 impl Budget {
     /// Creates a root budget. Shares up to `exempt` are not counted. `counter` records requests
     /// that exceed the limit.
-    pub fn new(limit: usize, free: usize, counter: &'static Limit) -> Arc<Budget> {
-        Arc::new(Budget { limit, free, used: AtomicUsize::new(0), parent: None, counter })
+    pub fn new(limit: usize, exempt: usize, counter: &'static Limit) -> Arc<Budget> {
+        Arc::new(Budget { limit, exempt, used: AtomicUsize::new(0), parent: None, counter })
     }
 
     /// Creates the byte budget of a port.
-    pub fn of_port(limit: usize) -> Arc<Budget> {
+    pub fn for_port(limit: usize) -> Arc<Budget> {
         Budget::new(limit, EXEMPT_BYTES, &limits::RPC_SESSION_BYTES)
     }
 
     /// Creates a child budget whose usage also counts against `parent`.
     pub fn child(parent: &Arc<Budget>, limit: usize) -> Arc<Budget> {
-        let (free, counter) = (parent.free, parent.counter);
-        Arc::new(Budget { limit, free, used: AtomicUsize::new(0), parent: Some(parent.clone()), counter })
+        let (exempt, counter) = (parent.exempt, parent.counter);
+        Arc::new(Budget { limit, exempt, used: AtomicUsize::new(0), parent: Some(parent.clone()), counter })
     }
 
     fn reserve(&self, bytes: usize) -> bool {
-        let taken = self.used.fetch_update(Relaxed, Relaxed, |used| {
+        let reserved = self.used.fetch_update(Relaxed, Relaxed, |used| {
             let more = used.checked_add(bytes)?;
             (more <= self.limit).then_some(more)
         });
-        if taken.is_err() {
+        if reserved.is_err() {
             return false;
         }
         if self.parent.as_ref().is_some_and(|parent| !parent.reserve(bytes)) {
@@ -82,14 +82,14 @@ pub struct Share {
 
 impl Share {
     /// Creates an empty reservation.
-    pub fn of(budget: &Arc<Budget>) -> Share {
+    pub fn new(budget: &Arc<Budget>) -> Share {
         Share { budget: budget.clone(), held: 0 }
     }
 
     /// Resizes the reservation to `bytes`. Returns `false` and leaves it unchanged if the budget is
     /// exhausted.
     pub fn resize(&mut self, bytes: usize) -> bool {
-        let needed = if bytes > self.budget.free { bytes } else { 0 };
+        let needed = if bytes > self.budget.exempt { bytes } else { 0 };
         if needed > self.held && !self.budget.reserve(needed - self.held) {
             self.budget.counter.exceeded();
             return false;
@@ -119,9 +119,9 @@ mod tests {
 
     #[test]
     fn session_budgets_count_against_the_port_budget() {
-        let port = Budget::of_port(10 * EXEMPT_BYTES);
+        let port = Budget::for_port(10 * EXEMPT_BYTES);
         let (one, two) = (Budget::child(&port, 6 * EXEMPT_BYTES), Budget::child(&port, 6 * EXEMPT_BYTES));
-        let (mut a, mut b, mut c) = (Share::of(&one), Share::of(&one), Share::of(&two));
+        let (mut a, mut b, mut c) = (Share::new(&one), Share::new(&one), Share::new(&two));
         assert!(a.resize(4 * EXEMPT_BYTES) && !b.resize(3 * EXEMPT_BYTES), "the session is full");
         assert!(b.resize(EXEMPT_BYTES), "small reservations are exempt");
         assert!(

@@ -95,14 +95,14 @@ pub fn reply<R: DeserializeOwned>(body: &[u8]) -> Result<R, CallError> {
 }
 
 /// Encodes a response, header and body.
-pub fn response(request: &RequestHeader, called: &CallOutcome) -> Result<Vec<u8>, msgpack::Error> {
+pub fn response(request: &RequestHeader, outcome: &CallOutcome) -> Result<Vec<u8>, msgpack::Error> {
     let method = &request.service_method;
-    let (error, body) = match called {
+    let (error, body) = match outcome {
         CallOutcome::Reply(body) if body[..] == [0xc0] => (String::new(), EMPTY_BODY),
         CallOutcome::Reply(body) => (String::new(), &body[..]),
         CallOutcome::Failed(error) => (error.message.clone(), EMPTY_BODY),
         CallOutcome::Undecodable(text) => (text.clone(), EMPTY_BODY),
-        CallOutcome::Unknown => (unknown(method), EMPTY_BODY),
+        CallOutcome::Unknown => (unknown_method_message(method), EMPTY_BODY),
     };
     let header = ResponseHeader { error, seq: request.seq, service_method: method.clone() };
     let mut out = Vec::with_capacity(64 + method.len() + header.error.len() + body.len());
@@ -112,7 +112,7 @@ pub fn response(request: &RequestHeader, called: &CallOutcome) -> Result<Vec<u8>
 }
 
 /// Returns net/rpc's error message for an unknown method.
-fn unknown(method: &str) -> String {
+fn unknown_method_message(method: &str) -> String {
     const SERVICES: [&str; 16] = [
         "ACL",
         "AutoConfig",
@@ -148,7 +148,7 @@ const MIN_BYTES_PER_SECOND: usize = 64 << 10;
 /// Incrementally finds the end of a msgpack value without rescanning any byte.
 #[derive(Default)]
 struct Scanner {
-    at: usize,
+    pos: usize,
     /// Values still to come in each open container, the innermost last.
     open: Vec<u64>,
     started: bool,
@@ -158,18 +158,18 @@ struct Scanner {
 
 impl Scanner {
     /// Returns the declared end offset of the string being read.
-    fn claimed(&self) -> usize {
-        self.at.saturating_add(usize::try_from(self.skip).unwrap_or(usize::MAX))
+    fn declared_end(&self) -> usize {
+        self.pos.saturating_add(usize::try_from(self.skip).unwrap_or(usize::MAX))
     }
 
     /// Returns the length of the value once `bytes` contains all of it. `bytes` may only grow
     /// between calls.
     fn scan(&mut self, bytes: &[u8]) -> Result<Option<usize>, msgpack::Error> {
         loop {
-            let available = (bytes.len() - self.at) as u64;
+            let available = (bytes.len() - self.pos) as u64;
             let skipped = self.skip.min(available);
             self.skip -= skipped;
-            self.at += skipped as usize;
+            self.pos += skipped as usize;
             while self.skip == 0 && self.open.last() == Some(&0) {
                 self.open.pop();
             }
@@ -177,17 +177,17 @@ impl Scanner {
                 return Ok(None);
             }
             if self.started && self.open.is_empty() {
-                return Ok(Some(self.at));
+                return Ok(Some(self.pos));
             }
-            let Some(marker) = bytes.get(self.at) else { return Ok(None) };
-            let shape = Shape::of(*marker);
+            let Some(marker) = bytes.get(self.pos) else { return Ok(None) };
+            let shape = Shape::for_marker(*marker);
             let head = 1 + usize::from(shape.length_bytes);
-            let Some(length) = bytes.get(self.at + 1..self.at + head) else { return Ok(None) };
+            let Some(length) = bytes.get(self.pos + 1..self.pos + head) else { return Ok(None) };
             let count = match shape.length_bytes {
                 0 => shape.fixed,
                 _ => length.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)),
             };
-            self.at += head;
+            self.pos += head;
             self.started = true;
             if let Some(left) = self.open.last_mut() {
                 *left -= 1;
@@ -215,7 +215,7 @@ pub struct ValueReader {
 
 impl ValueReader {
     /// Creates a reader for an untrusted peer, limited by a budget.
-    pub fn within(share: Share) -> ValueReader {
+    pub fn with_budget(share: Share) -> ValueReader {
         ValueReader { buffer: BytesMut::new(), share: Some(share), read_timeout: READ_TIMEOUT }
     }
 
@@ -223,7 +223,7 @@ impl ValueReader {
     ///
     /// # Errors
     /// Returns `InvalidData` if the budget is exhausted.
-    pub fn hold(&mut self, bytes: usize) -> io::Result<()> {
+    pub fn charge_response(&mut self, bytes: usize) -> io::Result<()> {
         let fits = self.share.as_mut().is_none_or(|share| share.grow(bytes));
         if fits { Ok(()) } else { Err(over_budget()) }
     }
@@ -239,7 +239,7 @@ impl ValueReader {
         loop {
             let end = scanner.scan(&self.buffer).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
             // Reject a string by its declared length, before it arrives.
-            if end.unwrap_or_else(|| self.buffer.len().max(scanner.claimed())) > limit {
+            if end.unwrap_or_else(|| self.buffer.len().max(scanner.declared_end())) > limit {
                 limits::RPC_REQUEST_BYTES.exceeded();
                 return Err(io::Error::new(ErrorKind::InvalidData, format!("message exceeds {limit} bytes")));
             }
@@ -301,7 +301,7 @@ impl ValueReader {
     }
 
     /// Returns the buffered bytes that follow the last value.
-    pub fn rest(self) -> BytesMut {
+    pub fn into_remaining(self) -> BytesMut {
         self.buffer
     }
 
@@ -344,7 +344,7 @@ mod tests {
     use tokio::io::{AsyncWriteExt, duplex};
 
     fn reader(limit: usize) -> ValueReader {
-        ValueReader::within(Share::of(&Budget::of_port(limit)))
+        ValueReader::with_budget(Share::new(&Budget::for_port(limit)))
     }
 
     #[tokio::test]
@@ -356,7 +356,7 @@ mod tests {
             let (_, body) = reader.request(&mut &bytes[..], |_| 1 << 30).await.expect("it fits").expect("a request");
             assert_eq!(body.len(), len + 5, "completed requests release their reservation");
         }
-        assert!(reader.hold(2 * EXEMPT_BYTES).is_err(), "the response counts in addition to the request");
+        assert!(reader.charge_response(2 * EXEMPT_BYTES).is_err(), "the response counts in addition to the request");
         let bytes = [&[0x80][..], &text(5 * EXEMPT_BYTES)].concat();
         let error = reader.request(&mut &bytes[..], |_| 1 << 30).await.expect_err("too much");
         assert_eq!(error.to_string(), "session exceeded its memory budget for requests and responses");

@@ -4,7 +4,7 @@ use super::codec::{self, ValueReader};
 use super::error::{CallError, io_message};
 use super::gateways::Gateways;
 use super::method::{Method, request_limit};
-use super::port::{self, prepare};
+use super::port::{self, set_socket_options};
 use super::security::{AnyStream, Plain, Security};
 use super::service::Archive;
 use super::snapshot::{self, SnapshotRequest, SnapshotResponse};
@@ -91,25 +91,25 @@ struct Inner {
 
 /// Pool entry for one destination.
 enum Slot {
-    Ready(Arc<Pooled>),
-    Dialing(watch::Receiver<Option<Dialed>>),
+    Ready(Arc<PooledSession>),
+    Dialing(watch::Receiver<Option<DialResult>>),
 }
 
-type Dialed = Result<Arc<Pooled>, String>;
+type DialResult = Result<Arc<PooledSession>, String>;
 
 /// A session with its idle streams.
-struct Pooled {
+struct PooledSession {
     session: Session,
     idle: Mutex<Vec<(Stream, ValueReader)>>,
     calls: AtomicUsize,
-    used: Mutex<Instant>,
+    last_used: Mutex<Instant>,
 }
 
 /// Guard that counts a call as in flight.
-struct CallGuard(Arc<Pooled>);
+struct CallGuard(Arc<PooledSession>);
 
 impl CallGuard {
-    fn new(pooled: Arc<Pooled>) -> CallGuard {
+    fn new(pooled: Arc<PooledSession>) -> CallGuard {
         pooled.calls.fetch_add(1, Relaxed);
         CallGuard(pooled)
     }
@@ -117,12 +117,12 @@ impl CallGuard {
 
 impl Drop for CallGuard {
     fn drop(&mut self) {
-        *self.0.used.lock() = Instant::now();
+        *self.0.last_used.lock() = Instant::now();
         self.0.calls.fetch_sub(1, Relaxed);
     }
 }
 
-impl Pooled {
+impl PooledSession {
     /// Returns an idle stream or opens a new one.
     async fn stream(&self) -> Result<(Stream, ValueReader), CallError> {
         loop {
@@ -136,7 +136,7 @@ impl Pooled {
     }
 
     /// Makes one call.
-    async fn call(&self, seq: u64, request: &[u8], keep: usize) -> Result<Bytes, CallError> {
+    async fn call(&self, seq: u64, request: &[u8], max_idle_streams: usize) -> Result<Bytes, CallError> {
         let broken = |error: io::Error| CallError::Broken(io_message(&error));
         let (mut stream, mut reader) = self.stream().await?;
         stream.write_all(request).await.map_err(broken)?;
@@ -149,7 +149,7 @@ impl Pooled {
             return Err(CallError::Remote(header.error));
         }
         let mut idle = self.idle.lock();
-        if reader.is_empty() && idle.len() < keep {
+        if reader.is_empty() && idle.len() < max_idle_streams {
             idle.push((stream, reader));
         } else {
             stream.finish();
@@ -158,10 +158,10 @@ impl Pooled {
     }
 
     /// Completes once the session has been idle for `limit`.
-    async fn unused(&self, limit: Duration) {
+    async fn wait_until_idle(&self, limit: Duration) {
         loop {
             sleep_until(Instant::now() + limit / 16).await;
-            if self.calls.load(Relaxed) == 0 && self.used.lock().elapsed() >= limit {
+            if self.calls.load(Relaxed) == 0 && self.last_used.lock().elapsed() >= limit {
                 return;
             }
         }
@@ -226,22 +226,23 @@ impl Connections {
         limit: Duration,
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
         Box::pin(async move {
-            let using = CallGuard::new(self.session(&to).await?);
-            let keep = self.0.settings.idle_streams;
-            let called = timeout(limit, using.0.call(seq, request, keep)).await.unwrap_or(Err(CallError::Timeout));
-            if called.as_ref().is_err_and(CallError::is_broken) {
-                self.0.discard(&to, &using.0);
+            let guard = CallGuard::new(self.session(&to).await?);
+            let max_idle_streams = self.0.settings.idle_streams;
+            let result =
+                timeout(limit, guard.0.call(seq, request, max_idle_streams)).await.unwrap_or(Err(CallError::Timeout));
+            if result.as_ref().is_err_and(CallError::is_broken) {
+                self.0.discard(&to, &guard.0);
             }
-            called
+            result
         })
     }
 
     /// Returns the session to a server, dialing if needed. Concurrent callers share one dial.
-    async fn session(&self, to: &Destination) -> Result<Arc<Pooled>, CallError> {
+    async fn session(&self, to: &Destination) -> Result<Arc<PooledSession>, CallError> {
         if self.0.closed.load(Relaxed) {
             return Err(CallError::Closed);
         }
-        let (mut dialed, lead) = {
+        let (mut dialed, is_dialer) = {
             let mut sessions = self.0.sessions.lock();
             match sessions.get(to) {
                 Some(Slot::Ready(pooled)) if pooled.session.ended().is_none() => return Ok(pooled.clone()),
@@ -258,7 +259,7 @@ impl Connections {
         let dialed = dialed.wait_for(Option::is_some).await.map(|dialed| dialed.clone());
         match dialed {
             Ok(Some(Ok(pooled))) => Ok(pooled),
-            Ok(Some(Err(text))) if lead => Err(CallError::Unreachable(text)),
+            Ok(Some(Err(text))) if is_dialer => Err(CallError::Unreachable(text)),
             Ok(_) => Err(CallError::LeadFailed),
             Err(_) => Err(CallError::Closed),
         }
@@ -307,7 +308,7 @@ impl Inner {
 
     /// Removes a session from the pool. New calls dial again; the old session closes after its last
     /// call.
-    fn discard(&self, to: &Destination, broken: &Arc<Pooled>) {
+    fn discard(&self, to: &Destination, broken: &Arc<PooledSession>) {
         let mut sessions = self.sessions.lock();
         if matches!(sessions.get(to), Some(Slot::Ready(pooled)) if Arc::ptr_eq(pooled, broken)) {
             sessions.remove(to);
@@ -326,7 +327,7 @@ async fn make_session(
     pool: Weak<Inner>,
     settings: ConnectionSettings,
     to: Destination,
-    sender: watch::Sender<Option<Dialed>>,
+    sender: watch::Sender<Option<DialResult>>,
 ) {
     let opened = open(&settings, &to, port::MULTI).await;
     let set_slot = |slot: Option<Slot>| {
@@ -349,11 +350,11 @@ async fn make_session(
         }
     };
     let (session, driver) = Session::client(stream, Limits::default());
-    let pooled = Arc::new(Pooled {
+    let pooled = Arc::new(PooledSession {
         session,
         idle: Mutex::default(),
         calls: AtomicUsize::new(0),
-        used: Mutex::new(Instant::now()),
+        last_used: Mutex::new(Instant::now()),
     });
     set_slot(Some(Slot::Ready(pooled.clone())));
     let _ = sender.send(Some(Ok(pooled.clone())));
@@ -371,12 +372,12 @@ async fn make_session(
 
 /// Completes when a session can be closed: it was idle for `limit`, was removed from the pool, and
 /// has no calls in flight.
-async fn retire(pool: &Weak<Inner>, to: &Destination, pooled: &Arc<Pooled>, limit: Duration) {
-    pooled.unused(limit).await;
+async fn retire(pool: &Weak<Inner>, to: &Destination, pooled: &Arc<PooledSession>, limit: Duration) {
+    pooled.wait_until_idle(limit).await;
     if let Some(pool) = pool.upgrade() {
         pool.discard(to, pooled);
     }
-    pooled.unused(LINGER).await;
+    pooled.wait_until_idle(LINGER).await;
 }
 
 /// Connects and sends the protocol's type byte. Error messages match Consul's.
@@ -411,7 +412,7 @@ pub(super) fn dial<'a>(
         let connect = async {
             let source = settings.source.filter(|source| source.is_ipv4() == to.is_ipv4());
             let stream = TcpStream::connect(to, source).await?;
-            prepare(&stream);
+            set_socket_options(&stream);
             settings.security.dialed(stream, to, destination.datacenter.as_deref().unwrap_or_default()).await
         };
         match timeout(settings.dial_timeout, connect).await {

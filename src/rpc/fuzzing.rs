@@ -41,7 +41,7 @@ struct DecodingService;
 
 impl Service for DecodingService {
     fn call<'a>(&'a self, method: &'a str, body: Bytes, _from: SocketAddr) -> BoxFuture<'a, CallOutcome> {
-        let called = match method::recode_args(method, &body) {
+        let outcome = match method::recode_args(method, &body) {
             None => CallOutcome::Unknown,
             Some(Err(error)) => CallOutcome::Undecodable(error.to_string()),
             Some(Ok(bytes)) => {
@@ -50,7 +50,7 @@ impl Service for DecodingService {
                 CallOutcome::Reply(bytes.into())
             }
         };
-        async { called }.boxed()
+        async { outcome }.boxed()
     }
 
     fn snapshot<'a>(
@@ -79,7 +79,7 @@ impl Service for DecodingService {
 /// Serves the requests of a stream.
 pub fn calls(data: &[u8]) {
     let io = join(data, sink());
-    let share = Share::of(&Budget::of_port(BUDGET));
+    let share = Share::new(&Budget::for_port(BUDGET));
     let _ = run(serve::requests(io, pending(), &DecodingService, FROM, share, false));
 }
 
@@ -154,6 +154,6 @@ pub fn values(data: &[u8]) {
 }
 
 /// Converts an agent's persisted response to protobuf, for the seed corpus.
-pub fn response_of(persisted: &str) -> Vec<u8> {
+pub fn response_to_protobuf(persisted: &str) -> Vec<u8> {
     serde_json::from_str::<AutoConfigResponse>(persisted).expect("recorded").encode_to_vec()
 }

@@ -1,7 +1,7 @@
 //! WAN federation through mesh gateways (`spec/rpc.md` 14). Selects a gateway and opens a TLS
 //! connection whose SNI names the server behind it.
 
-use super::port::prepare;
+use super::port::set_socket_options;
 use super::security::AnyStream;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -66,9 +66,9 @@ impl Gateways {
     /// Replaces the gateways from the federation states. Returns whether they changed.
     pub fn update(&self, federated: GatewayAddresses) -> bool {
         let mut state = self.state.lock();
-        let new = state.federated != federated;
+        let is_changed = state.federated != federated;
         state.federated = federated;
-        new
+        is_changed
     }
 
     /// Replaces the configured gateways of the primary datacenter.
@@ -120,7 +120,7 @@ impl Gateways {
                 let expected = name.to_str().into_owned();
                 let connect = async {
                     let stream = TcpStream::connect_host(gateway.as_str()).await?;
-                    prepare(&stream);
+                    set_socket_options(&stream);
                     TlsConnector::from(config).connect(name, stream).await
                 };
                 let error = match timeout(CONNECT_TIMEOUT, connect).await {

@@ -106,7 +106,7 @@ impl Port {
     pub fn serve(self, service: Arc<dyn Service>, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Port { listener, limits, max_conns_per_client, security } = self;
-            let budget = Budget::of_port(PORT_BYTES);
+            let budget = Budget::for_port(PORT_BYTES);
             let streams = Budget::new(PORT_STREAMS, EXEMPT_STREAMS, &limits::RPC_PORT_STREAMS);
             let events = subscribe::Streams::new(service.clone(), limits.streaming);
             let context = Arc::new(ConnectionContext {
@@ -169,7 +169,7 @@ struct ConnectionContext {
 
 async fn serve_connection(context: &ConnectionContext, stream: TcpStream, from: SocketAddr) {
     ACCEPTED.add(1);
-    prepare(&stream);
+    set_socket_options(&stream);
     let limit = match context.limits.handshake_timeout {
         Duration::ZERO => NO_TIMEOUT,
         limit => limit,
@@ -191,7 +191,7 @@ async fn serve_connection(context: &ConnectionContext, stream: TcpStream, from: 
     };
     match (kind, trust) {
         (_, Trust::Joining) => {
-            serve::joining(stream, &context.service, from, &context.budget, serve::JOINING_TIME).await
+            serve::joining(stream, &context.service, from, &context.budget, serve::JOINING_TIMEOUT).await
         }
         (RAFT_LINK, Trust::Client(reason)) => tracing::warn!(target: "agent.server.rpc", %from, "{reason}"),
         (GOSSIP_PACKETS, _) => context.service.gossip(stream, from, true).await,
@@ -203,9 +203,9 @@ async fn serve_connection(context: &ConnectionContext, stream: TcpStream, from: 
 async fn serve_protocol(context: &ConnectionContext, kind: u8, stream: AnyStream, from: SocketAddr) {
     match kind {
         SINGLE => serve::single(stream, &context.service, from, &context.budget).await,
-        MULTI => serve::session(stream, &context.service, from, &context.budget, Share::of(&context.streams)).await,
+        MULTI => serve::session(stream, &context.service, from, &context.budget, Share::new(&context.streams)).await,
         SNAPSHOT => snapshot::serve(stream, &*context.service, from).await,
-        GRPC => context.events.clone().serve(stream, from, Share::of(&context.streams)).await,
+        GRPC => context.events.clone().serve(stream, from, Share::new(&context.streams)).await,
         RAFT_LINK => links::serve(stream, &*context.service, from).await,
         other => tracing::error!(target: "agent.server.rpc", byte = other, %from, "unrecognized RPC byte"),
     }
@@ -222,7 +222,7 @@ async fn handshake(
 }
 
 /// Enables `TCP_NODELAY` and TCP keepalive.
-pub(super) fn prepare(stream: &TcpStream) {
+pub(super) fn set_socket_options(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let _ = stream.set_keepalive(KEEPALIVE_INTERVAL);
 }

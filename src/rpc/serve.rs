@@ -24,10 +24,10 @@ pub const REQUEST_LIMIT: usize = 64 << 20;
 const JOINING_LIMIT: usize = 256 << 10;
 
 /// Maximum lifetime of a connection from an unauthenticated agent.
-pub const JOINING_TIME: Duration = Duration::from_secs(60);
+pub const JOINING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Methods for agents that have no certificate yet. They are unavailable on other connections.
-const JOINING: [&str; 2] = ["AutoEncrypt.Sign", "AutoConfig.InitialConfiguration"];
+const JOINING_METHODS: [&str; 2] = ["AutoEncrypt.Sign", "AutoConfig.InitialConfiguration"];
 
 static REQUEST_ERROR: Counter = Counter::new("rpc.request_error");
 
@@ -37,7 +37,7 @@ where
     T: AsyncRead + AsyncWrite + Send + Unpin,
 {
     let (session, driver) = Session::server(io, Limits::default());
-    let session = session.within(stream_share);
+    let session = session.with_stream_budget(stream_share);
     let budget = Budget::child(budget, SESSION_BYTES);
     let mut driver = pin!(driver);
     let mut streams = JoinSet::new();
@@ -49,10 +49,10 @@ where
             }
             stream = session.accept() => {
                 let Some(stream) = stream else { return };
-                let (service, share) = (service.clone(), Share::of(&budget));
+                let (service, share) = (service.clone(), Share::new(&budget));
                 streams.spawn(async move {
-                    let gone = stream.gone();
-                    report(from, requests(stream, gone, &*service, from, share, false).await);
+                    let disconnected = stream.peer_closed();
+                    log_error(from, requests(stream, disconnected, &*service, from, share, false).await);
                 });
             }
             Some(_) = streams.join_next() => {}
@@ -65,8 +65,8 @@ pub async fn single<T>(io: T, service: &Arc<dyn Service>, from: SocketAddr, budg
 where
     T: AsyncRead + AsyncWrite + Send + Unpin,
 {
-    let share = Share::of(&Budget::child(budget, SESSION_BYTES));
-    report(from, requests(io, std::future::pending(), &**service, from, share, false).await);
+    let share = Share::new(&Budget::child(budget, SESSION_BYTES));
+    log_error(from, requests(io, std::future::pending(), &**service, from, share, false).await);
 }
 
 /// Serves a connection from an agent that has no certificate yet, for at most `limit`.
@@ -74,16 +74,16 @@ pub async fn joining<T>(io: T, service: &Arc<dyn Service>, from: SocketAddr, bud
 where
     T: AsyncRead + AsyncWrite + Send + Unpin,
 {
-    let share = Share::of(&Budget::child(budget, SESSION_BYTES));
+    let share = Share::new(&Budget::child(budget, SESSION_BYTES));
     let served = requests(io, std::future::pending(), &**service, from, share, true);
     match timeout(limit, served).await {
-        Ok(served) => report(from, served),
+        Ok(served) => log_error(from, served),
         Err(_) => limits::RPC_JOINING_TIME.exceeded(),
     }
 }
 
 /// Logs protocol errors on a stream. Closed connections are not logged.
-fn report(from: SocketAddr, served: io::Result<()>) {
+fn log_error(from: SocketAddr, served: io::Result<()>) {
     if let Err(error) = served
         && matches!(error.kind(), ErrorKind::InvalidData)
     {
@@ -95,7 +95,7 @@ fn report(from: SocketAddr, served: io::Result<()>) {
 /// Serves requests until the stream ends. A call is abandoned when the caller disconnects.
 pub(super) async fn requests<T>(
     mut stream: T,
-    gone: impl Future<Output = ()>,
+    disconnected: impl Future<Output = ()>,
     service: &dyn Service,
     from: SocketAddr,
     share: Share,
@@ -104,8 +104,8 @@ pub(super) async fn requests<T>(
 where
     T: AsyncRead + AsyncWrite + Send + Unpin,
 {
-    let mut reader = ValueReader::within(share);
-    let mut gone = pin!(gone);
+    let mut reader = ValueReader::with_budget(share);
+    let mut disconnected = pin!(disconnected);
     let limit = |method: &str| if joining { JOINING_LIMIT } else { request_limit(method) };
     loop {
         let (header, body) = match reader.request(&mut stream, &limit).await {
@@ -114,21 +114,21 @@ where
             // Skip the graceful shutdown: only a reset stops a peer that is still writing.
             Err(error) => return Err(error),
         };
-        let half_closed = futures::poll!(&mut gone).is_ready();
-        let called = if JOINING.contains(&header.service_method.as_str()) == joining {
+        let half_closed = futures::poll!(&mut disconnected).is_ready();
+        let outcome = if JOINING_METHODS.contains(&header.service_method.as_str()) == joining {
             tokio::select! {
                 biased;
-                called = service.call(&header.service_method, body, from) => called,
-                () = &mut gone, if !half_closed => return Ok(()),
+                outcome = service.call(&header.service_method, body, from) => outcome,
+                () = &mut disconnected, if !half_closed => return Ok(()),
             }
         } else {
             CallOutcome::Unknown
         };
-        let last = matches!(called, CallOutcome::Unknown | CallOutcome::Undecodable(_));
+        let last = matches!(outcome, CallOutcome::Unknown | CallOutcome::Undecodable(_));
         let response =
-            codec::response(&header, &called).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
-        drop(called);
-        reader.hold(response.len())?;
+            codec::response(&header, &outcome).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+        drop(outcome);
+        reader.charge_response(response.len())?;
         stream.write_all(&response).await?;
         stream.flush().await?;
         if half_closed || last {

@@ -122,14 +122,14 @@ impl Retry {
 
     /// Sleeps before the next attempt, at most until the deadline. Returns `false` immediately if
     /// the deadline has passed.
-    pub async fn again(&mut self) -> bool {
-        let left = self.limit.saturating_sub(self.start.elapsed());
-        if left.is_zero() {
+    pub async fn wait_for_next_attempt(&mut self) -> bool {
+        let remaining = self.limit.saturating_sub(self.start.elapsed());
+        if remaining.is_zero() {
             return false;
         }
         let max_delay = self.backoff.next_delay().max(self.previous);
         self.previous = tribune_env::rng().random_range(self.previous..=max_delay);
-        sleep(self.previous.min(left)).await;
+        sleep(self.previous.min(remaining)).await;
         true
     }
 }
@@ -201,7 +201,7 @@ impl Servers {
     }
 
     /// Completes when no server is known.
-    pub async fn lost(&self) {
+    pub async fn wait_until_empty(&self) {
         let mut changes = self.0.changes.subscribe();
         // The sender lives as long as this list.
         let _ = changes.wait_for(|_| self.is_empty()).await;
@@ -213,7 +213,7 @@ impl Servers {
     }
 
     /// Records a failed call: moves the server to the end of the list if it is still first.
-    pub fn failed(&self, server: &ServerAddress) {
+    pub fn record_failure(&self, server: &ServerAddress) {
         let mut list = self.0.list.lock();
         if list.len() > 1 && list[0].name == server.name {
             list.rotate_left(1);
@@ -270,8 +270,8 @@ impl Servers {
     pub async fn keep_balanced(&self, connections: &Connections, nodes: impl Fn() -> usize) {
         loop {
             let scaled = REBALANCE_PER_NODE * nodes() as u32 / self.len().max(1) as u32;
-            let spread = tribune_env::rng().random_range(Duration::ZERO..REBALANCE_JITTER);
-            sleep((REBALANCE_INTERVAL + spread).max(scaled)).await;
+            let jitter = tribune_env::rng().random_range(Duration::ZERO..REBALANCE_JITTER);
+            sleep((REBALANCE_INTERVAL + jitter).max(scaled)).await;
             self.rebalance(connections).await;
         }
     }
@@ -310,8 +310,8 @@ impl Servers {
             loop {
                 changes.borrow_and_update();
                 let Some(server) = self.pick() else {
-                    let left = blocking.saturating_sub(start.elapsed());
-                    match timeout(left, changes.changed()).await {
+                    let remaining = blocking.saturating_sub(start.elapsed());
+                    match timeout(remaining, changes.changed()).await {
                         Ok(Ok(())) => continue,
                         _ => return Err(Error::new("No known Consul servers")),
                     }
@@ -322,10 +322,10 @@ impl Servers {
                     Ok(reply) => return Ok(reply),
                     Err(error) => error,
                 };
-                self.failed(&server);
+                self.record_failure(&server);
                 let again = async {
                     tokio::select! {
-                        more = retry.again() => more,
+                        more = retry.wait_for_next_attempt() => more,
                         Ok(()) = changes.changed() => true,
                     }
                 };
@@ -351,14 +351,14 @@ impl Servers {
 
     fn admit(&self) -> Result<()> {
         CALLS.add(1);
-        let passes = {
+        let is_allowed = {
             let (settings, bucket) = &mut *self.0.limiter.lock();
             let limited = settings.rate.is_finite() && settings.rate > 0.0;
             !limited || bucket.try_acquire(Instant::now())
         };
-        if !passes {
+        if !is_allowed {
             EXCEEDED.add(1);
-            return Err(Error::of(ErrorKind::Overloaded, "RPC rate limit exceeded"));
+            return Err(Error::with_kind(ErrorKind::Overloaded, "RPC rate limit exceeded"));
         }
         Ok(())
     }

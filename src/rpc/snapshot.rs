@@ -27,7 +27,7 @@ const MAP_LIMIT: usize = 64 << 10;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Buffer size for copying archives, in bytes.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// The snapshot operation, encoded as a number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -113,8 +113,8 @@ pub(super) async fn serve(stream: AnyStream, service: &dyn Service, from: Socket
         tracing::error!(target: "agent.server.rpc", %from, %error, "snapshot RPC failed");
     }
     // Closing with unread input would reset the connection before the client reads the response.
-    let mut nowhere = tokio::io::sink();
-    let drain = tokio::io::copy(&mut incoming, &mut nowhere);
+    let mut sink = tokio::io::sink();
+    let drain = tokio::io::copy(&mut incoming, &mut sink);
     let _ = timeout(READ_TIMEOUT, async { (writer.shutdown().await, drain.await) }).await;
 }
 
@@ -128,7 +128,7 @@ async fn exchange(
     let request = timeout(READ_TIMEOUT, values.value(incoming, MAP_LIMIT)).await.map_err(|_| ErrorKind::TimedOut)??;
     let request = request.ok_or(ErrorKind::UnexpectedEof)?;
     let request: SnapshotRequest = msgpack::from_slice(&request).map_err(invalid)?;
-    let archive = Box::new(Cursor::new(values.rest()).chain(incoming.clone()));
+    let archive = Box::new(Cursor::new(values.into_remaining()).chain(incoming.clone()));
     let result = match request.op {
         SnapshotOp::Other(op) => Err(Error::new(format!("unrecognized snapshot op {}", quoted_rune(op)))),
         SnapshotOp::Restore if request.allow_stale => Err(Error::new("stale not allowed for restore")),
@@ -140,7 +140,7 @@ async fn exchange(
     };
     writer.write_all(&msgpack::to_vec(&response).map_err(invalid)?).await?;
     if let Some(archive) = archive {
-        copy_buf(&mut tokio::io::BufReader::with_capacity(CHUNK, archive), writer).await?;
+        copy_buf(&mut tokio::io::BufReader::with_capacity(CHUNK_BYTES, archive), writer).await?;
     }
     writer.flush().await
 }
@@ -185,7 +185,7 @@ pub(super) fn call(
         let send = async {
             writer.write_all(&head).await?;
             if let Some(archive) = archive {
-                copy_buf(&mut tokio::io::BufReader::with_capacity(CHUNK, archive), &mut writer).await?;
+                copy_buf(&mut tokio::io::BufReader::with_capacity(CHUNK_BYTES, archive), &mut writer).await?;
             }
             writer.shutdown().await
         };
@@ -207,7 +207,8 @@ pub(super) fn call(
         if !response.error.is_empty() {
             return Err(CallError::Remote(response.error));
         }
-        let archive: Archive = Box::new(Cursor::new(values.rest()).chain(ArchiveReader { reader, _writer: writer }));
+        let archive: Archive =
+            Box::new(Cursor::new(values.into_remaining()).chain(ArchiveReader { reader, _writer: writer }));
         Ok((response, archive))
     })
 }

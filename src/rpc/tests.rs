@@ -21,7 +21,7 @@ use tribune_raft::Raft;
 use tribune_types::{DirEntry, Error, QueryMeta, QueryOptions};
 
 /// Timeout for waiting on a condition. Only a failing test reaches it.
-pub(super) const LIMIT: Duration = Duration::from_secs(60);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves a few methods and counts abandoned calls.
 #[derive(Default)]
@@ -33,12 +33,12 @@ pub(super) struct Fake {
     changed: Notify,
     release: Notify,
     restored: Mutex<Vec<u8>>,
-    pub met: Mutex<Vec<(String, SocketAddr)>>,
+    pub connected_servers: Mutex<Vec<(String, SocketAddr)>>,
 }
 
-struct Abandoned<'a>(&'a Fake, bool);
+struct AbandonGuard<'a>(&'a Fake, bool);
 
-impl Drop for Abandoned<'_> {
+impl Drop for AbandonGuard<'_> {
     fn drop(&mut self) {
         if self.1 {
             self.0.abandoned.fetch_add(1, SeqCst);
@@ -59,7 +59,7 @@ impl Fake {
                     Ok(request) => request,
                     Err(error) => return CallOutcome::Undecodable(error.to_string()),
                 };
-                let mut waiting = Abandoned(self, true);
+                let mut waiting = AbandonGuard(self, true);
                 self.started.fetch_add(1, SeqCst);
                 self.changed.notify_one();
                 if request.query.min_query_index > 0 {
@@ -111,7 +111,7 @@ impl Service for Fake {
     }
 
     fn on_server_connected(&self, id: &str, address: SocketAddr) {
-        self.met.lock().push((id.to_owned(), address));
+        self.connected_servers.lock().push((id.to_owned(), address));
     }
 
     fn health<'a>(&'a self, _request: ServiceRequest) -> BoxFuture<'a, tribune_types::Result<HealthView>> {
@@ -120,30 +120,30 @@ impl Service for Fake {
 }
 
 /// A served port.
-pub(super) struct Served {
+pub(super) struct TestPort {
     pub address: SocketAddr,
     pub service: Arc<Fake>,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
 
-impl Served {
-    pub async fn start(address: &str, name: &str, limits: PortLimits) -> Served {
+impl TestPort {
+    pub async fn start(address: &str, name: &str, limits: PortLimits) -> TestPort {
         let port = listen(address.parse().unwrap(), limits).await.unwrap();
         let service = Arc::new(Fake { name: name.into(), ..Fake::default() });
         let (stop, stopped) = watch::channel(false);
         let address = port.address();
         let task = tokio::spawn(port.serve(service.clone(), stopped));
-        Served { address, service, stop, task }
+        TestPort { address, service, stop, task }
     }
 
-    pub async fn one() -> Served {
-        Served::start("127.0.0.1:0", "one", PortLimits::default()).await
+    pub async fn start_default() -> TestPort {
+        TestPort::start("127.0.0.1:0", "one", PortLimits::default()).await
     }
 
     pub async fn stop(self) {
         self.stop.send(true).unwrap();
-        timeout(LIMIT, self.task).await.expect("it ends promptly").unwrap();
+        timeout(TEST_TIMEOUT, self.task).await.expect("it ends promptly").unwrap();
     }
 }
 
@@ -152,7 +152,7 @@ fn pool() -> Connections {
 }
 
 async fn leader(pool: &Connections, to: SocketAddr) -> Result<String, CallError> {
-    pool.call::<StatusLeader>(to, &DcRequest::default(), LIMIT).await
+    pool.call::<StatusLeader>(to, &DcRequest::default(), TEST_TIMEOUT).await
 }
 
 fn get(key: &str, index: u64) -> KeyRequest {
@@ -162,11 +162,12 @@ fn get(key: &str, index: u64) -> KeyRequest {
 
 #[tokio::test]
 async fn calls_return_replies_errors_or_unknown_method() {
-    let served = Served::one().await;
+    let served = TestPort::start_default().await;
     let pool = pool();
     assert_eq!(leader(&pool, served.address).await.unwrap(), "one");
-    pool.call::<StatusPing>(served.address, &Empty {}, LIMIT).await.unwrap();
-    let error = pool.call::<CatalogListDatacenters>(served.address, &DcRequest::default(), LIMIT).await.unwrap_err();
+    pool.call::<StatusPing>(served.address, &Empty {}, TEST_TIMEOUT).await.unwrap();
+    let error =
+        pool.call::<CatalogListDatacenters>(served.address, &DcRequest::default(), TEST_TIMEOUT).await.unwrap_err();
     assert_eq!(error, CallError::Remote("No path to datacenter".into()));
     assert_eq!(error.to_string(), "rpc error making call: No path to datacenter");
     for (method, text) in [
@@ -174,10 +175,10 @@ async fn calls_return_replies_errors_or_unknown_method() {
         ("Status.Nope", "rpc: can't find method Status.Nope"),
         ("nonsense", "rpc: service/method request ill-formed: nonsense"),
     ] {
-        let unknown = pool.call_bytes(served.address, method, &[0x80], LIMIT).await.unwrap_err();
+        let unknown = pool.call_bytes(served.address, method, &[0x80], TEST_TIMEOUT).await.unwrap_err();
         assert_eq!(unknown, CallError::Remote(text.into()));
     }
-    let undecodable = pool.call_bytes(served.address, "KVS.Get", &[0xa1, b'x'], LIMIT).await.unwrap_err();
+    let undecodable = pool.call_bytes(served.address, "KVS.Get", &[0xa1, b'x'], TEST_TIMEOUT).await.unwrap_err();
     assert!(matches!(undecodable, CallError::Remote(_)), "{undecodable:?}");
     assert_eq!(leader(&pool, served.address).await.unwrap(), "one");
     served.stop().await;
@@ -186,13 +187,13 @@ async fn calls_return_replies_errors_or_unknown_method() {
 #[tokio::test]
 async fn concurrent_calls_share_one_connection() {
     let served =
-        Served::start("127.0.0.1:0", "one", PortLimits { max_conns_per_client: 1, ..PortLimits::default() }).await;
+        TestPort::start("127.0.0.1:0", "one", PortLimits { max_conns_per_client: 1, ..PortLimits::default() }).await;
     let pool = pool();
     let calls = (1..600).map(|n| {
         let (pool, to) = (pool.clone(), served.address);
         async move {
             let key = "k".repeat(n);
-            let reply = pool.call::<KvsGet>(to, &get(&key, 0), LIMIT).await.unwrap();
+            let reply = pool.call::<KvsGet>(to, &get(&key, 0), TEST_TIMEOUT).await.unwrap();
             let entry = &reply.entries.unwrap()[0];
             assert_eq!((entry.key.as_str(), entry.value.0.len()), (key.as_str(), n * 1000));
         }
@@ -200,26 +201,26 @@ async fn concurrent_calls_share_one_connection() {
     futures::future::join_all(calls).await;
     // The session occupies the only connection slot.
     let mut surplus = TcpStream::connect(served.address).await.unwrap();
-    assert_eq!(timeout(LIMIT, surplus.read(&mut [0])).await.unwrap().unwrap_or(0), 0);
+    assert_eq!(timeout(TEST_TIMEOUT, surplus.read(&mut [0])).await.unwrap().unwrap_or(0), 0);
     served.stop().await;
 }
 
 #[tokio::test]
 async fn rejected_request_fails_while_it_is_still_being_written() {
-    let served = Served::one().await;
+    let served = TestPort::start_default().await;
     let pool = pool();
     let nested = vec![0x91; 2 << 20];
-    let error = pool.call_bytes(served.address, "Status.Ping", &nested, LIMIT).await.unwrap_err();
+    let error = pool.call_bytes(served.address, "Status.Ping", &nested, TEST_TIMEOUT).await.unwrap_err();
     assert_eq!(error, CallError::Broken("stream reset".into()));
     let long = vec![0x91; 5 << 20];
-    let error = pool.call_bytes(served.address, "Status.Ping", &long, LIMIT).await.unwrap_err();
+    let error = pool.call_bytes(served.address, "Status.Ping", &long, TEST_TIMEOUT).await.unwrap_err();
     assert_eq!(error, CallError::TooLarge("longer than 4194304 bytes".into()));
     served.stop().await;
 }
 
 #[tokio::test]
 async fn an_abandoned_call_ends_at_the_server() {
-    let served = Served::one().await;
+    let served = TestPort::start_default().await;
     let pool = pool();
     let short = Duration::from_millis(20);
     let late = pool.call::<KvsGet>(served.address, &get("a", 5), short).await.unwrap_err();
@@ -229,14 +230,14 @@ async fn an_abandoned_call_ends_at_the_server() {
             served.service.changed.notified().await;
         }
     };
-    timeout(LIMIT, wait).await.expect("the server notices");
+    timeout(TEST_TIMEOUT, wait).await.expect("the server notices");
     assert_eq!(leader(&pool, served.address).await.unwrap(), "one");
     served.stop().await;
 }
 
 #[tokio::test]
 async fn a_broken_session_is_replaced() {
-    let served = Served::one().await;
+    let served = TestPort::start_default().await;
     let (pool, address) = (pool(), served.address);
     assert_eq!(leader(&pool, address).await.unwrap(), "one");
     served.stop().await;
@@ -247,7 +248,7 @@ async fn a_broken_session_is_replaced() {
         error.to_string(),
         format!("rpc error getting client: failed to get conn: dial tcp <nil>->{address}: connect: connection refused")
     );
-    let again = Served::start(&address.to_string(), "two", PortLimits::default()).await;
+    let again = TestPort::start(&address.to_string(), "two", PortLimits::default()).await;
     assert_eq!(leader(&pool, address).await.unwrap(), "two");
     pool.close();
     assert_eq!(leader(&pool, address).await.unwrap_err().to_string(), "rpc error: shutdown");
@@ -257,36 +258,36 @@ async fn a_broken_session_is_replaced() {
 #[tokio::test]
 async fn an_unused_session_is_closed() {
     let served =
-        Served::start("127.0.0.1:0", "one", PortLimits { max_conns_per_client: 1, ..PortLimits::default() }).await;
+        TestPort::start("127.0.0.1:0", "one", PortLimits { max_conns_per_client: 1, ..PortLimits::default() }).await;
     let settings = ConnectionSettings { idle_limit: Duration::from_millis(30), ..ConnectionSettings::default() };
     let idle = Connections::new(settings);
     assert_eq!(leader(&idle, served.address).await.unwrap(), "one");
     let other = pool();
     let wait = async { while leader(&other, served.address).await.is_err() {} };
-    timeout(LIMIT, wait).await.expect("the connection slot is released");
+    timeout(TEST_TIMEOUT, wait).await.expect("the connection slot is released");
     served.stop().await;
 }
 
 #[tokio::test]
 async fn first_byte_selects_the_protocol_or_closes_the_connection() {
-    let served = Served::one().await;
+    let served = TestPort::start_default().await;
     for first in [1, 2, 3, 6, 7, 9, 20, 22, 255] {
         let mut stream = TcpStream::connect(served.address).await.unwrap();
         stream.write_all(&[first]).await.unwrap();
-        assert_eq!(timeout(LIMIT, stream.read(&mut [0])).await.unwrap().unwrap_or(0), 0, "{first}");
+        assert_eq!(timeout(TEST_TIMEOUT, stream.read(&mut [0])).await.unwrap().unwrap_or(0), 0, "{first}");
     }
     let limits = PortLimits { handshake_timeout: Duration::from_millis(50), ..PortLimits::default() };
-    let hasty = Served::start("127.0.0.1:0", "hasty", limits).await;
-    let mut silent = TcpStream::connect(hasty.address).await.unwrap();
-    assert_eq!(timeout(LIMIT, silent.read(&mut [0])).await.unwrap().unwrap_or(0), 0);
-    hasty.stop().await;
+    let short_timeout = TestPort::start("127.0.0.1:0", "hasty", limits).await;
+    let mut silent = TcpStream::connect(short_timeout.address).await.unwrap();
+    assert_eq!(timeout(TEST_TIMEOUT, silent.read(&mut [0])).await.unwrap().unwrap_or(0), 0);
+    short_timeout.stop().await;
 
     let mut single = TcpStream::connect(served.address).await.unwrap();
     let request = b"\x82\xa3Seq\x01\xadServiceMethod\xadStatus.Leader\x80";
     single.write_all(&[&[0][..], request, request].concat()).await.unwrap();
     single.shutdown().await.unwrap();
     let mut responses = Vec::new();
-    timeout(LIMIT, single.read_to_end(&mut responses)).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, single.read_to_end(&mut responses)).await.unwrap().unwrap();
     let response = b"\x83\xa5Error\xa0\xa3Seq\x01\xadServiceMethod\xadStatus.Leader\xa3one";
     assert_eq!(responses, [&response[..], response].concat());
     served.stop().await;
@@ -294,7 +295,7 @@ async fn first_byte_selects_the_protocol_or_closes_the_connection() {
 
 #[tokio::test]
 async fn snapshots_are_saved_and_restored() {
-    let served = Served::one().await;
+    let served = TestPort::start_default().await;
     let pool = pool();
     let request = SnapshotRequest { datacenter: "dc1".into(), ..SnapshotRequest::default() };
     let (response, mut archive) = pool.snapshot(served.address, &request, None).await.unwrap();
@@ -321,7 +322,8 @@ async fn snapshots_are_saved_and_restored() {
 
 #[tokio::test]
 async fn calls_fail_over_to_the_next_server() {
-    let (one, two) = (Served::one().await, Served::start("127.0.0.1:0", "two", PortLimits::default()).await);
+    let (one, two) =
+        (TestPort::start_default().await, TestPort::start("127.0.0.1:0", "two", PortLimits::default()).await);
     let hold = Duration::from_millis(200);
     let servers = Servers::new(CallSettings { hold, ..CallSettings::default() });
     let pool = pool();
@@ -340,14 +342,14 @@ async fn calls_fail_over_to_the_next_server() {
     let error = servers.call::<CatalogListDatacenters>(&pool, &DcRequest::default()).await.unwrap_err();
     assert_eq!(error.message, "rpc error making call: No path to datacenter");
     let first = servers.pick().unwrap().name.clone();
-    let (gone, left) = if first == "one" { (one, two) } else { (two, one) };
-    gone.stop().await;
-    assert_eq!(call().await.unwrap(), left.service.name, "a read fails over to the other server");
+    let (stopped, survivor) = if first == "one" { (one, two) } else { (two, one) };
+    stopped.stop().await;
+    assert_eq!(call().await.unwrap(), survivor.service.name, "a read fails over to the other server");
     servers.rebalance(&pool).await;
     assert!(servers.is_online());
-    assert_eq!(servers.pick().unwrap().name, left.service.name);
+    assert_eq!(servers.pick().unwrap().name, survivor.service.name);
     assert!(servers.remove(&first) && !servers.remove(&first));
-    left.stop().await;
+    survivor.stop().await;
     assert!(call().await.is_err());
     servers.rebalance(&pool).await;
     assert!(!servers.is_online());
@@ -361,15 +363,15 @@ async fn unauthenticated_connection_times_out() {
     let (io, silent) = tokio::io::duplex(64);
     let service: Arc<dyn Service> = Arc::new(Fake::default());
     let from = SocketAddr::from(([127, 0, 0, 1], 1));
-    let budget = budget::Budget::of_port(1 << 20);
+    let budget = budget::Budget::for_port(1 << 20);
     let served = serve::joining(io, &service, from, &budget, Duration::from_millis(20));
-    timeout(LIMIT, served).await.expect("it ends although the other side is silent");
+    timeout(TEST_TIMEOUT, served).await.expect("it ends although the other side is silent");
     drop(silent);
 }
 
 #[tokio::test]
 async fn blocking_query_waits_for_a_server_to_appear() {
-    let served = Served::one().await;
+    let served = TestPort::start_default().await;
     let servers = Servers::new(CallSettings::default());
     let pool = pool();
     let address = ServerAddress {
@@ -387,7 +389,7 @@ async fn blocking_query_waits_for_a_server_to_appear() {
         let request = codec::body::<StatusLeader>(&DcRequest::default()).unwrap();
         servers.call_bytes(&pool, StatusLeader::NAME, &|_| Ok(request.clone()), Some(&options)).await
     };
-    let (response, ()) = tokio::join!(query(LIMIT), async {
+    let (response, ()) = tokio::join!(query(TEST_TIMEOUT), async {
         tokio::task::yield_now().await;
         servers.add(address.clone());
     });

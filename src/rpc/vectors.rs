@@ -139,21 +139,21 @@ fn difference(path: &str, theirs: &Value, ours: &Value, out: &mut Vec<String>) {
 }
 
 /// Services whose recorded methods need not be in the method table.
-const LATER: [&str; 2] = ["ConnectCA", "Nope"];
+const OPTIONAL_SERVICES: [&str; 2] = ["ConnectCA", "Nope"];
 
 #[test]
 fn recorded_requests_and_replies_survive_our_types() {
-    let mut wrong = Vec::new();
-    let mut known = 0;
+    let mut mismatches = Vec::new();
+    let mut checked = 0;
     for call in vectors()["calls"].as_array().unwrap() {
         let method = call["method"].as_str().unwrap();
         if !METHODS.contains(&method) {
             let service = method.split('.').next().unwrap();
-            let later = LATER.contains(&service) || method == "Status.Nope";
-            assert!(later, "{method} has no row in the table");
+            let is_optional = OPTIONAL_SERVICES.contains(&service) || method == "Status.Nope";
+            assert!(is_optional, "{method} has no row in the table");
             continue;
         }
-        known += 1;
+        checked += 1;
         let mut check = |what: &str, name: &str, recode: fn(&str, &[u8]) -> Option<super::method::Recoded>| {
             let recorded = bytes(call, name);
             let content = |bytes: &[u8]| match canonical(bytes) {
@@ -161,8 +161,10 @@ fn recorded_requests_and_replies_survive_our_types() {
                 value => value,
             };
             match recode(method, &recorded).expect("it has a row") {
-                Ok(ours) => difference(&format!("{method} {what}"), &content(&recorded), &content(&ours), &mut wrong),
-                Err(error) => wrong.push(format!("{method} {what}: {error}")),
+                Ok(ours) => {
+                    difference(&format!("{method} {what}"), &content(&recorded), &content(&ours), &mut mismatches)
+                }
+                Err(error) => mismatches.push(format!("{method} {what}: {error}")),
             }
         };
         let recorded_error = call["error"].as_str().unwrap();
@@ -182,15 +184,15 @@ fn recorded_requests_and_replies_survive_our_types() {
             check("reply", "response_body_hex", recode_reply);
         }
     }
-    assert!(known >= 90, "{known}");
+    assert!(checked >= 90, "{checked}");
     // Field names with a different case are ignored.
-    wrong.retain(|difference| {
+    mismatches.retain(|difference| {
         !difference.starts_with("KVS.Get request.datacenter")
             && !difference.starts_with("KVS.Get request.key")
             // a field of the legacy ACL system
             && !difference.starts_with("ACL.TokenRead reply.Token.Type")
     });
-    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "\n{}", mismatches.join("\n"));
 }
 
 #[tokio::test]
@@ -217,12 +219,12 @@ async fn recorded_headers_are_read_and_written() {
         let (header, body) = (bytes(call, "response_header_hex"), bytes(call, "response_body_hex"));
         let response: ResponseHeader = msgpack::from_slice(&header).unwrap();
         assert_eq!(response.error, call["error"].as_str().unwrap());
-        let called = match response.error.as_str() {
+        let outcome = match response.error.as_str() {
             "" => CallOutcome::Reply(body.clone().into()),
             text if text.starts_with("rpc: can't find") => CallOutcome::Unknown,
             text => CallOutcome::Failed(text.into()),
         };
-        assert_eq!(codec::response(&request, &called).unwrap(), [header, body].concat());
+        assert_eq!(codec::response(&request, &outcome).unwrap(), [header, body].concat());
     }
 }
 

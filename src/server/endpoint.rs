@@ -92,7 +92,7 @@ pub trait ReadEndpoint: Method<Args: ReadRequest + Hash + Eq, Reply: ReadReply +
     }
 
     /// Records metrics for a served request. `empty` is true if it found nothing.
-    fn count(args: &Self::Args, empty: bool) {
+    fn record_metrics(args: &Self::Args, empty: bool) {
         let _ = (args, empty);
     }
 }

@@ -266,7 +266,7 @@ impl Server {
 
     /// Returns the identity of a token as it appears in the audit log.
     pub fn accessor<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, String> {
-        Box::pin(async move { audit::owner(self.resolve(secret).await) })
+        Box::pin(async move { audit::caller_identity(self.resolve(secret).await) })
     }
 
     /// Proposes a command to Raft and waits until it is applied. Errors get `prefix` prepended

@@ -98,7 +98,7 @@ impl Server {
             servers.sort_by(|a, b| a.name().cmp(b.name()));
             let is_available = |id: &str| servers.iter().any(|server| server.id == id && server.has_log());
             require_outage(&servers, self.raft().is_quorum(is_available))?;
-            choose(&mut servers, survivors, &self.config().node_id)?;
+            mark_survivors(&mut servers, survivors, &self.config().node_id)?;
             let chosen = servers.iter().filter(|server| server.survives);
             let peers: Vec<Peer> = chosen
                 .map(|server| Peer { id: server.id.clone(), address: server.address.clone(), voter: true })
@@ -183,7 +183,7 @@ fn require_outage(servers: &[PlannedServer], has_quorum: bool) -> Result<()> {
 }
 
 /// Marks the survivors.
-fn choose(servers: &mut [PlannedServer], survivors: &[&str], local_id: &str) -> Result<()> {
+fn mark_survivors(servers: &mut [PlannedServer], survivors: &[&str], local_id: &str) -> Result<()> {
     if !servers.iter().any(|server| server.id == local_id) {
         return Err(Error::bad_request("this server is not in the Raft configuration; use a server that has the data"));
     }
@@ -212,12 +212,13 @@ fn choose(servers: &mut [PlannedServer], survivors: &[&str], local_id: &str) -> 
 }
 
 fn warnings(servers: &[PlannedServer]) -> Vec<String> {
-    let known = || servers.iter().filter(|server| server.survives && server.reachable).map(PlannedServer::log_position);
+    let survivor_logs =
+        || servers.iter().filter(|server| server.survives && server.reachable).map(PlannedServer::log_position);
     let mut warnings = Vec::new();
     for server in servers {
         let problem = match (server.survives, server.reachable) {
             (true, false) => "is not reachable. The recovered cluster may need it to elect a leader",
-            (false, true) if Some(server.log_position()) > known().max() => {
+            (false, true) if Some(server.log_position()) > survivor_logs().max() => {
                 "has a newer log than any survivor. Its latest writes will be lost"
             }
             (false, true) => "is running but does not survive. Stop it and empty its data directory",
@@ -225,7 +226,7 @@ fn warnings(servers: &[PlannedServer]) -> Vec<String> {
         };
         warnings.push(format!("{} {problem}.", server.name()));
     }
-    if known().min() != known().max() {
+    if survivor_logs().min() != survivor_logs().max() {
         let warning = "The logs of the survivors differ, and each one commits its own, so their states can diverge. Choose \
                        only servers with the newest log, and add the others afterwards with empty data directories.";
         warnings.push(warning.to_owned());
@@ -265,7 +266,7 @@ mod tests {
     fn survivors_are_validated_and_risks_reported() {
         let plan = |survivors: &[&str]| {
             let mut servers = servers(&[Some(7), Some(9), Some(0), None, None]);
-            choose(&mut servers, survivors, "id1")
+            mark_survivors(&mut servers, survivors, "id1")
                 .map_or_else(|error| error.message, |()| warnings(&servers).join("\n"))
         };
         for (survivors, expected) in [

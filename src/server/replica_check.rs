@@ -94,14 +94,14 @@ pub(crate) async fn run(server: Server) {
     if interval.is_zero() {
         return std::future::pending().await;
     }
-    let mut verified = None;
+    let mut verified_index = None;
     loop {
         sleep(interval).await;
-        if verified == Some(server.store().snapshot().last_index()) {
+        if verified_index == Some(server.store().snapshot().last_index()) {
             continue;
         }
         match check(&server).await {
-            Ok(report) => verified = report.is_ok().then_some(report.index),
+            Ok(report) => verified_index = report.is_ok().then_some(report.index),
             Err(error) => tracing::warn!(target: "agent.server", error = %error.message, "replica check failed"),
         }
     }
@@ -198,7 +198,7 @@ fn compare(responses: &[Result<StateHash, MissingHash>]) -> Vec<ReplicaResult> {
     let comparable: Vec<&StateHash> = hashes.into_iter().filter(|hash| hash.format == format).collect();
     let count = |hash: &StateHash| comparable.iter().filter(|other| other.total == hash.total).count();
     let majority = comparable.iter().copied().find(|hash| count(hash) * 2 > comparable.len());
-    let judge = |hash: &StateHash| {
+    let classify = |hash: &StateHash| {
         let (status, detail) = if hash.format != format {
             (ReplicaStatus::Unsupported, "its release uses an older hash format")
         } else if comparable.len() == 1 && responses.len() > 1 {
@@ -217,7 +217,7 @@ fn compare(responses: &[Result<StateHash, MissingHash>]) -> Vec<ReplicaResult> {
         ReplicaResult { status, hash: hash.total.clone(), tables, detail: detail.into(), ..ReplicaResult::default() }
     };
     let results = responses.iter().map(|response| match response {
-        Ok(hash) => judge(hash),
+        Ok(hash) => classify(hash),
         Err(MissingHash { status, detail }) => {
             ReplicaResult { status: *status, detail: detail.clone(), ..ReplicaResult::default() }
         }
@@ -289,13 +289,13 @@ pub(crate) fn report_gauges(state: &Snapshot) {
 /// Returns a line for `tribune health` for each diverged server, and the index at which the list
 /// changed.
 pub(crate) fn faults(state: &Snapshot, watch: &mut WatchSet) -> (Index, Vec<Fault>) {
-    let (changed, mismatches) = state.replica_mismatches(watch);
+    let (modify_index, mismatches) = state.replica_mismatches(watch);
     let faults = mismatches.iter().map(|ReplicaMismatch { node, index, tables, .. }| Fault {
         text: format!("the state of server {node} differed from other servers at index {index}: {}", tables.join(", ")),
         remedy: "see \"A replica has diverged\" in docs/operations.md; operator raft verify checks again".into(),
         services: Vec::new(),
     });
-    (changed, faults.collect())
+    (modify_index, faults.collect())
 }
 
 #[cfg(test)]

@@ -67,11 +67,11 @@ pub fn check(history: &[Event]) -> Result<(), String> {
 
 /// Returns the state after an operation, or `None` if the operation is impossible in `state`.
 fn step(state: Value, event: &Event) -> Option<Value> {
-    let known = event.responded.is_some();
+    let has_response = event.responded.is_some();
     match event.operation {
         Operation::Read(seen) => (seen == state).then_some(state),
         Operation::Write(value) => Some(value),
-        Operation::Swap { expected, new, done } => match (expected == state, known) {
+        Operation::Swap { expected, new, done } => match (expected == state, has_response) {
             (true, true) => done.then_some(Some(new)),
             (false, true) => (!done).then_some(state),
             (true, false) => Some(Some(new)),
@@ -82,8 +82,8 @@ fn step(state: Value, event: &Event) -> Option<Value> {
 }
 
 fn check_key(key: u32, events: &[Event]) -> Result<(), String> {
-    let known = events.iter().filter(|event| event.responded.is_some()).count();
-    let all_known = if known == 128 { u128::MAX } else { (1 << known) - 1 };
+    let completed = events.iter().filter(|event| event.responded.is_some()).count();
+    let completed_mask = if completed == 128 { u128::MAX } else { (1 << completed) - 1 };
     // Maps the completed operations and state to the sets of unknown operations used to get there.
     // A superset of such a set can reach nothing new.
     let mut seen: HashMap<(u128, Value), Vec<u128>> = HashMap::new();
@@ -91,11 +91,11 @@ fn check_key(key: u32, events: &[Event]) -> Result<(), String> {
     let mut stack: Vec<(u128, Value)> = vec![(0, None)];
     let mut deepest = (0, None);
     while let Some((placed, state)) = stack.pop() {
-        if placed & all_known == all_known {
+        if placed & completed_mask == completed_mask {
             return Ok(());
         }
-        let used = placed & !all_known;
-        let cheaper = seen.entry((placed & all_known, state)).or_default();
+        let used = placed & !completed_mask;
+        let cheaper = seen.entry((placed & completed_mask, state)).or_default();
         if cheaper.iter().any(|other| other & !used == 0) {
             continue;
         }
@@ -105,19 +105,19 @@ fn check_key(key: u32, events: &[Event]) -> Result<(), String> {
         if configurations > MAX_CONFIGURATIONS {
             return Err(format!("undecided after {MAX_CONFIGURATIONS} steps: {}", explain(key, events, deepest)));
         }
-        if (placed & all_known).count_ones() > u128::count_ones(deepest.0 & all_known) {
+        if (placed & completed_mask).count_ones() > u128::count_ones(deepest.0 & completed_mask) {
             deepest = (placed, state);
         }
-        expand(events, known, placed, state, &mut stack);
+        expand(events, completed, placed, state, &mut stack);
     }
     Err(explain(key, events, deepest))
 }
 
 /// Pushes the successor configurations, with the most promising one last.
-fn expand(events: &[Event], known: usize, placed: u128, state: Value, stack: &mut Vec<(u128, Value)>) {
+fn expand(events: &[Event], completed: usize, placed: u128, state: Value, stack: &mut Vec<(u128, Value)>) {
     let open = |number: &usize| placed & (1 << number) == 0;
     let first_response =
-        (0..known).filter(open).filter_map(|number| events[number].responded).min().unwrap_or(u64::MAX);
+        (0..completed).filter(open).filter_map(|number| events[number].responded).min().unwrap_or(u64::MAX);
     let first = stack.len();
     for number in (0..events.len()).filter(open) {
         let event = &events[number];
@@ -126,7 +126,7 @@ fn expand(events: &[Event], known: usize, placed: u128, state: Value, stack: &mu
         }
         let Some(next) = step(state, event) else { continue };
         let observes = matches!(event.operation, Operation::Read(_) | Operation::Swap { done: false, .. });
-        if observes && number < known {
+        if observes && number < completed {
             // A matching operation without side effects can always be linearized first.
             stack.truncate(first);
             stack.push((placed | 1 << number, state));

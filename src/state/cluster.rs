@@ -139,7 +139,7 @@ impl Writer {
     /// Captures the state for a replica check, which only clones the roots of the tables. Returns
     /// the index.
     pub fn take_checkpoint(&mut self, nonce: &str) -> Outcome {
-        let state = Snapshot::of(Arc::new(self.tables.clone()));
+        let state = Snapshot::from_tables(Arc::new(self.tables.clone()));
         self.checkpoint = Some(Checkpoint { nonce: nonce.to_owned(), state });
         Outcome::Number(self.index)
     }

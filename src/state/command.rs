@@ -292,8 +292,8 @@ impl Command {
 
     /// Reads what [`Command::encode`] or a compatible leader wrote.
     pub fn decode(entry: &[u8]) -> Result<Command, DecodeError> {
-        let (&marked, body) = entry.split_first().ok_or(DecodeError::Empty)?;
-        Ok(match marked & !MAY_IGNORE {
+        let (&type_byte, body) = entry.split_first().ok_or(DecodeError::Empty)?;
+        Ok(match type_byte & !MAY_IGNORE {
             kind @ kind::REGISTER => Command::Register(read(kind, body)?),
             kind @ kind::DEREGISTER => Command::Deregister(read(kind, body)?),
             kind @ kind::KVS => Command::Kvs(read(kind, body)?),
@@ -331,7 +331,7 @@ impl Command {
             kind @ kind::CLUSTER_VERSION => Command::ClusterVersion(read(kind, body)?),
             kind @ kind::REPLICA_CHECK => Command::ReplicaCheck(read(kind, body)?),
             kind @ kind::REPLICA_MISMATCHES => Command::ReplicaMismatches(read(kind, body)?),
-            kind if marked & MAY_IGNORE != 0 => Command::Ignored(kind),
+            kind if type_byte & MAY_IGNORE != 0 => Command::Ignored(kind),
             kind => return Err(DecodeError::UnknownType(kind)),
         })
     }

@@ -14,13 +14,13 @@ pub fn commands(entries: &[&[u8]]) {
         assert_eq!(again.encode(), Ok(bytes), "a command does not round-trip");
         store.apply(&[(index, command)]);
     }
-    let written = state_of(&store);
+    let written = encode_state(&store);
     let restored = Store::new();
     restored.restore(&mut &written[..]).expect("a written snapshot restores");
-    assert_eq!(state_of(&restored), written, "a snapshot does not round-trip");
+    assert_eq!(encode_state(&restored), written, "a snapshot does not round-trip");
 }
 
-fn state_of(store: &Store) -> Vec<u8> {
+fn encode_state(store: &Store) -> Vec<u8> {
     let mut state = Vec::new();
     store.snapshot().write_to(&mut state).expect("writing to memory cannot fail");
     state
@@ -30,10 +30,10 @@ fn state_of(store: &Store) -> Vec<u8> {
 pub fn restore(state: &[u8]) {
     let store = Store::new();
     if store.restore(&mut &state[..]).is_ok() {
-        let written = state_of(&store);
+        let written = encode_state(&store);
         let again = Store::new();
         again.restore(&mut &written[..]).expect("a written snapshot restores");
-        assert_eq!(state_of(&again), written, "a snapshot does not round-trip");
+        assert_eq!(encode_state(&again), written, "a snapshot does not round-trip");
     }
 }
 

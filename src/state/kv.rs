@@ -47,7 +47,7 @@ impl Writer {
     /// Applies a change of one key or prefix.
     pub fn apply_kv(&mut self, request: &KvRequest) -> Result<Outcome, KvError> {
         let entry = &request.dir_ent;
-        let done = match request.op {
+        let result = match request.op {
             KvOp::Set => {
                 self.kv_set(entry);
                 Ok(true)
@@ -66,7 +66,7 @@ impl Writer {
             }
             other => Err(KvError::InvalidOp(other)),
         };
-        done.map(Outcome::Bool)
+        result.map(Outcome::Bool)
     }
 
     /// Writes a key without changing its lock holder. Returns the stored row.
@@ -173,11 +173,11 @@ impl Writer {
 
     /// Removes every key under a prefix and leaves one tombstone, none for the empty prefix.
     pub fn kv_delete_tree(&mut self, prefix: &str) {
-        let gone = self.tables.kvs.remove_prefix(prefix.as_bytes());
-        if gone.is_empty() {
+        let removed = self.tables.kvs.remove_prefix(prefix.as_bytes());
+        if removed.is_empty() {
             return;
         }
-        for row in gone.iter() {
+        for row in removed.iter() {
             self.unlink_entry(row);
             self.touched.row(row.clone());
         }
@@ -262,18 +262,18 @@ impl Snapshot {
     ///
     /// A prefix without keys also watches the nearest branch of the tree that has keys. That way,
     /// clients that query a series of mostly empty directories notice a change in any of them.
-    fn kv_list_index(&self, ws: &mut WatchSet, prefix: &str, rows: Index) -> Index {
+    fn kv_list_index(&self, ws: &mut WatchSet, prefix: &str, rows_index: Index) -> Index {
         ws.watch(Space::KvPrefix, prefix.as_bytes());
-        if rows == 0 {
+        if rows_index == 0 {
             let shared = self.tables().kvs.shared_with(prefix.as_bytes());
             ws.watch(Space::KvPrefix, &prefix.as_bytes()[..shared]);
         }
-        let own = match prefix {
+        let prefix_index = match prefix {
             "" => 0,
-            _ => rows.max(tombstone_index(&self.tables().tombstones, prefix.as_bytes())),
+            _ => rows_index.max(tombstone_index(&self.tables().tombstones, prefix.as_bytes())),
         };
-        if own > 0 {
-            return own;
+        if prefix_index > 0 {
+            return prefix_index;
         }
         ws.depend_tables(&KV_TABLES);
         self.tables().indexes.max(&KV_TABLES)
@@ -301,11 +301,11 @@ impl Snapshot {
         ws: &mut WatchSet,
         prefix: &str,
         separator: &str,
-        mut may_see: impl FnMut(&str) -> bool,
+        mut is_visible: impl FnMut(&str) -> bool,
     ) -> (Index, Vec<String>) {
         let mut names: Vec<String> = Vec::new();
         let index = self.kv_folded(ws, prefix, separator, |row, name| {
-            if may_see(&row.key) && names.last().is_none_or(|last| last != name) {
+            if is_visible(&row.key) && names.last().is_none_or(|last| last != name) {
                 names.push(name.into());
             }
         });
@@ -341,31 +341,31 @@ impl Snapshot {
         ws: &mut WatchSet,
         prefix: &str,
         separator: &str,
-        mut may_see: impl FnMut(&str) -> bool,
+        mut is_visible: impl FnMut(&str) -> bool,
     ) -> (Index, Vec<KeyDescription>) {
-        let mut found: Vec<KeyDescription> = Vec::new();
+        let mut descriptions: Vec<KeyDescription> = Vec::new();
         let index = self.kv_folded(ws, prefix, separator, |row, name| {
-            if !may_see(&row.key) {
+            if !is_visible(&row.key) {
                 return;
             }
             let is_directory = !separator.is_empty() && name.len() > prefix.len() && name.ends_with(separator);
-            match found.last_mut().filter(|last| is_directory && last.key == name) {
+            match descriptions.last_mut().filter(|last| is_directory && last.key == name) {
                 Some(directory) => {
                     directory.count += 1;
                     directory.size += row.value.0.len();
                     directory.modify_index = directory.modify_index.max(row.modify_index);
                 }
-                None if is_directory => found.push(KeyDescription {
+                None if is_directory => descriptions.push(KeyDescription {
                     key: name.to_owned(),
                     count: 1,
                     size: row.value.0.len(),
                     modify_index: row.modify_index,
                     ..KeyDescription::default()
                 }),
-                None => found.push(describe(row)),
+                None => descriptions.push(describe(row)),
             }
         });
-        (index, found)
+        (index, descriptions)
     }
 
     /// Returns the keys under a prefix that a session holds.

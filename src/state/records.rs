@@ -7,7 +7,7 @@ use crate::catalog::nodes::request_node;
 use crate::catalog::register::request_checks;
 use crate::cluster::{ClusterTables, Mismatches, UnsupportedVersion, version};
 use crate::command::kind;
-use crate::storage::index::of_peer;
+use crate::storage::index::split_peer_prefix;
 use crate::storage::tables::{Tables, Writer};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -129,7 +129,7 @@ struct Header {
 }
 
 impl Header {
-    fn of(tables: &Tables) -> Header {
+    fn from_tables(tables: &Tables) -> Header {
         Header {
             last_index: tables.last_index,
             servers: tables.servers.clone(),
@@ -223,7 +223,7 @@ pub fn write_section(tables: &Tables, section: Option<u8>, out: &mut dyn Write) 
 }
 
 fn put_section(tables: &Tables, section: Option<u8>, sink: &mut Sink) -> io::Result<()> {
-    let Some(kind) = section else { return sink.put(None, &Header::of(tables)) };
+    let Some(kind) = section else { return sink.put(None, &Header::from_tables(tables)) };
     let opaque = tables.opaque.get(&kind).map_or(&[][..], Vec::as_slice);
     if kind == kind::CHUNKING {
         return sink.raw(kind, opaque.last().map_or(&NO_CHUNKS[..], |chunks| chunks));
@@ -336,15 +336,15 @@ fn write_node(tables: &Tables, node: &Node, sink: &mut Sink) -> io::Result<()> {
 pub fn read(state_bin: &mut dyn Read, source: Source) -> Result<Tables, RestoreError> {
     let reader = walk(state_bin, source, |_| {})?;
     let mut writer = reader.writer;
-    let mut of_peers: BTreeMap<String, Vec<(String, Index)>> = BTreeMap::new();
+    let mut peer_indexes: BTreeMap<String, Vec<(String, Index)>> = BTreeMap::new();
     let mut local = Vec::new();
     for IndexEntry { key, value } in reader.indexes {
-        match of_peer(&key) {
-            Some((peer, name)) => of_peers.entry(peer.to_owned()).or_default().push((name.to_owned(), value)),
+        match split_peer_prefix(&key) {
+            Some((peer, name)) => peer_indexes.entry(peer.to_owned()).or_default().push((name.to_owned(), value)),
             None => local.push((key, value)),
         }
     }
-    for (peer, rows) in of_peers {
+    for (peer, rows) in peer_indexes {
         writer.in_catalog_of(&peer, |writer| writer.tables.indexes.restore(rows));
     }
     writer.tables.indexes.restore(local);
@@ -428,8 +428,8 @@ struct Records<'a, R> {
 impl<R: BufRead> Records<'_, R> {
     fn next(&mut self) -> Result<Option<Row>, RestoreError> {
         let Some(kind) = next_byte(self.input)? else { return Ok(None) };
-        let arrived = self.input.fill_buf().unwrap_or_default();
-        let row = match read_row(kind, arrived, &mut self.node) {
+        let buffered = self.input.fill_buf().unwrap_or_default();
+        let row = match read_row(kind, buffered, &mut self.node) {
             Ok((row, len)) => {
                 self.input.consume(len);
                 Ok(row)
@@ -513,51 +513,59 @@ fn read_row(kind: u8, record: &[u8], node: &mut Option<PartialRegistration>) -> 
             Ok((Box::new(|reader| reader.registration(request)), len))
         }
         kind::COORDINATES => row(record, |reader, rows: Vec<NodeCoordinate>| {
-            let writer = reader.at(reader.last_index);
+            let writer = reader.writer_at(reader.last_index);
             rows.into_iter().for_each(|row| writer.put_coordinate(row));
         }),
-        kind::SESSION => row(record, |reader, row: Session| drop(reader.at(row.modify_index).put_session(row))),
-        kind::KVS => row(record, |reader, row: DirEntry| drop(reader.at(row.modify_index).put_entry(row))),
+        kind::SESSION => row(record, |reader, row: Session| drop(reader.writer_at(row.modify_index).put_session(row))),
+        kind::KVS => row(record, |reader, row: DirEntry| drop(reader.writer_at(row.modify_index).put_entry(row))),
         kind::TOMBSTONE => row(record, |reader, row: DirEntry| {
-            reader.at(row.modify_index).put_tombstone(row.key.as_bytes());
+            reader.writer_at(row.modify_index).put_tombstone(row.key.as_bytes());
         }),
-        kind::PREPARED_QUERY => row(record, |reader, row: PreparedQuery| reader.at(row.modify_index).put_query(row)),
+        kind::PREPARED_QUERY => {
+            row(record, |reader, row: PreparedQuery| reader.writer_at(row.modify_index).put_query(row))
+        }
         kind::AUTOPILOT => row(record, |reader, row: AutopilotConfig| {
             reader.writer.tables.autopilot = Some(Arc::new(row));
         }),
         kind::SYSTEM_METADATA => row(record, |reader, row: SystemMetadataEntry| {
-            reader.at(row.modify_index).put_system_metadata(row);
+            reader.writer_at(row.modify_index).put_system_metadata(row);
         }),
         kind::ACL_TOKEN => row(record, Reader::token),
-        kind::ACL_POLICY => row(record, |reader, row: AclPolicy| reader.at(row.modify_index).put_policy(row)),
-        kind::ACL_ROLE => row(record, |reader, row: AclRole| reader.at(row.modify_index).put_role(row)),
-        kind::ACL_BINDING_RULE => row(record, |reader, row: BindingRule| reader.at(row.modify_index).put_rule(row)),
-        kind::ACL_AUTH_METHOD => row(record, |reader, row: AuthMethod| reader.at(row.modify_index).put_method(row)),
-        kind::CA => row(record, |reader, row: CaRoot| reader.at(row.modify_index).put_ca_root(row)),
+        kind::ACL_POLICY => row(record, |reader, row: AclPolicy| reader.writer_at(row.modify_index).put_policy(row)),
+        kind::ACL_ROLE => row(record, |reader, row: AclRole| reader.writer_at(row.modify_index).put_role(row)),
+        kind::ACL_BINDING_RULE => {
+            row(record, |reader, row: BindingRule| reader.writer_at(row.modify_index).put_rule(row))
+        }
+        kind::ACL_AUTH_METHOD => {
+            row(record, |reader, row: AuthMethod| reader.writer_at(row.modify_index).put_method(row))
+        }
+        kind::CA => row(record, |reader, row: CaRoot| reader.writer_at(row.modify_index).put_ca_root(row)),
         kind::CA_PROVIDER_STATE => row(record, |reader, row: CaProviderState| {
-            reader.at(row.modify_index).put_ca_state(row);
+            reader.writer_at(row.modify_index).put_ca_state(row);
         }),
         kind::CA_CONFIG => row(record, |reader, row: CaConfiguration| reader.writer.put_ca_config(row)),
         kind::SERVICE_VIRTUAL_IP => row(record, |reader, row: ServiceVirtualIp| {
-            reader.at(row.modify_index).put_virtual_ip(row);
+            reader.writer_at(row.modify_index).put_virtual_ip(row);
         }),
         kind::FREE_VIRTUAL_IP => row(record, |reader, row: FreeVirtualIp| reader.writer.put_free_virtual_ip(&row)),
-        kind::INTENTION => row(record, |reader, row: Intention| reader.at(row.modify_index).put_legacy_intention(&row)),
+        kind::INTENTION => {
+            row(record, |reader, row: Intention| reader.writer_at(row.modify_index).put_legacy_intention(&row))
+        }
         kind::CONFIG_ENTRY => row(record, |reader, ConfigEntryRequest { entry: mut row, .. }| {
             if row.hash() == 0 {
                 row.update_hash();
             }
-            reader.at(row.modify_index()).put_config_entry(Arc::new(row));
+            reader.writer_at(row.modify_index()).put_config_entry(Arc::new(row));
         }),
         kind::FEDERATION_STATE => row(record, |reader, FederationStateRequest { state, .. }| {
             if let Some(row) = state {
-                reader.at(row.modify_index).put_federation_state(row);
+                reader.writer_at(row.modify_index).put_federation_state(row);
             }
         }),
         kind::INDEX => row(record, |reader, row| reader.indexes.push(row)),
-        kind::PEERING => message(record, |reader, row: Peering| reader.at(row.modify_index).put_peering(row)),
+        kind::PEERING => message(record, |reader, row: Peering| reader.writer_at(row.modify_index).put_peering(row)),
         kind::TRUST_BUNDLE => message(record, |reader, row: TrustBundle| {
-            reader.at(row.modify_index).put_trust_bundle(row);
+            reader.writer_at(row.modify_index).put_trust_bundle(row);
         }),
         kind::PEERING_SECRETS => message(record, |reader, row| reader.writer.put_peering_secrets(row)),
         kind if ORDER.contains(&kind) || kind == kind::CHUNKING => {
@@ -636,7 +644,7 @@ fn read_registration(
 
 impl Reader {
     /// Returns the writer set to `index`, so that storing a row advances the table indexes to it.
-    fn at(&mut self, index: Index) -> &mut Writer {
+    fn writer_at(&mut self, index: Index) -> &mut Writer {
         self.writer.index = index;
         &mut self.writer
     }
@@ -650,7 +658,7 @@ impl Reader {
         if row.hash.is_empty() {
             row.set_hash();
         }
-        self.at(row.modify_index).put_token(row);
+        self.writer_at(row.modify_index).put_token(row);
     }
 
     fn keep_opaque(&mut self, kind: u8, record: Bytes) {
@@ -658,19 +666,19 @@ impl Reader {
     }
 
     fn registration(&mut self, request: RegisterRequest) -> Result<(), InvalidRecord> {
-        let last = self.last_index;
+        let last_index = self.last_index;
         match request.peer_name.clone().as_str() {
-            "" => restore_rows(&mut self.writer, request, last),
-            peer => self.writer.in_catalog_of(peer, |writer| restore_rows(writer, request, last)),
+            "" => restore_rows(&mut self.writer, request, last_index),
+            peer => self.writer.in_catalog_of(peer, |writer| restore_rows(writer, request, last_index)),
         }
     }
 }
 
 /// Stores the rows of a registration. A row without indexes gets the dump's last index.
-fn restore_rows(writer: &mut Writer, request: RegisterRequest, last: Index) -> Result<(), InvalidRecord> {
+fn restore_rows(writer: &mut Writer, request: RegisterRequest, last_index: Index) -> Result<(), InvalidRecord> {
     let stamp = |create: &mut Index, modify: &mut Index| {
         if *create == 0 {
-            (*create, *modify) = (last, last);
+            (*create, *modify) = (last_index, last_index);
         }
     };
     let has_content = request.service.is_some() || request_checks(&request).next().is_some();

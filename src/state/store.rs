@@ -62,10 +62,10 @@ impl Store {
             // query adds are registered after the load, so they are only safe if the root has not
             // changed in the meantime.
             watches.refresh();
-            let known = watches.len();
+            let cells_before = watches.len();
             let snapshot = self.snapshot();
             let result = query(&snapshot, &mut watches);
-            if watches.len() == known || Arc::ptr_eq(&snapshot.tables, &self.root.load()) {
+            if watches.len() == cells_before || Arc::ptr_eq(&snapshot.tables, &self.root.load()) {
                 return (result, watches);
             }
         }
@@ -80,7 +80,7 @@ impl Store {
     /// changes nothing.
     pub fn apply(&self, batch: &[(Index, Command)]) -> Vec<Outcome> {
         let _writing = self.writing.lock();
-        let mut writer = Writer::over(Tables::clone(&self.root.load()));
+        let mut writer = Writer::new(Tables::clone(&self.root.load()));
         let outcomes = batch.iter().map(|(index, command)| writer.apply(*index, command)).collect();
         if !writer.delays.is_empty() {
             // Start delays before publishing, so that no reader sees a released lock without its
@@ -161,7 +161,9 @@ impl Writer {
         // a release from before there were versions, which omits the version from its snapshots.
         self.raise_version(command.required_version());
         let outcome = match command {
-            Command::Register(request) => self.change(|writer| writer.register(request).map(|()| Outcome::Done)),
+            Command::Register(request) => {
+                self.apply_atomically(|writer| writer.register(request).map(|()| Outcome::Done))
+            }
             Command::Deregister(request) => {
                 self.deregister(request);
                 Ok(Outcome::Done)
@@ -176,32 +178,32 @@ impl Writer {
                 self.update_coordinates(rows);
                 Ok(Outcome::Done)
             }
-            Command::PreparedQuery(request) => self.change(|writer| writer.apply_query(request)),
+            Command::PreparedQuery(request) => self.apply_atomically(|writer| writer.apply_query(request)),
             Command::Txn(request) => Ok(self.apply_txn(request)),
             Command::Autopilot(request) => Ok(self.set_autopilot(request)),
             Command::SystemMetadata(request) => self.set_system_metadata(request).map_err(Error::from),
-            Command::AclBootstrap(request) => self.change(|writer| writer.bootstrap_acl(request)),
-            Command::AclTokenSet(request) => self.change(|writer| writer.set_tokens(request)),
-            Command::AclTokenDelete(request) => self.change(|writer| writer.delete_tokens(request)),
-            Command::AclPolicySet(request) => self.change(|writer| writer.set_policies(request)),
-            Command::AclPolicyDelete(request) => self.change(|writer| writer.delete_policies(request)),
-            Command::AclRoleSet(request) => self.change(|writer| writer.set_roles(request)),
+            Command::AclBootstrap(request) => self.apply_atomically(|writer| writer.bootstrap_acl(request)),
+            Command::AclTokenSet(request) => self.apply_atomically(|writer| writer.set_tokens(request)),
+            Command::AclTokenDelete(request) => self.apply_atomically(|writer| writer.delete_tokens(request)),
+            Command::AclPolicySet(request) => self.apply_atomically(|writer| writer.set_policies(request)),
+            Command::AclPolicyDelete(request) => self.apply_atomically(|writer| writer.delete_policies(request)),
+            Command::AclRoleSet(request) => self.apply_atomically(|writer| writer.set_roles(request)),
             Command::AclRoleDelete(request) => Ok(self.delete_roles(request)),
-            Command::AclBindingRuleSet(request) => self.change(|writer| writer.set_rules(request)),
+            Command::AclBindingRuleSet(request) => self.apply_atomically(|writer| writer.set_rules(request)),
             Command::AclBindingRuleDelete(request) => Ok(self.delete_rules(request)),
-            Command::AclAuthMethodSet(request) => self.change(|writer| writer.set_methods(request)),
+            Command::AclAuthMethodSet(request) => self.apply_atomically(|writer| writer.set_methods(request)),
             Command::AclAuthMethodDelete(request) => Ok(self.delete_methods(request)),
-            Command::Ca(request) => self.change(|writer| writer.apply_ca(request)),
+            Command::Ca(request) => self.apply_atomically(|writer| writer.apply_ca(request)),
             Command::CaLeaf(_) => Ok(self.sign_ca_leaf()),
             Command::ManualVirtualIps(request) => Ok(self.assign_manual_ips(request)),
-            Command::ConfigEntry(request) => self.change(|writer| writer.apply_config_entry(request)),
-            Command::Intention(request) => self.change(|writer| writer.apply_intention(request)),
-            Command::Peering(request) => self.change(|writer| writer.write_peering(request)),
+            Command::ConfigEntry(request) => self.apply_atomically(|writer| writer.apply_config_entry(request)),
+            Command::Intention(request) => self.apply_atomically(|writer| writer.apply_intention(request)),
+            Command::Peering(request) => self.apply_atomically(|writer| writer.write_peering(request)),
             Command::PeeringDelete(id) => Ok(self.delete_peering(id)),
             Command::PeeringTerminate(id) => Ok(self.terminate_peering(id)),
             Command::TrustBundle(bundle) => Ok(self.set_trust_bundle(bundle)),
-            Command::PeeringSecrets(request) => self.change(|writer| writer.change_secrets(request)),
-            Command::Import(request) => self.change(|writer| writer.import(request)),
+            Command::PeeringSecrets(request) => self.apply_atomically(|writer| writer.change_secrets(request)),
+            Command::Import(request) => self.apply_atomically(|writer| writer.import(request)),
             Command::FederationState(request) => self.apply_federation_state(request).map_err(Error::from),
             Command::Servers(summary) => Ok(self.set_servers(summary)),
             Command::ClusterVersion(version) => Ok(self.raise_version(*version)),
@@ -213,23 +215,23 @@ impl Writer {
     }
 
     /// Applies a change atomically.
-    fn change<E: Into<Error>>(
+    fn apply_atomically<E: Into<Error>>(
         &mut self,
         change: impl FnOnce(&mut Writer) -> Result<Outcome, E>,
     ) -> Result<Outcome, Error> {
-        self.or_undo(change).map_err(Into::into)
+        self.with_rollback(change).map_err(Into::into)
     }
 
     fn apply_txn(&mut self, request: &TxnRequest) -> Outcome {
-        let done = self.or_undo(|writer| {
+        let result = self.with_rollback(|writer| {
             let response = writer.txn(&request.ops);
             if response.errors.is_some() { Err(response) } else { Ok(response) }
         });
-        Outcome::Txn(done.unwrap_or_else(|failed| failed))
+        Outcome::Txn(result.unwrap_or_else(|failed| failed))
     }
 
     /// Runs a change and rolls it back if it fails.
-    fn or_undo<T, E>(&mut self, change: impl FnOnce(&mut Writer) -> Result<T, E>) -> Result<T, E> {
+    fn with_rollback<T, E>(&mut self, change: impl FnOnce(&mut Writer) -> Result<T, E>) -> Result<T, E> {
         let (tables, mark, delays) = (self.tables.clone(), self.touched.mark(), self.delays.len());
         let result = change(self);
         if result.is_err() {
@@ -263,7 +265,7 @@ impl Snapshot {
         &self.tables
     }
 
-    pub(super) fn of(tables: Arc<Tables>) -> Snapshot {
+    pub(super) fn from_tables(tables: Arc<Tables>) -> Snapshot {
         Snapshot { tables }
     }
 }

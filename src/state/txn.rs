@@ -229,14 +229,14 @@ pub fn is_write(op: &TxnOp) -> bool {
 
 /// Returns the error message of a read operation whose target does not exist.
 pub fn not_found_message(op: &TxnOp) -> String {
-    let nothing = Writer::default().txn(std::slice::from_ref(op));
-    nothing.errors.and_then(|errors| errors.into_iter().next()).map(|error| error.what).unwrap_or_default()
+    let response = Writer::default().txn(std::slice::from_ref(op));
+    response.errors.and_then(|errors| errors.into_iter().next()).map(|error| error.what).unwrap_or_default()
 }
 
 impl Snapshot {
     /// Dry-runs a transaction against this state.
     pub fn txn_try(&self, ops: &[TxnOp]) -> TxnResponse {
-        Writer::over(self.tables().clone()).txn(ops)
+        Writer::new(self.tables().clone()).txn(ops)
     }
 
     /// Runs a read-only transaction. Write operations are errors.

@@ -205,7 +205,7 @@ pub struct AuditedOperation {
     auditor: Arc<Auditor>,
     id: String,
     kind: EventType,
-    began: String,
+    started_at: String,
     caller: String,
     request: Request,
 }
@@ -219,12 +219,12 @@ impl AuditedOperation {
     /// Creates an operation without logging it yet. `caller` is a token's accessor ID, or a SPIFFE
     /// ID for mesh events.
     pub fn new(auditor: Arc<Auditor>, kind: EventType, caller: String, request: Request) -> AuditedOperation {
-        AuditedOperation { auditor, id: uuid::Uuid::new_v4().to_string(), kind, began: now(), caller, request }
+        AuditedOperation { auditor, id: uuid::Uuid::new_v4().to_string(), kind, started_at: now(), caller, request }
     }
 
     /// Logs the start of the operation.
     pub fn begin(self) -> AuditedOperation {
-        self.write(&self.began, "OperationStart", None);
+        self.write(&self.started_at, "OperationStart", None);
         self
     }
 
@@ -238,7 +238,7 @@ impl AuditedOperation {
             id: &self.id,
             version: "1",
             r#type: self.kind,
-            timestamp: &self.began,
+            timestamp: &self.started_at,
             auth: if self.kind == EventType::Mesh {
                 Auth::SpiffeId(&self.caller)
             } else {

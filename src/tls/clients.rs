@@ -27,7 +27,7 @@ pub enum Roots {
     /// The system trust store.
     System,
     /// A custom trust store.
-    Given(Arc<rustls::RootCertStore>),
+    Custom(Arc<rustls::RootCertStore>),
 }
 
 /// Builds and shares client configurations.
@@ -48,7 +48,7 @@ impl Clients {
 
     /// Creates clients that trust the given CAs and present no certificate.
     pub fn trusting(cas: &[Certificate]) -> Clients {
-        Clients::new(Roots::Given(Arc::new(pem::store(cas))), None)
+        Clients::new(Roots::Custom(Arc::new(pem::store(cas))), None)
     }
 
     /// Creates clients with the given roots and optional client certificate.
@@ -87,7 +87,7 @@ impl Clients {
                     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
                     builder.with_root_certificates(roots)
                 }
-                Roots::Given(roots) => builder.with_root_certificates(roots.clone()),
+                Roots::Custom(roots) => builder.with_root_certificates(roots.clone()),
             }
         };
         let mut config = match &self.identity {

@@ -164,8 +164,9 @@ impl Configurator {
     pub fn verify_own_server_cert(&self) -> Result<(), VerifyError> {
         let ports = self.ports.load();
         let name = ports.settings.server_name(&ports.settings.datacenter);
-        let proven = |identity: &Identity| verify::verify_role(&identity.cert, &ports.internal_rpc.role_roots, &name);
-        ports.identity.as_ref().map_or(Ok(()), proven)
+        let verify_identity =
+            |identity: &Identity| verify::verify_role(&identity.cert, &ports.internal_rpc.role_roots, &name);
+        ports.identity.as_ref().map_or(Ok(()), verify_identity)
     }
 
     /// Returns whether the chain leads to an operator-configured CA, as opposed to only the Connect
@@ -204,12 +205,12 @@ impl Configurator {
         let ports = self.ports.load();
         let rpc = &ports.internal_rpc;
         let name = ports.settings.server_name(&ports.settings.datacenter);
-        let proven = match (rpc.verify_role, ports.settings.allows_auto && rpc.incoming.verify) {
+        let verified = match (rpc.verify_role, ports.settings.allows_auto && rpc.incoming.verify) {
             (true, _) => verify::verify_role(chain, &rpc.role_roots, &name),
             (false, true) => verify::verify_client_chain(chain, &rpc.role_roots, &name).map(drop),
             (false, false) => Ok(()),
         };
-        proven.map_err(|source| NotAServer { name, source })
+        verified.map_err(|source| NotAServer { name, source })
     }
 
     /// Returns the client configuration and default server name for a health check, or `None`
@@ -241,7 +242,7 @@ impl Configurator {
 
     /// Returns the CAs configured for RPC.
     pub fn manual_roots(&self) -> Vec<Certificate> {
-        self.ports.load().internal_rpc.manual.clone()
+        self.ports.load().internal_rpc.manual_roots.clone()
     }
 
     /// Returns the manually configured CAs that the servers sent to this agent.

@@ -50,9 +50,9 @@ pub fn valid_certificates<'a>(texts: impl IntoIterator<Item = &'a String>) -> Ve
 /// Returns an error that names the file if it is unreadable or has no usable CA.
 pub fn load_ca_file(path: &str) -> Result<Vec<Certificate>, PemError> {
     let unparsable = || PemError::NoUsableCa { path: path.to_owned() };
-    let found = certificates(&read(path)?).map_err(|_| unparsable())?;
-    let (usable, _) = RootCertStore::empty().add_parsable_certificates(found.iter().cloned());
-    if usable == 0 { Err(unparsable()) } else { Ok(found) }
+    let cas = certificates(&read(path)?).map_err(|_| unparsable())?;
+    let (usable, _) = RootCertStore::empty().add_parsable_certificates(cas.iter().cloned());
+    if usable == 0 { Err(unparsable()) } else { Ok(cas) }
 }
 
 /// Lists all files under a directory recursively, sorted by path.
@@ -82,11 +82,11 @@ pub fn load_cas(file: &str, directory: &str) -> Result<Vec<Certificate>, PemErro
     }
     let files = files_below(Path::new(directory))
         .map_err(|source| PemError::CaDirectory { path: directory.to_owned(), source })?;
-    let mut found = Vec::new();
+    let mut cas = Vec::new();
     for file in files {
-        found.extend(load_cas(&file.to_string_lossy(), "")?);
+        cas.extend(load_cas(&file.to_string_lossy(), "")?);
     }
-    if found.is_empty() { Err(PemError::EmptyCaDirectory) } else { Ok(found) }
+    if cas.is_empty() { Err(PemError::EmptyCaDirectory) } else { Ok(cas) }
 }
 
 /// Loads a certificate chain and its private key from files.
@@ -95,14 +95,14 @@ pub fn load_cas(file: &str, directory: &str) -> Result<Vec<Certificate>, PemErro
 /// Returns an error if a file is unreadable or not PEM, or the key does not match the certificate.
 pub fn identity(cert_file: &str, key_file: &str) -> Result<Identity, PemError> {
     let (chain, key) = (read(cert_file)?, read(key_file)?);
-    identity_of(&chain, &key)
+    parse_identity(&chain, &key)
 }
 
 /// Parses a certificate chain and its private key from PEM data.
 ///
 /// # Errors
 /// Returns an error if either is invalid or the key does not match the certificate.
-pub fn identity_of(chain: &[u8], key: &[u8]) -> Result<Identity, PemError> {
+pub fn parse_identity(chain: &[u8], key: &[u8]) -> Result<Identity, PemError> {
     let chain = certificates(chain)?;
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| PemError::NoKey)?;
     match CertifiedKey::from_der(chain, key, &provider()) {

@@ -63,7 +63,7 @@ pub(super) struct InternalRpc {
     /// Whether incoming server-only RPCs require a server certificate.
     pub verify_role: bool,
     /// The manually configured CAs.
-    pub manual: Vec<Certificate>,
+    pub manual_roots: Vec<Certificate>,
 }
 
 /// The TLS configurations of all ports.
@@ -138,7 +138,7 @@ impl Ports {
         let expiry = used.iter().flatten().filter_map(expiry_of).min();
         let checks = tls.enable_agent_tls_for_checks.then(|| {
             let roots = trusted(&rpc.cas, auto, true);
-            let roots = if roots.is_empty() { Roots::System } else { Roots::Given(roots) };
+            let roots = if roots.is_empty() { Roots::System } else { Roots::Custom(roots) };
             Clients::new(roots, identity_for(&rpc))
                 .with_protocols(tls.internal_rpc.tls_min_version, &tls.internal_rpc.tls_cipher_suites)
         });
@@ -147,14 +147,20 @@ impl Ports {
                 tls: listener(
                     &tls.https,
                     identity_for(&https),
-                    ClientAuth::of(&tls.https, &https.cas, auto),
+                    ClientAuth::from_settings(&tls.https, &https.cas, auto),
                     &HTTP,
                     true,
                 )?,
                 verify: tls.https.verify_incoming,
             },
             grpc: Incoming {
-                tls: listener(&tls.grpc, grpc_identity, ClientAuth::of(&tls.grpc, &grpc.cas, auto), &[b"h2"], true)?,
+                tls: listener(
+                    &tls.grpc,
+                    grpc_identity,
+                    ClientAuth::from_settings(&tls.grpc, &grpc.cas, auto),
+                    &[b"h2"],
+                    true,
+                )?,
                 verify: tls.grpc.verify_incoming,
             },
             identity: identity_for(&rpc),
@@ -213,7 +219,7 @@ fn internal_rpc(settings: &Settings, material: Material, auto: &AutoTls) -> Resu
     // The Connect CA also signs for client agents, which must not be able to impersonate servers.
     let servers = if role_roots.is_empty() { &trusted } else { &role_roots };
     let dials_tls = block.verify_outgoing || (settings.auto && !trusted.is_empty());
-    let client_auth = ClientAuth::of(block, &material.cas, auto);
+    let client_auth = ClientAuth::from_settings(block, &material.cas, auto);
     let native = match trusted.is_empty() {
         true => None,
         false => {
@@ -227,7 +233,7 @@ fn internal_rpc(settings: &Settings, material: Material, auto: &AutoTls) -> Resu
     };
     let bootstrap_outgoing = match settings.auto {
         true if role_roots.is_empty() => Some(dialer(block, ServerVerification::Skip, None)?),
-        true => Some(dialer(block, ServerVerification::of(&role_roots, verify_name), None)?),
+        true => Some(dialer(block, ServerVerification::new(&role_roots, verify_name), None)?),
         false => None,
     };
     let through_gateways = match &identity {
@@ -247,14 +253,14 @@ fn internal_rpc(settings: &Settings, material: Material, auto: &AutoTls) -> Resu
         insecure_incoming,
         native,
         outgoing: if dials_tls {
-            Some(dialer(block, ServerVerification::of(servers, verify_name), identity)?)
+            Some(dialer(block, ServerVerification::new(servers, verify_name), identity)?)
         } else {
             None
         },
         verify_name,
         role_roots,
         verify_role: block.verify_incoming && block.verify_server_hostname,
-        manual: material.cas,
+        manual_roots: material.cas,
     })
 }
 
@@ -278,7 +284,7 @@ enum ClientAuth {
 }
 
 impl ClientAuth {
-    fn of(block: &TlsProtocol, configured: &[Certificate], auto: &AutoTls) -> ClientAuth {
+    fn from_settings(block: &TlsProtocol, configured: &[Certificate], auto: &AutoTls) -> ClientAuth {
         match block.verify_incoming {
             true => ClientAuth::Required(trusted(configured, auto, true)),
             false => ClientAuth::Disabled,
@@ -336,8 +342,8 @@ enum ServerVerification {
 }
 
 impl ServerVerification {
-    fn of(roots: &Arc<RootCertStore>, name: bool) -> ServerVerification {
-        if name { ServerVerification::Name(roots.clone()) } else { ServerVerification::Chain(roots.clone()) }
+    fn new(roots: &Arc<RootCertStore>, verify_name: bool) -> ServerVerification {
+        if verify_name { ServerVerification::Name(roots.clone()) } else { ServerVerification::Chain(roots.clone()) }
     }
 }
 

@@ -311,7 +311,7 @@ pub struct CheckType {
 impl CheckType {
     /// Merges a registration's `Check` and `Checks`. An empty `Check` is dropped, because some
     /// clients always send one.
-    pub fn all_of(single: Option<CheckType>, others: Vec<CheckType>) -> Vec<CheckType> {
+    pub fn merge(single: Option<CheckType>, others: Vec<CheckType>) -> Vec<CheckType> {
         single.filter(|check| !check.is_empty()).into_iter().chain(others).collect()
     }
 

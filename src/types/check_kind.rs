@@ -30,7 +30,7 @@ pub enum CheckKind {
 impl CheckKind {
     /// Returns the kind that a definition runs as, by precedence if several are set. Returns `None`
     /// if none is.
-    pub fn of(def: &CheckType) -> Option<CheckKind> {
+    pub fn from_definition(def: &CheckType) -> Option<CheckKind> {
         RUN_ORDER.iter().find(|(_, is)| is(def)).map(|(kind, _)| *kind)
     }
 
@@ -158,12 +158,12 @@ mod tests {
             interval: GoDuration::secs(1),
             ..CheckType::default()
         };
-        assert_eq!(CheckKind::of(&both), Some(CheckKind::Http));
+        assert_eq!(CheckKind::from_definition(&both), Some(CheckKind::Http));
         assert_eq!(CheckKind::reported(&both), "grpc");
         let docker = def(serde_json::json!({"ScriptArgs": ["x"], "DockerContainerID": "c", "Interval": "1s"}));
-        assert_eq!(CheckKind::of(&docker), Some(CheckKind::Docker));
+        assert_eq!(CheckKind::from_definition(&docker), Some(CheckKind::Docker));
         assert_eq!(CheckKind::reported(&docker), "docker");
-        assert_eq!(CheckKind::of(&CheckType::default()), None);
+        assert_eq!(CheckKind::from_definition(&CheckType::default()), None);
         assert_eq!(CheckKind::reported(&CheckType::default()), "");
     }
 }

@@ -162,7 +162,7 @@ impl Error {
     }
 
     /// Creates an error of a kind.
-    pub fn of(kind: ErrorKind, message: impl Into<String>) -> Self {
+    pub fn with_kind(kind: ErrorKind, message: impl Into<String>) -> Self {
         Error { message: message.into(), kind: Some(kind), status: None }
     }
 
@@ -195,64 +195,64 @@ impl Error {
 
     /// Returns the error for an unknown leader. Callers retry within the hold time.
     pub fn no_leader() -> Self {
-        Self::of(ErrorKind::NoLeader, NO_LEADER)
+        Self::with_kind(ErrorKind::NoLeader, NO_LEADER)
     }
 
     /// Returns the error for a server that is rate limiting requests.
     pub fn server_busy() -> Self {
-        Self::of(ErrorKind::ServerBusy, SERVER_BUSY)
+        Self::with_kind(ErrorKind::ServerBusy, SERVER_BUSY)
     }
 
     /// Returns the error for a leader that is rate limiting writes.
     pub fn leader_busy() -> Self {
-        Self::of(ErrorKind::LeaderBusy, LEADER_BUSY)
+        Self::with_kind(ErrorKind::LeaderBusy, LEADER_BUSY)
     }
 
     /// Returns the error for an exceeded certificate signing rate limit.
     pub fn signing_busy() -> Self {
-        Self::of(ErrorKind::Overloaded, SIGNING_BUSY)
+        Self::with_kind(ErrorKind::Overloaded, SIGNING_BUSY)
     }
 
     /// Returns a permission error. `reason` is appended unless it is empty.
     pub fn denied(reason: &str) -> Self {
         let colon = if reason.is_empty() { "" } else { ": " };
-        Self::of(ErrorKind::PermissionDenied, format!("{PERMISSION_DENIED}{colon}{reason}"))
+        Self::with_kind(ErrorKind::PermissionDenied, format!("{PERMISSION_DENIED}{colon}{reason}"))
     }
 
     /// Returns the error for a secret that matches no token.
     pub fn unknown_token() -> Self {
-        Self::of(ErrorKind::UnknownToken, ACL_NOT_FOUND)
+        Self::with_kind(ErrorKind::UnknownToken, ACL_NOT_FOUND)
     }
 
     /// Returns the error for a missing ACL object. `what` is a message such as `token does not
     /// exist`.
     pub fn acl_not_found(what: &str) -> Self {
-        Self::of(ErrorKind::AclNotFound, format!("{what}: {ACL_NOT_FOUND}"))
+        Self::with_kind(ErrorKind::AclNotFound, format!("{what}: {ACL_NOT_FOUND}"))
     }
 
     /// Returns the error for an ACL request while ACLs are disabled.
     pub fn acl_disabled() -> Self {
-        Self::of(ErrorKind::AclDisabled, ACL_DISABLED)
+        Self::with_kind(ErrorKind::AclDisabled, ACL_DISABLED)
     }
 
     /// Returns the error for an unknown datacenter.
     pub fn unknown_datacenter() -> Self {
-        Self::of(ErrorKind::UnknownDatacenter, UNKNOWN_DATACENTER)
+        Self::with_kind(ErrorKind::UnknownDatacenter, UNKNOWN_DATACENTER)
     }
 
     /// Returns the error for a datacenter with no reachable server.
     pub fn datacenter_unreachable() -> Self {
-        Self::of(ErrorKind::DatacenterUnreachable, DATACENTER_UNREACHABLE)
+        Self::with_kind(ErrorKind::DatacenterUnreachable, DATACENTER_UNREACHABLE)
     }
 
     /// Returns the error for a missing prepared query.
     pub fn query_not_found() -> Self {
-        Self::of(ErrorKind::NotFound, QUERY_NOT_FOUND)
+        Self::with_kind(ErrorKind::NotFound, QUERY_NOT_FOUND)
     }
 
     /// Returns the error for a missing intention.
     pub fn intention_not_found() -> Self {
-        Self::of(ErrorKind::NotFound, INTENTION_NOT_FOUND)
+        Self::with_kind(ErrorKind::NotFound, INTENTION_NOT_FOUND)
     }
 
     /// Returns whether the error is of this kind.

@@ -160,8 +160,8 @@ mod tests {
         assert_eq!(ignored(&Node::default(), same_node), ["CreateIndex", "ModifyIndex"]);
         let service = NodeService { tags: Some(Vec::new()), ..NodeService::default() };
         assert_eq!(ignored(&service, same_service), ["CreateIndex", "ModifyIndex"]);
-        let shown = ["CreateIndex", "ExposedPort", "Interval", "ModifyIndex", "Timeout", "Type"];
-        assert_eq!(ignored(&HealthCheck::default(), same_check), shown);
+        let ignored_fields = ["CreateIndex", "ExposedPort", "Interval", "ModifyIndex", "Timeout", "Type"];
+        assert_eq!(ignored(&HealthCheck::default(), same_check), ignored_fields);
     }
 
     #[test]

@@ -72,10 +72,10 @@ impl SpiffeId {
     /// Returns an error if the scheme or the path is not that of a mesh identity.
     pub fn parse(uri: &str) -> Result<SpiffeId, SpiffeError> {
         let rest = uri.strip_prefix("spiffe://").ok_or(SpiffeError::Scheme)?;
-        SpiffeId::read(rest).ok_or_else(|| SpiffeError::Format(uri.to_owned()))
+        SpiffeId::parse_path(rest).ok_or_else(|| SpiffeError::Format(uri.to_owned()))
     }
 
-    fn read(rest: &str) -> Option<SpiffeId> {
+    fn parse_path(rest: &str) -> Option<SpiffeId> {
         let parts: Vec<&str> = rest.split('/').collect();
         let (host, path) = match parts.split_first()? {
             (host, ["ap", DEFAULT, path @ ..]) => (host, path),

@@ -104,17 +104,17 @@ struct TextOp {
 impl From<TextOp> for TxnOp {
     fn from(text: TextOp) -> TxnOp {
         let mut op = TxnOp { session: text.session, ..TxnOp::default() };
-        op.kv = text.kv.and_then(|kv| op.known("KV", kv.read()));
-        op.node = text.node.and_then(|node| op.known("node", node.read()));
-        op.service = text.service.and_then(|service| op.known("service", service.read()));
-        op.check = text.check.and_then(|check| op.known("check", check.read()));
+        op.kv = text.kv.and_then(|kv| op.accept_parsed("KV", kv.read()));
+        op.node = text.node.and_then(|node| op.accept_parsed("node", node.read()));
+        op.service = text.service.and_then(|service| op.accept_parsed("service", service.read()));
+        op.check = text.check.and_then(|check| op.accept_parsed("check", check.read()));
         op
     }
 }
 
 impl TxnOp {
     /// Returns the parsed operation, or records the error for an unknown verb.
-    fn known<T>(&mut self, kind: &str, read: Result<T, String>) -> Option<T> {
+    fn accept_parsed<T>(&mut self, kind: &str, read: Result<T, String>) -> Option<T> {
         read.map_err(|verb| self.unknown = Some(format!("unknown {kind} operation: {verb}"))).ok()
     }
 }

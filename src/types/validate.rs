@@ -195,8 +195,8 @@ pub fn entry_name_error(name: &str) -> Option<String> {
         return Some(format!("is longer than {ENTRY_NAME_MAX} bytes"));
     }
     // Invalid UTF-8 decodes to U+FFFD, so different names would collide.
-    let is_odd = has_unprintable(name) || name.contains(char::REPLACEMENT_CHARACTER);
-    is_odd.then(|| format!("has characters that cannot be printed: {name:?}"))
+    let is_unprintable = has_unprintable(name) || name.contains(char::REPLACEMENT_CHARACTER);
+    is_unprintable.then(|| format!("has characters that cannot be printed: {name:?}"))
 }
 
 /// Returns whether a string is a valid HTTP header name (RFC 9110 5.6.2).
@@ -281,7 +281,7 @@ pub fn upstream_errors(upstreams: &[Upstream]) -> Vec<String> {
 /// Returns the first error in one upstream.
 fn upstream_error(upstream: &Upstream) -> Option<String> {
     let (port, socket) = (upstream.local_bind_port != 0, !upstream.local_bind_socket_path.is_empty());
-    let own = !upstream.centrally_configured;
+    let is_declared_locally = !upstream.centrally_configured;
     if !matches!(upstream.destination_type.as_str(), "" | "service" | "prepared_query") {
         return Some(format!("unknown upstream destination type: {:?}", upstream.destination_type));
     }
@@ -290,13 +290,19 @@ fn upstream_error(upstream: &Upstream) -> Option<String> {
     }
     let rules = [
         (upstream.destination_name.is_empty(), "upstream destination name cannot be empty"),
-        (own && upstream.destination_name == "*", "upstream destination name cannot be a wildcard"),
+        (is_declared_locally && upstream.destination_name == "*", "upstream destination name cannot be a wildcard"),
         (
             !upstream.destination_peer.is_empty() && !upstream.datacenter.is_empty(),
             "upstream cannot specify both destination peer and datacenter",
         ),
-        (own && !port && !socket, "upstream local bind port or local socket path must be defined and nonzero"),
-        (own && port && socket, "only one of upstream local bind port or local socket path can be defined and nonzero"),
+        (
+            is_declared_locally && !port && !socket,
+            "upstream local bind port or local socket path must be defined and nonzero",
+        ),
+        (
+            is_declared_locally && port && socket,
+            "only one of upstream local bind port or local socket path can be defined and nonzero",
+        ),
     ];
     rules.into_iter().find(|(broken, _)| *broken).map(|(_, text)| text.to_owned())
 }

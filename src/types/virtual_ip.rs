@@ -46,11 +46,11 @@ pub struct PeeredServiceName {
 impl PeeredServiceName {
     /// Names a service of the local cluster.
     pub fn local(name: &str) -> PeeredServiceName {
-        PeeredServiceName::of(name, "")
+        PeeredServiceName::new(name, "")
     }
 
     /// Names a service of a peer, or of the local cluster if `peer` is empty.
-    pub fn of(name: &str, peer: &str) -> PeeredServiceName {
+    pub fn new(name: &str, peer: &str) -> PeeredServiceName {
         let service_name = ServiceName { name: name.to_owned() };
         PeeredServiceName { service_name, peer: peer.to_owned(), ..PeeredServiceName::default() }
     }

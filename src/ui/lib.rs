@@ -66,7 +66,7 @@ const TYPES: &[(&str, &str)] = &[
 const EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
 /// The embedded files with ETags and gzip encodings, computed on first use.
-static READY: LazyLock<BTreeMap<&str, File>> = LazyLock::new(|| {
+static PREPARED_FILES: LazyLock<BTreeMap<&str, File>> = LazyLock::new(|| {
     let ready =
         |&(path, body): &(&'static str, &'static [u8])| (path, File::new(path, Bytes::from_static(body)).with_gzip());
     EMBEDDED.iter().map(ready).collect()
@@ -122,7 +122,7 @@ impl Files {
     /// Returns the file at a percent-decoded path relative to the UI root, if it exists.
     pub async fn find(&self, path: &str) -> Option<File> {
         match self {
-            Files::Embedded => READY.get(path).cloned(),
+            Files::Embedded => PREPARED_FILES.get(path).cloned(),
             Files::Directory(dir) => read(dir, path).await,
         }
     }

@@ -39,24 +39,24 @@ fn every_referenced_asset_exists() {
                 let address = &found[1];
                 // Imports are relative to the module; URLs in the page are relative to the root.
                 let target = resolve(if *extension == "html" { "" } else { path }, address);
-                if !address.starts_with("data:") && !READY.contains_key(target.as_str()) {
+                if !address.starts_with("data:") && !PREPARED_FILES.contains_key(target.as_str()) {
                     missing.push(format!("{path} names {address}"));
                 }
             }
         }
     }
     assert!(missing.is_empty(), "{}", missing.join("\n"));
-    assert!(READY.contains_key(PAGE));
+    assert!(PREPARED_FILES.contains_key(PAGE));
 }
 
 #[test]
 fn assets_have_known_types_and_no_external_urls() {
-    let elsewhere = Regex::new(r#"(?:https?:|["'(])//[a-zA-Z0-9]"#).unwrap();
+    let external_url = Regex::new(r#"(?:https?:|["'(])//[a-zA-Z0-9]"#).unwrap();
     for (path, body) in EMBEDDED {
         assert!(content_type(path).is_some(), "{path} has no known content type");
         // XML namespace URIs are never fetched.
         let body = text(body).replace("http://www.w3.org/", "");
-        assert!(!elsewhere.is_match(&body), "{path}: {:?}", elsewhere.find(&body));
+        assert!(!external_url.is_match(&body), "{path}: {:?}", external_url.find(&body));
     }
 }
 
@@ -69,7 +69,7 @@ fn index_page_complies_with_the_csp() {
 
 #[test]
 fn assets_stay_within_size_budgets() {
-    let size: usize = READY.values().map(|file| file.gzip.as_ref().unwrap_or(&file.body).len()).sum();
+    let size: usize = PREPARED_FILES.values().map(|file| file.gzip.as_ref().unwrap_or(&file.body).len()).sum();
     assert!(size < MAX_GZIP_BYTES, "the first load takes {size} bytes");
     let embedded: usize = EMBEDDED.iter().map(|(_, body)| body.len()).sum();
     assert!(embedded < MAX_EMBEDDED_BYTES, "the binary has {embedded} bytes of it");

@@ -13,9 +13,9 @@ use tribune_types::GoDuration;
 ///
 /// # Errors
 /// Returns an error if an argument does not match its field.
-pub fn copy(given: Arguments<'_>, names: &[(&str, &str)], kind: &str, to: &mut Value) -> Result<(), String> {
+pub fn copy(arguments: Arguments<'_>, names: &[(&str, &str)], kind: &str, to: &mut Value) -> Result<(), String> {
     for (argument, name) in names {
-        let part = given.field(argument);
+        let part = arguments.field(argument);
         if part.is_set() {
             let field = schema::find(kind).and_then(|message| message.get_field_by_name(name));
             let field = field.ok_or_else(|| format!("{kind} has no field {name}"))?;
@@ -56,14 +56,14 @@ fn message(kind: &Kind, value: &Value) -> Result<Value, String> {
         ("envoy.type.matcher.v3.RegexMatcher", Value::String(pattern)) => Ok(json!({ "regex": pattern })),
         ("opentelemetry.proto.common.v1.AnyValue", _) => Ok(any(value)),
         ("opentelemetry.proto.common.v1.KeyValueList", Value::Object(entries)) => Ok(pairs(entries)),
-        (_, Value::Object(given)) if has_fields => {
+        (_, Value::Object(fields)) if has_fields => {
             let entry = |(key, value): (&String, &Value)| {
                 let canonical = key.replace('_', "");
                 let is_match = |field: &FieldDescriptor| field.name().replace('_', "").eq_ignore_ascii_case(&canonical);
                 let field = descriptor.fields().find(is_match).ok_or_else(|| format!("{key} is unknown"))?;
                 Ok((field.name().to_owned(), field_value(&field, value).map_err(|reason| format!("{key}: {reason}"))?))
             };
-            given.iter().map(entry).collect::<Result<Map<_, _>, String>>().map(Value::Object)
+            fields.iter().map(entry).collect::<Result<Map<_, _>, String>>().map(Value::Object)
         }
         _ => Ok(value.clone()),
     }

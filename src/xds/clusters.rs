@@ -36,13 +36,13 @@ pub fn socket(host: &str, port: u16) -> Value {
 /// use EDS.
 pub fn clusters(key: &str, cluster: &Cluster) -> (NamedResources, NamedResources) {
     let name = names::cluster(key, cluster);
-    if let Some(function) = lambda::of(cluster) {
+    if let Some(function) = lambda::function_for(cluster) {
         let value = lambda::cluster(&name, cluster, function);
         return (vec![(name, value)], Vec::new());
     }
     let (mut clusters, mut endpoints) = (Vec::new(), Vec::new());
     let mut add = |name: String, target: &Target| {
-        let (mut value, assigned) = (single(&name, cluster, target), assignment(&name, target));
+        let (mut value, assigned) = (target_cluster(&name, cluster, target), assignment(&name, target));
         let has_names = target.endpoints.iter().any(|endpoint| matches!(endpoint.address, Address::Host(..)));
         let kind = match &target.peer {
             // EDS cannot resolve host names.
@@ -66,7 +66,7 @@ pub fn clusters(key: &str, cluster: &Cluster) -> (NamedResources, NamedResources
         for (member, target) in members.iter().zip(&cluster.targets) {
             add(member.clone(), target);
         }
-        let together = json!({
+        let aggregate = json!({
             "name": name,
             "alt_stat_name": name,
             "connect_timeout": seconds(cluster.connect_timeout),
@@ -79,12 +79,12 @@ pub fn clusters(key: &str, cluster: &Cluster) -> (NamedResources, NamedResources
                 },
             },
         });
-        clusters.push((name, together));
+        clusters.push((name, aggregate));
     }
     (clusters, endpoints)
 }
 
-fn single(name: &str, cluster: &Cluster, target: &Target) -> Value {
+fn target_cluster(name: &str, cluster: &Cluster, target: &Target) -> Value {
     let policy = match &cluster.balance {
         Balance::LeastRequests => "LEAST_REQUEST",
         Balance::RoundRobin => "ROUND_ROBIN",
@@ -120,17 +120,19 @@ fn single(name: &str, cluster: &Cluster, target: &Target) -> Value {
     }
     if matches!(cluster.protocol, Protocol::Http2 | Protocol::Grpc) {
         // The local application gets the protocol that its caller used.
-        let how = if target.peer.is_some() { "explicit_http_config" } else { "use_downstream_protocol_config" };
-        enable_http2(&mut value, how);
+        let protocol_field =
+            if target.peer.is_some() { "explicit_http_config" } else { "use_downstream_protocol_config" };
+        enable_http2(&mut value, protocol_field);
     }
     value
 }
 
 /// Enables HTTP/2 on a cluster. `protocol_field` is the field of `HttpProtocolOptions` that selects
 /// the protocol.
-pub fn enable_http2(cluster: &mut Value, how: &str) {
+pub fn enable_http2(cluster: &mut Value, protocol_field: &str) {
     let name = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
-    let options = json!({ "@type": format!("type.googleapis.com/{name}"), how: { "http2_protocol_options": {} } });
+    let options =
+        json!({ "@type": format!("type.googleapis.com/{name}"), protocol_field: { "http2_protocol_options": {} } });
     cluster["typed_extension_protocol_options"] = json!({ name: options });
 }
 

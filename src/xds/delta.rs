@@ -32,7 +32,7 @@ pub struct DeltaSession {
 struct Subscription {
     /// Whether Envoy has subscribed and is waiting for a response, even an empty one.
     is_waiting: bool,
-    all: bool,
+    is_wildcard: bool,
     names: BTreeSet<String>,
     /// Versions that were sent.
     sent: BTreeMap<String, String>,
@@ -57,7 +57,7 @@ impl Subscription {
     }
 
     fn wants(&self, name: &str) -> bool {
-        self.all || self.names.contains(name)
+        self.is_wildcard || self.names.contains(name)
     }
 }
 
@@ -73,7 +73,7 @@ impl DeltaSession {
     /// Returns an error if the request is a NACK. Envoy keeps its previous resources and is sent
     /// the next change.
     pub fn handle_request(&mut self, request: DeltaDiscoveryRequest) -> Result<(), Nack> {
-        let Some(kind) = Kind::of_url(&request.type_url) else { return Ok(()) };
+        let Some(kind) = Kind::from_type_url(&request.type_url) else { return Ok(()) };
         let subscription = &mut self.kinds[kind as usize];
         let is_first = request.response_nonce.is_empty();
         let names = request.resource_names_subscribe;
@@ -81,7 +81,7 @@ impl DeltaSession {
             && (names.is_empty() && subscription.names.is_empty())
             && matches!(kind, Kind::Cluster | Kind::Listener)
         {
-            subscription.all = true;
+            subscription.is_wildcard = true;
             subscription.is_waiting = true;
         }
         let adds_nothing = names.is_empty() && request.initial_resource_versions.is_empty();
@@ -96,7 +96,7 @@ impl DeltaSession {
         }
         for name in names {
             if name == ALL {
-                (subscription.all, subscription.is_waiting) = (true, true);
+                (subscription.is_wildcard, subscription.is_waiting) = (true, true);
             } else if subscription.names.len() < MAX_NAMES && reserve(name.len()) {
                 // A client that subscribes again has dropped its copy.
                 if !is_first {
@@ -106,7 +106,7 @@ impl DeltaSession {
             }
         }
         for name in request.resource_names_unsubscribe {
-            subscription.all &= name != ALL;
+            subscription.is_wildcard &= name != ALL;
             subscription.names.remove(&name);
             subscription.sent.remove(&name);
         }
@@ -123,14 +123,15 @@ impl DeltaSession {
     /// Returns whether Envoy lacks the current version of a subscribed resource.
     fn lacks(&self, kind: Kind) -> bool {
         let subscription = &self.kinds[kind as usize];
-        let known = self.resources.of(kind);
-        known.iter().any(|(name, new)| subscription.wants(name) && subscription.sent.get(name) != Some(&new.version))
+        let current = self.resources.by_kind(kind);
+        current.iter().any(|(name, new)| subscription.wants(name) && subscription.sent.get(name) != Some(&new.version))
     }
 
     /// Returns whether Envoy has a resource that no longer exists.
-    fn has_old(&self, kind: Kind) -> bool {
+    fn has_removed(&self, kind: Kind) -> bool {
         let subscription = &self.kinds[kind as usize];
-        subscription.all && subscription.sent.keys().any(|name| !self.resources.of(kind).contains_key(name))
+        subscription.is_wildcard
+            && subscription.sent.keys().any(|name| !self.resources.by_kind(kind).contains_key(name))
     }
 
     /// Returns the next response that can be sent now, if any.
@@ -138,10 +139,10 @@ impl DeltaSession {
         if !self.is_ready {
             return None;
         }
-        Kind::ALL.into_iter().find_map(|kind| self.next_of(kind))
+        Kind::ALL.into_iter().find_map(|kind| self.next_response(kind))
     }
 
-    fn next_of(&mut self, kind: Kind) -> Option<DeltaDiscoveryResponse> {
+    fn next_response(&mut self, kind: Kind) -> Option<DeltaDiscoveryResponse> {
         // Make before break: listeners and routes wait for their clusters and endpoints.
         let is_early = matches!(kind, Kind::Listener | Kind::Routes)
             && [Kind::Cluster, Kind::Endpoints].into_iter().any(|kind| self.awaits_ack(kind) || self.lacks(kind));
@@ -152,11 +153,11 @@ impl DeltaSession {
         let may_remove = kind != Kind::Cluster
             || ![Kind::Listener, Kind::Routes]
                 .into_iter()
-                .any(|kind| self.awaits_ack(kind) || self.lacks(kind) || self.has_old(kind));
-        let known = self.resources.of(kind);
+                .any(|kind| self.awaits_ack(kind) || self.lacks(kind) || self.has_removed(kind));
+        let current = self.resources.by_kind(kind);
         let subscription = &mut self.kinds[kind as usize];
         let url = format!("{TYPE_PREFIX}{}", kind.message());
-        let new = known
+        let new = current
             .iter()
             .filter(|(name, new)| subscription.wants(name) && subscription.sent.get(*name) != Some(&new.version));
         let resources: Vec<Resource> = new
@@ -166,8 +167,11 @@ impl DeltaSession {
                 name: name.clone(),
             })
             .collect();
-        let gone = subscription.sent.keys().filter(|name| may_remove && subscription.all && !known.contains_key(*name));
-        let removed_resources: Vec<String> = gone.cloned().collect();
+        let removed = subscription
+            .sent
+            .keys()
+            .filter(|name| may_remove && subscription.is_wildcard && !current.contains_key(*name));
+        let removed_resources: Vec<String> = removed.cloned().collect();
         if resources.is_empty() && removed_resources.is_empty() && !subscription.is_waiting {
             return None;
         }
@@ -202,7 +206,7 @@ mod tests {
     #[test]
     fn repeated_requests_store_a_bounded_number_of_versions_and_bytes() {
         for (count, length) in [(60_000, 8), (12, 1 << 20)] {
-            let mut exchange = DeltaSession::default();
+            let mut session = DeltaSession::default();
             for round in 0..4 {
                 let names = (0..count).map(|number| format!("{round}-{number}-{}", "a".repeat(length)));
                 let request = DeltaDiscoveryRequest {
@@ -211,9 +215,9 @@ mod tests {
                     initial_resource_versions: names.map(|name| (name, String::new())).collect(),
                     ..DeltaDiscoveryRequest::default()
                 };
-                exchange.handle_request(request).expect("accepted");
+                session.handle_request(request).expect("accepted");
             }
-            let stored = &exchange.kinds[Kind::Endpoints as usize];
+            let stored = &session.kinds[Kind::Endpoints as usize];
             assert!(stored.sent.len() <= MAX_NAMES);
             assert!(stored.names.iter().chain(stored.sent.keys()).map(String::len).sum::<usize>() <= MAX_STORED_BYTES);
         }

@@ -45,7 +45,7 @@ impl Invalid {
         Invalid::new(format!("unknown type {name:?}"))
     }
 
-    fn within(mut self, name: &str) -> Invalid {
+    fn in_field(mut self, name: &str) -> Invalid {
         self.path.push(name.to_owned());
         self
     }
@@ -141,7 +141,7 @@ fn encode_message(message: &MessageDescriptor, value: &Value, depth: usize) -> R
     }
     let mut out = Vec::new();
     for (key, value) in object(value)?.iter().filter(|(key, value)| *key != TYPE_KEY && !value.is_null()) {
-        append_field(&find_field(message, key)?, value, depth, &mut out).map_err(|error| error.within(key))?;
+        append_field(&find_field(message, key)?, value, depth, &mut out).map_err(|error| error.in_field(key))?;
     }
     Ok(out)
 }
@@ -153,7 +153,7 @@ fn append_field(field: &FieldDescriptor, value: &Value, depth: usize, out: &mut 
             let mut bytes = Vec::new();
             append_field(&entry.map_entry_key_field(), &key.as_str().into(), depth, &mut bytes)?;
             append_field(&entry.map_entry_value_field(), value, depth, &mut bytes)
-                .map_err(|error| error.within(key))?;
+                .map_err(|error| error.in_field(key))?;
             encoding::bytes::encode(number, &bytes, out);
         }
         return Ok(());

@@ -5,7 +5,7 @@ use crate::arguments::copy;
 use crate::budget::{MAX_COPIED_BYTES, heap_bytes, log_too_large};
 use crate::clusters::{enable_http2, seconds, single_endpoint};
 use crate::encode::{canonicalize, encode};
-use crate::listeners::named;
+use crate::listeners::typed_extension;
 use crate::resources::Kind;
 use crate::{jwt_authn, mesh, names, rbac, secrets};
 use serde_json::{Value, json};
@@ -66,7 +66,7 @@ pub enum Direction {
 
 impl Direction {
     /// Returns the direction of a listener.
-    pub fn of(listener: &Listener) -> Direction {
+    pub fn for_listener(listener: &Listener) -> Direction {
         if matches!(listener.accept, Accept::Mesh(_)) { Direction::Inbound } else { Direction::Outbound }
     }
 
@@ -77,27 +77,27 @@ impl Direction {
 
 /// Returns Envoy's access log configuration, which is empty unless access logs are enabled.
 pub fn access_logs(settings: &ConnectProxyConfig) -> Vec<Value> {
-    let given = Arguments(settings.access_logs.as_deref().unwrap_or(&Value::Null));
-    if given.field("Enabled").0.as_bool() != Some(true) {
+    let arguments = Arguments(settings.access_logs.as_deref().unwrap_or(&Value::Null));
+    if arguments.field("Enabled").0.as_bool() != Some(true) {
         return Vec::new();
     }
-    let format = match (given.string("JSONFormat"), given.string("TextFormat")) {
+    let format = match (arguments.string("JSONFormat"), arguments.string("TextFormat")) {
         ("", "") => json!({ "json_format": DEFAULT_LOG_FORMAT.iter().copied().collect::<BTreeMap<_, _>>() }),
         ("", text) => json!({ "text_format_source": { "inline_string": format!("{text}\n") } }),
         (json, _) => json!({ "json_format": serde_json::from_str::<Value>(json).unwrap_or_default() }),
     };
-    let log = match given.string("Type") {
-        "file" => named(
+    let log = match arguments.string("Type") {
+        "file" => typed_extension(
             "envoy.access_loggers.file",
             "access_loggers.file.v3.FileAccessLog",
-            json!({ "path": given.string("Path"), "log_format": format }),
+            json!({ "path": arguments.string("Path"), "log_format": format }),
         ),
-        "stderr" => named(
+        "stderr" => typed_extension(
             "envoy.access_loggers.stderr",
             "access_loggers.stream.v3.StderrAccessLog",
             json!({ "log_format": format }),
         ),
-        _ => named(
+        _ => typed_extension(
             "envoy.access_loggers.stdout",
             "access_loggers.stream.v3.StdoutAccessLog",
             json!({ "log_format": format }),
@@ -143,7 +143,7 @@ fn parse_override(settings: Option<&BTreeMap<String, Value>>, key: &str, kind: &
 }
 
 /// Returns the opaque configuration of the upstream with this name.
-fn of_upstream<'a>(settings: &'a ConnectProxyConfig, name: &str) -> Option<&'a BTreeMap<String, Value>> {
+fn upstream_config<'a>(settings: &'a ConnectProxyConfig, name: &str) -> Option<&'a BTreeMap<String, Value>> {
     let service = name.split(['?', '/']).next().unwrap_or_default();
     let service = service.trim_start_matches("prepared_query:");
     settings.upstreams.iter().find(|upstream| upstream.destination_name == service)?.config.as_ref()
@@ -154,22 +154,27 @@ fn of_upstream<'a>(settings: &'a ConnectProxyConfig, name: &str) -> Option<&'a B
 pub fn listener_override(state: &ProxyState, listener: &Listener, protocols: &[&str]) -> Option<Value> {
     let settings = &state.settings;
     let Accept::Mesh(rules) = &listener.accept else {
-        return parse_override(of_upstream(settings, &listener.name), "envoy_listener_json", Kind::Listener.message());
+        return parse_override(
+            upstream_config(settings, &listener.name),
+            "envoy_listener_json",
+            Kind::Listener.message(),
+        );
     };
-    let mut own = parse_override(settings.config.as_ref(), "envoy_public_listener_json", Kind::Listener.message())?;
-    for chain in chains(&mut own) {
+    let mut custom = parse_override(settings.config.as_ref(), "envoy_public_listener_json", Kind::Listener.message())?;
+    for chain in chains(&mut custom) {
         chain["transport_socket"] = secrets::downstream_mtls(None, protocols, Vec::new());
         mesh::apply_tls_bounds(&mut chain["transport_socket"], mesh::bounds(state, |tls| tls.incoming.as_ref()));
         let has_requests = managers(chain).next().is_some();
         if has_requests {
-            let control = named(RBAC, "filters.http.rbac.v3.RBAC", json!({ "rules": rbac::of_requests(rules) }));
+            let rbac_filter =
+                typed_extension(RBAC, "filters.http.rbac.v3.RBAC", json!({ "rules": rbac::for_requests(rules) }));
             for manager in managers(chain) {
                 mesh::configure_normalization(state, manager, rbac::has_l7_rules(rules));
                 mesh::remove_forged_headers(&listener.accept, manager);
                 let protect = |filters: &mut Value| {
-                    insert(filters, control.clone(), None);
-                    if let Some(tokens) = jwt_authn::filter(rules) {
-                        insert(filters, tokens, None);
+                    insert(filters, rbac_filter.clone(), None);
+                    if let Some(jwt_filter) = jwt_authn::filter(rules) {
+                        insert(filters, jwt_filter, None);
                     }
                 };
                 protect(&mut manager["http_filters"]);
@@ -179,12 +184,12 @@ pub fn listener_override(state: &ProxyState, listener: &Listener, protocols: &[&
                 filters.filter(|filters| filters.as_array().is_some_and(|list| !list.is_empty())).for_each(protect);
             }
         } else {
-            let settings = json!({ "stat_prefix": "connect_authz", "rules": rbac::of_connections(rules) });
-            let control = named("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings);
-            insert(&mut chain["filters"], control, None);
+            let settings = json!({ "stat_prefix": "connect_authz", "rules": rbac::for_connections(rules) });
+            let rbac_filter = typed_extension("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings);
+            insert(&mut chain["filters"], rbac_filter, None);
         }
     }
-    Some(own)
+    Some(custom)
 }
 
 /// Returns the user's escape-hatch replacement for a cluster. Upstream mTLS verification is still
@@ -192,18 +197,18 @@ pub fn listener_override(state: &ProxyState, listener: &Listener, protocols: &[&
 pub fn cluster_override(settings: &ConnectProxyConfig, key: &str, cluster: &Cluster) -> Option<Value> {
     let target = cluster.targets.first()?;
     let Some(peer) = &target.peer else {
-        let mut own = parse_override(
+        let mut custom = parse_override(
             settings.config.as_ref().filter(|_| key == "local_app"),
             "envoy_local_cluster_json",
             Kind::Cluster.message(),
         )?;
-        own["name"] = names::cluster(key, cluster).into();
-        return Some(own);
+        custom["name"] = names::cluster(key, cluster).into();
+        return Some(custom);
     };
-    let mut own = parse_override(of_upstream(settings, key), "envoy_cluster_json", Kind::Cluster.message())?;
-    own["name"] = names::cluster(key, cluster).into();
-    own["transport_socket"] = secrets::upstream_mtls(peer);
-    Some(own)
+    let mut custom = parse_override(upstream_config(settings, key), "envoy_cluster_json", Kind::Cluster.message())?;
+    custom["name"] = names::cluster(key, cluster).into();
+    custom["transport_socket"] = secrets::upstream_mtls(peer);
+    Some(custom)
 }
 
 /// Returns the tracing configuration from `envoy_listener_tracing_json`.
@@ -318,7 +323,7 @@ pub struct ExtensionTarget<'a> {
     /// Resource type.
     pub kind: Kind,
     /// Traffic direction.
-    pub side: Direction,
+    pub direction: Direction,
     /// Resource name.
     pub name: &'a str,
 }
@@ -336,23 +341,23 @@ impl ExtensionTarget<'_> {
         let mut extra_clusters = ExtraClusters::new();
         if self.copied_bytes(&mut value) > MAX_COPIED_BYTES {
             log_too_large(self.name);
-            return (self.closed(), extra_clusters);
+            return (self.fail_closed(), extra_clusters);
         }
         let extensions = for_proxy(&self.state.settings.envoy_extensions, &self.state.kind);
         for ProxyExtension { name: extension, required, arguments } in extensions {
-            let mut changed = value.clone();
-            let done = self.change(extension, arguments, &mut changed, &mut extra_clusters);
-            let done = done.and_then(|()| {
-                let is_same = changed == value;
-                let good = if is_same { Ok(()) } else { encode(self.kind.message(), &changed).map(drop) };
+            let mut patched = value.clone();
+            let result = self.apply_extension(extension, arguments, &mut patched, &mut extra_clusters);
+            let result = result.and_then(|()| {
+                let is_same = patched == value;
+                let good = if is_same { Ok(()) } else { encode(self.kind.message(), &patched).map(drop) };
                 good.map_err(|error| error.to_string())
             });
-            match done {
-                Ok(()) => value = changed,
+            match result {
+                Ok(()) => value = patched,
                 Err(error) if required => {
                     let message = "a required Envoy extension cannot be applied: the resource rejects all traffic";
                     tracing::error!(target: "agent.envoy", extension, resource = self.name, error, "{message}");
-                    return (self.closed(), extra_clusters);
+                    return (self.fail_closed(), extra_clusters);
                 }
                 Err(error) => {
                     let message = "an optional Envoy extension cannot be applied and is skipped";
@@ -390,7 +395,7 @@ impl ExtensionTarget<'_> {
 
     /// Returns the replacement that rejects traffic. Listeners and clusters are removed. Envoy
     /// would keep its last routes and endpoints, so those are sent empty.
-    pub fn closed(&self) -> Option<Value> {
+    pub fn fail_closed(&self) -> Option<Value> {
         match self.kind {
             Kind::Routes => Some(json!({ "name": self.name })),
             Kind::Endpoints => Some(json!({ "cluster_name": self.name })),
@@ -401,28 +406,30 @@ impl ExtensionTarget<'_> {
     /// Returns whether this is a listener of the given direction. An API gateway's listeners are
     /// both inbound and outbound.
     fn is_listener(&self, direction: &str) -> bool {
-        self.kind == Kind::Listener && (self.state.kind == API_GATEWAY || self.side.is_named(direction))
+        self.kind == Kind::Listener && (self.state.kind == API_GATEWAY || self.direction.is_named(direction))
     }
 
-    fn change(
+    fn apply_extension(
         &self,
         name: &str,
-        given: Arguments<'_>,
+        arguments: Arguments<'_>,
         value: &mut Value,
         extra_clusters: &mut ExtraClusters,
     ) -> Result<(), String> {
         match name {
-            "builtin/property-override" => self.override_properties(given, value),
-            "builtin/lua" if self.is_listener(given.string("Listener")) => {
-                let settings = json!({ "default_source_code": { "inline_string": given.string("Script") } });
-                let filter = named("envoy.filters.http.lua", "filters.http.lua.v3.Lua", settings);
-                Ok(add_http_filter(value, &filter, None, given.string("Listener"))?)
+            "builtin/property-override" => self.override_properties(arguments, value),
+            "builtin/lua" if self.is_listener(arguments.string("Listener")) => {
+                let settings = json!({ "default_source_code": { "inline_string": arguments.string("Script") } });
+                let filter = typed_extension("envoy.filters.http.lua", "filters.http.lua.v3.Lua", settings);
+                Ok(add_http_filter(value, &filter, None, arguments.string("Listener"))?)
             }
-            "builtin/wasm" if self.is_listener(given.string("ListenerType")) => self.add_wasm(given, value),
+            "builtin/wasm" if self.is_listener(arguments.string("ListenerType")) => self.add_wasm(arguments, value),
             // Authorization applies only to inbound traffic.
-            "builtin/ext-authz" if self.is_listener("inbound") => self.add_authorization(given, value, extra_clusters),
-            "builtin/otel-access-logging" if self.is_listener(given.string("ListenerType")) => {
-                let config = given.field("Config");
+            "builtin/ext-authz" if self.is_listener("inbound") => {
+                self.add_authorization(arguments, value, extra_clusters)
+            }
+            "builtin/otel-access-logging" if self.is_listener(arguments.string("ListenerType")) => {
+                let config = arguments.field("Config");
                 let (service, _) = self.target_service(config, "local_otel_access_log", extra_clusters)?;
                 let name = Some(config.string("LogName")).filter(|name| !name.is_empty()).unwrap_or("otel_log");
                 let mut common = json!({ "log_name": name, "grpc_service": service, "transport_api_version": "V3" });
@@ -435,7 +442,7 @@ impl ExtensionTarget<'_> {
                 let kind = "access_loggers.open_telemetry.v3.OpenTelemetryAccessLogConfig";
                 let mut settings = json!({ "common_config": common });
                 copy(config, &OTEL_LOG_FIELDS, &format!("envoy.extensions.{kind}"), &mut settings)?;
-                let log = named("envoy.access_loggers.open_telemetry", kind, settings);
+                let log = typed_extension("envoy.access_loggers.open_telemetry", kind, settings);
                 let all = chains(value).filter_map(|chain| chain["filters"].as_array_mut()).flatten();
                 for filter in all.filter(|filter| filter["typed_config"]["access_log"].is_array()) {
                     insert(&mut filter["typed_config"]["access_log"], log.clone(), None);
@@ -449,7 +456,7 @@ impl ExtensionTarget<'_> {
     }
 
     /// Applies `builtin/property-override`: sets or removes fields by path.
-    fn override_properties(&self, given: Arguments<'_>, value: &mut Value) -> Result<(), String> {
+    fn override_properties(&self, arguments: Arguments<'_>, value: &mut Value) -> Result<(), String> {
         let kind = match self.kind {
             Kind::Cluster => "cluster",
             Kind::Endpoints => "cluster-load-assignment",
@@ -457,14 +464,14 @@ impl ExtensionTarget<'_> {
             Kind::Routes => "route",
             Kind::Secret => return Ok(()),
         };
-        for patch in given.list("Patches") {
+        for patch in arguments.list("Patches") {
             let filter = patch.field("ResourceFilter");
             let services = filter.list("Services");
-            let is_of =
+            let matches_service =
                 |service: &Arguments<'_>| self.name.split(['.', ':', '~']).any(|part| part == service.string("Name"));
             let is_match = filter.string("ResourceType") == kind
-                && self.side.is_named(filter.string("TrafficDirection"))
-                && (services.is_empty() || services.iter().any(is_of));
+                && self.direction.is_named(filter.string("TrafficDirection"))
+                && (services.is_empty() || services.iter().any(matches_service));
             if !is_match {
                 continue;
             }
@@ -494,7 +501,7 @@ impl ExtensionTarget<'_> {
     fn target_service(
         &self,
         config: Arguments<'_>,
-        own: &str,
+        local_cluster_name: &str,
         extra_clusters: &mut ExtraClusters,
     ) -> Result<(Value, String), String> {
         let is_grpc = config.field("GrpcService").is_set();
@@ -510,12 +517,12 @@ impl ExtensionTarget<'_> {
                 let (host, port) = uri.rsplit_once(':').unwrap_or((uri, ""));
                 let host = if host == "localhost" { "127.0.0.1" } else { host };
                 let port = port.parse().map_err(|_| format!("{uri} has no port"))?;
-                let mut cluster = single_endpoint(own, "STATIC", Duration::from_secs(5), (host, port));
+                let mut cluster = single_endpoint(local_cluster_name, "STATIC", Duration::from_secs(5), (host, port));
                 if is_grpc {
                     enable_http2(&mut cluster, "explicit_http_config");
                 }
-                extra_clusters.push((own.to_owned(), cluster));
-                own.to_owned()
+                extra_clusters.push((local_cluster_name.to_owned(), cluster));
+                local_cluster_name.to_owned()
             }
         };
         let timeout = target.string("Timeout").parse::<GoDuration>().unwrap_or(GoDuration::secs(1));
@@ -537,11 +544,11 @@ impl ExtensionTarget<'_> {
     /// intentions.
     fn add_authorization(
         &self,
-        given: Arguments<'_>,
+        arguments: Arguments<'_>,
         value: &mut Value,
         extra_clusters: &mut ExtraClusters,
     ) -> Result<(), String> {
-        let (config, options) = (given.field("Config"), given.field("InsertOptions"));
+        let (config, options) = (arguments.field("Config"), arguments.field("InsertOptions"));
         let (service, cluster) = self.target_service(config, "local_ext_authz", extra_clusters)?;
         let flag = |name: &str| config.field(name).0.as_bool().unwrap_or(false);
         let prefix = Some(config.string("StatPrefix")).filter(|prefix| !prefix.is_empty()).unwrap_or("response");
@@ -570,7 +577,8 @@ impl ExtensionTarget<'_> {
             if http.is_set() {
                 return Err("a TCP listener requires a GrpcService for external authorization".to_owned());
             }
-            let filter = named("envoy.filters.network.ext_authz", "filters.network.ext_authz.v3.ExtAuthz", settings);
+            let filter =
+                typed_extension("envoy.filters.network.ext_authz", "filters.network.ext_authz.v3.ExtAuthz", settings);
             return network_filter_lists(value).try_for_each(|filters| {
                 insert_with_options(filters, filter.clone(), options, "envoy.filters.network.rbac")
             });
@@ -579,14 +587,14 @@ impl ExtensionTarget<'_> {
         if let Some(status) = config.field("StatusOnError").0.as_u64() {
             settings["status_on_error"] = json!({ "code": status });
         }
-        let filter = named("envoy.filters.http.ext_authz", "filters.http.ext_authz.v3.ExtAuthz", settings);
+        let filter = typed_extension("envoy.filters.http.ext_authz", "filters.http.ext_authz.v3.ExtAuthz", settings);
         http_filter_lists(value)
             .into_iter()
             .try_for_each(|filters| insert_with_options(filters, filter.clone(), options, RBAC))
     }
 
-    fn add_wasm(&self, given: Arguments<'_>, value: &mut Value) -> Result<(), String> {
-        let plugin = given.field("PluginConfig");
+    fn add_wasm(&self, arguments: Arguments<'_>, value: &mut Value) -> Result<(), String> {
+        let plugin = arguments.field("PluginConfig");
         let vm = plugin.field("VmConfig");
         let code = vm.field("Code");
         let code = if code.field("Local").is_set() {
@@ -606,27 +614,27 @@ impl ExtensionTarget<'_> {
         let text = |text: &str| json!({ "@type": "type.googleapis.com/google.protobuf.StringValue", "value": text });
         let runtime = Some(vm.string("Runtime")).filter(|name| !name.is_empty()).unwrap_or("v8");
         let runtime = format!("envoy.wasm.runtime.{}", runtime.trim_start_matches("envoy.wasm.runtime."));
-        let mut machine = json!({
+        let mut vm_config = json!({
             "vm_id": vm.string("VmID"), "runtime": runtime, "code": code, "configuration": text(vm.string("Configuration")),
         });
         let variables = [("EnvironmentVariables", "environment_variables")];
-        copy(vm, &variables, "envoy.extensions.wasm.v3.VmConfig", &mut machine)?;
+        copy(vm, &variables, "envoy.extensions.wasm.v3.VmConfig", &mut vm_config)?;
         let mut config = json!({
             "name": plugin.string("Name"),
             "root_id": plugin.string("RootID"),
-            "vm_config": machine,
+            "vm_config": vm_config,
             "configuration": text(plugin.string("Configuration")),
         });
         let restriction = [("CapabilityRestrictionConfiguration", "capability_restriction_config")];
         copy(plugin, &restriction, "envoy.extensions.wasm.v3.PluginConfig", &mut config)?;
         let settings = json!({ "config": config });
-        if given.string("Protocol") == "tcp" {
-            let filter = named("envoy.filters.network.wasm", "filters.network.wasm.v3.Wasm", settings);
+        if arguments.string("Protocol") == "tcp" {
+            let filter = typed_extension("envoy.filters.network.wasm", "filters.network.wasm.v3.Wasm", settings);
             chains(value)
                 .for_each(|chain| insert(&mut chain["filters"], filter.clone(), Some("envoy.filters.network.rbac")));
         } else {
-            let filter = named("envoy.filters.http.wasm", "filters.http.wasm.v3.Wasm", settings);
-            add_http_filter(value, &filter, Some(RBAC), given.string("ListenerType"))?;
+            let filter = typed_extension("envoy.filters.http.wasm", "filters.http.wasm.v3.Wasm", settings);
+            add_http_filter(value, &filter, Some(RBAC), arguments.string("ListenerType"))?;
         }
         Ok(())
     }

@@ -77,12 +77,15 @@ pub fn filter(rules: &Rules) -> Option<Value> {
     if providers.is_empty() {
         return None;
     }
-    let tried = providers.keys().map(|name| {
+    let requirements = providers.keys().map(|name| {
         json!({ "requires_any": { "requirements": [{ "provider_name": name }, { "allow_missing_or_failed": {} }] } })
     });
-    let tried: Vec<Value> = tried.collect();
-    let requires =
-        if tried.len() == 1 { tried[0].clone() } else { json!({ "requires_all": { "requirements": tried } }) };
+    let requirements: Vec<Value> = requirements.collect();
+    let requires = if requirements.len() == 1 {
+        requirements[0].clone()
+    } else {
+        json!({ "requires_all": { "requirements": requirements } })
+    };
     let configured: Map<String, Value> =
         providers.values().map(|provider| (provider.name.clone(), configuration(provider))).collect();
     Some(json!({
@@ -95,7 +98,7 @@ pub fn filter(rules: &Rules) -> Option<Value> {
     }))
 }
 
-fn time(nanos: i64) -> Option<Duration> {
+fn positive_duration(nanos: i64) -> Option<Duration> {
     u64::try_from(nanos).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos)
 }
 
@@ -130,14 +133,15 @@ fn configuration(provider: &JwtProvider) -> Value {
         };
     }
     if let Some(remote) = &keys.remote {
-        let fetch_timeout = time(remote.request_timeout_ms.saturating_mul(1_000_000)).unwrap_or(JWKS_FETCH_TIMEOUT);
+        let fetch_timeout =
+            positive_duration(remote.request_timeout_ms.saturating_mul(1_000_000)).unwrap_or(JWKS_FETCH_TIMEOUT);
         let mut keys = json!({ "http_uri": {
             "uri": remote.uri,
             "cluster": cluster_name(&provider.name),
             "timeout": seconds(fetch_timeout),
         } });
-        if let Some(fresh) = time(remote.cache_duration.0.0) {
-            keys["cache_duration"] = seconds(fresh).into();
+        if let Some(cache_duration) = positive_duration(remote.cache_duration.0.0) {
+            keys["cache_duration"] = seconds(cache_duration).into();
         }
         if remote.fetch_asynchronously {
             keys["async_fetch"] = json!({ "fast_listener": true });
@@ -145,12 +149,12 @@ fn configuration(provider: &JwtProvider) -> Value {
         if let Some(policy) = &remote.retry_policy {
             keys["retry_policy"] = json!({ "num_retries": policy.num_retries });
             let backoff = policy.retry_policy_back_off.as_ref();
-            if let Some((backoff, first)) =
-                backoff.and_then(|backoff| Some((backoff, time(backoff.base_interval.0.0)?)))
+            if let Some((backoff, base_interval)) =
+                backoff.and_then(|backoff| Some((backoff, positive_duration(backoff.base_interval.0.0)?)))
             {
-                let max_interval = time(backoff.max_interval.0.0).unwrap_or(first * 10);
+                let max_interval = positive_duration(backoff.max_interval.0.0).unwrap_or(base_interval * 10);
                 keys["retry_policy"]["retry_back_off"] =
-                    json!({ "base_interval": seconds(first), "max_interval": seconds(max_interval) });
+                    json!({ "base_interval": seconds(base_interval), "max_interval": seconds(max_interval) });
             }
         }
         value["remote_jwks"] = keys;
@@ -170,7 +174,8 @@ pub fn cluster(provider: &JwtProvider) -> Option<(String, Value)> {
     let settings = remote.jwks_cluster.as_ref();
     let kind =
         settings.map(|cluster| cluster.discovery_type.as_str()).filter(|kind| ["STATIC", "LOGICAL_DNS"].contains(kind));
-    let connect = settings.and_then(|cluster| time(cluster.connect_timeout.0.0)).unwrap_or(Duration::from_secs(5));
+    let connect =
+        settings.and_then(|cluster| positive_duration(cluster.connect_timeout.0.0)).unwrap_or(Duration::from_secs(5));
     let mut value = single_endpoint(&name, kind.unwrap_or("STRICT_DNS"), connect, (host, port));
     if is_tls {
         let trusted = settings.and_then(|cluster| cluster.tls_certificates.as_ref()?.trusted_ca.as_ref());

@@ -1,14 +1,14 @@
 //! Builds clusters that invoke AWS Lambda functions instead of a service (`spec/mesh.md` 2.13).
 
 use crate::clusters::single_endpoint;
-use crate::listeners::named;
+use crate::listeners::typed_extension;
 use crate::secrets;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tribune_mesh::proxy_state::{Cluster, LambdaFunction};
 
 /// Returns the function that a cluster invokes, if any.
-pub fn of(cluster: &Cluster) -> Option<&Arc<LambdaFunction>> {
+pub fn function_for(cluster: &Cluster) -> Option<&Arc<LambdaFunction>> {
     cluster.targets.first()?.function.as_ref()
 }
 
@@ -28,12 +28,13 @@ pub fn cluster(name: &str, cluster: &Cluster, function: &LambdaFunction) -> Valu
         "invocation_mode": if function.is_asynchronous { "ASYNCHRONOUS" } else { "SYNCHRONOUS" },
         "host_rewrite": host,
     });
-    let send = named("envoy.filters.http.upstream_codec", "filters.http.upstream_codec.v3.UpstreamCodec", json!({}));
+    let send =
+        typed_extension("envoy.filters.http.upstream_codec", "filters.http.upstream_codec.v3.UpstreamCodec", json!({}));
     let kind = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
     value["typed_extension_protocol_options"] = json!({ kind: {
         "@type": format!("type.googleapis.com/{kind}"),
         "explicit_http_config": { "http_protocol_options": {} },
-        "http_filters": [named("envoy.filters.http.aws_lambda", "filters.http.aws_lambda.v3.Config", call), send],
+        "http_filters": [typed_extension("envoy.filters.http.aws_lambda", "filters.http.aws_lambda.v3.Config", call), send],
     } });
     value
 }

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use tribune_mesh::proxy_state::*;
 
 /// Builds a filter or another named extension with a typed configuration under `envoy.extensions`.
-pub fn named(name: &str, kind: &str, mut settings: Value) -> Value {
+pub fn typed_extension(name: &str, kind: &str, mut settings: Value) -> Value {
     settings["@type"] = format!("type.googleapis.com/envoy.extensions.{kind}").into();
     json!({ "name": name, "typed_config": settings })
 }
@@ -29,7 +29,7 @@ impl Filters<'_> {
             json!({ "stat_prefix": self.prefix, "access_log": extensions::access_logs(&self.state.settings) });
         let key = if cluster.is_string() { "cluster" } else { "weighted_clusters" };
         settings[key] = cluster;
-        named("envoy.filters.network.tcp_proxy", "filters.network.tcp_proxy.v3.TcpProxy", settings)
+        typed_extension("envoy.filters.network.tcp_proxy", "filters.network.tcp_proxy.v3.TcpProxy", settings)
     }
 
     /// Builds an HTTP connection manager. `filters` run before the router, and the routes come from
@@ -38,10 +38,13 @@ impl Filters<'_> {
         if listener.protocol == Protocol::Grpc {
             let all = json!({ "stats_for_all_methods": true });
             let bridge = "filters.http.grpc_http1_bridge.v3.Config";
-            filters.insert(0, named("envoy.filters.http.grpc_stats", "filters.http.grpc_stats.v3.FilterConfig", all));
-            filters.insert(0, named("envoy.filters.http.grpc_http1_bridge", bridge, json!({})));
+            filters.insert(
+                0,
+                typed_extension("envoy.filters.http.grpc_stats", "filters.http.grpc_stats.v3.FilterConfig", all),
+            );
+            filters.insert(0, typed_extension("envoy.filters.http.grpc_http1_bridge", bridge, json!({})));
         }
-        filters.push(named("envoy.filters.http.router", "filters.http.router.v3.Router", json!({})));
+        filters.push(typed_extension("envoy.filters.http.router", "filters.http.router.v3.Router", json!({})));
         let mut settings = json!({
             "stat_prefix": self.prefix,
             "rds": { "route_config_name": route_name(listener), "config_source": secrets::ads() },
@@ -63,7 +66,7 @@ impl Filters<'_> {
         }
         mesh::remove_forged_headers(&listener.accept, &mut settings);
         let kind = "filters.network.http_connection_manager.v3.HttpConnectionManager";
-        named("envoy.filters.network.http_connection_manager", kind, settings)
+        typed_extension("envoy.filters.network.http_connection_manager", kind, settings)
     }
 }
 
@@ -77,7 +80,7 @@ pub fn route_name(listener: &Listener) -> String {
 fn per_route_config(listener: &Listener) -> Value {
     let Accept::Mesh(rules) = &listener.accept else { return json!({}) };
     let kind = "type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute";
-    json!({ "envoy.filters.http.rbac": { "@type": kind, "rbac": { "rules": rbac::of_requests(rules) } } })
+    json!({ "envoy.filters.http.rbac": { "@type": kind, "rbac": { "rules": rbac::for_requests(rules) } } })
 }
 
 /// Returns the route configuration of an HTTP listener.
@@ -121,13 +124,13 @@ fn chain(listener: &Listener, clusters: &Clusters<'_>, state: &ProxyState, datac
         (_, true) => listener.name.replace("exposed:", "exposed_path_filter_"),
         _ => names::prefix(listener, datacenter),
     };
-    let to = Filters { state, prefix: &prefix };
+    let builder = Filters { state, prefix: &prefix };
     let mut filters = Vec::new();
     if listener.max_connections > 0 {
         let settings =
             json!({ "stat_prefix": "inbound_connection_limit", "max_connections": listener.max_connections });
         let kind = "filters.network.connection_limit.v3.ConnectionLimit";
-        filters.push(named("envoy.filters.network.connection_limit", kind, settings));
+        filters.push(typed_extension("envoy.filters.network.connection_limit", kind, settings));
     }
     let mut chain = Map::new();
     let protocols = protocols(listener.protocol);
@@ -139,28 +142,28 @@ fn chain(listener: &Listener, clusters: &Clusters<'_>, state: &ProxyState, datac
     }
     if let Accept::Mesh(rules) = &listener.accept {
         let callers = if listener.protocol.is_http() { Vec::new() } else { rbac::callers(rules) };
-        let own = listener.identity.as_ref().map(|_| listener.name.as_str());
-        let mut tls = secrets::downstream_mtls(own, protocols, callers);
+        let identity_name = listener.identity.as_ref().map(|_| listener.name.as_str());
+        let mut tls = secrets::downstream_mtls(identity_name, protocols, callers);
         mesh::apply_tls_bounds(&mut tls, mesh::bounds(state, |tls| tls.incoming.as_ref()));
         chain.insert("transport_socket".to_owned(), tls);
         let handshake_timeout = seconds(listener.handshake_timeout);
         chain.insert("transport_socket_connect_timeout".to_owned(), handshake_timeout.into());
         if !listener.protocol.is_http() {
-            let settings = json!({ "stat_prefix": "connect_authz", "rules": rbac::of_connections(rules) });
-            filters.push(named("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings));
+            let settings = json!({ "stat_prefix": "connect_authz", "rules": rbac::for_connections(rules) });
+            filters.push(typed_extension("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings));
         }
     }
     if listener.protocol.is_http() {
-        let mut of_requests = Vec::new();
+        let mut http_filters = Vec::new();
         if let Accept::Mesh(rules) = &listener.accept {
-            of_requests.extend(jwt_authn::filter(rules));
+            http_filters.extend(jwt_authn::filter(rules));
             // Deny all requests until the routes, which carry the rules, have arrived.
             let deny_all = json!({ "rules": {} });
-            of_requests.push(named("envoy.filters.http.rbac", "filters.http.rbac.v3.RBAC", deny_all));
+            http_filters.push(typed_extension("envoy.filters.http.rbac", "filters.http.rbac.v3.RBAC", deny_all));
         }
-        filters.push(to.http_connection_manager(listener, of_requests));
+        filters.push(builder.http_connection_manager(listener, http_filters));
     } else if let Some(cluster) = destination(listener, clusters) {
-        filters.push(to.tcp_proxy(cluster));
+        filters.push(builder.tcp_proxy(cluster));
     }
     chain.insert("filters".to_owned(), filters.into());
     chain
@@ -185,7 +188,7 @@ fn bound_listener(name: &str, listener: &Listener, chains: &[Map<String, Value>]
 
 /// Builds the listener filter that restores the original destination of a redirected connection.
 fn original_dst_filter() -> Value {
-    named("envoy.filters.listener.original_dst", "filters.listener.original_dst.v3.OriginalDst", json!({}))
+    typed_extension("envoy.filters.listener.original_dst", "filters.listener.original_dst.v3.OriginalDst", json!({}))
 }
 
 /// Builds the transparent proxy's outbound listener, which selects a filter chain by original
@@ -201,8 +204,8 @@ fn outbound_listener(outbound: &Outbound, chains: Vec<Map<String, Value>>, state
     // Assigned because `json!` would copy them.
     value["filter_chains"] = chains.into();
     if outbound.passthrough {
-        let to = Filters { state, prefix: "upstream.original-destination" };
-        value["default_filter_chain"] = json!({ "filters": [to.tcp_proxy(names::ORIGINAL_DESTINATION.into())] });
+        let builder = Filters { state, prefix: "upstream.original-destination" };
+        value["default_filter_chain"] = json!({ "filters": [builder.tcp_proxy(names::ORIGINAL_DESTINATION.into())] });
     }
     value
 }
@@ -219,9 +222,9 @@ fn ranges(addresses: &[IpAddr]) -> Value {
 /// before it has any services.
 fn deny_all_chain() -> Map<String, Value> {
     let settings = json!({ "stat_prefix": "nobody", "rules": {} });
-    let deny = named("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings);
+    let deny = typed_extension("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings);
     let pass = json!({ "stat_prefix": "nobody", "cluster": "nobody" });
-    let pass = named("envoy.filters.network.tcp_proxy", "filters.network.tcp_proxy.v3.TcpProxy", pass);
+    let pass = typed_extension("envoy.filters.network.tcp_proxy", "filters.network.tcp_proxy.v3.TcpProxy", pass);
     Map::from_iter([("filters".to_owned(), json!([deny, pass]))])
 }
 
@@ -265,11 +268,14 @@ pub fn listeners(
             group.push(chain);
         }
     }
-    let tls_inspector =
-        named("envoy.filters.listener.tls_inspector", "filters.listener.tls_inspector.v3.TlsInspector", json!({}));
+    let tls_inspector = typed_extension(
+        "envoy.filters.listener.tls_inspector",
+        "filters.listener.tls_inspector.v3.TlsInspector",
+        json!({}),
+    );
     for listener in state.listeners.iter().filter(|listener| matches!(listener.bind, Bind::Tcp(_) | Bind::Unix(..))) {
         let name = names::listener(listener);
-        let is_public = Direction::of(listener) == Direction::Inbound;
+        let is_public = Direction::for_listener(listener) == Direction::Inbound;
         if (omits_names && listener.accept == Accept::BySni) || (omits_ports && is_public) {
             log_too_large(&name);
             continue;
@@ -277,9 +283,9 @@ pub fn listeners(
         if !is_public && !budget.may_build() {
             continue;
         }
-        if let Some(mut own) = extensions::listener_override(state, listener, protocols(listener.protocol)) {
-            own["name"] = name.clone().into();
-            emit(name, Direction::of(listener), own);
+        if let Some(mut custom) = extensions::listener_override(state, listener, protocols(listener.protocol)) {
+            custom["name"] = name.clone().into();
+            emit(name, Direction::for_listener(listener), custom);
             continue;
         }
         let value = match listener.accept {
@@ -291,7 +297,7 @@ pub fn listeners(
             }
             _ => bound_listener(&name, listener, &[chain(listener, clusters, state, datacenter)], &[]),
         };
-        emit(name, Direction::of(listener), value);
+        emit(name, Direction::for_listener(listener), value);
     }
     if let Some(outbound) = &state.outbound {
         let name = names::listener_at(names::OUTBOUND, outbound.bind);

@@ -75,7 +75,7 @@ fn adverse_alias(permission: &Permission, header: &FieldMatch) -> Option<Value> 
 
 /// Returns the RBAC rules for the headers and methods of a permission. A header that swaps `-` and
 /// `_` in its name can trigger a deny or prevent an allow, but never the reverse.
-pub fn permitted(permission: &Permission) -> Vec<Value> {
+pub fn header_rules(permission: &Permission) -> Vec<Value> {
     let is_deny = permission.action == Action::Deny;
     let rule = |header: &FieldMatch| {
         let value = if permission.match_is_adverse(header) { in_any_part(&header.value) } else { header.value.clone() };

@@ -1,6 +1,6 @@
 //! Applies the `mesh` config entry to Envoy resources (`spec/mesh.md` 2.9).
 
-use crate::listeners::named;
+use crate::listeners::typed_extension;
 use crate::secrets::parameters;
 use crate::{jwt_authn, spellings};
 use serde_json::{Value, json};
@@ -9,8 +9,8 @@ use tribune_mesh::entries::parts::TlsBounds;
 use tribune_mesh::proxy_state::{Accept, ProxyState};
 
 /// Returns the TLS settings between proxies for one direction.
-pub fn bounds(state: &ProxyState, of: fn(&MeshTls) -> Option<&TlsBounds>) -> Option<&TlsBounds> {
-    of(state.mesh.as_ref()?.tls.as_ref()?)
+pub fn bounds(state: &ProxyState, select: fn(&MeshTls) -> Option<&TlsBounds>) -> Option<&TlsBounds> {
+    select(state.mesh.as_ref()?.tls.as_ref()?)
 }
 
 /// Sets the TLS versions and cipher suites of a transport socket.
@@ -77,7 +77,7 @@ pub fn remove_forged_headers(accept: &Accept, manager: &mut Value) {
     }
     let aliases = names.into_iter().flat_map(spellings::header_aliases);
     let mutations: Vec<Value> = aliases.map(|alias| json!({ "remove": alias })).collect();
-    let extension = named(
+    let extension = typed_extension(
         "envoy.http.early_header_mutation.header_mutation",
         "http.early_header_mutation.header_mutation.v3.HeaderMutation",
         json!({ "mutations": mutations }),

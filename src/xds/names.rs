@@ -37,8 +37,8 @@ pub fn cluster(key: &str, cluster: &Cluster) -> String {
     // The SNI of an imported service is already unique.
     let service = service.split_once("?peer=").map_or(service, |(service, _)| service);
     // The SNI is `db.default.dc1.…`, or `v2.db.default.dc1.…` for a subset.
-    let is_own = sni.split('.').take(2).any(|label| label == service);
-    if is_own { sni.clone() } else { format!("{:08x}~{sni}", hash(key.as_bytes()) as u32) }
+    let names_service = sni.split('.').take(2).any(|label| label == service);
+    if names_service { sni.clone() } else { format!("{:08x}~{sni}", hash(key.as_bytes()) as u32) }
 }
 
 /// Returns the Envoy name of the cluster that routes refer to as `key`.

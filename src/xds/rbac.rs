@@ -48,8 +48,8 @@ fn covers(one: &Source, other: &Source) -> bool {
 fn policy(source: Option<&Source>, before: &[&Source], permissions: Vec<Value>) -> Value {
     let others = before.iter().filter(|other| source.is_none_or(|source| covers(source, other)));
     let others = others.map(|other| json!({ "not_id": principal(Some(other)) }));
-    let mut left: Vec<Value> = std::iter::once(principal(source)).chain(others).collect();
-    let principal_id = if left.len() == 1 { left.remove(0) } else { json!({ "and_ids": { "ids": left } }) };
+    let mut ids: Vec<Value> = std::iter::once(principal(source)).chain(others).collect();
+    let principal_id = if ids.len() == 1 { ids.remove(0) } else { json!({ "and_ids": { "ids": ids } }) };
     json!({ "permissions": permissions, "principals": [principal_id] })
 }
 
@@ -70,7 +70,7 @@ pub fn callers(rules: &Rules) -> Vec<Value> {
 }
 
 /// Builds the RBAC rules for non-HTTP connections.
-pub fn of_connections(rules: &Rules) -> Value {
+pub fn for_connections(rules: &Rules) -> Value {
     build_policies(
         rules,
         |verdict| match verdict {
@@ -93,7 +93,7 @@ fn is_valid(verdict: &Verdict) -> bool {
 
 /// Builds the RBAC rules for HTTP requests. As in the built-in proxy, an invalid rule denies all of
 /// its callers.
-pub fn of_requests(rules: &Rules) -> Value {
+pub fn for_requests(rules: &Rules) -> Value {
     build_policies(
         rules,
         |verdict| match verdict {
@@ -109,7 +109,7 @@ pub fn of_requests(rules: &Rules) -> Value {
 fn build_policies(
     rules: &Rules,
     always: impl Fn(&Verdict) -> Option<Action>,
-    some: impl Fn(&Verdict, Action) -> Vec<Value>,
+    conditional: impl Fn(&Verdict, Action) -> Vec<Value>,
 ) -> Value {
     let mut policies = Map::new();
     let mut before: Vec<&Source> = Vec::new();
@@ -120,7 +120,7 @@ fn build_policies(
         let permissions = match always(&rule.verdict) {
             Some(Action::Allow) => vec![json!({ "any": true })],
             Some(Action::Deny) => Vec::new(),
-            None => some(&rule.verdict, rules.default),
+            None => conditional(&rule.verdict, rules.default),
         };
         if !permissions.is_empty() {
             policies.insert(rule.name.clone(), policy(Some(&rule.source), &before, permissions));
@@ -147,35 +147,37 @@ fn not(rule: Value) -> Value {
 
 /// Builds the matcher for the requests that a permission applies to.
 fn requests(permission: &Permission) -> Value {
-    all(matching::path(permission).into_iter().chain(matching::permitted(permission)).collect())
+    all(matching::path(permission).into_iter().chain(matching::header_rules(permission)).collect())
 }
 
 /// Returns matchers for the requests that a verdict allows: those that match an allow and no
 /// earlier deny, and all others if the fallback allows them.
 fn permissions(verdict: &Verdict, default: Action) -> Vec<Value> {
     let none = Vec::new();
-    let (given, needed, rest): (Vec<_>, _, _) = match verdict {
+    let (ordered_permissions, required_jwt, fallback): (Vec<_>, _, _) = match verdict {
         Verdict::Always(action) => (none, None, *action),
         Verdict::Requests(permissions) => (permissions.iter().map(|one| (one, None)).collect(), None, default),
         Verdict::Jwt(rules) => {
-            let permissions = rules.permissions.iter().map(|(one, needs)| (one, needs.as_ref()));
+            let permissions = rules.permissions.iter().map(|(one, requirement)| (one, requirement.as_ref()));
             (permissions.collect(), rules.required.as_ref(), rules.fallback.unwrap_or(default))
         }
     };
-    let mut not_denied: Vec<Value> = needed.map(jwt_authn::claims_principal).into_iter().collect();
+    let mut not_denied: Vec<Value> = required_jwt.map(jwt_authn::claims_principal).into_iter().collect();
     let mut allowed = Vec::new();
-    for (permission, needs) in given {
-        let about = requests(permission);
-        let (claims_match, has_token) = (needs.map(jwt_authn::claims_principal), needs.map(jwt_authn::has_valid_token));
+    for (permission, requirement) in ordered_permissions {
+        let request_match = requests(permission);
+        let (claims_match, has_token) =
+            (requirement.map(jwt_authn::claims_principal), requirement.map(jwt_authn::has_valid_token));
         if permission.action == Action::Allow {
-            let parts = std::iter::once(about.clone()).chain(claims_match.clone()).chain(not_denied.iter().cloned());
+            let parts =
+                std::iter::once(request_match.clone()).chain(claims_match.clone()).chain(not_denied.iter().cloned());
             allowed.push(all(parts.collect()));
         }
         // A request without a required token is denied, even if a later permission would allow it.
         let denies = match (permission.action, claims_match, has_token) {
-            (Action::Deny, None, _) => Some(about),
+            (Action::Deny, None, _) => Some(request_match),
             (Action::Deny, Some(claims_match), Some(has_token)) => {
-                Some(all(vec![about, json!({ "or_rules": { "rules": [claims_match, not(has_token)] } })]))
+                Some(all(vec![request_match, json!({ "or_rules": { "rules": [claims_match, not(has_token)] } })]))
             }
             (Action::Allow, Some(_), Some(has_token)) => {
                 // Requiring a token denies requests, so it matches as broadly as a deny.
@@ -185,7 +187,7 @@ fn permissions(verdict: &Verdict, default: Action) -> Vec<Value> {
         };
         not_denied.extend(denies.map(not));
     }
-    if rest == Action::Allow {
+    if fallback == Action::Allow {
         allowed.push(all(not_denied));
     }
     allowed

@@ -43,7 +43,7 @@ impl Kind {
     }
 
     /// Returns the type for a request's type URL.
-    pub fn of_url(url: &str) -> Option<Kind> {
+    pub fn from_type_url(url: &str) -> Option<Kind> {
         let name = url.strip_prefix(encode::TYPE_PREFIX)?;
         Kind::ALL.into_iter().find(|kind| kind.message() == name)
     }
@@ -67,7 +67,7 @@ pub struct Resources([Named; Kind::ALL.len()]);
 
 impl Resources {
     /// Returns the resources of one type.
-    pub fn of(&self, kind: Kind) -> &Named {
+    pub fn by_kind(&self, kind: Kind) -> &Named {
         &self.0[kind as usize]
     }
 
@@ -110,7 +110,7 @@ struct ListenerInputs {
 }
 
 impl ListenerInputs {
-    fn of(state: &ProxyState) -> ListenerInputs {
+    fn from_state(state: &ProxyState) -> ListenerInputs {
         let named = |(key, cluster): (&String, &Arc<Cluster>)| {
             (key.clone(), names::cluster(key, cluster), cluster.balance.clone())
         };
@@ -122,7 +122,7 @@ impl ListenerInputs {
     }
 }
 
-fn encoded(kind: Kind, named: impl IntoIterator<Item = (String, Value)>, part: &mut ResourceGroup) {
+fn push_encoded(kind: Kind, named: impl IntoIterator<Item = (String, Value)>, part: &mut ResourceGroup) {
     for (name, value) in named {
         match encode::encode(kind.message(), &value) {
             Ok(body) => {
@@ -139,17 +139,17 @@ fn encoded(kind: Kind, named: impl IntoIterator<Item = (String, Value)>, part: &
 
 /// Applies extensions to resources and encodes them, along with any clusters that the extensions
 /// add.
-fn extended(
+fn push_extended(
     state: &ProxyState,
     kind: Kind,
-    side: Direction,
+    direction: Direction,
     named: impl IntoIterator<Item = (String, Value)>,
     part: &mut ResourceGroup,
 ) {
     for (name, value) in named {
-        let (value, more) = ExtensionTarget { state, kind, side, name: &name }.apply_extensions(value);
-        encoded(Kind::Cluster, more, part);
-        encoded(kind, value.map(|value| (name, value)), part);
+        let (value, more) = ExtensionTarget { state, kind, direction, name: &name }.apply_extensions(value);
+        push_encoded(Kind::Cluster, more, part);
+        push_encoded(kind, value.map(|value| (name, value)), part);
     }
 }
 
@@ -161,7 +161,7 @@ fn size(part: &ResourceGroup) -> usize {
 /// Adds a listener or route configuration if it fits the budget, and otherwise its replacement that
 /// rejects traffic. Inbound resources are not charged, so that changed intentions always reach
 /// Envoy.
-fn charged(
+fn push_within_budget(
     resource: &ExtensionTarget<'_>,
     value: Option<Value>,
     budget: &Budget,
@@ -171,35 +171,36 @@ fn charged(
     let named = |value| (resource.name.to_owned(), value);
     if let Some(value) = value {
         let mut built = ResourceGroup::new();
-        extended(resource.state, resource.kind, resource.side, [named(value)], &mut built);
-        if resource.side == Direction::Inbound || budget.charge(size(&built)) {
+        push_extended(resource.state, resource.kind, resource.direction, [named(value)], &mut built);
+        if resource.direction == Direction::Inbound || budget.charge(size(&built)) {
             // The stream still holds the previous resources, so unchanged ones share their memory.
             for (kind, name, new) in built {
-                let old = previous.of(kind).get(&name).filter(|old| **old == new).cloned();
+                let old = previous.by_kind(kind).get(&name).filter(|old| **old == new).cloned();
                 part.push((kind, name, old.unwrap_or(new)));
             }
             return;
         }
     }
-    encoded(resource.kind, resource.closed().map(named), part);
+    push_encoded(resource.kind, resource.fail_closed().map(named), part);
 }
 
 /// Encodes the Envoy clusters and endpoints of one cluster.
 fn cluster_part(state: &ProxyState, key: &str, cluster: &Cluster) -> ResourceGroup {
     let (mut clusters, endpoints) = clusters::clusters(key, cluster);
-    if let (Some(own), [(_, value)]) = (extensions::cluster_override(&state.settings, key, cluster), &mut clusters[..])
+    if let (Some(custom), [(_, value)]) =
+        (extensions::cluster_override(&state.settings, key, cluster), &mut clusters[..])
     {
-        *value = own;
+        *value = custom;
     }
     let is_local = cluster.targets.iter().all(|target| target.peer.is_none());
-    let side = if is_local { Direction::Inbound } else { Direction::Outbound };
+    let direction = if is_local { Direction::Inbound } else { Direction::Outbound };
     let bounds = mesh::bounds(state, |tls| tls.outgoing.as_ref()).filter(|_| !is_local);
     let sockets = clusters.iter_mut().filter_map(|(_, value)| value.get_mut("transport_socket"));
     sockets.for_each(|tls| mesh::apply_tls_bounds(tls, bounds));
     let mut part = ResourceGroup::new();
     let clusters = clusters.into_iter().map(|cluster| (Kind::Cluster, cluster));
     for (kind, resource) in clusters.chain(endpoints.into_iter().map(|endpoints| (Kind::Endpoints, endpoints))) {
-        extended(state, kind, side, [resource], &mut part);
+        push_extended(state, kind, direction, [resource], &mut part);
         // Each failover target is a cluster with its own copy of the settings. The caller rejects
         // this part.
         if size(&part) > MAX_ENCODED_BYTES + endpoint_allowance(cluster) {
@@ -232,11 +233,11 @@ impl Translator {
     /// Returns the resources for a state.
     pub fn translate(&mut self, state: &ProxyState) -> Resources {
         let mut resources = Resources::default();
-        let known = self.identity.as_ref().map(|(identity, _)| Arc::as_ptr(identity));
-        if known != state.identity.as_ref().map(Arc::as_ptr) {
+        let cached_identity = self.identity.as_ref().map(|(identity, _)| Arc::as_ptr(identity));
+        if cached_identity != state.identity.as_ref().map(Arc::as_ptr) {
             self.identity = state.identity.clone().map(|identity| {
                 let mut part = ResourceGroup::new();
-                encoded(Kind::Secret, secrets::secrets(None, &identity), &mut part);
+                push_encoded(Kind::Secret, secrets::secrets(None, &identity), &mut part);
                 (identity, part)
             });
         }
@@ -245,14 +246,15 @@ impl Translator {
         self.kind.clone_from(&state.kind);
         (self.settings, self.mesh) = (state.settings.clone(), state.mesh.clone());
         let rejected_clusters = self.update_clusters(state, is_same);
-        let known = self.identity.iter().map(|(_, part)| part).chain(self.clusters.values().map(|(_, part)| part));
-        known.for_each(|part| resources.add(part));
-        let inputs = ListenerInputs::of(state);
+        let cached_groups =
+            self.identity.iter().map(|(_, part)| part).chain(self.clusters.values().map(|(_, part)| part));
+        cached_groups.for_each(|part| resources.add(part));
+        let inputs = ListenerInputs::from_state(state);
         let built = match self.listener_cache.take() {
             Some((before, built)) if is_same && before == inputs => built,
-            known => {
+            cached => {
                 let mut previous = Resources::default();
-                known.iter().for_each(|(_, (part, _))| previous.add(part));
+                cached.iter().for_each(|(_, (part, _))| previous.add(part));
                 self.build_listeners(state, &previous)
             }
         };
@@ -295,21 +297,21 @@ impl Translator {
         let find = |key: &str| state.clusters.get(key).map(|cluster| &**cluster);
         let mut part = ResourceGroup::new();
         if state.outbound.is_some_and(|outbound| outbound.passthrough) {
-            encoded(Kind::Cluster, [clusters::original_destination()], &mut part);
+            push_encoded(Kind::Cluster, [clusters::original_destination()], &mut part);
         }
         for listener in &state.listeners {
             if let Accept::Mesh(rules) = &listener.accept {
                 let servers =
                     jwt_authn::providers(rules).into_values().filter_map(|provider| jwt_authn::cluster(provider));
-                encoded(Kind::Cluster, servers, &mut part);
+                push_encoded(Kind::Cluster, servers, &mut part);
             }
             if let Some(identity) = &listener.identity {
-                encoded(Kind::Secret, secrets::secrets(Some(&listener.name), identity), &mut part);
+                push_encoded(Kind::Secret, secrets::secrets(Some(&listener.name), identity), &mut part);
             }
         }
-        listeners::listeners(state, &find, &self.datacenter, &budget, |name, side, value| {
-            charged(
-                &ExtensionTarget { state, kind: Kind::Listener, side, name: &name },
+        listeners::listeners(state, &find, &self.datacenter, &budget, |name, direction, value| {
+            push_within_budget(
+                &ExtensionTarget { state, kind: Kind::Listener, direction, name: &name },
                 Some(value),
                 &budget,
                 previous,
@@ -320,11 +322,11 @@ impl Translator {
         let mut routed: Vec<_> = state.listeners.iter().filter(|listener| listener.protocol.is_http()).collect();
         routed.sort_by_key(|listener| listener.routes.len());
         for listener in routed {
-            let (name, side) = (listeners::route_name(listener), Direction::of(listener));
-            let may_build = side == Direction::Inbound || budget.may_build();
+            let (name, direction) = (listeners::route_name(listener), Direction::for_listener(listener));
+            let may_build = direction == Direction::Inbound || budget.may_build();
             let value = may_build.then(|| listeners::routes(listener, &find)).flatten().map(|(_, value)| value);
-            charged(
-                &ExtensionTarget { state, kind: Kind::Routes, side, name: &name },
+            push_within_budget(
+                &ExtensionTarget { state, kind: Kind::Routes, direction, name: &name },
                 value,
                 &budget,
                 previous,

@@ -50,7 +50,7 @@ pub type Clusters<'a> = dyn Fn(&str) -> Option<&'a Cluster> + 'a;
 
 /// Adds header modifications to an Envoy message. `kind` is the field prefix, `request` or
 /// `response`.
-fn change(into: &mut Map<String, Value>, kind: &str, changes: &HeaderChanges) {
+fn add_header_changes(into: &mut Map<String, Value>, kind: &str, changes: &HeaderChanges) {
     let option = |action: &'static str| move |(key, value): &(String, String)| json!({ "header": { "key": key, "value": value }, "append_action": action });
     let set = changes.set.iter().map(option("OVERWRITE_IF_EXISTS_OR_ADD"));
     let add = changes.add.iter().map(option("APPEND_IF_EXISTS_OR_ADD"));
@@ -63,15 +63,15 @@ fn change(into: &mut Map<String, Value>, kind: &str, changes: &HeaderChanges) {
     }
 }
 
-fn change_both(into: &mut Map<String, Value>, headers: &Headers) {
-    change(into, "request", &headers.request);
-    change(into, "response", &headers.response);
+fn add_headers(into: &mut Map<String, Value>, headers: &Headers) {
+    add_header_changes(into, "request", &headers.request);
+    add_header_changes(into, "response", &headers.response);
 }
 
 fn route(route: &Route, clusters: &Clusters<'_>) -> Value {
     let mut value = Map::new();
-    value.insert("match".to_owned(), matched(&route.matches));
-    change_both(&mut value, &route.headers);
+    value.insert("match".to_owned(), route_match(&route.matches));
+    add_headers(&mut value, &route.headers);
     let action = if route.splits.is_empty() {
         ("direct_response", json!({ "status": 503 }))
     } else {
@@ -81,7 +81,7 @@ fn route(route: &Route, clusters: &Clusters<'_>) -> Value {
     value.into()
 }
 
-fn matched(matches: &RequestMatch) -> Value {
+fn route_match(matches: &RequestMatch) -> Value {
     let (form, path) = match &matches.path {
         PathMatch::Any => ("prefix", json!("/")),
         PathMatch::Exact(path) => ("path", json!(path)),
@@ -110,7 +110,7 @@ fn route_action(route: &Route, clusters: &Clusters<'_>) -> Map<String, Value> {
                 let mut part = Map::new();
                 part.insert("name".to_owned(), name(&split.cluster).into());
                 part.insert("weight".to_owned(), split.weight.into());
-                change_both(&mut part, &split.headers);
+                add_headers(&mut part, &split.headers);
                 Value::Object(part)
             };
             let parts: Vec<Value> = splits.iter().map(part).collect();

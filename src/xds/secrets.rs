@@ -35,7 +35,7 @@ fn pair(pair: &KeyPair) -> Value {
     json!({ "certificate_chain": pem(&pair.chain), "private_key": pem(&pair.key) })
 }
 
-fn own() -> Value {
+fn leaf_secret_config() -> Value {
     json!([{ "name": LEAF, "sds_config": ads() }])
 }
 
@@ -53,7 +53,7 @@ pub fn upstream_mtls(peer: &Peer) -> Value {
             "sni": peer.sni,
             "common_tls_context": {
                 "tls_params": {},
-                "tls_certificate_sds_secret_configs": own(),
+                "tls_certificate_sds_secret_configs": leaf_secret_config(),
                 "combined_validation_context": {
                     "default_validation_context": { "match_typed_subject_alt_names": names },
                     "validation_context_sds_secret_config": { "name": ROOTS, "sds_config": ads() },
@@ -133,11 +133,11 @@ pub fn parameters(min_version: &str, max_version: &str, suites: &[String]) -> Va
 /// Builds the downstream TLS socket for clients outside the mesh, which need no certificate.
 pub fn downstream_tls(tls: &ServerTls, protocols: &[&str]) -> Value {
     let parameters = parameters(&tls.min_version, &tls.max_version, &tls.ciphers);
-    let (mut fetched, mut given) = (Vec::new(), Vec::new());
+    let (mut fetched, mut inline) = (Vec::new(), Vec::new());
     for certificate in &tls.certificates {
         match certificate {
             Certificate::Own => fetched.push(json!({ "name": LEAF, "sds_config": ads() })),
-            Certificate::Pem(certificate) => given.push(pair(certificate)),
+            Certificate::Pem(certificate) => inline.push(pair(certificate)),
             Certificate::Sds { cluster, resource } => fetched.push(json!({ "name": resource, "sds_config": {
                 "resource_api_version": "V3",
                 "api_config_source": {
@@ -151,7 +151,7 @@ pub fn downstream_tls(tls: &ServerTls, protocols: &[&str]) -> Value {
     let mut common = json!({ "tls_params": parameters, "alpn_protocols": protocols });
     // Envoy accepts either inline or SDS certificates, not both.
     let key = if fetched.is_empty() { "tls_certificates" } else { "tls_certificate_sds_secret_configs" };
-    common[key] = if fetched.is_empty() { given.into() } else { fetched.into() };
+    common[key] = if fetched.is_empty() { inline.into() } else { fetched.into() };
     json!({ "name": "tls", "typed_config": {
         "@type": self::tls("DownstreamTlsContext"), "require_client_certificate": false, "common_tls_context": common,
     } })
@@ -187,13 +187,13 @@ pub fn secrets(listener: Option<&str>, identity: &Identity) -> [(String, Value);
         "certificate_chain": { "inline_string": identity.chain },
         "private_key": { "inline_string": identity.key },
     } });
-    let trusted = json!({ "name": roots_name, "validation_context": trust(identity) });
+    let trusted = json!({ "name": roots_name, "validation_context": validation_context(identity) });
     [(leaf_name, leaf), (roots_name, trusted)]
 }
 
 /// Builds the validation context. With several trust domains, each root is trusted only for its
 /// own.
-fn trust(identity: &Identity) -> Value {
+fn validation_context(identity: &Identity) -> Value {
     let text = |roots: &Vec<String>| {
         let roots: Vec<&str> = roots.iter().map(|pem| pem.trim_end()).collect();
         json!({ "inline_string": format!("{}\n", roots.join("\n")) })

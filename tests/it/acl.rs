@@ -131,10 +131,10 @@ fn cli_manages_policies_roles_and_tokens() {
         "-var=name:api",
     ]));
     let (accessor, secret) = (label(&token, "AccessorID").to_owned(), label(&token, "SecretID").to_owned());
-    let (created, ends) = (label(&token, "Create Time"), label(&token, "Expiration Time"));
+    let (created, expires) = (label(&token, "Create Time"), label(&token, "Expiration Time"));
     let expected = format!(
         "AccessorID:       {accessor}\nSecretID:         {secret}\nDescription:      t\nLocal:            false\n\
-         Create Time:      {created}\nExpiration Time:  {ends}\nRoles:\n   {role_id} - r1\n\
+         Create Time:      {created}\nExpiration Time:  {expires}\nRoles:\n   {role_id} - r1\n\
          Node Identities:\n   n1 (Datacenter: dc1)\n\
          Templated Policies:\n   builtin/service\n      Name: api\n      Datacenters: all\n\n"
     );
@@ -145,8 +145,8 @@ fn cli_manages_policies_roles_and_tokens() {
     let text =
         format!("Permission denied: token with AccessorID '{accessor}' lacks permission 'key:write' on \"other\"");
     assert_eq!((denied.status, denied.text()), (403, text));
-    let own = agent.send_as(&secret, "GET", "/v1/acl/token/self", "").json();
-    assert_eq!((&own["AccessorID"], &own["SecretID"]), (&json!(accessor), &json!(secret)));
+    let self_token = agent.send_as(&secret, "GET", "/v1/acl/token/self", "").json();
+    assert_eq!((&self_token["AccessorID"], &self_token["SecretID"]), (&json!(accessor), &json!(secret)));
 
     let expanded = ok(&agent.cli(&["acl", "token", "read", "-expanded", "-accessor-id", &accessor]));
     for part in [
@@ -161,15 +161,19 @@ fn cli_manages_policies_roles_and_tokens() {
     let clone = ok(&agent.cli(&["acl", "token", "clone", "-accessor-id", &accessor, "-description=copy"]));
     assert_eq!(label(&clone, "Description"), "copy");
     assert_ne!(label(&clone, "SecretID"), secret);
-    let changed = ok(&agent.cli(&["acl", "token", "update", "-accessor-id", &accessor, "-append-policy-name=p1"]));
-    assert!(changed.contains(&format!("Policies:\n   {policy_id} - p1\nRoles:\n   {role_id} - r1\n")), "{changed}");
-    assert!(!changed.contains("Node Identities"), "identities that are not given are removed: {changed}");
+    let updated_token =
+        ok(&agent.cli(&["acl", "token", "update", "-accessor-id", &accessor, "-append-policy-name=p1"]));
+    assert!(
+        updated_token.contains(&format!("Policies:\n   {policy_id} - p1\nRoles:\n   {role_id} - r1\n")),
+        "{updated_token}"
+    );
+    assert!(!updated_token.contains("Node Identities"), "identities that are not given are removed: {updated_token}");
     assert_eq!(
         ok(&agent.cli(&["acl", "token", "delete", "-accessor-id", &accessor])),
         format!("Token \"{accessor}\" deleted successfully\n")
     );
-    let gone = agent.send_as(&secret, "GET", "/v1/acl/token/self", "");
-    assert_eq!((gone.status, gone.text().as_str()), (403, "ACL not found"));
+    let after_delete = agent.send_as(&secret, "GET", "/v1/acl/token/self", "");
+    assert_eq!((after_delete.status, after_delete.text().as_str()), (403, "ACL not found"));
 
     let updated = ok(&agent.cli(&[
         "acl",
@@ -421,7 +425,8 @@ fn authorize_endpoint_reports_the_callers_permissions() {
         r#"[{"Resource":"key","Segment":"a/b","Access":"read"},{"Resource":"key","Segment":"a/b","Access":"write"},{"Resource":"acl","Access":"read"}]"#,
     );
     let decisions = response.json();
-    let allowed: Vec<&Value> = decisions.as_array().expect("a list").iter().map(|one| &one["Allow"]).collect();
+    let allowed: Vec<&Value> =
+        decisions.as_array().expect("a list").iter().map(|decision| &decision["Allow"]).collect();
     assert_eq!(allowed, [&json!(true), &json!(false), &json!(false)]);
     assert_eq!(decisions[2], json!({"Resource": "acl", "Access": "read", "Allow": false}));
     assert_eq!(authorize("[]").json(), json!([]));

@@ -82,14 +82,14 @@ fn jwt_login_creates_a_token_and_logout_deletes_it() {
         "-rules",
         r#"key_prefix "deploy/" { policy = "write" }"#,
     ]));
-    let shown =
+    let rule_output =
         create_binding_rule(&agent, &["-method=ci", "-bind-name=ci-${value.user}", "-selector=value.user != eve"]);
-    let id = shown.lines().next().and_then(|line| line.strip_prefix("ID:           ")).expect("an id").to_owned();
+    let id = rule_output.lines().next().and_then(|line| line.strip_prefix("ID:           ")).expect("an id").to_owned();
     let expected = format!(
         "ID:           {id}\nAuthMethod:   ci\nDescription:  \nBindType:     service\nBindName:     ci-${{value.user}}\n\
          Selector:     value.user != eve\n\n"
     );
-    assert_eq!(shown, expected);
+    assert_eq!(rule_output, expected);
     create_binding_rule(
         &agent,
         &["-method=ci", "-bind-type=policy", "-bind-name=deploy", "-selector=release in list.groups"],
@@ -243,14 +243,14 @@ fn aws_iam_login_forwards_the_signed_request_to_sts() {
     let agent = dev().acl().start();
     let sts = serve(|req| {
         let signed = req.header("authorization");
-        let right = req.line.starts_with("POST / ")
+        let is_expected_request = req.line.starts_with("POST / ")
             && req.body == "Action=GetCallerIdentity&Version=2011-06-15"
             && req.header("host") == "sts.eu-west-1.amazonaws.com"
             && signed.starts_with("AWS4-HMAC-SHA256 Credential=AKID/")
             && signed.contains(
                 "/eu-west-1/sts/aws4_request, SignedHeaders=content-type;host;x-amz-date;x-consul-iam-serverid,",
             );
-        if !right {
+        if !is_expected_request {
             return (403, String::new());
         }
         let body = "<GetCallerIdentityResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"><GetCallerIdentityResult><Arn>arn:aws:sts::1234:assumed-role/Deployer/session</Arn><UserId>AROA:session</UserId><Account>1234</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
@@ -272,17 +272,17 @@ fn aws_iam_login_forwards_the_signed_request_to_sts() {
         "-aws-region=eu-west-1",
         "-aws-server-id-header-value=srv",
     ];
-    let with = |name: &'static str| [&[name], &aws[..]].concat();
-    let token = read_self_token(&agent, &login(&agent, "", &with("-method=aws")).expect("logged in"));
+    let args_with = |name: &'static str| [&[name], &aws[..]].concat();
+    let token = read_self_token(&agent, &login(&agent, "", &args_with("-method=aws")).expect("logged in"));
     assert_eq!(token["ServiceIdentities"], json!([{"ServiceName": "deployer-1234"}]));
-    let error = login(&agent, "", &with("-method=other")).expect_err("rejected");
+    let error = login(&agent, "", &args_with("-method=other")).expect_err("rejected");
     assert_eq!(
         error,
         "Error logging in: Unexpected response code: 500 (IAM principal arn:aws:iam::1234:role/Deployer is not trusted)\n"
     );
-    let error = login(&agent, "", &with("-method=aws")[..5]).expect_err("rejected");
+    let error = login(&agent, "", &args_with("-method=aws")[..5]).expect_err("rejected");
     assert!(error.contains("missing header \"x-consul-iam-serverid\""), "{error}");
-    let error = login(&agent, "x", &with("-method=aws")).expect_err("rejected");
+    let error = login(&agent, "x", &args_with("-method=aws")).expect_err("rejected");
     assert_eq!(error, "Cannot use '-bearer-token-file' flag with '-aws-auto-bearer-token'\n");
 }
 
@@ -350,7 +350,7 @@ fn aws_credentials_follow_the_default_provider_chain() {
     create_binding_rule(&agent, &["-method=aws", "-bind-name=${entity_name}"]);
 
     let (token, container) = (path("token"), format!("{aws}/container"));
-    let on = ("AWS_EC2_METADATA_DISABLED", "false");
+    let enable_metadata = ("AWS_EC2_METADATA_DISABLED", "false");
     let endpoint = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", aws.as_str());
     // (environment variables, expected service identity)
     let cases: [(&[(&str, &str)], &str); 5] = [
@@ -359,33 +359,38 @@ fn aws_credentials_follow_the_default_provider_chain() {
                 ("AWS_ACCESS_KEY_ID", "ENVIRONMENT"),
                 ("AWS_SECRET_ACCESS_KEY", "s3cret"),
                 ("AWS_SESSION_TOKEN", "s3ssion"),
-                on,
+                enable_metadata,
                 endpoint,
             ],
             "environment",
         ),
         (
-            &[("AWS_WEB_IDENTITY_TOKEN_FILE", &token), ("AWS_ROLE_ARN", "arn:aws:iam::1234:role/WEB"), on, endpoint],
+            &[
+                ("AWS_WEB_IDENTITY_TOKEN_FILE", &token),
+                ("AWS_ROLE_ARN", "arn:aws:iam::1234:role/WEB"),
+                enable_metadata,
+                endpoint,
+            ],
             "web",
         ),
-        (&[("AWS_PROFILE", "work"), on, endpoint], "lasting"),
+        (&[("AWS_PROFILE", "work"), enable_metadata, endpoint], "lasting"),
         (
             &[
                 ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &container),
                 ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token),
-                on,
+                enable_metadata,
                 endpoint,
             ],
             "container",
         ),
-        (&[on, endpoint], "instance"),
+        (&[enable_metadata, endpoint], "instance"),
     ];
     let (address, home_path, sink) = (agent.http_address(), path(""), path("sink"));
     let (sink_flag, endpoint_flag) = (format!("-token-sink-file={sink}"), format!("-aws-sts-endpoint={aws}"));
     let args = ["login", "-method=aws", "-aws-auto-bearer-token", &sink_flag, &endpoint_flag];
     let run = |environment: &[(&str, &str)]| {
-        let usual = [("CONSUL_HTTP_ADDR", address.as_str()), ("HOME", home_path.as_str())];
-        let environment: Vec<(&str, &str)> = environment.iter().copied().chain(usual).collect();
+        let base_environment = [("CONSUL_HTTP_ADDR", address.as_str()), ("HOME", home_path.as_str())];
+        let environment: Vec<(&str, &str)> = environment.iter().copied().chain(base_environment).collect();
         run_cli(BINARY, &args, &environment, b"")
     };
     for (environment, service) in cases {
@@ -396,7 +401,7 @@ fn aws_credentials_follow_the_default_provider_chain() {
     let error = fails(&run(&[]));
     assert!(error.starts_with("no AWS credentials\n  flags: "), "{error}");
     assert!(error.ends_with("  instance metadata: switched off by AWS_EC2_METADATA_DISABLED\n"), "{error}");
-    let error = fails(&run(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &container), on, endpoint]));
+    let error = fails(&run(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &container), enable_metadata, endpoint]));
     assert_eq!(error, "AWS credentials of the container: the endpoint returned 403\n");
     let args = ["login", "-method=aws", "-aws-auto-bearer-token", &sink_flag, "-aws-session-token=s3ssion"];
     assert_eq!(fails(&agent.cli(&args)), "Missing '-aws-access-key-id' and '-aws-secret-access-key' flags\n");

@@ -53,8 +53,8 @@ fn dump_acl_state(agent: &TestAgent) -> Value {
 }
 
 /// Deletes the objects made by [`create_acl_objects`].
-fn clear(agent: &TestAgent) {
-    for (list, id, one) in [
+fn delete_acl_objects(agent: &TestAgent) {
+    for (list, id, kind) in [
         ("tokens", "AccessorID", "token"),
         ("roles", "ID", "role"),
         ("policies", "ID", "policy"),
@@ -62,7 +62,7 @@ fn clear(agent: &TestAgent) {
     ] {
         let rows = agent.get(&format!("/v1/acl/{list}")).json();
         for row in rows.as_array().expect("a list") {
-            agent.delete(&format!("/v1/acl/{one}/{}", string_field(row, id)));
+            agent.delete(&format!("/v1/acl/{kind}/{}", string_field(row, id)));
         }
     }
 }
@@ -81,7 +81,7 @@ fn acl_state_survives_crashes_and_is_included_in_snapshots() {
     assert_eq!(rejected.status, 403, "bootstrap state is persisted: {}", rejected.text());
 
     let archive = agent.get("/v1/snapshot");
-    clear(&agent);
+    delete_acl_objects(&agent);
     assert_ne!(dump_acl_state(&agent), before);
     assert_eq!(read_key(&agent, &secret), (403, NOT_FOUND.to_owned()));
     agent.put_ok("/v1/snapshot", &archive.body);
@@ -102,15 +102,16 @@ fn acl_state_survives_crashes_and_is_included_in_snapshots() {
 fn bootstrap_reset_requires_the_leader_and_the_correct_index() {
     let mut cluster = cluster_with(3, |builder| builder.hcl(r#"acl { enabled = true default_policy = "allow" }"#));
     let first = cluster.servers[cluster.follower()].put_ok("/v1/acl/bootstrap", "").json();
-    let again = |cluster: &Cluster| cluster.servers[cluster.leader()].put("/v1/acl/bootstrap", "");
-    let denial = again(&cluster).text();
+    let bootstrap_again = |cluster: &Cluster| cluster.servers[cluster.leader()].put("/v1/acl/bootstrap", "");
+    let denial = bootstrap_again(&cluster).text();
     for server in &mut cluster.servers {
         server.kill();
     }
     cluster.servers.iter_mut().for_each(TestAgent::restart_no_wait);
     cluster.servers.iter_mut().for_each(TestAgent::wait_ready);
     let leader = cluster.leader();
-    let response = wait_for("a responsive leader", || Some(again(&cluster)).filter(|response| response.status != 500));
+    let response =
+        wait_for("a responsive leader", || Some(bootstrap_again(&cluster)).filter(|response| response.status != 500));
     assert_eq!((response.status, response.text()), (403, denial.clone()), "the same after all servers crashed");
     let index: u64 =
         denial.rsplit(' ').next().and_then(|end| end.trim_end_matches(')').parse().ok()).expect("an index");
@@ -119,7 +120,11 @@ fn bootstrap_reset_requires_the_leader_and_the_correct_index() {
         fs::write(cluster.servers[number].dir.join("data/acl-bootstrap-reset"), content).expect("the file is written");
     };
     reset((leader + 1) % 3, &index.to_string());
-    assert_eq!((again(&cluster).status, again(&cluster).text()), (403, denial.clone()), "on a follower");
+    assert_eq!(
+        (bootstrap_again(&cluster).status, bootstrap_again(&cluster).text()),
+        (403, denial.clone()),
+        "on a follower"
+    );
     for (content, status, text) in [
         ("no number", 403, denial.clone()),
         ("", 403, denial),
@@ -130,17 +135,18 @@ fn bootstrap_reset_requires_the_leader_and_the_correct_index() {
         ),
     ] {
         reset(leader, content);
-        let response = again(&cluster);
+        let response = bootstrap_again(&cluster);
         assert_eq!((response.status, response.text()), (status, text), "{content:?}");
     }
     reset(leader, &format!("{index}\n"));
     let second = cluster.servers[(leader + 2) % 3].put_ok("/v1/acl/bootstrap", "").json();
     assert_ne!(first["SecretID"], second["SecretID"]);
     for token in [&first, &second] {
-        let own = cluster.servers[leader].send_as(&string_field(token, "SecretID"), "GET", "/v1/acl/token/self", "");
-        assert_eq!(own.status, 200, "a reset keeps the earlier token");
+        let self_token =
+            cluster.servers[leader].send_as(&string_field(token, "SecretID"), "GET", "/v1/acl/token/self", "");
+        assert_eq!(self_token.status, 200, "a reset keeps the earlier token");
     }
-    assert_eq!(again(&cluster).status, 403, "once");
+    assert_eq!(bootstrap_again(&cluster).status, 403, "once");
 }
 
 #[test]
@@ -149,11 +155,11 @@ fn token_expiry_overrides_caches_and_frees_the_accessor_id() {
     let server = &cluster.servers[0];
     let long = r#"acl { token_ttl = "1h" policy_ttl = "1h" role_ttl = "1h" }"#;
     let client = cluster.client("client1").acl().hcl(long).start();
-    let created = |local: bool| {
+    let create_token = |local: bool| {
         let body = json!({"Policies": [{"Name": "global-management"}], "ExpirationTTL": "60s", "Local": local});
         server.put_ok("/v1/acl/token", body.to_string()).json()
     };
-    let tokens = [created(true), created(false)];
+    let tokens = [create_token(true), create_token(false)];
     let created_at = Instant::now();
     let secrets = tokens.each_ref().map(|token| string_field(token, "SecretID"));
     for (secret, agent) in secrets.iter().flat_map(|secret| [(secret, server), (secret, &client)]) {
@@ -167,8 +173,8 @@ fn token_expiry_overrides_caches_and_frees_the_accessor_id() {
     }
     for token in &tokens {
         let accessor = string_field(token, "AccessorID");
-        let shown = server.get(&format!("/v1/acl/token/{accessor}"));
-        assert_eq!(shown.status, 403, "{}", shown.text());
+        let read_response = server.get(&format!("/v1/acl/token/{accessor}"));
+        assert_eq!(read_response.status, 403, "{}", read_response.text());
         wait_until("the id to be free", || {
             server.put("/v1/acl/token", json!({ "AccessorID": accessor }).to_string()).status == 200
         });
@@ -244,14 +250,14 @@ fn revocation_is_immediate_on_servers_and_within_ttl_on_clients() {
         let took = since.elapsed();
         assert!(took < TTL + Duration::from_secs(3), "{what}: the client agent took {took:?}");
     };
-    for (what, take, give) in changes {
+    for (what, revoke, restore) in changes {
         wait_until("the client agent to know the token", || agent_self_status(&client, &secret) == 200);
         assert_eq!(agent_self_status(server, &secret), 200, "before {what} goes");
-        take(server, &objects);
+        revoke(server, &objects);
         let since = Instant::now();
         assert_eq!(agent_self_status(server, &secret), 403, "{what} is gone");
         assert_denied_in_time(what, since);
-        give(server, &objects);
+        restore(server, &objects);
         assert_eq!(agent_self_status(server, &secret), 200, "{what} is back");
     }
     wait_until("the client agent to know the token", || agent_self_status(&client, &secret) == 200);
@@ -265,8 +271,8 @@ fn revocation_is_immediate_on_servers_and_within_ttl_on_clients() {
 #[test]
 fn down_policy_applies_on_clients_when_servers_are_down() {
     let mut cluster = cluster_with(1, AgentBuilder::acl);
-    let (accessor, known) = cluster.servers[0].token(r#"agent_prefix "" { policy = "read" }"#);
-    let (_, unseen) = cluster.servers[0].token(r#"agent_prefix "" { policy = "read" }"#);
+    let (accessor, cached_secret) = cluster.servers[0].token(r#"agent_prefix "" { policy = "read" }"#);
+    let (_, uncached_secret) = cluster.servers[0].token(r#"agent_prefix "" { policy = "read" }"#);
     // Expected status for: a cached token, an uncached token, and the cached token on a forbidden
     // endpoint.
     let cases = [
@@ -281,18 +287,18 @@ fn down_policy_applies_on_clients_when_servers_are_down() {
         (cluster.client(policy).acl().hcl(&settings).start(), expected)
     });
     for (client, _) in &clients {
-        wait_until("the token on every client agent", || agent_self_status(client, &known) == 200);
+        wait_until("the token on every client agent", || agent_self_status(client, &cached_secret) == 200);
     }
     cluster.servers[0].kill();
     let extending = &clients[3].0;
     wait_until("the cached token to go stale", || {
-        agent_self_status(extending, &known);
+        agent_self_status(extending, &cached_secret);
         extending.log().contains("failed to refresh ACL token, using the expired cache entry")
     });
     for (client, expected) in &clients {
-        let reload = client.send_as(&known, "PUT", "/v1/agent/reload", "").status;
+        let reload = client.send_as(&cached_secret, "PUT", "/v1/agent/reload", "").status;
         assert_eq!(
-            [agent_self_status(client, &known), agent_self_status(client, &unseen), reload],
+            [agent_self_status(client, &cached_secret), agent_self_status(client, &uncached_secret), reload],
             *expected,
             "{}",
             client.name
@@ -300,20 +306,21 @@ fn down_policy_applies_on_clients_when_servers_are_down() {
     }
     cluster.servers[0].restart_member();
     for (client, _) in &clients {
-        wait_until("the servers to be reachable again", || agent_self_status(client, &unseen) == 200);
+        wait_until("the servers to be reachable again", || agent_self_status(client, &uncached_secret) == 200);
     }
     wait_until("the token to be deleted", || {
         cluster.servers[0].delete(&format!("/v1/acl/token/{accessor}")).status == 200
     });
     for (client, _) in &clients {
-        wait_until("a denial that bypasses the down policy", || agent_self_status(client, &known) == 403);
+        wait_until("a denial that bypasses the down policy", || agent_self_status(client, &cached_secret) == 403);
     }
 }
 
 #[test]
 fn persisted_agent_token_overrides_config_and_has_mode_0600() {
-    let keep = "acl { enable_token_persistence = true tokens { default = \"configured-default-token\" } }";
-    let mut agent = server().acl().file("keep.hcl", keep).start();
+    let persistence_config =
+        "acl { enable_token_persistence = true tokens { default = \"configured-default-token\" } }";
+    let mut agent = server().acl().file("keep.hcl", persistence_config).start();
     let (_, secret) = agent.token(r#"key "a" { policy = "write" }"#);
     agent.put_ok("/v1/agent/token/default", json!({ "Token": secret }).to_string());
     agent.put_ok("/v1/agent/token/agent_recovery", json!({ "Token": "set-for-an-emergency" }).to_string());
@@ -329,7 +336,7 @@ fn persisted_agent_token_overrides_config_and_has_mode_0600() {
 }
 
 /// Starts a server in the secondary datacenter, with extra settings for its `acl` block.
-fn secondary(primary: &TestAgent, acl: &str) -> TestAgent {
+fn start_secondary(primary: &TestAgent, acl: &str) -> TestAgent {
     let settings = format!(
         r#"
         datacenter = "dc2"
@@ -351,7 +358,7 @@ fn secondary(primary: &TestAgent, acl: &str) -> TestAgent {
     agent
 }
 
-fn primary() -> TestAgent {
+fn start_primary() -> TestAgent {
     let cluster = cluster_with(1, |builder| builder.acl().hcl(r#"primary_datacenter = "dc1""#));
     cluster.servers.into_iter().next().expect("one server")
 }
@@ -363,11 +370,11 @@ fn tokens() -> String {
 
 #[test]
 fn global_tokens_are_replicated_and_local_tokens_are_not() {
-    let mut near = primary();
-    let far = secondary(&near, &format!("enable_token_replication = true {}", tokens()));
-    let (accessor, global) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("the token to replicate", || read_key(&far, &global).0 == 404);
-    let local = |agent: &TestAgent| {
+    let mut primary = start_primary();
+    let secondary = start_secondary(&primary, &format!("enable_token_replication = true {}", tokens()));
+    let (accessor, global) = primary.token(r#"key "a" { policy = "read" }"#);
+    wait_until("the token to replicate", || read_key(&secondary, &global).0 == 404);
+    let create_local_token = |agent: &TestAgent| {
         let body = r#"{"Policies": [{"Name": "global-management"}], "Local": true}"#;
         // The policy has to replicate first; until then it is resolved in the primary.
         let created = wait_for("a local token", || {
@@ -376,78 +383,79 @@ fn global_tokens_are_replicated_and_local_tokens_are_not() {
         });
         string_field(&created, "SecretID")
     };
-    let (of_near, of_far) = (local(&near), local(&far));
-    let last = near.token("").1;
-    wait_until("a later token to replicate", || read_key(&far, &last).1.contains("lacks permission"));
+    let (primary_local_secret, secondary_local_secret) = (create_local_token(&primary), create_local_token(&secondary));
+    let last = primary.token("").1;
+    wait_until("a later token to replicate", || read_key(&secondary, &last).1.contains("lacks permission"));
     assert_eq!(
-        [agent_self_status(&near, &of_near), agent_self_status(&far, &of_far)],
+        [agent_self_status(&primary, &primary_local_secret), agent_self_status(&secondary, &secondary_local_secret)],
         [200, 200],
         "local tokens in their own datacenter"
     );
-    for (agent, secret) in [(&far, &of_near), (&near, &of_far)] {
+    for (agent, secret) in [(&secondary, &primary_local_secret), (&primary, &secondary_local_secret)] {
         assert_eq!(read_key(agent, secret), (403, NOT_FOUND.to_owned()), "a local token at {}", agent.name);
     }
-    let status = far.send_as(MANAGEMENT, "GET", "/v1/acl/replication", "").json();
+    let status = secondary.send_as(MANAGEMENT, "GET", "/v1/acl/replication", "").json();
     assert_eq!(
         [&status["Enabled"], &status["Running"], &status["SourceDatacenter"], &status["ReplicationType"]],
         [&json!(true), &json!(true), &json!("dc1"), &json!("tokens")]
     );
     assert!(status["ReplicatedTokenIndex"].as_u64() > Some(0), "{status}");
 
-    assert_eq!(near.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
-    wait_until("the deletion to replicate", || read_key(&far, &global) == (403, NOT_FOUND.to_owned()));
-    let (_, replicated) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("the token to replicate", || read_key(&far, &replicated).0 == 404);
-    near.kill();
-    assert_eq!(read_key(&far, &replicated).0, 404, "a replicated token works without the primary");
-    let response = far.send_as(&of_far, "PUT", "/v1/acl/token", r#"{"Local": true}"#);
+    assert_eq!(primary.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
+    wait_until("the deletion to replicate", || read_key(&secondary, &global) == (403, NOT_FOUND.to_owned()));
+    let (_, replicated) = primary.token(r#"key "a" { policy = "read" }"#);
+    wait_until("the token to replicate", || read_key(&secondary, &replicated).0 == 404);
+    primary.kill();
+    assert_eq!(read_key(&secondary, &replicated).0, 404, "a replicated token works without the primary");
+    let response = secondary.send_as(&secondary_local_secret, "PUT", "/v1/acl/token", r#"{"Local": true}"#);
     assert_eq!(response.status, 200, "local tokens can be created without the primary: {}", response.text());
 }
 
 #[test]
 fn without_replication_tokens_are_resolved_in_the_primary() {
-    let mut near = primary();
-    let far = secondary(&near, &tokens());
-    let (accessor, secret) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("the token to resolve", || read_key(&far, &secret).0 == 404);
-    let local = near.put_ok("/v1/acl/token", r#"{"Policies": [{"Name": "global-management"}], "Local": true}"#).json();
-    let rejected = read_key(&far, &string_field(&local, "SecretID"));
+    let mut primary = start_primary();
+    let secondary = start_secondary(&primary, &tokens());
+    let (accessor, secret) = primary.token(r#"key "a" { policy = "read" }"#);
+    wait_until("the token to resolve", || read_key(&secondary, &secret).0 == 404);
+    let local =
+        primary.put_ok("/v1/acl/token", r#"{"Policies": [{"Name": "global-management"}], "Local": true}"#).json();
+    let rejected = read_key(&secondary, &string_field(&local, "SecretID"));
     assert_eq!(rejected.0, 403);
     assert!(rejected.1.contains("Permission denied: This is a local token in datacenter \"dc1\""), "{}", rejected.1);
-    let rejected = far.send_as(MANAGEMENT, "PUT", "/v1/acl/token", r#"{"Local": true}"#);
+    let rejected = secondary.send_as(MANAGEMENT, "PUT", "/v1/acl/token", r#"{"Local": true}"#);
     assert_eq!((rejected.status, rejected.text().as_str()), (500, "Local tokens are disabled"));
 
-    let (_, cached) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("the token to resolve", || read_key(&far, &cached).0 == 404);
-    assert_eq!(near.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
-    wait_until("the cache entry to expire", || read_key(&far, &secret).0 == 403);
-    near.kill();
+    let (_, cached) = primary.token(r#"key "a" { policy = "read" }"#);
+    wait_until("the token to resolve", || read_key(&secondary, &cached).0 == 404);
+    assert_eq!(primary.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
+    wait_until("the cache entry to expire", || read_key(&secondary, &secret).0 == 403);
+    primary.kill();
     wait_until("the cached token to go stale", || {
-        assert_eq!(read_key(&far, &cached).0, 404, "the stale entry is used while the primary is down");
-        far.log().contains("failed to refresh ACL token, using the expired cache entry")
+        assert_eq!(read_key(&secondary, &cached).0, 404, "the stale entry is used while the primary is down");
+        secondary.log().contains("failed to refresh ACL token, using the expired cache entry")
     });
-    assert_eq!(read_key(&far, &secret).0, 403, "an uncached token is denied");
+    assert_eq!(read_key(&secondary, &secret).0, 403, "an uncached token is denied");
 }
 
 #[test]
 fn missing_replication_token_warns_and_falls_back_to_the_primary() {
-    let mut near = primary();
-    let agent = format!(r#"enable_token_replication = true tokens {{ agent = "{MANAGEMENT}" }}"#);
-    let far = secondary(&near, &agent);
-    let (_, secret) = near.token(r#"key "a" { policy = "read" }"#);
-    let (_, unused) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("the token to resolve", || read_key(&far, &secret).0 == 404);
-    assert_eq!(read_key(&far, "b0f36b8f-6a0c-4c5c-a5a7-222222222222"), (403, NOT_FOUND.to_owned()));
-    let log = far.log();
+    let mut primary = start_primary();
+    let acl_settings = format!(r#"enable_token_replication = true tokens {{ agent = "{MANAGEMENT}" }}"#);
+    let secondary = start_secondary(&primary, &acl_settings);
+    let (_, secret) = primary.token(r#"key "a" { policy = "read" }"#);
+    let (_, unused) = primary.token(r#"key "a" { policy = "read" }"#);
+    wait_until("the token to resolve", || read_key(&secondary, &secret).0 == 404);
+    assert_eq!(read_key(&secondary, "b0f36b8f-6a0c-4c5c-a5a7-222222222222"), (403, NOT_FOUND.to_owned()));
+    let log = secondary.log();
     let line = log.lines().find(|line| line.contains("No replication token")).unwrap_or_else(|| panic!("{log}"));
     assert!(line.contains("[WARN]") && line.contains("datacenter dc1") && line.contains("acl.tokens.replication"));
 
     let body = json!({ "Token": MANAGEMENT }).to_string();
-    assert_eq!(far.send_as(MANAGEMENT, "PUT", "/v1/agent/token/replication", body).status, 200);
+    assert_eq!(secondary.send_as(MANAGEMENT, "PUT", "/v1/agent/token/replication", body).status, 200);
     wait_until("token replication", || {
-        let status = far.send_as(MANAGEMENT, "GET", "/v1/acl/replication", "").json();
+        let status = secondary.send_as(MANAGEMENT, "GET", "/v1/acl/replication", "").json();
         status["ReplicatedTokenIndex"].as_u64() > Some(0)
     });
-    near.kill();
-    assert_eq!(read_key(&far, &unused).0, 404, "a replicated token works without the primary");
+    primary.kill();
+    assert_eq!(read_key(&secondary, &unused).0, 404, "a replicated token works without the primary");
 }

@@ -45,10 +45,10 @@ fn writes_and_denied_requests_are_audited() {
     let conflict = agent.put(&format!("/v1/kv/b?cas=1&acquire=x&token={token}"), "x");
     assert_eq!(conflict.status, 400);
 
-    let of_key = entries_for(&path, "/v1/kv/some/key");
-    assert_eq!(stages(&of_key), ["OperationStart", "OperationComplete"], "reads are not audited");
-    let (start, end) = (&of_key[0]["payload"], &of_key[1]["payload"]);
-    assert_eq!(of_key[0]["event_type"], "audit");
+    let key_entries = entries_for(&path, "/v1/kv/some/key");
+    assert_eq!(stages(&key_entries), ["OperationStart", "OperationComplete"], "reads are not audited");
+    let (start, end) = (&key_entries[0]["payload"], &key_entries[1]["payload"]);
+    assert_eq!(key_entries[0]["event_type"], "audit");
     assert_eq!((&start["type"], &start["version"]), (&"HTTPEvent".into(), &"1".into()));
     assert_eq!(start["request"]["operation"], "PUT");
     assert_eq!(start["request"]["user_agent"], "a test");
@@ -57,7 +57,7 @@ fn writes_and_denied_requests_are_audited() {
     let from = start["request"]["remote_addr"].as_str().expect("an address");
     assert!(from.parse::<std::net::SocketAddr>().is_ok(), "{from}");
     assert!(start["auth"]["accessor_id"].is_string());
-    assert!(of_key[0]["created_at"].as_str().is_some_and(|time| time.len() > 20 && time.contains('T')));
+    assert!(key_entries[0]["created_at"].as_str().is_some_and(|time| time.len() > 20 && time.contains('T')));
     assert_eq!((&start["id"], end["response"]["status"].as_str()), (&end["id"], Some("200")));
     assert!(end["response"].get("error").is_none());
 
@@ -207,28 +207,30 @@ fn audit_entries_identify_callers_by_accessor_id() {
         format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = {secret:?} }} }}");
     let agent =
         dev().dir(dir.path()).file("audit.hcl", &audit_config(dir.path(), "")).file("acl.hcl", &acl).no_wait().start();
-    let with = |secret: &str, method: &str, target: &str| {
+    let send_as = |secret: &str, method: &str, target: &str| {
         request(&agent.http_address(), method, target, &[("X-Consul-Token", secret)], b"x")
     };
-    let own = wait_for("the token to be known", || {
-        with(secret, "GET", "/v1/acl/token/self").ok().filter(|response| response.status == 200)
+    let self_token = wait_for("the token to be known", || {
+        send_as(secret, "GET", "/v1/acl/token/self").ok().filter(|response| response.status == 200)
     });
-    let accessor = own.json()["AccessorID"].as_str().expect("an accessor").to_owned();
+    let accessor = self_token.json()["AccessorID"].as_str().expect("an accessor").to_owned();
     let accessors = |endpoint: &str| -> Vec<(String, String)> {
         let text = |line: &Value, pointer: &str| line.pointer(pointer).and_then(Value::as_str).unwrap_or("").to_owned();
-        let of = |line: &Value| (text(line, "/payload/stage"), text(line, "/payload/auth/accessor_id"));
-        entries_for(&path, endpoint).iter().map(of).collect()
+        let stage_and_accessor = |line: &Value| (text(line, "/payload/stage"), text(line, "/payload/auth/accessor_id"));
+        entries_for(&path, endpoint).iter().map(stage_and_accessor).collect()
     };
-    let twice = |who: &str| ["OperationStart", "OperationComplete"].map(|stage| (stage.to_owned(), who.to_owned()));
+    let both_stages = |accessor_id: &str| {
+        ["OperationStart", "OperationComplete"].map(|stage| (stage.to_owned(), accessor_id.to_owned()))
+    };
 
-    wait_until("a leader", || with(secret, "PUT", "/v1/kv/mine").is_ok_and(|response| response.status == 200));
-    assert_eq!(accessors("/v1/kv/mine")[..2], twice(&accessor));
-    assert_eq!(with("", "PUT", "/v1/kv/anonymous").expect("a response").status, 403);
-    assert_eq!(accessors("/v1/kv/anonymous"), twice("00000000-0000-0000-0000-000000000002"));
+    wait_until("a leader", || send_as(secret, "PUT", "/v1/kv/mine").is_ok_and(|response| response.status == 200));
+    assert_eq!(accessors("/v1/kv/mine")[..2], both_stages(&accessor));
+    assert_eq!(send_as("", "PUT", "/v1/kv/anonymous").expect("a response").status, 403);
+    assert_eq!(accessors("/v1/kv/anonymous"), both_stages("00000000-0000-0000-0000-000000000002"));
     let unknown_secret = "00000000-1111-2222-3333-444444444444";
-    assert_eq!(with(unknown_secret, "PUT", "/v1/kv/unknown").expect("a response").status, 403);
-    assert_eq!(accessors("/v1/kv/unknown"), twice("unknown"));
-    assert_eq!(with("", "GET", "/v1/agent/self").expect("a response").status, 403);
+    assert_eq!(send_as(unknown_secret, "PUT", "/v1/kv/unknown").expect("a response").status, 403);
+    assert_eq!(accessors("/v1/kv/unknown"), both_stages("unknown"));
+    assert_eq!(send_as("", "GET", "/v1/agent/self").expect("a response").status, 403);
     let denied = [("OperationComplete".to_owned(), "00000000-0000-0000-0000-000000000002".to_owned())];
     assert_eq!(accessors("/v1/agent/self"), denied, "a denied read");
     let text = fs::read_to_string(&path).expect("a file");

@@ -25,8 +25,8 @@ fn server_config(ca: &TestCa, signer: &Signer) -> String {
     )
 }
 
-fn claims(node: &str, until: i64) -> Value {
-    json!({ "iss": "me", "aud": "cluster", "iat": now() - 10, "exp": until, "consul": { "node": node } })
+fn claims(node: &str, expiry: i64) -> Value {
+    json!({ "iss": "me", "aud": "cluster", "iat": now() - 10, "exp": expiry, "consul": { "node": node } })
 }
 
 /// Returns a client configuration with the CA, one server address and an intro token.
@@ -54,10 +54,10 @@ fn client_is_configured_by_intro_token_and_restarts_without_servers() {
     wait_until("anonymous requests to be denied", || client.send_as("", "PUT", "/v1/kv/a", "1").status == 403);
     assert_eq!(client.send_as(MANAGEMENT, "PUT", "/v1/kv/a", "1").status, 200);
     let tokens = server.get("/v1/acl/tokens").json();
-    let own =
+    let agent_token =
         tokens.as_array().expect("tokens").iter().find(|row| row["Description"] == "Auto Config Token for Node \"c1\"");
-    let own = own.expect("a token of the agent");
-    assert_eq!((&own["Local"], &own["NodeIdentities"][0]["NodeName"]), (&json!(true), &json!("c1")));
+    let agent_token = agent_token.expect("a token of the agent");
+    assert_eq!((&agent_token["Local"], &agent_token["NodeIdentities"][0]["NodeName"]), (&json!(true), &json!("c1")));
     let file = client.dir.join("data/auto-config.json");
     let persisted: Value = serde_json::from_slice(&std::fs::read(&file).expect("a file")).expect("JSON");
     assert_eq!(persisted["Config"]["NodeName"], "c1");

@@ -24,8 +24,8 @@ pub fn auto_encrypt_server_config(ca: &TestCa, dc: &str) -> String {
 }
 
 /// Returns the paths of a certificate and key in the CA's directory.
-fn files_of(ca: &TestCa, name: &str) -> CertFiles {
-    let path = |end: &str| ca.dir().join(format!("{name}{end}")).to_string_lossy().into_owned();
+fn cert_files(ca: &TestCa, name: &str) -> CertFiles {
+    let path = |suffix: &str| ca.dir().join(format!("{name}{suffix}")).to_string_lossy().into_owned();
     CertFiles { cert: path(".pem"), key: path("-key.pem") }
 }
 
@@ -39,13 +39,13 @@ pub fn auto_encrypt_client_config(ca: &TestCa) -> String {
     )
 }
 
-fn auto_encrypt_cluster(ca: &TestCa, count: usize, more: &str) -> Cluster {
-    let text = format!("{}\n{more}", auto_encrypt_server_config(ca, "dc1"));
+fn auto_encrypt_cluster(ca: &TestCa, count: usize, extra_config: &str) -> Cluster {
+    let text = format!("{}\n{extra_config}", auto_encrypt_server_config(ca, "dc1"));
     cluster_with(count, |builder| builder.file("tls.hcl", &text))
 }
 
 /// Counts the certificates that the agent has installed, according to its log.
-fn certificates(agent: &TestAgent) -> usize {
+fn installed_certificate_count(agent: &TestAgent) -> usize {
     agent.log().matches("installed a new certificate").count()
 }
 
@@ -59,9 +59,9 @@ fn client_joins_an_mtls_cluster_and_survives_server_restarts() {
     assert_eq!(client.read("a").as_deref(), Some("1"));
     assert!(!client.log().contains("no CA is configured"));
     // RPCs from a client without a certificate fail.
-    let bare =
+    let config_without_certificate =
         format!("encrypt = {KEY:?} tls {{ internal_rpc {{ ca_file = {:?} verify_outgoing = true }} }}", ca.file());
-    let other = cluster.client("c2").file("tls.hcl", &bare).start();
+    let other = cluster.client("c2").file("tls.hcl", &config_without_certificate).start();
     cluster.servers[0].wait_member("c2", "alive");
     assert_eq!(other.get("/v1/kv/a").status, 500);
     for server in &mut cluster.servers {
@@ -77,7 +77,7 @@ fn client_joins_an_mtls_cluster_and_survives_server_restarts() {
     wait_until("a response through restarted servers", || {
         client.try_get("/v1/kv/a?raw").is_some_and(|a| a.text() == "1")
     });
-    assert_eq!(certificates(&client), 1, "the certificate is still good");
+    assert_eq!(installed_certificate_count(&client), 1, "the certificate is still good");
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn client_without_a_ca_trusts_on_first_use_and_warns() {
     // From then on, the client verifies servers against the CA that it received.
     cluster.servers[0].kill();
     let other_ca = TestCa::new("other");
-    files_of(&ca, "dc1-server").replace_by(&other_ca.issue("s", &["server.dc1.consul"], Validity::Valid));
+    cert_files(&ca, "dc1-server").replace_by(&other_ca.issue("s", &["server.dc1.consul"], Validity::Valid));
     cluster.servers[0].restart_member();
     wait_until("the verification error", || {
         client
@@ -132,12 +132,12 @@ fn auto_encrypt_requires_node_write() {
     let (_, secret) =
         cluster.servers[0].token("node \"c2\" { policy = \"write\" } agent \"c2\" { policy = \"write\" }");
     let token = format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ agent = {secret:?} }} }}");
-    let named =
+    let client_named =
         |name: &str| cluster.client(name).file("tls.hcl", &format!("{}\n{token}", auto_encrypt_client_config(&ca)));
-    let client = named("c2").no_wait().start();
+    let client = client_named("c2").no_wait().start();
     wait_until("the client in the catalog", || cluster.servers[0].health_of_node("c2") == "passing");
     drop(client);
-    let other = named("c3").no_wait().start();
+    let other = client_named("c3").no_wait().start();
     wait_until("the permission error", || other.log().contains("lacks permission 'node:write' on \\\"c3\\\""));
 }
 
@@ -164,18 +164,18 @@ fn call(method: &str, fields: &[(&str, &str)]) -> Vec<u8> {
 }
 
 /// Sends `bytes` over TLS after the plaintext prefix `before`, and returns the server's response.
-fn exchange(port: &str, config: &std::sync::Arc<rustls::ClientConfig>, before: &[u8], bytes: &[u8]) -> String {
-    let mut tls = Tls::connect(config, port, "server.dc1.consul", before).expect("a handshake");
+fn exchange(address: &str, config: &std::sync::Arc<rustls::ClientConfig>, before: &[u8], bytes: &[u8]) -> String {
+    let mut tls = Tls::connect(config, address, "server.dc1.consul", before).expect("a handshake");
     tls.send(bytes).expect("sent");
     let mut read = Vec::new();
     let mut piece = [0; 16_384];
     // An unknown method closes the connection. Other calls leave it open, so stop at a known
     // ending.
-    const ENDS: [&str; 3] = ["VerifyServerHostname", "check client has same", "reserved for servers"];
+    const RESPONSE_ENDINGS: [&str; 3] = ["VerifyServerHostname", "check client has same", "reserved for servers"];
     while let Ok(length @ 1..) = tls.receive(&mut piece) {
         read.extend_from_slice(&piece[..length]);
         let text = String::from_utf8_lossy(&read);
-        if ENDS.iter().any(|end| text.contains(end)) {
+        if RESPONSE_ENDINGS.iter().any(|end| text.contains(end)) {
             break;
         }
     }
@@ -184,7 +184,7 @@ fn exchange(port: &str, config: &std::sync::Arc<rustls::ClientConfig>, before: &
 
 /// Generates a key and a CSR for `node` with these DNS names, using rcgen as an independent
 /// implementation.
-fn request_for(node: &str, dns: &[&str]) -> (String, rcgen::KeyPair) {
+fn generate_csr(node: &str, dns: &[&str]) -> (String, rcgen::KeyPair) {
     let key = rcgen::KeyPair::generate().expect("a key");
     let names: Vec<String> = dns.iter().map(|name| (*name).to_owned()).collect();
     let mut params = rcgen::CertificateParams::new(names).expect("names");
@@ -198,52 +198,56 @@ fn request_for(node: &str, dns: &[&str]) -> (String, rcgen::KeyPair) {
 fn insecure_rpc_only_signs_and_issued_certificates_cannot_join_raft() {
     let ca = TestCa::new("one");
     let cluster = auto_encrypt_cluster(&ca, 1, "");
-    let port = format!("{}:8300", cluster.servers[0].address);
+    let rpc_address = format!("{}:8300", cluster.servers[0].address);
     let anonymous = ca.client(None);
     for method in ["Status.Ping", "KVS.Get", "ConnectCA.Sign", "ConnectCA.Roots", "Catalog.Register", "Nope.Nope"] {
-        let rejection = exchange(&port, &anonymous, &[7], &call(method, &[]));
+        let rejection = exchange(&rpc_address, &anonymous, &[7], &call(method, &[]));
         assert!(rejection.contains("rpc: can't find"), "{method}: {rejection}");
     }
     let mut oversized = call("AutoEncrypt.Sign", &[]);
     oversized.pop();
     oversized.extend([0xdb, 0, 16, 0, 0]);
-    assert_eq!(exchange(&port, &anonymous, &[7], &oversized), "", "a 1 MiB request is rejected without being read");
-    let (csr, key) = request_for("c9", &["localhost"]);
+    assert_eq!(
+        exchange(&rpc_address, &anonymous, &[7], &oversized),
+        "",
+        "a 1 MiB request is rejected without being read"
+    );
+    let (csr, key) = generate_csr("c9", &["localhost"]);
     let sign = |dc: &str, csr: &str| call("AutoEncrypt.Sign", &[("Datacenter", dc), ("CSR", csr), ("Token", "")]);
-    let elsewhere = exchange(&port, &anonymous, &[7], &sign("dc2", &csr));
+    let elsewhere = exchange(&rpc_address, &anonymous, &[7], &sign("dc2", &csr));
     assert!(elsewhere.contains("mismatched datacenter (client_dc='dc2' server_dc='dc1')"), "{elsewhere}");
     for name in ["server.dc1.consul", "s1.server.dc1.consul", "*.dc1.consul"] {
-        let rejection = exchange(&port, &anonymous, &[7], &sign("dc1", &request_for("c9", &[name]).0));
+        let rejection = exchange(&rpc_address, &anonymous, &[7], &sign("dc1", &generate_csr("c9", &[name]).0));
         assert!(rejection.contains("a name reserved for servers"), "{name}: {rejection}");
     }
-    let config = exchange(&port, &anonymous, &[7], &call("AutoConfig.InitialConfiguration", &[]));
+    let config = exchange(&rpc_address, &anonymous, &[7], &call("AutoConfig.InitialConfiguration", &[]));
     assert!(!config.contains("BEGIN"), "{config}");
     // A valid request returns a certificate.
-    let reply = exchange(&port, &anonymous, &[7], &sign("dc1", &csr));
+    let reply = exchange(&rpc_address, &anonymous, &[7], &sign("dc1", &csr));
     let issued = reply.split("CertPEM").nth(1).expect("a certificate");
     let (start, end) =
         (issued.find("-----BEGIN").expect("PEM"), issued.find("-----END CERTIFICATE-----").expect("PEM"));
     let pem = format!("{}-----END CERTIFICATE-----\n", &issued[start..end]);
-    let files = files_of(&ca, "issued");
+    let files = cert_files(&ca, "issued");
     std::fs::write(&files.cert, pem).expect("a file");
     std::fs::write(&files.key, key.serialize_pem()).expect("a file");
     let holder = ca.client(Some(&files));
-    let pong = |config| -> bool {
-        let Ok(mut tls) = Tls::connect(config, &port, "server.dc1.consul", &[3]) else { return false };
+    let answers_ping = |config| -> bool {
+        let Ok(mut tls) = Tls::connect(config, &rpc_address, "server.dc1.consul", &[3]) else { return false };
         let ping = [4u8, 0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9];
         tls.send(&ping).is_ok() && tls.receive(&mut [0; 64]).is_ok_and(|length| length > 0)
     };
-    assert!(pong(&holder), "a session is served");
-    assert!(!pong(&anonymous), "a session requires the certificate");
-    let mut tls = Tls::connect(&holder, &port, "server.dc1.consul", &[3]).expect("a handshake");
+    assert!(answers_ping(&holder), "a session is served");
+    assert!(!answers_ping(&anonymous), "a session requires the certificate");
+    let mut tls = Tls::connect(&holder, &rpc_address, "server.dc1.consul", &[3]).expect("a handshake");
     tls.send(&[16, 1, 0, 1, b'x', 0, 0]).expect("sent");
     assert!(!tls.receive(&mut [0; 8]).is_ok_and(|length| length > 0), "Raft connections are rejected");
     wait_until("the rejection in the log", || {
         cluster.servers[0].log().contains("AuthorizeServerConn failed certificate validation")
     });
     // `AutoEncrypt.Sign` is not available on regular RPC connections.
-    let usual = exchange(&port, &holder, &[3], &[&[0][..], &sign("dc1", &csr)].concat());
-    assert!(usual.contains("rpc: can't find"), "{usual}");
+    let regular_reply = exchange(&rpc_address, &holder, &[3], &[&[0][..], &sign("dc1", &csr)].concat());
+    assert!(regular_reply.contains("rpc: can't find"), "{regular_reply}");
 }
 
 #[test]
@@ -275,7 +279,7 @@ fn client_rejects_a_server_signed_by_an_untrusted_ca() {
     let victim =
         member("c2").retry_join(&[address]).file("tls.hcl", &auto_encrypt_client_config(&ca)).no_wait().start();
     wait_until("the verification error", || victim.log().contains("certificate signed by unknown authority"));
-    assert_eq!(certificates(&victim), 0);
+    assert_eq!(installed_certificate_count(&victim), 0);
 }
 
 #[test]
@@ -293,7 +297,7 @@ fn certificates_are_renewed_before_expiry_without_interruption() {
         std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"))
     };
     let first = std::time::Instant::now();
-    wait_until("several renewals", || certificates(&client) > 4 && first.elapsed().as_secs() > 11);
+    wait_until("several renewals", || installed_certificate_count(&client) > 4 && first.elapsed().as_secs() > 11);
     client.write("a", "2");
     assert_eq!(waiter.join().expect("the waiter ends").text(), "2");
     // The first certificate has expired, so new connections must use the latest one.
@@ -322,21 +326,22 @@ fn a_secondary_datacenter_signs_with_an_intermediate_of_the_primary() {
     let client =
         member("c2").arg("-datacenter=dc2").retry_join(&join).file("tls.hcl", &auto_encrypt_client_config(&ca)).start();
     wait_until("the client in the catalog", || client.health_of_node("c2") == "passing");
-    let (here, there) = (first.servers[0].get("/v1/connect/ca/roots"), second.get("/v1/connect/ca/roots"));
-    assert_eq!(here.json()["ActiveRootID"], there.json()["ActiveRootID"]);
-    assert_eq!(here.json()["TrustDomain"], there.json()["TrustDomain"]);
-    assert_eq!(there.json()["Roots"][0]["IntermediateCerts"].as_array().map(Vec::len), Some(1));
+    let (primary_roots, secondary_roots) =
+        (first.servers[0].get("/v1/connect/ca/roots"), second.get("/v1/connect/ca/roots"));
+    assert_eq!(primary_roots.json()["ActiveRootID"], secondary_roots.json()["ActiveRootID"]);
+    assert_eq!(primary_roots.json()["TrustDomain"], secondary_roots.json()["TrustDomain"]);
+    assert_eq!(secondary_roots.json()["Roots"][0]["IntermediateCerts"].as_array().map(Vec::len), Some(1));
     client.write("a", "1");
 }
 
 /// Returns TLS settings in the legacy top-level syntax, which old Consul versions also accept.
 fn legacy_tls_config(ca: &TestCa, files: Option<&CertFiles>) -> String {
-    let own =
+    let cert_settings =
         files.map(|files| format!("cert_file = {:?}\nkey_file = {:?}\nverify_incoming = true", files.cert, files.key));
     format!(
         "encrypt = {KEY:?}\nca_file = {:?}\nverify_outgoing = true\nverify_server_hostname = true\n{}",
         ca.file(),
-        own.unwrap_or_default()
+        cert_settings.unwrap_or_default()
     )
 }
 

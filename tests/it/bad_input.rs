@@ -65,8 +65,9 @@ fn error_strings_in_user_input_do_not_affect_error_handling() {
         let query = json!({ "Name": "q", "Session": message, "Service": { "Service": "web" } }).to_string();
         let stored = agent.send("POST", "/v1/query", query);
         assert_eq!(stored.status, 500, "{}", stored.text());
-        let gone = json!({ "Node": "n", "ServiceID": "s", "CheckID": message, "Datacenter": message }).to_string();
-        let unknown = agent.put("/v1/catalog/deregister", gone);
+        let deregistration =
+            json!({ "Node": "n", "ServiceID": "s", "CheckID": message, "Datacenter": message }).to_string();
+        let unknown = agent.put("/v1/catalog/deregister", deregistration);
         assert_eq!((unknown.status, unknown.text().as_str()), (500, "No path to datacenter"));
         let filtered = agent.get(&format!("/v1/catalog/nodes?filter=%22{escaped}%22"));
         assert!(matches!(filtered.status, 400 | 500), "{} {}", filtered.status, filtered.text());
@@ -218,9 +219,9 @@ fn invalid_authorization_config_fails_closed_at_startup() {
             "auto_config.authorization.static.claim_assertion",
         ),
     ];
-    for (config, named) in cases {
+    for (config, expected_error) in cases {
         let mut agent = dev().file("closed.hcl", config).no_wait().start();
         assert_eq!(agent.wait_exit(), Some(1), "{config}");
-        assert!(agent.log().contains(named), "{config}: {}", agent.log());
+        assert!(agent.log().contains(expected_error), "{config}: {}", agent.log());
     }
 }

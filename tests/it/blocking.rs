@@ -7,10 +7,10 @@ use std::net::TcpStream;
 
 /// Starts a blocking query and reads its response on a thread. A few other round trips give it time
 /// to reach the server.
-fn block(agent: &TestAgent, target: &str, index: u64) -> std::thread::JoinHandle<Response> {
-    let join = if target.contains('?') { '&' } else { '?' };
+fn start_blocking_query(agent: &TestAgent, target: &str, index: u64) -> std::thread::JoinHandle<Response> {
+    let separator = if target.contains('?') { '&' } else { '?' };
     let mut stream = TcpStream::connect(agent.http_address()).expect("connected");
-    let request = format!("GET {target}{join}index={index}&wait=1m HTTP/1.1\r\nHost: x\r\n\r\n");
+    let request = format!("GET {target}{separator}index={index}&wait=1m HTTP/1.1\r\nHost: x\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("sent");
     (0..5).for_each(|_| drop(agent.get("/v1/status/leader")));
     std::thread::spawn(move || read_response(&mut BufReader::new(stream), false).expect("a response"))
@@ -55,7 +55,7 @@ fn blocking_queries_return_when_their_results_change() {
         .map(|target| {
             let index = agent.get(target).index();
             assert!(index > 0, "{target}");
-            (target, index, block(&agent, target, index))
+            (target, index, start_blocking_query(&agent, target, index))
         })
         .collect();
     assert!(waiting.iter().all(|(_, _, thread)| !thread.is_finished()), "nothing has changed");
@@ -85,8 +85,10 @@ fn blocking_queries_wait_for_missing_keys_and_services() {
     let key = agent.get("/v1/kv/later");
     assert_eq!(key.status, 404);
     let service = agent.get("/v1/health/service/later");
-    let waiting =
-        [block(&agent, "/v1/kv/later", key.index()), block(&agent, "/v1/health/service/later", service.index())];
+    let waiting = [
+        start_blocking_query(&agent, "/v1/kv/later", key.index()),
+        start_blocking_query(&agent, "/v1/health/service/later", service.index()),
+    ];
     agent.put_ok("/v1/kv/later", "here");
     agent.put_ok("/v1/agent/service/register", r#"{"Name": "later"}"#);
     for thread in waiting {
@@ -109,7 +111,7 @@ fn blocking_query_for_a_missing_node_ignores_other_nodes() {
         let target = format!("/v1/{target}");
         let response = agent.get(&target);
         assert!(response.index() > 0 && !response.text().contains("10.0.0.9"), "{target}: {}", response.text());
-        (block(&agent, &target, response.index()), target, response.index())
+        (start_blocking_query(&agent, &target, response.index()), target, response.index())
     });
     register("other");
     assert!(waiting.iter().all(|(thread, ..)| !thread.is_finished()));
@@ -130,7 +132,7 @@ fn blocking_queries_on_empty_prefixes_wake_on_sibling_changes() {
     let waiting = targets.map(|target| {
         let response = agent.get(target);
         assert_eq!(response.status, 404, "{target}");
-        (target, response.index(), block(&agent, target, response.index()))
+        (target, response.index(), start_blocking_query(&agent, target, response.index()))
     });
     agent.put_ok("/v1/kv/config/app/color", "red");
     for (target, index, thread) in waiting {
@@ -150,13 +152,23 @@ fn key_deletion_wakes_queries_and_the_index_never_decreases() {
     agent.put_ok("/v1/kv/tree/a", "1");
     agent.put_ok("/v1/kv/tree/b", "1");
     let (key, tree) = (agent.get("/v1/kv/tree/a").index(), agent.get("/v1/kv/tree/?recurse").index());
-    let waiting = [block(&agent, "/v1/kv/tree/a", key), block(&agent, "/v1/kv/tree/?recurse", tree)];
+    let waiting = [
+        start_blocking_query(&agent, "/v1/kv/tree/a", key),
+        start_blocking_query(&agent, "/v1/kv/tree/?recurse", tree),
+    ];
     agent.delete("/v1/kv/tree/a");
-    let [one, all] = waiting.map(|thread| thread.join().expect("the reader ends"));
-    assert_eq!((one.status, all.status), (404, 200));
-    assert!(one.index() > key && all.index() > tree, "{} {} {} {}", one.index(), key, all.index(), tree);
+    let [key_response, tree_response] = waiting.map(|thread| thread.join().expect("the reader ends"));
+    assert_eq!((key_response.status, tree_response.status), (404, 200));
+    assert!(
+        key_response.index() > key && tree_response.index() > tree,
+        "{} {} {} {}",
+        key_response.index(),
+        key,
+        tree_response.index(),
+        tree
+    );
     agent.delete("/v1/kv/tree/?recurse");
-    assert!(agent.get("/v1/kv/tree/?recurse").index() >= all.index());
+    assert!(agent.get("/v1/kv/tree/?recurse").index() >= tree_response.index());
 }
 
 #[test]
@@ -196,7 +208,8 @@ fn read_options_apply_to_the_response() {
 #[test]
 fn connection_is_reusable_after_blocking_queries() {
     let agent = dev().start();
-    let format_get = |target: &str, more: &str| format!("GET {target} HTTP/1.1\r\nHost: x\r\n{more}\r\n");
+    let format_get =
+        |target: &str, extra_headers: &str| format!("GET {target} HTTP/1.1\r\nHost: x\r\n{extra_headers}\r\n");
     let stream = TcpStream::connect(agent.http_address()).expect("connected");
     let mut reader = BufReader::new(stream.try_clone().expect("a second handle"));
     for round in 0..3 {
@@ -212,9 +225,9 @@ fn connection_is_reusable_after_blocking_queries() {
         (0..5).for_each(|_| drop(agent.get("/v1/kv/k")));
         (&stream).write_all(early.1.as_bytes()).expect("sent");
         agent.put_ok("/v1/kv/k", format!("after {round}"));
-        let changed = read_response(&mut reader, false).expect("the response");
-        assert_eq!((changed.status, changed.text()), (200, format!("after {round}")));
-        assert!(changed.index() > index);
+        let updated = read_response(&mut reader, false).expect("the response");
+        assert_eq!((updated.status, updated.text()), (200, format!("after {round}")));
+        assert!(updated.index() > index);
         assert_eq!(read_response(&mut reader, false).expect("the next response").json(), json!(["k"]));
     }
     let index = agent.get("/v1/kv/k").index();

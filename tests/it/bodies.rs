@@ -13,7 +13,7 @@ fn connect(agent: &TestAgent) -> TcpStream {
 }
 
 /// Encodes a request with a body of `length` bytes, optionally chunked.
-fn upload(line: &str, headers: &str, length: usize, chunked: bool) -> Vec<u8> {
+fn encode_upload(line: &str, headers: &str, length: usize, chunked: bool) -> Vec<u8> {
     let framing = if chunked { "Transfer-Encoding: chunked".to_owned() } else { format!("Content-Length: {length}") };
     let mut bytes = format!("{line} HTTP/1.1\r\nHost: x\r\n{headers}{framing}\r\n\r\n").into_bytes();
     if chunked {
@@ -30,23 +30,25 @@ fn upload(line: &str, headers: &str, length: usize, chunked: bool) -> Vec<u8> {
 fn client_that_uploads_before_reading_receives_the_rejection() {
     let limits = "limits { http_max_conns_per_client = 100 }";
     let agent = dev_with_metrics().acl().file("limits.hcl", limits).start();
-    let manager = format!("X-Consul-Token: {MANAGEMENT}\r\n");
+    let management_header = format!("X-Consul-Token: {MANAGEMENT}\r\n");
     const LARGE: usize = 8 << 20;
     let cases: [(&str, &str, bool, u16); 9] = [
-        ("PUT /v1/kv/a", &manager, false, 413),
-        ("PUT /v1/kv/a", &manager, true, 413),
-        ("PUT /v1/txn", &manager, true, 413),
-        ("PUT /v1/agent/service/register", &manager, false, 413),
+        ("PUT /v1/kv/a", &management_header, false, 413),
+        ("PUT /v1/kv/a", &management_header, true, 413),
+        ("PUT /v1/txn", &management_header, true, 413),
+        ("PUT /v1/agent/service/register", &management_header, false, 413),
         ("PUT /v1/kv/a", "", false, 413),
         ("PUT /v1/kv/a", "", true, 403),
         ("PUT /v1/snapshot", "", false, 403),
-        ("POST /v1/kv/a", &manager, false, 405),
+        ("POST /v1/kv/a", &management_header, false, 405),
         ("PUT /v1/nope", "", true, 404),
     ];
     for (line, headers, chunked, status) in cases {
         let mut stream = connect(&agent);
         let what = format!("{line}, chunked: {chunked}");
-        stream.write_all(&upload(line, headers, LARGE, chunked)).unwrap_or_else(|error| panic!("{what}: {error}"));
+        stream
+            .write_all(&encode_upload(line, headers, LARGE, chunked))
+            .unwrap_or_else(|error| panic!("{what}: {error}"));
         let mut reader = BufReader::new(&stream);
         let response = read_response(&mut reader, false).unwrap_or_else(|error| panic!("{what}: {error}"));
         assert_eq!(
@@ -76,7 +78,7 @@ fn connection_survives_a_rejection_with_a_small_unread_body() {
         ("PUT /v1//txn", false, 307),
         ("PUT /v1/kv/a", true, 200),
     ] {
-        stream.write_all(&upload(line, "", 0x10000, chunked)).expect("sent");
+        stream.write_all(&encode_upload(line, "", 0x10000, chunked)).expect("sent");
         let response = read_response(&mut reader, false).expect("a response");
         assert_eq!((response.status, response.header("connection")), (status, None), "{line}");
     }
@@ -86,7 +88,7 @@ fn connection_survives_a_rejection_with_a_small_unread_body() {
 fn in_flight_bodies_are_budgeted_and_large_ones_require_a_token() {
     let agent = dev_with_metrics().acl().file("limits.hcl", "limits { kv_max_value_size = 33554432 }").start();
     let before = agent.memory("VmRSS");
-    let half = |token: &str, number: usize| {
+    let start_partial_upload = |token: &str, number: usize| {
         let mut stream = connect(&agent);
         let head = format!(
             "PUT /v1/kv/{number} HTTP/1.1\r\nHost: x\r\nX-Consul-Token: {token}\r\nContent-Length: 33000000\r\n\r\n"
@@ -97,12 +99,12 @@ fn in_flight_bodies_are_budgeted_and_large_ones_require_a_token() {
     };
     let read_reply = |stream: &TcpStream| read_response(&mut BufReader::new(stream), false).expect("a response");
     for number in 0..10 {
-        let unknown = read_reply(&half("73e8cbc5-4ef1-4b43-a5a6-61f2d3a1d4b8", number));
+        let unknown = read_reply(&start_partial_upload("73e8cbc5-4ef1-4b43-a5a6-61f2d3a1d4b8", number));
         assert_eq!((unknown.status, unknown.text().contains("ACL not found")), (403, true), "{}", unknown.text());
     }
     assert!(agent.memory("VmRSS") < before + 50, "{} MiB after {before}", agent.memory("VmRSS"));
-    let waiting = [1, 2, 3, 4].map(|number| half(MANAGEMENT, number));
-    let rejected = read_reply(&half(MANAGEMENT, 5));
+    let waiting = [1, 2, 3, 4].map(|number| start_partial_upload(MANAGEMENT, number));
+    let rejected = read_reply(&start_partial_upload(MANAGEMENT, 5));
     assert_eq!(rejected.status, 503);
     assert_eq!(rejected.text(), "Too many request bodies in flight, please try again later");
     assert!(exceeded(&agent, "http.bodies") >= 1);
@@ -115,7 +117,7 @@ fn in_flight_bodies_are_budgeted_and_large_ones_require_a_token() {
 fn value_size_limit_applies_to_chunked_bodies() {
     let agent = dev_with_metrics().start();
     let mut stream = connect(&agent);
-    stream.write_all(&upload("PUT /v1/kv/a", "", 0x90000, true)).expect("sent");
+    stream.write_all(&encode_upload("PUT /v1/kv/a", "", 0x90000, true)).expect("sent");
     let rejected = read_response(&mut BufReader::new(&stream), false).expect("a response");
     assert_eq!(rejected.status, 413);
     assert!(rejected.text().starts_with("Request body too large, max size: 524288 bytes."), "{}", rejected.text());

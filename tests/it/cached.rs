@@ -7,7 +7,7 @@ use crate::support::*;
 const WEB: &str = r#"{"Name":"web","Port":80}"#;
 
 /// Returns `X-Cache` and whether `Age` is present.
-fn cache(response: &Response) -> (Option<&str>, bool) {
+fn cache_headers(response: &Response) -> (Option<&str>, bool) {
     (response.header("x-cache"), response.header("age").is_some())
 }
 
@@ -33,10 +33,10 @@ fn assert_cache_headers(agent: &TestAgent) {
     wait_until("web in the catalog", || agent.get("/v1/catalog/service/web").json()[0]["ServiceName"] == "web");
     for (target, cached) in ENDPOINTS {
         let plain = agent.get(target);
-        assert_eq!(cache(&plain), NONE, "{target}");
+        assert_eq!(cache_headers(&plain), NONE, "{target}");
         let responses = [(); 2].map(|()| agent.get(&format!("{target}?cached")));
         let expected = if cached { [MISS, HIT] } else { [NONE, NONE] };
-        assert_eq!(responses.each_ref().map(cache), expected, "{target}");
+        assert_eq!(responses.each_ref().map(cache_headers), expected, "{target}");
         assert_eq!(responses[1].body, plain.body, "{target}");
     }
     let conflict = agent.get("/v1/catalog/services?cached&consistent");
@@ -58,12 +58,12 @@ fn cached_reads_are_refreshed_in_the_background() {
     let agent = dev().start();
     let target = "/v1/health/service/web?cached";
     let empty = agent.get(target);
-    assert_eq!((cache(&empty), empty.text().as_str()), (MISS, "[]"));
+    assert_eq!((cache_headers(&empty), empty.text().as_str()), (MISS, "[]"));
     agent.put_ok("/v1/agent/service/register", WEB);
     wait_until("web in the cache", || {
-        let found = agent.get(target);
-        assert_eq!(cache(&found), HIT);
-        found.json()[0]["Service"]["ID"] == "web"
+        let result = agent.get(target);
+        assert_eq!(cache_headers(&result), HIT);
+        result.json()[0]["Service"]["ID"] == "web"
     });
     let index = agent.get(target).index();
     let waiter = {
@@ -82,14 +82,14 @@ fn cached_reads_are_refreshed_in_the_background() {
 fn cache_control_limits_the_age_of_unrefreshed_entries() {
     let agent = dev().start();
     let target = "/v1/catalog/datacenters?cached";
-    assert_eq!(cache(&agent.get(target)), MISS);
-    let with = |control| agent.send_with("GET", target, &[("Cache-Control", control)], "");
-    assert_eq!(cache(&with("max-age=1000")), HIT);
-    assert_eq!(cache(&with("must-revalidate")), MISS);
-    assert_eq!(cache(&with("max-age=0, stale-if-error=10")), MISS);
+    assert_eq!(cache_headers(&agent.get(target)), MISS);
+    let get_with_cache_control = |control| agent.send_with("GET", target, &[("Cache-Control", control)], "");
+    assert_eq!(cache_headers(&get_with_cache_control("max-age=1000")), HIT);
+    assert_eq!(cache_headers(&get_with_cache_control("must-revalidate")), MISS);
+    assert_eq!(cache_headers(&get_with_cache_control("max-age=0, stale-if-error=10")), MISS);
     let off = dev().file("off.hcl", "http_config { use_cache = false }").start();
     for _ in 0..2 {
-        assert_eq!(cache(&off.get(target)), NONE);
+        assert_eq!(cache_headers(&off.get(target)), NONE);
     }
 }
 
@@ -101,10 +101,10 @@ fn prepared_queries_are_cached() {
     assert_eq!(agent.send("POST", "/v1/query", query).status, 200);
     wait_until("web by query", || agent.get("/v1/query/q/execute").json()["Nodes"][0]["Service"]["ID"] == "web");
     let responses = [(); 2].map(|()| agent.get("/v1/query/q/execute?cached"));
-    assert_eq!(responses.each_ref().map(cache), [MISS, HIT]);
+    assert_eq!(responses.each_ref().map(cache_headers), [MISS, HIT]);
     assert_eq!(responses[0].json()["Nodes"], responses[1].json()["Nodes"]);
     let none = agent.get("/v1/query/none/execute?cached");
-    assert_eq!((none.status, cache(&none)), (404, NONE));
+    assert_eq!((none.status, cache_headers(&none)), (404, NONE));
 }
 
 #[test]
@@ -114,18 +114,18 @@ fn client_agent_serves_from_its_cache_during_a_server_outage() {
         cluster.client("c1").hcl("dns_config { use_cache = true }\nperformance { rpc_hold_timeout = \"1s\" }").start();
     client.wait_alive(2);
     client.put_ok("/v1/agent/service/register", WEB);
-    wait_until("web in DNS", || client.resolve("web.service.consul.").is_some_and(|found| found.len() == 1));
+    wait_until("web in DNS", || client.resolve("web.service.consul.").is_some_and(|result| result.len() == 1));
     let target = "/v1/health/service/web?cached";
     wait_until("web in the cache", || client.get(target).json()[0]["Service"]["ID"] == "web");
     cluster.servers[0].kill();
     wait_until("an age", || {
-        let found = client.get(target);
-        assert_eq!((found.status, cache(&found)), (200, HIT));
-        assert_eq!(found.json()[0]["Service"]["ID"], "web");
-        found.header("age") != Some("0")
+        let result = client.get(target);
+        assert_eq!((result.status, cache_headers(&result)), (200, HIT));
+        assert_eq!(result.json()[0]["Service"]["ID"], "web");
+        result.header("age") != Some("0")
     });
     assert_eq!(client.get("/v1/health/service/web").status, 500);
-    assert_eq!(client.resolve("web.service.consul.").map(|found| found.len()), Some(1));
+    assert_eq!(client.resolve("web.service.consul.").map(|result| result.len()), Some(1));
     cluster.servers[0].restart();
     wait_until("the cache to reconnect", || client.get(target).header("age") == Some("0"));
 }
@@ -140,7 +140,7 @@ fn cached_responses_are_not_served_to_a_deleted_token() {
     let (accessor, secret) = server.token(r#"service "web" { policy = "read" } node "n" { policy = "read" }"#);
     for agent in [server, &client] {
         let send_request = || agent.send_as(&secret, "GET", "/v1/health/service/web?cached", "");
-        assert_eq!([send_request(), send_request()].each_ref().map(cache), [MISS, HIT], "{}", agent.name);
+        assert_eq!([send_request(), send_request()].each_ref().map(cache_headers), [MISS, HIT], "{}", agent.name);
         assert!(send_request().text().contains("10.0.0.1"));
     }
     assert_eq!(server.delete(&format!("/v1/acl/token/{accessor}")).status, 200);

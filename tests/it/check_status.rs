@@ -78,7 +78,7 @@ fn privileged_agent_token_does_not_register_for_a_deleted_token() {
 
 /// Returns the file in a directory of the data directory that belongs to a check.
 #[track_caller]
-fn file_of(agent: &TestAgent, directory: &str, id: &str) -> PathBuf {
+fn check_file(agent: &TestAgent, directory: &str, id: &str) -> PathBuf {
     let paths = std::fs::read_dir(agent.dir.join("data").join(directory)).expect("a directory").flatten();
     let field = format!(r#""CheckID":"{id}""#);
     let is_wanted = |path: &PathBuf| std::fs::read_to_string(path).is_ok_and(|json| json.contains(&field));
@@ -103,11 +103,11 @@ fn corrupt_check_file_makes_only_its_service_critical() {
     agent.put_ok("/v1/agent/service/register", r#"{"Name": "api", "Port": 1, "Connect": {"SidecarService": {}}}"#);
     agent.kill();
     let sidecar_check = "service:api-sidecar-proxy:1";
-    std::fs::write(file_of(&agent, "checks", "up"), "").expect("written");
-    std::fs::write(file_of(&agent, "checks", sidecar_check), "{").expect("written");
+    std::fs::write(check_file(&agent, "checks", "up"), "").expect("written");
+    std::fs::write(check_file(&agent, "checks", sidecar_check), "{").expect("written");
     // A data directory from an older version has no owner records.
-    std::fs::remove_file(file_of(&agent, "checks/owners", sidecar_check)).expect("removed");
-    let unreadable = file_of(&agent, "checks", "db-up");
+    std::fs::remove_file(check_file(&agent, "checks/owners", sidecar_check)).expect("removed");
+    let unreadable = check_file(&agent, "checks", "db-up");
     std::fs::remove_file(&unreadable).and_then(|()| std::fs::create_dir(&unreadable)).expect("replaced");
     for _ in 0..2 {
         agent.restart();
@@ -130,7 +130,7 @@ fn corrupt_file_of_an_unknown_check_makes_the_node_critical() {
     agent.put_ok("/v1/agent/service/register", service("web", "up"));
     agent.kill();
     for directory in ["checks", "checks/owners"] {
-        std::fs::write(file_of(&agent, directory, "up"), "").expect("written");
+        std::fs::write(check_file(&agent, directory, "up"), "").expect("written");
     }
     agent.restart();
     let checks = agent.get("/v1/agent/checks").json();
@@ -145,7 +145,7 @@ fn corrupt_state_file_overrides_a_passing_initial_status() {
     let mut agent = server().hcl(r#"check { id = "disk" name = "disk" ttl = "1h" status = "passing" }"#).start();
     agent.put_ok("/v1/agent/check/fail/disk", "");
     agent.kill();
-    std::fs::write(file_of(&agent, "checks/state", "disk"), "").expect("written");
+    std::fs::write(check_file(&agent, "checks/state", "disk"), "").expect("written");
     agent.restart();
     wait_corrupt(&agent, "disk");
 }

@@ -43,13 +43,13 @@ fn wait_for_output(agent: &TestAgent, id: &str, predicate: impl Fn(&str) -> bool
 
 /// Registers checks together and waits for each one's status and output.
 #[track_caller]
-fn expect(agent: &TestAgent, cases: &[(&str, Value, &str, String)]) {
+fn assert_check_results(agent: &TestAgent, cases: &[(&str, Value, &str, String)]) {
     for (id, definition, _, _) in cases {
         register(agent, id, definition.clone());
     }
     for (id, definition, status, output) in cases {
-        let seen = wait_for_output(agent, id, |text| text == output);
-        assert_eq!(seen["Status"], *status, "{id} {definition}");
+        let state = wait_for_output(agent, id, |text| text == output);
+        assert_eq!(state["Status"], *status, "{id} {definition}");
     }
 }
 
@@ -157,7 +157,7 @@ fn network_checks_report_status_and_output() {
         ("h2ping", json!({"H2PING": health, "H2PingUseTLS": false}), "passing", "HTTP2 ping was successful".to_owned()),
         ("h2ping-closed", json!({"H2PING": closed}), "critical", format!("Failed to dial to {closed}: {dial_error}")),
     ];
-    expect(&agent, &cases);
+    assert_check_results(&agent, &cases);
     for (id, kind) in [("http", "http"), ("tcp", "tcp"), ("udp", "udp"), ("grpc", "grpc"), ("h2ping", "h2ping")] {
         assert_eq!(check(&agent, id)["Type"], kind);
     }
@@ -176,7 +176,7 @@ fn scripts_are_run_limited_and_killed() {
     slow["Timeout"] = json!("200ms");
     let mut long = shell("seq 1 9");
     long["OutputMaxSize"] = json!(4);
-    expect(
+    assert_check_results(
         &agent,
         &[
             ("zero", shell("echo ok; echo err >&2"), "passing", "ok\nerr\n".to_owned()),
@@ -227,7 +227,10 @@ fn docker_check_reports_a_missing_docker_daemon() {
          no such file or directory",
         socket.replace('/', "%2F")
     );
-    expect(&agent, &[("docker", json!({"DockerContainerID": "abc", "Args": ["true"]}), "critical", output)]);
+    assert_check_results(
+        &agent,
+        &[("docker", json!({"DockerContainerID": "abc", "Args": ["true"]}), "critical", output)],
+    );
 }
 
 #[test]
@@ -236,8 +239,8 @@ fn ttl_checks_accept_updates_and_expire() {
     register(&agent, "t", json!({"TTL": "1h"}));
     for (verb, status) in [("pass", "passing"), ("warn", "warning"), ("fail", "critical")] {
         agent.put_ok(&format!("/v1/agent/check/{verb}/t?note=a%20{verb}"), "");
-        let seen = check(&agent, "t");
-        assert_eq!((&seen["Status"], &seen["Output"]), (&json!(status), &json!(format!("a {verb}"))));
+        let state = check(&agent, "t");
+        assert_eq!((&state["Status"], &state["Output"]), (&json!(status), &json!(format!("a {verb}"))));
     }
     agent.put_ok("/v1/agent/check/update/t", json!({"Status": "passing", "Output": "x".repeat(5000)}).to_string());
     let output = format!("{} ... (captured 4096 of 5000 bytes)", "x".repeat(4096));
@@ -273,8 +276,8 @@ fn a_killed_agent_keeps_its_healthy_services_in_discovery() {
     agent.kill();
     agent.restart();
     for (service, id, output) in [("web", "active", "fine\n"), ("job", "ttl", "done"), ("new", "new", "")] {
-        let seen = check(&agent, id);
-        assert_eq!((&seen["Status"], &seen["Output"]), (&json!("passing"), &json!(output)));
+        let state = check(&agent, id);
+        assert_eq!((&state["Status"], &state["Output"]), (&json!("passing"), &json!(output)));
         let healthy = agent.get(&format!("/v1/health/service/{service}?passing")).json();
         assert_eq!(healthy.as_array().map(Vec::len), Some(1), "{service}");
     }
@@ -307,8 +310,8 @@ fn aliases_follow_a_service() {
     ] {
         agent.put_ok(&format!("/v1/agent/check/{verb}/web-ttl?note=hm"), "");
         wait_until("the alias to follow", || {
-            let seen = check(&agent, "alias");
-            seen["Status"] == status && seen["Output"] == output
+            let state = check(&agent, "alias");
+            state["Status"] == status && state["Output"] == output
         });
     }
 }
@@ -329,8 +332,8 @@ fn empty_check_field_in_a_registration_is_ignored() {
     }
     // The sidecar's default checks.
     let checks = agent.get("/v1/agent/checks").json();
-    let of: Vec<_> = checks.as_object().expect("checks").values().map(|check| &check["ServiceID"]).collect();
-    assert_eq!(of, ["web-sidecar-proxy"; 2]);
+    let service_ids: Vec<_> = checks.as_object().expect("checks").values().map(|check| &check["ServiceID"]).collect();
+    assert_eq!(service_ids, ["web-sidecar-proxy"; 2]);
 }
 
 #[test]

@@ -260,12 +260,13 @@ fn table_commands_support_json_format() {
         (&["version"], "/RPC/Default", "2"),
     ];
     for (args, pointer, expected) in cases {
-        let last: &[&str] = if args[0] == "kv" { &["-format=json", "a/b"] } else { &["-format=json"] };
-        let args = [args, last].concat();
+        let trailing_args: &[&str] = if args[0] == "kv" { &["-format=json", "a/b"] } else { &["-format=json"] };
+        let args = [args, trailing_args].concat();
         wait_until("the expected JSON value", || {
-            let found = serde_json::from_str(&stdout(&agent.cli(&args))).unwrap_or(serde_json::Value::Null);
-            let found = found.pointer(pointer).map(|found| found.as_str().map_or(found.to_string(), str::to_owned));
-            found.as_deref() == Some(expected)
+            let actual = serde_json::from_str(&stdout(&agent.cli(&args))).unwrap_or(serde_json::Value::Null);
+            let actual =
+                actual.pointer(pointer).map(|actual| actual.as_str().map_or(actual.to_string(), str::to_owned));
+            actual.as_deref() == Some(expected)
         });
     }
     assert_eq!(fails(&agent.cli(&["members", "-format=xml"]), 1), "Unknown format: xml\n");

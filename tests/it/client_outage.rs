@@ -10,7 +10,7 @@ use serde_json::json;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-const RUN: &str = "connect { enabled = true run_sidecars = true }";
+const RUN_SIDECARS: &str = "connect { enabled = true run_sidecars = true }";
 
 fn mode(path: &Path) -> u32 {
     std::fs::metadata(path).expect("a file").permissions().mode() & 0o777
@@ -50,7 +50,7 @@ fn auto_encrypt_client_starts_with_its_stored_certificate() {
 #[test]
 fn sidecars_start_from_disk_and_enforce_intentions() {
     let mut cluster = cluster_with(1, |server| server.acl().hcl("connect { enabled = true }"));
-    let mut agent = cluster.client("c1").acl().hcl(RUN).start();
+    let mut agent = cluster.client("c1").acl().hcl(RUN_SIDECARS).start();
     wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
     // An HTTP check makes a proxy wait for the config entries that may expose it.
     let check = json!({ "HTTP": format!("http://127.0.0.1:{}/", web_server("db")), "Interval": "1s" });
@@ -105,7 +105,7 @@ fn sidecars_start_from_disk_and_enforce_intentions() {
 #[test]
 fn sidecars_use_stored_certificates_while_servers_have_no_leader() {
     let mut cluster = cluster_with(2, |server| server.acl().hcl("connect { enabled = true }"));
-    let mut agent = cluster.client("c1").acl().hcl(RUN).start();
+    let mut agent = cluster.client("c1").acl().hcl(RUN_SIDECARS).start();
     wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
     set_intention(&agent, "web", "db", "allow");
     service(&agent, "db", echo_server("db")).register(&agent);
@@ -134,7 +134,7 @@ fn db_token(agent: &TestAgent) -> (String, String) {
 #[test]
 fn sidecar_fails_closed_when_its_token_is_deleted() {
     let mut cluster = cluster_with(1, |server| server.acl().hcl("connect { enabled = true }"));
-    let mut agent = cluster.client("c1").acl().hcl(RUN).start();
+    let mut agent = cluster.client("c1").acl().hcl(RUN_SIDECARS).start();
     wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
     set_intention(&agent, "web", "db", "allow");
     service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);

@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
 
 /// Returns a service with a check that passes while the agent runs.
-fn web(agent: &TestAgent) -> String {
+fn web_service(agent: &TestAgent) -> String {
     let check = format!(r#"{{"TCP":"{}","Interval":"100ms"}}"#, agent.http_address());
     format!(r#"{{"Name":"web","Port":80,"Tags":["primary"],"Check":{check}}}"#)
 }
@@ -75,8 +75,8 @@ fn a_killed_agent_is_critical_and_its_service_comes_back_with_it() {
     let mut first = cluster.start_client("c1");
     let second = cluster.start_client("c2");
     let server = &cluster.servers[cluster.follower()];
-    first.put_ok("/v1/agent/service/register", web(&first));
-    second.put_ok("/v1/agent/service/register", web(&second));
+    first.put_ok("/v1/agent/service/register", web_service(&first));
+    second.put_ok("/v1/agent/service/register", web_service(&second));
     wait_passing(&[server, &second, &first], &["c1", "c2"]);
     let both = BTreeSet::from([first.address.clone(), second.address.clone()]);
     for agent in [server, &second] {
@@ -87,9 +87,9 @@ fn a_killed_agent_is_critical_and_its_service_comes_back_with_it() {
         wait_until("a critical node", || agent.health_of_node("c1") == "critical");
     }
     wait_passing(&[server, &second], &["c2"]);
-    let one = BTreeSet::from([second.address.clone()]);
+    let only_second = BTreeSet::from([second.address.clone()]);
     for agent in [server, &second] {
-        wait_until("one in DNS", || agent.resolve("web.service.consul.").as_ref() == Some(&one));
+        wait_until("one in DNS", || agent.resolve("web.service.consul.").as_ref() == Some(&only_second));
     }
     server.wait_member("c1", "failed");
     assert_eq!(server.get("/v1/catalog/service/web").json().as_array().map(Vec::len), Some(2));
@@ -103,7 +103,7 @@ fn an_agent_that_leaves_is_gone_from_the_catalog_and_returns_with_its_services()
     let cluster = cluster(1);
     let server = &cluster.servers[0];
     let mut client = cluster.start_client("c1");
-    client.put_ok("/v1/agent/service/register", web(&client));
+    client.put_ok("/v1/agent/service/register", web_service(&client));
     wait_passing(&[server], &["c1"]);
     assert_eq!(client.cli_ok(&["leave"]), "Graceful leave complete\n");
     assert_eq!(client.wait_exit(), Some(0));
@@ -185,7 +185,7 @@ fn client_without_servers_returns_errors_and_recovers() {
     assert_eq!((response.status, response.text().trim()), (500, "No known Consul servers"));
     let rejected = client.put("/v1/kv/key", "1");
     assert_eq!((rejected.status, rejected.text().trim()), (500, "No known Consul servers"));
-    client.put_ok("/v1/agent/service/register", web(&client));
+    client.put_ok("/v1/agent/service/register", web_service(&client));
     assert!(client.get("/v1/agent/services").json()["web"].is_object());
     let mut server = server.start();
     wait_until("a passing node", || server.health_of_node("c1") == "passing");
@@ -258,7 +258,7 @@ fn duplicate_node_id_neither_steals_the_node_nor_blocks_joins() {
     let cluster = cluster(1);
     let server = &cluster.servers[0];
     let mut original = cluster.start_client("c1");
-    original.put_ok("/v1/agent/service/register", web(&original));
+    original.put_ok("/v1/agent/service/register", web_service(&original));
     wait_passing(&[server], &["c1"]);
     let id = original.get("/v1/agent/self").json()["Config"]["NodeID"].as_str().expect("an id").to_owned();
     let copy = cluster.client("copy").arg(format!("-node-id={id}")).start();
@@ -300,18 +300,18 @@ fn blocking_queries_and_watches_survive_the_loss_of_all_servers() {
     let mut cluster = cluster(1);
     cluster.servers[0].write("key", "before");
     let directory = tempfile::tempdir().expect("a directory");
-    let seen = directory.path().join("seen");
+    let watch_output = directory.path().join("seen");
     let watch = format!(
         "watches = [{{ type = \"key\" key = \"key\" args = [\"sh\", \"-c\", \"cat > {0}.new && mv {0}.new {0}\"] }}]",
-        seen.display()
+        watch_output.display()
     );
     let client = cluster.client("c1").hcl(&watch).start();
-    let value = |text: &str| {
+    let watch_saw = |text: &str| {
         use base64::Engine;
         let encoded = base64::engine::general_purpose::STANDARD.encode(text);
-        std::fs::read_to_string(&seen).is_ok_and(|seen| seen.contains(&encoded))
+        std::fs::read_to_string(&watch_output).is_ok_and(|watch_output| watch_output.contains(&encoded))
     };
-    wait_until("the first value watched", || value("before"));
+    wait_until("the first value watched", || watch_saw("before"));
     let index = client.get("/v1/kv/key").index();
     let waiter = {
         let (address, target) = (client.http_address(), format!("/v1/kv/key?raw&wait=60s&index={index}"));
@@ -324,5 +324,5 @@ fn blocking_queries_and_watches_survive_the_loss_of_all_servers() {
     cluster.servers[0].write("key", "after");
     let response = waiter.join().expect("the waiter ends");
     assert_eq!((response.status, response.text().as_str()), (200, "after"));
-    wait_until("the new value watched", || value("after"));
+    wait_until("the new value watched", || watch_saw("after"));
 }

@@ -27,7 +27,7 @@ fn three_servers_elect_a_leader_after_a_manual_join() {
     cluster.wait_alive(3);
 
     let leader = cluster.leader();
-    let ports: BTreeSet<String> = cluster.addresses().iter().map(|address| format!("{address}:8300")).collect();
+    let rpc_addresses: BTreeSet<String> = cluster.addresses().iter().map(|address| format!("{address}:8300")).collect();
     for server in &cluster.servers {
         wait_until("the same leader everywhere", || {
             server.known_leader() == Some(format!("{}:8300", cluster.servers[leader].address))
@@ -35,7 +35,7 @@ fn three_servers_elect_a_leader_after_a_manual_join() {
         let peers = server.get("/v1/status/peers").json();
         let peers: BTreeSet<String> =
             peers.as_array().expect("a list").iter().filter_map(|peer| peer.as_str().map(str::to_owned)).collect();
-        assert_eq!(peers, ports);
+        assert_eq!(peers, rpc_addresses);
     }
     for (number, server) in cluster.servers.iter().enumerate() {
         server.put_ok(&format!("/v1/kv/from/{number}"), format!("{number}"));

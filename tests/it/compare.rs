@@ -515,15 +515,15 @@ fn pair() -> Option<(TestAgent, TestAgent)> {
 }
 
 pub fn compare_requests(table: &[Request]) {
-    let Some((consul, ours)) = pair() else { return };
-    compare(&consul, &ours, table, &[]);
+    let Some((consul, tribune)) = pair() else { return };
+    compare(&consul, &tribune, table, &[]);
 }
 
-fn compare(consul: &TestAgent, ours: &TestAgent, table: &[Request], headers: &[(&str, &str)]) {
+fn compare(consul: &TestAgent, tribune: &TestAgent, table: &[Request], headers: &[(&str, &str)]) {
     let mut differences = Vec::new();
     for (method, target, body) in table {
-        let expected = shape(consul, &consul.send_with(method, target, headers, body));
-        let got = shape(ours, &ours.send_with(method, target, headers, body));
+        let expected = summarize_response(consul, &consul.send_with(method, target, headers, body));
+        let got = summarize_response(tribune, &tribune.send_with(method, target, headers, body));
         if expected != got {
             differences.push(format!("{method} {target} {body}\n  consul:  {expected}\n  tribune: {got}"));
         }
@@ -532,7 +532,7 @@ fn compare(consul: &TestAgent, ours: &TestAgent, table: &[Request], headers: &[(
 }
 
 /// Summarizes a response: status, content type, presence of an index, and the masked body.
-pub fn shape(agent: &TestAgent, response: &Response) -> String {
+pub fn summarize_response(agent: &TestAgent, response: &Response) -> String {
     let body = match serde_json::from_slice::<Value>(&response.body) {
         Ok(value) => masked(value, agent).to_string(),
         Err(_) => mask_text(&response.text(), agent),
@@ -555,21 +555,21 @@ fn masked(value: Value, agent: &TestAgent) -> Value {
         }
         Value::Object(fields) => {
             // The leader and the agent race to register the agent's own node.
-            let own = fields.get("Node").is_some_and(|node| node == "node1");
+            let is_agent_node = fields.get("Node").is_some_and(|node| node == "node1");
             // A gateway gets virtual IPs later, when it is linked to its services.
             let has_virtual = ["TaggedAddresses", "ServiceTaggedAddresses"]
                 .iter()
-                .any(|name| fields.get(*name).is_some_and(is_virtual_address));
-            let same = own || has_virtual || fields.get("CreateIndex") == fields.get("ModifyIndex");
+                .any(|name| fields.get(*name).is_some_and(has_only_virtual_ip));
+            let is_unmodified = is_agent_node || has_virtual || fields.get("CreateIndex") == fields.get("ModifyIndex");
             let retained = fields
                 .into_iter()
-                .filter(|(key, value)| !NEWER_FIELDS.contains(&key.as_str()) && !is_virtual_address(value))
+                .filter(|(key, value)| !NEWER_FIELDS.contains(&key.as_str()) && !has_only_virtual_ip(value))
                 // The kind of the service behind a gateway.
                 .filter(|(key, value)| key != "ServiceKind" || value != "service");
             let fields: Map<String, Value> = retained
                 .map(|(key, value)| match key.as_str() {
                     "CreateIndex" => (key, "#".into()),
-                    "ModifyIndex" => (key, if same { "#".into() } else { "#+".into() }),
+                    "ModifyIndex" => (key, if is_unmodified { "#".into() } else { "#+".into() }),
                     "Index" => (key, "#".into()),
                     "version" => (key, "*".into()),
                     "CreateTime" | "ExpirationTime" => (key, "TIME".into()),
@@ -592,7 +592,7 @@ fn masked(value: Value, agent: &TestAgent) -> Value {
 }
 
 /// Returns whether tagged addresses contain only the virtual IP, which Consul 1.8 lacks.
-fn is_virtual_address(value: &Value) -> bool {
+fn has_only_virtual_ip(value: &Value) -> bool {
     let is_virtual = |name: &String| name.starts_with("consul-virtual");
     value.as_object().is_some_and(|fields| !fields.is_empty() && fields.keys().all(is_virtual))
 }
@@ -637,8 +637,8 @@ fn prepared_query_responses_match_consul() {
 fn acl_responses_match_consul() {
     let Some(consul) = require_consul() else { return };
     let consul = AgentBuilder::new(&consul, true).file("acl.hcl", ACL_ON).start();
-    let ours = dev().file("acl.hcl", ACL_ON).start();
-    compare(&consul, &ours, ACL, &[("X-Consul-Token", "5b1c7e9a-0d42-4f6b-8a53-c7e1d2f3a4b5")]);
+    let tribune = dev().file("acl.hcl", ACL_ON).start();
+    compare(&consul, &tribune, ACL, &[("X-Consul-Token", "5b1c7e9a-0d42-4f6b-8a53-c7e1d2f3a4b5")]);
 }
 
 /// DNS queries to compare after [`REGISTRATIONS`] are applied. Empty non-terminals are left out
@@ -688,9 +688,9 @@ const REGISTRATIONS: &[&str] = &[
     r#"{"Node":"ext","Address":"10.0.0.9","NodeMeta":{"rack":"1"},"Service":{"Service":"named","Address":"www.example.com","Port":82}}"#,
 ];
 
-fn prepared() -> Option<[TestAgent; 2]> {
-    let (consul, ours) = pair()?;
-    let agents = [consul, ours];
+fn populated_pair() -> Option<[TestAgent; 2]> {
+    let (consul, tribune) = pair()?;
+    let agents = [consul, tribune];
     for agent in &agents {
         for body in REGISTRATIONS {
             agent.put_ok("/v1/catalog/register", body);
@@ -709,7 +709,7 @@ fn prepared() -> Option<[TestAgent; 2]> {
 
 /// Summarizes a DNS response: rcode, AA flag, the sorted answer section and the size of the
 /// authority section.
-fn dns_shape(agent: &TestAgent, name: &str, kind: RecordType) -> String {
+fn summarize_dns_response(agent: &TestAgent, name: &str, kind: RecordType) -> String {
     let mut query = Message::new(7, MessageType::Query, OpCode::Query);
     query.add_query(Query::query(Name::from_ascii(name).expect("a name"), kind));
     let bytes = agent.dns_udp(&query.to_vec().expect("a packet")).expect("a response");
@@ -729,10 +729,11 @@ fn dns_shape(agent: &TestAgent, name: &str, kind: RecordType) -> String {
 
 #[test]
 fn dns_responses_match_consul() {
-    let Some([consul, ours]) = prepared() else { return };
+    let Some([consul, tribune]) = populated_pair() else { return };
     let mut differences = Vec::new();
     for (name, kind) in DNS {
-        let (expected, got) = (dns_shape(&consul, name, *kind), dns_shape(&ours, name, *kind));
+        let (expected, got) =
+            (summarize_dns_response(&consul, name, *kind), summarize_dns_response(&tribune, name, *kind));
         if expected != got {
             differences.push(format!("{name} {kind}\n  consul:  {expected}\n  tribune: {got}"));
         }
@@ -790,10 +791,10 @@ const COMMANDS: &[&[&str]] = &[
 
 #[test]
 fn cli_output_matches_consul() {
-    let Some([consul, ours]) = prepared() else { return };
+    let Some([consul, tribune]) = populated_pair() else { return };
     let mut differences = Vec::new();
     for args in COMMANDS {
-        let [expected, got] = [&consul, &ours].map(|agent| {
+        let [expected, got] = [&consul, &tribune].map(|agent| {
             let output = agent.cli(args);
             mask_text(&format!("{:?} out: {} err: {}", output.status.code(), stdout(&output), stderr(&output)), agent)
         });

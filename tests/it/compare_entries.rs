@@ -228,8 +228,8 @@ fn masked(value: &Value, agent: &TestAgent) -> Value {
 }
 
 /// Appends the paths at which two values differ to `out`.
-fn difference(path: &str, from_consul: &Value, ours: &Value, out: &mut String) {
-    match (from_consul, ours) {
+fn difference(path: &str, from_consul: &Value, from_tribune: &Value, out: &mut String) {
+    match (from_consul, from_tribune) {
         (Value::Object(a), Value::Object(b)) => {
             for key in a.keys().chain(b.keys().filter(|key| !a.contains_key(*key))) {
                 let [a, b] = [a, b].map(|map| map.get(key).cloned().unwrap_or_else(|| json!("(nothing)")));
@@ -239,24 +239,25 @@ fn difference(path: &str, from_consul: &Value, ours: &Value, out: &mut String) {
         (Value::Array(a), Value::Array(b)) if a.len() == b.len() => {
             a.iter().zip(b).enumerate().for_each(|(at, (a, b))| difference(&format!("{path}[{at}]"), a, b, out));
         }
-        _ if from_consul == ours => {}
-        _ => out.push_str(&format!("  {path}\n    consul:  {from_consul}\n    tribune: {ours}\n")),
+        _ if from_consul == from_tribune => {}
+        _ => out.push_str(&format!("  {path}\n    consul:  {from_consul}\n    tribune: {from_tribune}\n")),
     }
 }
 
 /// Describes the differences between Consul's and Tribune's responses. An index header that only
 /// Tribune sends is allowed.
 fn compare_responses(agents: &[TestAgent; 2], responses: [Response; 2]) -> String {
-    let shown = |agent: &TestAgent, response: &Response| {
+    let summarize = |agent: &TestAgent, response: &Response| {
         let text = || Value::from(mask_text(&response.text(), agent));
         let body = serde_json::from_slice(&response.body).map_or_else(|_| text(), |body| masked(&body, agent));
         json!({"status": response.status, "type": response.header("content-type"), "body": body})
     };
     let mut out = String::new();
-    let [from_consul, ours] = &responses;
-    difference("", &shown(&agents[0], from_consul), &shown(&agents[1], ours), &mut out);
-    let [has, wants] = [ours, from_consul].map(|response| response.headers.contains_key("x-consul-index"));
-    if wants && !has { out + "  no index\n" } else { out }
+    let [from_consul, from_tribune] = &responses;
+    difference("", &summarize(&agents[0], from_consul), &summarize(&agents[1], from_tribune), &mut out);
+    let [tribune_has_index, consul_has_index] =
+        [from_tribune, from_consul].map(|response| response.headers.contains_key("x-consul-index"));
+    if consul_has_index && !tribune_has_index { out + "  no index\n" } else { out }
 }
 
 fn compare(table: &[Request]) {
@@ -325,8 +326,8 @@ fn discovery_chains_match_consul() {
             }
             for entry in entries {
                 let (kind, name) = (entry["Kind"].as_str().expect("a kind"), entry["Name"].as_str().expect("a name"));
-                let gone = agent.send("DELETE", &format!("/v1/config/{kind}/{name}"), "");
-                assert_eq!(gone.status, 200, "{}", gone.text());
+                let deletion = agent.send("DELETE", &format!("/v1/config/{kind}/{name}"), "");
+                assert_eq!(deletion.status, 200, "{}", deletion.text());
             }
             response
         });

@@ -55,7 +55,7 @@ fn agent() -> TestAgent {
 /// Retries `complete` until it returns `expected`, because on a loaded machine the agent may miss
 /// the completion timeout.
 #[track_caller]
-fn expect(expected: &[(&str, &str)], complete: impl Fn(&[&str]) -> Vec<String>) {
+fn assert_completions(expected: &[(&str, &str)], complete: impl Fn(&[&str]) -> Vec<String>) {
     let lines: Vec<&str> = expected.iter().map(|(line, _)| *line).collect();
     let candidates: Vec<&str> = expected.iter().map(|(_, found)| *found).collect();
     let mut last = Vec::new();
@@ -155,10 +155,10 @@ fn bash_completes_commands_flags_and_names_and_quotes_them() {
         ("tribune kv get plain pl", ""),
         ("tribune nosuch ", ""),
     ];
-    expect(&cases, |lines| bash(lines, &agent.http_address()));
+    assert_completions(&cases, |lines| bash(lines, &agent.http_address()));
     // An address on the command line overrides the environment.
     let line = format!("tribune kv get -http-addr={} pl", agent.http_address());
-    expect(&[(&line, "plain")], |lines| bash(lines, "127.0.0.1:1"));
+    assert_completions(&[(&line, "plain")], |lines| bash(lines, "127.0.0.1:1"));
 }
 
 /// Returns each line as an interactive zsh completes it after Tab. Keys are sent only once the line
@@ -211,7 +211,7 @@ fn zsh_completes_commands_flags_and_names_and_quotes_them() {
         ("tribune kv get plain pl", "tribune kv get plain pl"),
     ];
     let setup = format!("fpath=({} $fpath); autoload -Uz compinit; compinit -D -u", script("").display());
-    expect(&cases, |lines| zsh(&setup, lines, &agent.http_address()));
+    assert_completions(&cases, |lines| zsh(&setup, lines, &agent.http_address()));
 }
 
 #[test]
@@ -235,15 +235,15 @@ fn zsh_quotes_names_with_bashcompinit() {
     let setup = format!(
         "autoload -Uz compinit; compinit -D -u; autoload -U +X bashcompinit && bashcompinit; complete -o nospace -C {BINARY} tribune"
     );
-    expect(&cases, |lines| zsh(&setup, lines, &agent.http_address()));
+    assert_completions(&cases, |lines| zsh(&setup, lines, &agent.http_address()));
 }
 
 /// Returns fish's candidates for each line, without descriptions.
 fn fish(lines: &[&str], address: &str) -> Vec<String> {
     let mut program = format!("source {}\n", script("tribune.fish").display());
     for line in lines {
-        let found = format!("complete -C {} | string replace -r '\\t.*' ''", quoted(line));
-        program += &format!("set found ({found})\necho (string join '|' -- $found)\n");
+        let complete_command = format!("complete -C {} | string replace -r '\\t.*' ''", quoted(line));
+        program += &format!("set found ({complete_command})\necho (string join '|' -- $found)\n");
     }
     run(&["fish", "--no-config"], &program, address).lines().map(str::to_owned).collect()
 }
@@ -270,7 +270,7 @@ fn fish_completes_commands_flags_and_names_and_quotes_them() {
         ("tribune force-leave ", &agent.name),
         ("tribune kv get plain pl", ""),
     ];
-    expect(&cases, |lines| fish(lines, &agent.http_address()));
+    assert_completions(&cases, |lines| fish(lines, &agent.http_address()));
 }
 
 /// Requests candidates with the `complete -C` protocol.
@@ -282,10 +282,11 @@ fn complete(line: &str, address: &str) -> Output {
 fn completion_is_silent_without_an_agent() {
     // One listener never responds, and the other responds with garbage.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let odd = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let addresses = [silent.local_addr().expect("bound").to_string(), odd.local_addr().expect("bound").to_string()];
+    let garbage_server = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let addresses =
+        [silent.local_addr().expect("bound").to_string(), garbage_server.local_addr().expect("bound").to_string()];
     std::thread::spawn(move || {
-        while let Ok((mut client, _)) = odd.accept() {
+        while let Ok((mut client, _)) = garbage_server.accept() {
             let _ = client.read(&mut [0; 1024]);
             let _ = client.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n\xff{]x");
         }
@@ -307,11 +308,11 @@ fn completion_is_silent_without_an_agent() {
 #[test]
 fn complete_c_protocol_also_completes_names() {
     let agent = agent();
-    let found = wait_for("keys", || {
+    let candidates = wait_for("keys", || {
         let output = complete("tribune kv get app/c", &agent.http_address());
         (!output.stdout.is_empty()).then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     });
-    assert_eq!(found, "app/config/\n");
+    assert_eq!(candidates, "app/config/\n");
 }
 
 #[test]
@@ -319,11 +320,12 @@ fn generated_scripts_and_man_pages_use_the_program_name() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let consul = dir.path().join("consul");
     std::os::unix::fs::symlink(BINARY, &consul).expect("a link");
-    let generate = |what: &str| {
-        let to = dir.path().join(what);
-        let output = Command::new(&consul).args(["generate", what]).arg(&to).output().expect("the command starts");
+    let generate = |artifact: &str| {
+        let output_dir = dir.path().join(artifact);
+        let output =
+            Command::new(&consul).args(["generate", artifact]).arg(&output_dir).output().expect("the command starts");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let mut names: Vec<String> = std::fs::read_dir(to)
+        let mut names: Vec<String> = std::fs::read_dir(output_dir)
             .expect("a directory")
             .map(|entry| entry.expect("an entry").file_name().into_string().expect("a string"))
             .collect();

@@ -29,8 +29,8 @@ fn validate(name: &str, text: &str) -> (Option<i32>, String, String) {
     let path = dir.path().join(name);
     fs::write(&path, text).expect("written");
     let output = run_cli(BINARY, &["validate", &path.display().to_string()], &[], b"");
-    let short = |text: String| text.replace(&format!("{}/", dir.path().display()), "");
-    (output.status.code(), short(stdout(&output)), short(stderr(&output)))
+    let strip_dir = |text: String| text.replace(&format!("{}/", dir.path().display()), "");
+    (output.status.code(), strip_dir(stdout(&output)), strip_dir(stderr(&output)))
 }
 
 /// Runs an agent that is expected to fail at startup.
@@ -68,9 +68,9 @@ fn the_sample_file_runs_with_loopback_addresses() {
         .file("consul.hcl", &text)
         .file("web.json", r#"{"services": [{"name": "web", "port": 80}]}"#)
         .start();
-    let own = agent.get("/v1/agent/self").json();
-    assert_eq!(own["Config"]["Datacenter"], "beijing-c");
-    assert_eq!(own["Config"]["NodeName"], "node1");
+    let agent_self = agent.get("/v1/agent/self").json();
+    assert_eq!(agent_self["Config"]["Datacenter"], "beijing-c");
+    assert_eq!(agent_self["Config"]["NodeName"], "node1");
     wait_until("the service of the file", || agent.get("/v1/catalog/service/web").text().contains("\"web\""));
     wait_until("the log file", || Path::new(&path_of("logs/consul.log")).exists());
 }
@@ -276,14 +276,15 @@ fn validate_finds_startup_errors_with_their_location() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let data = dir.path().join("data").display().to_string();
         let address = unique_address();
-        let whole = format!("data_dir = {data:?}\nbind_addr = \"{address}\" client_addr = \"{address}\"\n{text}\n");
-        let (code, out, err) = validate("a.hcl", &whole);
+        let full_config =
+            format!("data_dir = {data:?}\nbind_addr = \"{address}\" client_addr = \"{address}\"\n{text}\n");
+        let (code, out, err) = validate("a.hcl", &full_config);
         assert_eq!((code, out.as_str()), (Some(1), ""), "{text}: {err}");
         let expected = format!("Config validation failed: a.hcl:{line}: {beginning}");
         assert!(err.starts_with(&expected), "{text}: {err}");
         // Startup fails with the same message.
         let file = dir.path().join("a.hcl");
-        fs::write(&file, &whole).expect("written");
+        fs::write(&file, &full_config).expect("written");
         let output = run_failing_agent(&["-server", "-bootstrap", &format!("-config-file={}", file.display())]);
         let printed = stdout(&output) + &stderr(&output);
         assert_eq!(output.status.code(), Some(1), "{text}: {printed}");

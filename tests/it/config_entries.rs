@@ -6,7 +6,7 @@ use crate::support::*;
 use serde_json::{Value, json};
 
 /// Starts an agent and waits for its CA, which discovery chains and intentions need.
-fn ready(agent: AgentBuilder) -> TestAgent {
+fn start_with_ca(agent: AgentBuilder) -> TestAgent {
     let agent = agent.start();
     wait_until("the CA", || {
         agent.try_get_json("/v1/connect/ca/roots")["ActiveRootID"].as_str().is_some_and(|id| !id.is_empty())
@@ -25,15 +25,15 @@ fn entries_are_written_read_listed_and_deleted_by_command() {
     std::fs::write(&file, "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http\"\n").expect("written");
     let file = file.to_str().expect("a path");
     assert_eq!(agent.cli_ok(&["config", "write", file]), "Config entry written: service-defaults/web\n");
-    let shown = agent.cli_ok(&["config", "read", "-kind=service-defaults", "-name=web"]);
+    let entry_json = agent.cli_ok(&["config", "read", "-kind=service-defaults", "-name=web"]);
     assert!(
-        shown.starts_with(
+        entry_json.starts_with(
             "{\n    \"Kind\": \"service-defaults\",\n    \"Name\": \"web\",\n    \"Protocol\": \"http\",\n"
         ),
-        "{shown}"
+        "{entry_json}"
     );
     assert_eq!(agent.cli_ok(&["config", "list", "-kind=service-defaults"]), "web\n");
-    let stored: Value = serde_json::from_str(&shown).expect("JSON");
+    let stored: Value = serde_json::from_str(&entry_json).expect("JSON");
     let index = format!("-modify-index={}", stored["ModifyIndex"]);
 
     std::fs::write(file, "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http2\"\n").expect("written");
@@ -53,15 +53,15 @@ fn entries_are_written_read_listed_and_deleted_by_command() {
         (Some(1), "Config entry not deleted: service-defaults/web\n".into())
     );
     assert_eq!(agent.cli_ok(&["config", "delete", "-filename", file]), "Config entry deleted: service-defaults/web\n");
-    let gone = agent.cli(&["config", "read", "-kind=service-defaults", "-name=web"]);
+    let result = agent.cli(&["config", "read", "-kind=service-defaults", "-name=web"]);
     let text = "Error reading config entry service-defaults/web: Unexpected response code: 404 (Config entry not found for \
                 \"service-defaults\" / \"web\")\n";
-    assert_eq!((gone.status.code(), stderr(&gone)), (Some(1), text.into()));
+    assert_eq!((result.status.code(), stderr(&result)), (Some(1), text.into()));
 }
 
 #[test]
 fn every_config_entry_kind_round_trips() {
-    let (agent, ca) = (ready(dev()), TestCa::new("public"));
+    let (agent, ca) = (start_with_ca(dev()), TestCa::new("public"));
     let files = ca.issue("own", &["www.example.com"], Validity::Valid);
     let text = |path: &str| std::fs::read_to_string(path).expect("a file");
     let parents = json!([{ "Kind": "api-gateway", "Name": "g" }]);
@@ -83,9 +83,9 @@ fn every_config_entry_kind_round_trips() {
         json!({ "Kind": "tcp-route", "Name": "r", "Services": [{ "Name": "db" }], "Parents": parents }),
         json!({ "Kind": "jwt-provider", "Name": "okta", "JSONWebKeySet": { "Remote": { "URI": "https://example.com/keys" } } }),
     ];
-    let word = |entry: &Value, field: &str| entry[field].as_str().unwrap_or("mesh").to_owned();
+    let field_or_mesh = |entry: &Value, field: &str| entry[field].as_str().unwrap_or("mesh").to_owned();
     for example in &examples {
-        let (kind, name) = (word(example, "Kind"), word(example, "Name"));
+        let (kind, name) = (field_or_mesh(example, "Kind"), field_or_mesh(example, "Name"));
         let (kind_flag, name_flag) = (format!("-kind={kind}"), format!("-name={name}"));
         let write = |text: &[u8]| {
             let output = agent.cli_with_stdin(&["config", "write", "-"], text);
@@ -104,7 +104,7 @@ fn every_config_entry_kind_round_trips() {
         assert_eq!(content(&read()), content(&first), "{kind}");
     }
     // `bound-api-gateway` is not user-writable, and `sameness-group` is Enterprise-only.
-    let mut kinds: Vec<String> = examples.iter().map(|example| word(example, "Kind")).collect();
+    let mut kinds: Vec<String> = examples.iter().map(|example| field_or_mesh(example, "Kind")).collect();
     kinds.extend(["bound-api-gateway", "sameness-group"].map(str::to_owned));
     let reported = stderr(&agent.cli(&["config", "list"]));
     let reported = reported.strip_prefix("Must specify the -kind parameter\nValid kinds are ").expect("the kinds");
@@ -116,7 +116,7 @@ fn every_config_entry_kind_round_trips() {
 
 #[test]
 fn unusual_and_missing_entry_names_are_handled() {
-    let agent = ready(dev());
+    let agent = start_with_ca(dev());
     for name in [".", "..", "a/b", "a/.."] {
         write(&agent, json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }));
         let flags = ["-kind=service-defaults", "-name", name];
@@ -174,7 +174,7 @@ fn deeply_nested_config_is_rejected_and_not_stored() {
 
 #[test]
 fn entry_change_wakes_blocking_queries_on_chains_and_entries() {
-    let agent = ready(dev());
+    let agent = start_with_ca(dev());
     write(&agent, json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": "1s"}));
     for target in ["/v1/discovery-chain/web", "/v1/config/service-resolver/web", "/v1/config/service-resolver"] {
         let index = agent.get(target).index();
@@ -212,28 +212,30 @@ fn bootstrap_entries_do_not_overwrite_user_changes() {
 #[test]
 fn entries_replicate_to_secondaries_and_writes_go_to_the_primary() {
     let primary = "-hcl=primary_datacenter = \"dc1\"";
-    let near = member("near").server_of(1).arg(primary).start();
-    let join = format!("-retry-join-wan={}", near.address);
-    let far = member("far").server_of(1).arg("-datacenter=dc2").arg(primary).arg(join).start();
-    write(&near, json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}));
+    let primary_server = member("near").server_of(1).arg(primary).start();
+    let join = format!("-retry-join-wan={}", primary_server.address);
+    let secondary_server = member("far").server_of(1).arg("-datacenter=dc2").arg(primary).arg(join).start();
+    write(&primary_server, json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}));
     let splits = json!([{"Weight": 50}, {"Weight": 50, "Service": "api"}]);
-    write(&near, json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
-    write(&near, json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}));
+    write(&primary_server, json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
+    write(&primary_server, json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}));
     let names = |agent: &TestAgent| -> Vec<String> {
         let entries = agent.try_get_json("/v1/config/");
         let name = |entry: &Value| format!("{}/{}", entry["Kind"].as_str().unwrap(), entry["Name"].as_str().unwrap());
         entries.as_array().into_iter().flatten().map(name).collect()
     };
-    wait_until("replication", || names(&far) == names(&near) && names(&near).len() == 3);
+    wait_until("replication", || {
+        names(&secondary_server) == names(&primary_server) && names(&primary_server).len() == 3
+    });
 
     wait_until("a write through the other datacenter", || {
         let entry = json!({"Kind": "service-defaults", "Name": "db", "Protocol": "tcp"}).to_string();
-        far.try_put("/v1/config", &entry).is_ok_and(|response| response.status == 200)
+        secondary_server.try_put("/v1/config", &entry).is_ok_and(|response| response.status == 200)
     });
-    assert_eq!(near.get("/v1/config/service-defaults/db").status, 200);
-    near.delete("/v1/config/service-splitter/web");
-    near.delete("/v1/config/service-defaults/api");
-    wait_until("the changes", || names(&far) == ["service-defaults/db", "service-defaults/web"]);
+    assert_eq!(primary_server.get("/v1/config/service-defaults/db").status, 200);
+    primary_server.delete("/v1/config/service-splitter/web");
+    primary_server.delete("/v1/config/service-defaults/api");
+    wait_until("the changes", || names(&secondary_server) == ["service-defaults/db", "service-defaults/web"]);
 }
 
 #[test]
@@ -270,7 +272,7 @@ fn with_connect_disabled_entries_work_and_mesh_endpoints_fail() {
 
 #[test]
 fn cli_creates_checks_and_explains_intentions() {
-    let agent = ready(dev());
+    let agent = start_with_ca(dev());
     assert_eq!(agent.cli(&["intention", "list"]).status.code(), Some(2));
     assert_eq!(agent.cli_ok(&["intention", "check", "web", "db"]), "Allowed\n");
     assert_eq!(agent.cli_ok(&["intention", "create", "web", "db"]), "Created: web => db (allow)\n");
@@ -307,12 +309,12 @@ fn cli_creates_checks_and_explains_intentions() {
     assert_eq!(may_connect(), false);
     assert_eq!(agent.cli(&["intention", "check", "web", "db"]).status.code(), Some(1));
     assert_eq!(agent.cli_ok(&["intention", "delete", "web", "db"]), "Intention deleted.\n");
-    let gone = agent.cli_ok(&["intention", "delete", "web", "db"]);
-    assert_eq!(gone, "There is no intention for exactly web and db.\n");
+    let result = agent.cli_ok(&["intention", "delete", "web", "db"]);
+    assert_eq!(result, "There is no intention for exactly web and db.\n");
     let table = agent.cli_ok(&["intention", "list"]);
     assert!(table.starts_with("ID") && table.contains("*       deny    db           8\n"), "{table}");
-    let gone = agent.cli(&["intention", "get", "web", "db"]);
-    assert_eq!(stderr(&gone), "Intention not found with source \"web\" and destination \"db\"\n");
+    let result = agent.cli(&["intention", "get", "web", "db"]);
+    assert_eq!(stderr(&result), "Intention not found with source \"web\" and destination \"db\"\n");
 
     for (name, reason) in [
         ("peer:west/web", "cannot specify a peer here"),
@@ -339,14 +341,14 @@ fn cli_creates_checks_and_explains_intentions() {
     }
     assert_eq!(agent.get("/v1/config/service-intentions/api").status, 404, "nothing was written");
 
-    let of_peer = json!({ "Kind": "service-intentions", "Name": "api",
+    let peer_intention = json!({ "Kind": "service-intentions", "Name": "api",
         "Sources": [{ "Name": "web", "Peer": "west", "Action": "allow" }] });
-    agent.put_ok("/v1/config", of_peer.to_string());
+    agent.put_ok("/v1/config", peer_intention.to_string());
     assert_eq!(agent.cli_ok(&["intention", "match", "api"]), "web (peer west) => api (allow)\n");
 }
 
 #[test]
 fn default_intention_policy_is_configurable() {
-    let agent = ready(dev().arg("-hcl=default_intention_policy = \"deny\""));
+    let agent = start_with_ca(dev().arg("-hcl=default_intention_policy = \"deny\""));
     assert_eq!(agent.get("/v1/connect/intentions/check?source=a&destination=b").json(), json!({"Allowed": false}));
 }

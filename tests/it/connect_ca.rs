@@ -56,8 +56,8 @@ fn cli_reads_and_updates_the_ca_configuration() {
     let config = agent.get("/v1/connect/ca/configuration").json();
     let ttls = json!({ "IntermediateCertTTL": "8760h", "LeafCertTTL": "72h", "RootCertTTL": "87600h" });
     assert_eq!((&config["Provider"], &config["Config"], &config["State"]), (&json!("consul"), &ttls, &Value::Null));
-    let shown = agent.cli_ok(&["connect", "ca", "get-config"]);
-    assert!(shown.starts_with("{\n\t\"Provider\": \"consul\",\n"), "{shown}");
+    let config_output = agent.cli_ok(&["connect", "ca", "get-config"]);
+    assert!(config_output.starts_with("{\n\t\"Provider\": \"consul\",\n"), "{config_output}");
     let invalid = [
         (r#"{"Provider":"foo"}"#, "could not initialize provider: unknown CA provider \"foo\""),
         (
@@ -73,8 +73,8 @@ fn cli_reads_and_updates_the_ca_configuration() {
     assert_eq!(state.status, 400, "{}", state.text());
     let file = agent.dir.join("ca.json");
     std::fs::write(&file, r#"{"Provider":"consul","Config":{"LeafCertTTL":"2h"}}"#).expect("a file");
-    let changed = agent.cli_ok(&["connect", "ca", "set-config", "-config-file", &file.to_string_lossy()]);
-    assert_eq!(changed.trim(), "Configuration updated!");
+    let update_output = agent.cli_ok(&["connect", "ca", "set-config", "-config-file", &file.to_string_lossy()]);
+    assert_eq!(update_output.trim(), "Configuration updated!");
     let after = agent.get("/v1/connect/ca/configuration").json();
     assert_eq!(after["Config"], json!({ "LeafCertTTL": "2h" }));
     assert_eq!(roots(&agent)["ActiveRootID"], before["ActiveRootID"], "the root stays");
@@ -93,17 +93,17 @@ fn custom_key_rotates_to_a_cross_signed_root_and_stays_hidden() {
     assert_ne!(after["ActiveRootID"], before["ActiveRootID"]);
     assert_eq!(after["TrustDomain"], before["TrustDomain"]);
     let rows = after["Roots"].as_array().expect("rows");
-    let of = |id: &Value| rows.iter().find(|row| row["ID"] == *id).expect("a root");
-    assert_eq!(of(&before["ActiveRootID"])["Active"], false, "the old root is still listed");
-    let crossed = of(&after["ActiveRootID"])["IntermediateCerts"].as_array().map(Vec::len);
-    assert_eq!(crossed, Some(1));
-    let shown = agent.get("/v1/connect/ca/configuration");
-    assert_eq!(shown.json()["Config"]["PrivateKey"], "hidden");
+    let root_with_id = |id: &Value| rows.iter().find(|row| row["ID"] == *id).expect("a root");
+    assert_eq!(root_with_id(&before["ActiveRootID"])["Active"], false, "the old root is still listed");
+    let cross_signed_count = root_with_id(&after["ActiveRootID"])["IntermediateCerts"].as_array().map(Vec::len);
+    assert_eq!(cross_signed_count, Some(1));
+    let config_response = agent.get("/v1/connect/ca/configuration");
+    assert_eq!(config_response.json()["Config"]["PrivateKey"], "hidden");
     // Writing back the redacted configuration keeps the key.
-    agent.put_ok("/v1/connect/ca/configuration", shown.text().replace("2h", "3h"));
+    agent.put_ok("/v1/connect/ca/configuration", config_response.text().replace("2h", "3h"));
     assert_eq!(roots(&agent)["ActiveRootID"], after["ActiveRootID"]);
     let line = key.lines().nth(1).expect("a line of the key");
-    assert!(!agent.log().contains(line) && !shown.text().contains(line));
+    assert!(!agent.log().contains(line) && !config_response.text().contains(line));
 }
 
 #[test]
@@ -185,13 +185,13 @@ fn expiring_custom_root_is_logged_and_can_be_replaced() {
     let request = tribune::tls::x509::Request { common_name, ..request };
     let cert = tribune::tls::x509::encode_pem("CERTIFICATE", &request.self_signed(&key).expect("a certificate"));
     let settings = json!({ "connect": { "ca_config": { "private_key": pem, "root_cert": cert } } });
-    let brought = dev().file("ca.json", &settings.to_string()).start();
-    let id = roots(&brought)["ActiveRootID"].clone();
-    wait_until("a warning", || brought.log().contains("CA certificate expires soon"));
-    assert!(brought.log().contains("certificate=root") && brought.log().contains("days=20"));
-    assert_eq!(roots(&brought)["ActiveRootID"], id);
+    let agent = dev().file("ca.json", &settings.to_string()).start();
+    let id = roots(&agent)["ActiveRootID"].clone();
+    wait_until("a warning", || agent.log().contains("CA certificate expires soon"));
+    assert!(agent.log().contains("certificate=root") && agent.log().contains("days=20"));
+    assert_eq!(roots(&agent)["ActiveRootID"], id);
     // The same key without `root_cert` generates a long-lived root.
     let body = json!({ "Provider": "consul", "Config": { "PrivateKey": pem } });
-    brought.put_ok("/v1/connect/ca/configuration", body.to_string());
-    assert_ne!(roots(&brought)["ActiveRootID"], id);
+    agent.put_ok("/v1/connect/ca/configuration", body.to_string());
+    assert_ne!(roots(&agent)["ActiveRootID"], id);
 }

@@ -51,10 +51,10 @@ fn concurrent_requests_share_one_leaf_certificate() {
         clients.into_iter().map(|client| client.join().expect("a response")).collect()
     });
     assert!(responses.iter().all(|response| *response == responses[0]), "{responses:?}");
-    let found = agent.get("/v1/agent/connect/ca/leaf/db");
-    assert_eq!((found.header("x-cache"), found.json()), (Some("HIT"), responses[0].clone()));
-    let (found, db) = (found.index(), &responses[0]);
-    assert_eq!((db["ModifyIndex"].as_u64(), string_field(db, "Service")), (Some(found), "db"));
+    let cached = agent.get("/v1/agent/connect/ca/leaf/db");
+    assert_eq!((cached.header("x-cache"), cached.json()), (Some("HIT"), responses[0].clone()));
+    let (index, db) = (cached.index(), &responses[0]);
+    assert_eq!((db["ModifyIndex"].as_u64(), string_field(db, "Service")), (Some(index), "db"));
     let chain = pem::certificates(string_field(db, "CertPEM").as_bytes()).expect("certificates");
     let domain = agent.get("/v1/connect/ca/roots").json()["TrustDomain"].as_str().expect("a string").to_owned();
     let uri = format!("spiffe://{domain}/ns/default/dc/dc1/svc/db");
@@ -63,7 +63,7 @@ fn concurrent_requests_share_one_leaf_certificate() {
         (vec![uri.as_str()], &*uri)
     );
     let key = string_field(db, "PrivateKeyPEM");
-    pem::identity_of(string_field(db, "CertPEM").as_bytes(), key.as_bytes())
+    pem::parse_identity(string_field(db, "CertPEM").as_bytes(), key.as_bytes())
         .expect("the key belongs to the certificate");
     assert!(verifies(db, &active_root(&agent)));
     assert!(!agent.log().contains(key.lines().nth(1).expect("a line of the key")));
@@ -100,8 +100,8 @@ fn leaves_of_a_new_root_verify_against_the_old_root() {
     {
         assert_eq!(verifies(&leaf.json(), root), passes_with);
     }
-    let known = client.get("/v1/agent/connect/ca/roots").json()["Roots"].as_array().map(Vec::len);
-    assert_eq!(known, Some(2), "the old root is still trusted");
+    let root_count = client.get("/v1/agent/connect/ca/roots").json()["Roots"].as_array().map(Vec::len);
+    assert_eq!(root_count, Some(2), "the old root is still trusted");
 }
 
 #[test]
@@ -166,12 +166,12 @@ fn secondary_datacenter_chains_to_the_primary_root_across_rotation() {
     let settings =
         format!("datacenter = \"dc2\"\nprimary_datacenter = \"dc1\"\nretry_join_wan = [{:?}]", primary.address);
     let secondary = member("two").server_of(1).hcl(&settings).start();
-    let (near, old) = (leaf(&primary), active_root(&primary));
-    let far = leaf(&secondary);
-    assert!(string_field(&far.json(), "ServiceURI").ends_with("/dc/dc2/svc/web"));
-    assert!(verifies(&far.json(), &old) && verifies(&near.json(), &old));
+    let (primary_leaf, old) = (leaf(&primary), active_root(&primary));
+    let secondary_leaf = leaf(&secondary);
+    assert!(string_field(&secondary_leaf.json(), "ServiceURI").ends_with("/dc/dc2/svc/web"));
+    assert!(verifies(&secondary_leaf.json(), &old) && verifies(&primary_leaf.json(), &old));
     rotate(&primary);
-    let next = secondary.get(&format!("{LEAF}?index={}&wait=60s", far.index()));
+    let next = secondary.get(&format!("{LEAF}?index={}&wait=60s", secondary_leaf.index()));
     let new = active_root(&primary);
     assert!(new != old && verifies(&next.json(), &new) && verifies(&next.json(), &old));
     wait_until("the new root in the other datacenter", || active_root(&secondary) == new);
@@ -185,8 +185,8 @@ fn ingress_gateway_leaf_includes_its_hosts_as_sans() {
         ParsedCert::from_der(&chain[0]).expect("readable").dns().join(" ")
     };
     assert_eq!(names(&leaf(&agent).json()), "");
-    let found = agent.get(&format!("{LEAF}?ingress&host=www.example.com&host=*.shop.example")).json();
-    assert_eq!(names(&found), "www.example.com *.shop.example *.ingress.consul *.ingress.dc1.consul");
+    let ingress_leaf = agent.get(&format!("{LEAF}?ingress&host=www.example.com&host=*.shop.example")).json();
+    assert_eq!(names(&ingress_leaf), "www.example.com *.shop.example *.ingress.consul *.ingress.dc1.consul");
     for (host, status) in [("a..b", 400), ("%C3%A4.example", 400), ("server.dc1.consul", 500)] {
         let rejected = agent.get(&format!("{LEAF}?ingress&host={host}"));
         assert_eq!(rejected.status, status, "{host}: {}", rejected.text());

@@ -98,25 +98,25 @@ fn sigterm_drains_in_flight_requests() {
 #[test]
 fn proxy_configured_by_flags_registers_itself() {
     let agent = dev().start();
-    let (own, application) = (&agent.address, format!("127.0.0.1:{}", echo_server("db")));
-    let listen = format!("{own}:8443");
+    let (agent_ip, application) = (&agent.address, format!("127.0.0.1:{}", echo_server("db")));
+    let listen = format!("{agent_ip}:8443");
     let args = ["-service", "db", "-service-addr", &application, "-listen", &listen, "-register", "-register-id", "1"];
     let mut db = connect_proxy(&agent, &args);
-    let upstream = format!("db:{own}:8181");
-    let metrics = format!("{own}:9102");
+    let upstream = format!("db:{agent_ip}:8181");
+    let metrics = format!("{agent_ip}:9102");
     let web = connect_proxy(&agent, &["-service", "web", "-upstream", &upstream, "-metrics-addr", &metrics]);
-    wait_reachable(&format!("{own}:8181"), "db");
+    wait_reachable(&format!("{agent_ip}:8181"), "db");
     let banner = format!(
         "Consul Connect proxy starting...\nConfiguration mode: Flags\n           Service: db\n   Public listener: {listen} => \
          {application}\n\nLog data will now stream in as it occurs:\n\n"
     );
     assert!(db.log().starts_with(&banner), "{}", db.log());
-    assert!(web.log().contains(&format!("          Upstream: db => {own}:8181\n   Public listener: Disabled\n")));
+    assert!(web.log().contains(&format!("          Upstream: db => {agent_ip}:8181\n   Public listener: Disabled\n")));
     let registered = agent.get("/v1/agent/service/db-proxy-1").json();
     assert_eq!((&registered["Kind"], &registered["Port"]), (&json!("connect-proxy"), &json!(8443)));
-    let counted = request(&metrics, "GET", "/metrics", &[], b"").expect("metrics").text();
+    let metrics_text = request(&metrics, "GET", "/metrics", &[], b"").expect("metrics").text();
     let line = "consul_proxy_upstream_connect_time_count{proxy=\"web-proxy\",upstream=\"db\"}";
-    assert!(counted.contains(line), "{counted}");
+    assert!(metrics_text.contains(line), "{metrics_text}");
     db.terminate();
     assert_eq!(db.wait_exit(), Some(0));
     assert_eq!(agent.get("/v1/agent/service/db-proxy-1").status, 404);
@@ -125,24 +125,28 @@ fn proxy_configured_by_flags_registers_itself() {
 #[test]
 fn proxy_command_errors_match_consul() {
     let agent = dev().start();
-    let prepare = "Error preparing configuration: ";
+    let prepare_prefix = "Error preparing configuration: ";
     let cases: [(&[&str], &str, &str); 11] = [
         (&["x"], "", "Should have no non-flag arguments."),
-        (&[], prepare, "-service or -proxy-id must be specified so that proxy can configure itself."),
-        (&["-sidecar-for", "web"], prepare, "No sidecar proxy registered for web"),
-        (&["-gateway", "x"], prepare, "Gateway must be one of: api, terminating, mesh, or ingress"),
-        (&["-gateway", "mesh"], prepare, "No mesh-gateway services registered with this agent"),
+        (&[], prepare_prefix, "-service or -proxy-id must be specified so that proxy can configure itself."),
+        (&["-sidecar-for", "web"], prepare_prefix, "No sidecar proxy registered for web"),
+        (&["-gateway", "x"], prepare_prefix, "Gateway must be one of: api, terminating, mesh, or ingress"),
+        (&["-gateway", "mesh"], prepare_prefix, "No mesh-gateway services registered with this agent"),
         (
             &["-gateway", "mesh", "-register", "-address", "192.0.2.1:1"],
-            prepare,
+            prepare_prefix,
             "The LAN address \"192.0.2.1\" will not be bindable.",
         ),
         (
             &["-service", "web", "-listen", ":1"],
-            prepare,
+            prepare_prefix,
             "-service-addr must be specified with -listen so the proxy knows the backend service address.",
         ),
-        (&["-service", "web", "-listen", "1", "-service-addr", ":1"], prepare, "address 1: missing port in address"),
+        (
+            &["-service", "web", "-listen", "1", "-service-addr", ":1"],
+            prepare_prefix,
+            "address 1: missing port in address",
+        ),
         (
             &["-service", "web", "-register"],
             "Failed initializing registration: ",
@@ -155,10 +159,10 @@ fn proxy_command_errors_match_consul() {
             "Invalid log level: x. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]",
         ),
     ];
-    for (args, before, text) in cases {
+    for (args, prefix, text) in cases {
         let output = agent.cli(&[&["connect", "proxy"], args].concat());
         assert_eq!(output.status.code(), Some(1), "{args:?}");
-        assert!(stderr(&output).contains(&format!("{before}{text}")), "{args:?}: {}", stderr(&output));
+        assert!(stderr(&output).contains(&format!("{prefix}{text}")), "{args:?}: {}", stderr(&output));
     }
 }
 

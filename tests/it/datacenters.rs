@@ -24,67 +24,67 @@ fn wait_datacenters(agent: &TestAgent, names: &[&str]) {
 
 #[test]
 fn wan_join_enables_cross_datacenter_requests() {
-    let mut near = datacenter("near", 3);
-    let mut far = datacenter("far", 1);
-    let client = near.client("c1").arg("-datacenter=near").start();
-    let server = &near.servers[near.follower()];
+    let mut local_dc = datacenter("near", 3);
+    let mut remote_dc = datacenter("far", 1);
+    let client = local_dc.client("c1").arg("-datacenter=near").start();
+    let server = &local_dc.servers[local_dc.follower()];
     let rejected = server.get("/v1/kv/key?dc=far");
     assert_eq!((rejected.status, rejected.text().trim()), (500, "No path to datacenter"));
 
-    let joined = server.cli_ok(&["join", "-wan", &far.servers[0].address]);
+    let joined = server.cli_ok(&["join", "-wan", &remote_dc.servers[0].address]);
     assert_eq!(joined, "Successfully joined cluster by contacting 1 nodes.\n");
-    let everyone = BTreeSet::from(["near-s1.near", "near-s2.near", "near-s3.near", "far-s1.far"].map(str::to_owned));
-    for agent in near.servers.iter().chain(&far.servers) {
+    let all_servers = BTreeSet::from(["near-s1.near", "near-s2.near", "near-s3.near", "far-s1.far"].map(str::to_owned));
+    for agent in local_dc.servers.iter().chain(&remote_dc.servers) {
         wait_until("all servers in the WAN pool", || {
             let alive = agent.wan_members().into_iter().filter(|(_, status)| *status == "alive");
-            alive.map(|(name, _)| name).collect::<BTreeSet<String>>() == everyone
+            alive.map(|(name, _)| name).collect::<BTreeSet<String>>() == all_servers
         });
     }
     let table = server.cli_ok(&["members", "-wan"]);
     assert!(table.lines().any(|line| line.starts_with("far-s1.far ") && line.contains(" far ")), "{table}");
-    for agent in near.servers.iter().chain([&client]) {
+    for agent in local_dc.servers.iter().chain([&client]) {
         wait_datacenters(agent, &["near", "far"]);
     }
-    wait_datacenters(&far.servers[0], &["far", "near"]);
+    wait_datacenters(&remote_dc.servers[0], &["far", "near"]);
     assert_eq!(client.cli_ok(&["catalog", "datacenters"]), "near\nfar\n");
 
-    assert_cross_datacenter_http(server, &client, &far.servers[0]);
-    assert_cross_datacenter_dns(server, &client, &far.servers[0]);
+    assert_cross_datacenter_http(server, &client, &remote_dc.servers[0]);
+    assert_cross_datacenter_dns(server, &client, &remote_dc.servers[0]);
     let rtt = wait_for("coordinates of both", || {
         let output = server.cli(&["rtt", "-wan", "near-s1.near", "far-s1.far"]);
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     });
     assert!(rtt.contains("(using WAN coordinates)"), "{rtt}");
 
-    far.servers[0].kill();
-    for agent in [&near.servers[near.leader()], &client] {
+    remote_dc.servers[0].kill();
+    for agent in [&local_dc.servers[local_dc.leader()], &client] {
         let started = Instant::now();
         let rejected = agent.get("/v1/kv/key?dc=far");
         assert_eq!(rejected.status, 500, "{}", rejected.text());
         assert!(!rejected.text().trim().is_empty());
         assert!(started.elapsed().as_secs() < 10, "a dead datacenter took {:?}", started.elapsed());
     }
-    near.servers[0].write("alone", "1");
-    far.servers[0].restart_member();
+    local_dc.servers[0].write("alone", "1");
+    remote_dc.servers[0].restart_member();
     wait_until("the other datacenter is back", || {
         client.try_get("/v1/kv/key?raw&dc=far").is_some_and(|response| response.text() == "from a client")
     });
-    let near_leader = near.leader();
-    near.servers[near_leader].kill();
+    let local_leader = local_dc.leader();
+    local_dc.servers[local_leader].kill();
     let is_served =
-        || far.servers[0].try_get("/v1/kv/alone?raw&dc=near").is_some_and(|response| response.text() == "1");
+        || remote_dc.servers[0].try_get("/v1/kv/alone?raw&dc=near").is_some_and(|response| response.text() == "1");
     wait_until("a response through the remaining servers", is_served);
 }
 
-fn assert_cross_datacenter_http(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
+fn assert_cross_datacenter_http(server: &TestAgent, client: &TestAgent, remote_dc: &TestAgent) {
     server.put_ok("/v1/kv/key?dc=far", "from a server");
-    assert_eq!(far.get("/v1/kv/key?raw").text(), "from a server");
+    assert_eq!(remote_dc.get("/v1/kv/key?raw").text(), "from a server");
     assert_eq!(client.put_ok("/v1/kv/key?dc=far", "from a client").text(), "true");
-    assert_eq!(far.get("/v1/kv/key?raw").text(), "from a client");
+    assert_eq!(remote_dc.get("/v1/kv/key?raw").text(), "from a client");
     assert_eq!(server.get("/v1/kv/key").status, 404);
     assert_eq!(client.get("/v1/kv/key?raw&dc=far&consistent").text(), "from a client");
     assert_eq!(client.cli_ok(&["kv", "get", "-datacenter=far", "key"]), "from a client\n");
-    far.put_ok("/v1/catalog/register", instance("distant", "10.9.9.9"));
+    remote_dc.put_ok("/v1/catalog/register", instance("distant", "10.9.9.9"));
     for agent in [server, client] {
         let rows = agent.get("/v1/health/service/web?dc=far").json();
         assert_eq!(rows[0]["Node"]["Datacenter"], "far");
@@ -100,19 +100,22 @@ fn assert_cross_datacenter_http(server: &TestAgent, client: &TestAgent, far: &Te
         let (address, target) = (client.http_address(), format!("/v1/kv/key?raw&wait=30s&dc=far&index={index}"));
         std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"))
     };
-    far.put_ok("/v1/kv/key", "from afar");
+    remote_dc.put_ok("/v1/kv/key", "from afar");
     assert_eq!(waiter.join().expect("the waiter ends").text(), "from afar");
-    far.put_ok("/v1/kv/key", "from a client");
+    remote_dc.put_ok("/v1/kv/key", "from a client");
     let session = client.put_ok("/v1/session/create?dc=far", r#"{"Node":"far-s1","Checks":["serfHealth"]}"#).json();
     let id = session["ID"].as_str().expect("an id");
-    assert_eq!(far.get(&format!("/v1/session/info/{id}")).json()[0]["Node"], "far-s1");
+    assert_eq!(remote_dc.get(&format!("/v1/session/info/{id}")).json()[0]["Node"], "far-s1");
     client.put_ok("/v1/event/fire/deploy?dc=far", "v1");
     wait_until("the event in the other datacenter", || {
-        far.try_get_json("/v1/event/list").as_array().is_some_and(|events| events.iter().any(|e| e["Name"] == "deploy"))
+        remote_dc
+            .try_get_json("/v1/event/list")
+            .as_array()
+            .is_some_and(|events| events.iter().any(|e| e["Name"] == "deploy"))
     });
 }
 
-fn assert_cross_datacenter_dns(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
+fn assert_cross_datacenter_dns(server: &TestAgent, client: &TestAgent, remote_dc: &TestAgent) {
     let address = BTreeSet::from(["10.9.9.9".to_owned()]);
     for agent in [server, client] {
         assert_eq!(agent.resolve("web.service.far.consul."), Some(address.clone()));
@@ -120,11 +123,11 @@ fn assert_cross_datacenter_dns(server: &TestAgent, client: &TestAgent, far: &Tes
         assert_eq!(agent.resolve("web.service.consul."), Some(BTreeSet::new()));
         assert_eq!(agent.resolve("web.service.nowhere.consul."), Some(BTreeSet::new()));
     }
-    assert_eq!(far.resolve("consul.service.near.consul.").map(|found| found.len()), Some(3));
+    assert_eq!(remote_dc.resolve("consul.service.near.consul.").map(|found| found.len()), Some(3));
     // A prepared query without local results fails over.
     let query = r#"{"Name":"web","Service":{"Service":"web","Failover":{"Datacenters":["far"]}}}"#;
-    let id = server.put("/v1/query", query);
-    let created = if id.status == 200 { id } else { server.send("POST", "/v1/query", query) };
+    let put_response = server.put("/v1/query", query);
+    let created = if put_response.status == 200 { put_response } else { server.send("POST", "/v1/query", query) };
     assert_eq!(created.status, 200, "{}", created.text());
     for agent in [server, client] {
         let response = agent.get("/v1/query/web/execute").json();
@@ -136,42 +139,42 @@ fn assert_cross_datacenter_dns(server: &TestAgent, client: &TestAgent, far: &Tes
 
 #[test]
 fn retry_join_wan_on_one_server_brings_in_its_whole_datacenter() {
-    let far = datacenter("far", 1);
-    let join = format!("retry_join_wan = {}", hcl_list(&far.addresses()));
+    let remote_dc = datacenter("far", 1);
+    let join = format!("retry_join_wan = {}", hcl_list(&remote_dc.addresses()));
     let builders = (1..=3).map(|number| member(&format!("near-s{number}"))).collect();
-    let near = start_together(builders, |builder| {
+    let local_dc = start_together(builders, |builder| {
         let builder = builder.server_of(3).arg("-datacenter=near");
         // Only one server has `retry_join_wan`. The others join by flooding.
         if builder.planned_name() == "near-s1" { builder.hcl(&join) } else { builder }
     });
-    for agent in near.servers.iter().chain(&far.servers) {
+    for agent in local_dc.servers.iter().chain(&remote_dc.servers) {
         wait_until("four servers in the WAN pool", || agent.wan_members().len() == 4);
     }
-    wait_datacenters(&far.servers[0], &["far", "near"]);
+    wait_datacenters(&remote_dc.servers[0], &["far", "near"]);
     assert_eq!(
-        far.servers[0].cli_ok(&["kv", "put", "-datacenter=near", "key", "1"]),
+        remote_dc.servers[0].cli_ok(&["kv", "put", "-datacenter=near", "key", "1"]),
         "Success! Data written to: key\n"
     );
-    near.wait_replicated("key", "1");
+    local_dc.wait_replicated("key", "1");
 }
 
 #[test]
 fn force_leave_wan_removes_a_server_of_another_datacenter() {
-    let near = member("n1").server_of(1).start();
-    let mut far = member("n2").server_of(1).arg("-datacenter=dc2").start();
-    far.cli_ok(&["join", "-wan", &near.address]);
+    let local_dc = member("n1").server_of(1).start();
+    let mut remote_dc = member("n2").server_of(1).arg("-datacenter=dc2").start();
+    remote_dc.cli_ok(&["join", "-wan", &local_dc.address]);
     let wait_status = |status: Option<&str>| {
-        wait_until(&format!("n2.dc2 to be {status:?}"), || near.wan_members().get("n2.dc2").copied() == status);
+        wait_until(&format!("n2.dc2 to be {status:?}"), || local_dc.wan_members().get("n2.dc2").copied() == status);
     };
     wait_status(Some("alive"));
-    far.kill();
+    remote_dc.kill();
     wait_status(Some("failed"));
     // As in Consul, only `-wan` reaches into another datacenter.
     for args in [&["force-leave", "n2.dc2"][..], &["force-leave", "-prune", "n2.dc2"], &["force-leave", "-wan", "n2"]] {
-        assert!(stderr(&near.cli(args)).contains("No node found"), "{args:?}");
+        assert!(stderr(&local_dc.cli(args)).contains("No node found"), "{args:?}");
     }
-    near.cli_ok(&["force-leave", "-wan", "n2.dc2"]);
+    local_dc.cli_ok(&["force-leave", "-wan", "n2.dc2"]);
     wait_status(Some("left"));
-    near.cli_ok(&["force-leave", "-wan", "-prune", "n2.dc2"]);
+    local_dc.cli_ok(&["force-leave", "-wan", "-prune", "n2.dc2"]);
     wait_status(None);
 }

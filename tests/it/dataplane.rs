@@ -113,15 +113,15 @@ fn grpc_port_serves_the_dataplane_apis() {
     };
     let params = BootstrapRequest { node: "virtual".into(), proxy: "db-proxy".into() }.encode_to_vec();
     let bootstrap = send_request("dataplane.DataplaneService/GetEnvoyBootstrapParams", &token, params.clone());
-    let found = StringFields::decode(&bootstrap.expect("a response")[..]).expect("a message");
-    assert_eq!([found.second, found.fifth, found.eighth], ["db", "dc1", "virtual"]);
+    let decoded = StringFields::decode(&bootstrap.expect("a response")[..]).expect("a message");
+    assert_eq!([decoded.second, decoded.fifth, decoded.eighth], ["db", "dc1", "virtual"]);
     for (method, rows) in [
         ("dataplane.DataplaneService/GetSupportedDataplaneFeatures", 4),
         ("serverdiscovery.ServerDiscoveryService/WatchServers", 1),
     ] {
-        let found =
+        let decoded =
             List::decode(&send_request(method, &token, Vec::new()).expect("a response")[..]).expect("a message");
-        assert_eq!(found.rows.len(), rows, "{method}");
+        assert_eq!(decoded.rows.len(), rows, "{method}");
         let rejected = send_request(method, "", Vec::new()).expect_err("anonymous calls are denied");
         assert!(rejected.starts_with("7 "), "{rejected}");
     }
@@ -168,12 +168,16 @@ fn dns_over_grpc_applies_the_callers_token() {
     }
     query.extend([0, 1, 0, 1]);
     // ID, rcode and ANCOUNT from the header, and whether the packet ends with the address.
-    let seen = |response: &[u8]| (response[1], response[3] & 15, response[7], response.ends_with(&[127, 0, 0, 44]));
-    assert_eq!(seen(&send_request(&token, query.clone()).expect("a response")), (7, 0, 1, true));
+    let summarize =
+        |response: &[u8]| (response[1], response[3] & 15, response[7], response.ends_with(&[127, 0, 0, 44]));
+    assert_eq!(summarize(&send_request(&token, query.clone()).expect("a response")), (7, 0, 1, true));
     assert_eq!(
-        seen(&send_request("", query).expect("a response")),
+        summarize(&send_request("", query).expect("a response")),
         (7, 3, 0, false),
         "the service is hidden without a token"
     );
-    assert_eq!(send_request(&token, vec![1, 2, 3]).expect_err("an invalid query"), "3 msg%20is%20not%20a%20valid%20DNS%20query");
+    assert_eq!(
+        send_request(&token, vec![1, 2, 3]).expect_err("an invalid query"),
+        "3 msg%20is%20not%20a%20valid%20DNS%20query"
+    );
 }

@@ -139,14 +139,16 @@ fn fsync_failure_stops_the_server_and_a_restart_recovers() {
 }
 
 /// Collects the paths under `path` that grant any permission to group or others.
-fn readable(path: &Path, found: &mut Vec<String>) {
+fn collect_non_private_paths(path: &Path, exposed_paths: &mut Vec<String>) {
     let metadata = fs::symlink_metadata(path).expect("the path exists");
     let mode = metadata.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
-        found.push(format!("{} {mode:o}", path.display()));
+        exposed_paths.push(format!("{} {mode:o}", path.display()));
     }
     if metadata.is_dir() {
-        fs::read_dir(path).expect("readable").for_each(|entry| readable(&entry.expect("an entry").path(), found));
+        fs::read_dir(path)
+            .expect("readable")
+            .for_each(|entry| collect_non_private_paths(&entry.expect("an entry").path(), exposed_paths));
     }
 }
 
@@ -163,9 +165,9 @@ fn data_directory_is_private_regardless_of_umask() {
     agent.put_ok("/v1/snapshot", &archive);
     let data = dir.path().join("data");
     let check = || {
-        let mut found = Vec::new();
-        readable(&data, &mut found);
-        assert!(found.is_empty(), "{found:#?}");
+        let mut exposed_paths = Vec::new();
+        collect_non_private_paths(&data, &mut exposed_paths);
+        assert!(exposed_paths.is_empty(), "{exposed_paths:#?}");
     };
     for name in ["raft/log/db", "raft/snapshots", "serf/local.keyring", "services", "checks"] {
         assert!(data.join(name).exists(), "{name}");

@@ -43,7 +43,7 @@ fn lookup_tcp(stream: &mut TcpStream, packet: &[u8]) -> Message {
     Message::from_vec(&response).expect("a DNS message")
 }
 
-fn data(message: &Message) -> BTreeSet<String> {
+fn answer_data(message: &Message) -> BTreeSet<String> {
     message.answers.iter().map(|record| record.data.to_string()).collect()
 }
 
@@ -67,11 +67,11 @@ fn only_healthy_instances_are_returned() {
     register(&agent, "n3", "10.0.0.3", redis, "critical");
     let name = "redis01.service.beijing-c.consul.";
     let response = lookup(&agent, name, RecordType::ANY);
-    assert_eq!(data(&response), set(&["10.0.0.1", "10.0.0.2"]));
+    assert_eq!(answer_data(&response), set(&["10.0.0.1", "10.0.0.2"]));
     assert!(response.metadata.authoritative);
-    assert_eq!(data(&lookup(&agent, "PRIMARY.Redis01.service.consul.", RecordType::A)).len(), 2);
+    assert_eq!(answer_data(&lookup(&agent, "PRIMARY.Redis01.service.consul.", RecordType::A)).len(), 2);
     assert_eq!(
-        data(&lookup(&agent, "_redis01._tcp.service.consul.", RecordType::SRV)),
+        answer_data(&lookup(&agent, "_redis01._tcp.service.consul.", RecordType::SRV)),
         set(&["1 1 6379 n1.node.beijing-c.consul.", "1 1 6379 n2.node.beijing-c.consul."])
     );
     register(&agent, "n1", "10.0.0.1", redis, "critical");
@@ -97,12 +97,12 @@ fn records_are_shuffled() {
 fn node_addr_ptr_ns_and_soa_queries_are_served() {
     let agent = dev().start();
     let ip = agent.address.clone();
-    assert_eq!(data(&lookup(&agent, "node1.node.consul.", RecordType::A)), set(&[&ip]));
-    assert_eq!(data(&lookup(&agent, "0a010203.addr.dc1.consul.", RecordType::A)), set(&["10.1.2.3"]));
+    assert_eq!(answer_data(&lookup(&agent, "node1.node.consul.", RecordType::A)), set(&[&ip]));
+    assert_eq!(answer_data(&lookup(&agent, "0a010203.addr.dc1.consul.", RecordType::A)), set(&["10.1.2.3"]));
     let reverse: Vec<&str> = ip.rsplit('.').collect();
     let pointer = lookup(&agent, &format!("{}.in-addr.arpa.", reverse.join(".")), RecordType::PTR);
-    assert_eq!(data(&pointer), set(&["node1.node.dc1.consul."]));
-    assert_eq!(data(&lookup(&agent, "consul.", RecordType::NS)), set(&["node1.node.dc1.consul."]));
+    assert_eq!(answer_data(&pointer), set(&["node1.node.dc1.consul."]));
+    assert_eq!(answer_data(&lookup(&agent, "consul.", RecordType::NS)), set(&["node1.node.dc1.consul."]));
     assert_eq!(lookup(&agent, "consul.", RecordType::SOA).answers.len(), 1);
     let missing = lookup(&agent, "nope.service.consul.", RecordType::A);
     assert_eq!((missing.metadata.response_code, missing.authorities.len()), (ResponseCode::NXDomain, 1));
@@ -152,7 +152,7 @@ fn malformed_packets_are_handled_safely() {
     for cut in 0..good.len() {
         socket.send_to(&good[..cut], agent.dns_address()).expect("send the packet");
     }
-    assert_eq!(data(&lookup(&agent, "node1.node.consul.", RecordType::A)).len(), 1);
+    assert_eq!(answer_data(&lookup(&agent, "node1.node.consul.", RecordType::A)).len(), 1);
 }
 
 /// Starts a mock recursor whose responses are filled in by `handler`, and returns its address.
@@ -178,10 +178,10 @@ fn external_names_are_forwarded_to_recursors() {
         message.answers.push(Record::from_rdata(name.clone(), 60, RData::A(A::new(9, 9, 9, 9))));
     });
     let agent = dev().arg(format!("-recursor={address}")).start();
-    assert_eq!(data(&lookup(&agent, "www.example.org.", RecordType::A)), set(&["9.9.9.9"]));
+    assert_eq!(answer_data(&lookup(&agent, "www.example.org.", RecordType::A)), set(&["9.9.9.9"]));
     register(&agent, "ext", "10.0.0.1", r#"{"Service":"alias","Address":"www.example.com"}"#, "passing");
     let alias = lookup(&agent, "alias.service.consul.", RecordType::A);
-    assert_eq!(data(&alias), set(&["9.9.9.9", "www.example.com."]));
+    assert_eq!(answer_data(&alias), set(&["9.9.9.9", "www.example.com."]));
     assert!(alias.metadata.recursion_available);
 }
 
@@ -221,13 +221,13 @@ fn cname_chains_resolve_to_both_address_families() {
         for edns in [None, Some(1232)] {
             let response = lookup_with(&agent, name, kind, edns);
             let addresses = response.answers.iter().filter(|record| record.record_type() != RecordType::CNAME);
-            let found: Vec<String> = addresses.map(|record| record.data.to_string()).collect();
-            assert_eq!(found, expected, "{name} {kind} {edns:?}: {response}");
+            let actual: Vec<String> = addresses.map(|record| record.data.to_string()).collect();
+            assert_eq!(actual, expected, "{name} {kind} {edns:?}: {response}");
         }
     }
     let targets = lookup(&agent, "www.service.consul.", RecordType::SRV);
-    let found: BTreeSet<String> = targets.additionals.iter().map(|record| record.data.to_string()).collect();
-    assert!(found.is_superset(&set(&["9.9.9.9", "2001:db8::9"])), "{found:?}");
+    let actual: BTreeSet<String> = targets.additionals.iter().map(|record| record.data.to_string()).collect();
+    assert!(actual.is_superset(&set(&["9.9.9.9", "2001:db8::9"])), "{actual:?}");
 }
 
 #[test]
@@ -265,9 +265,9 @@ fn a_wildcard_address_serves_both_families() {
         socket.send(&packet).expect("send the query");
         let mut buffer = [0; 512];
         let length = socket.recv(&mut buffer).expect("a UDP response");
-        assert_eq!(data(&Message::from_vec(&buffer[..length]).expect("a DNS message")), set(&["10.1.2.3"]));
+        assert_eq!(answer_data(&Message::from_vec(&buffer[..length]).expect("a DNS message")), set(&["10.1.2.3"]));
         let response = lookup_tcp(&mut TcpStream::connect(&server).expect("a connection"), &packet);
-        assert_eq!(data(&response), set(&["10.1.2.3"]));
+        assert_eq!(answer_data(&response), set(&["10.1.2.3"]));
     }
     drop(agent);
 }

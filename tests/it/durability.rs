@@ -16,7 +16,7 @@ const ROUNDS: usize = 20;
 
 /// Writes `w<writer>/<number>` sequentially until a write fails, and returns the last acknowledged
 /// number.
-fn write_until_gone(address: &str, writer: usize, first: u64, acknowledged: &AtomicU64, stop: &AtomicBool) -> u64 {
+fn write_until_failure(address: &str, writer: usize, first: u64, acknowledged: &AtomicU64, stop: &AtomicBool) -> u64 {
     let mut last = first;
     while !stop.load(Ordering::Relaxed) {
         let target = format!("/v1/kv/w{writer}/{:08}", last + 1);
@@ -59,7 +59,7 @@ fn acknowledged_writes_survive_twenty_kills_during_concurrent_writes() {
             .map(|writer| {
                 let (address, first) = (agent.http_address(), last[writer]);
                 let (acknowledged, stop) = (acknowledged.clone(), stop.clone());
-                std::thread::spawn(move || write_until_gone(&address, writer, first, &acknowledged, &stop))
+                std::thread::spawn(move || write_until_failure(&address, writer, first, &acknowledged, &stop))
             })
             .collect();
         let expected = random.random_range(1..60);
@@ -75,18 +75,18 @@ fn acknowledged_writes_survive_twenty_kills_during_concurrent_writes() {
         }
         agent.restart();
         for (writer, last) in last.iter_mut().enumerate() {
-            let found = entries(&agent, &format!("w{writer}/"));
+            let stored = entries(&agent, &format!("w{writer}/"));
             for number in 1..=*last {
-                let value = found.get(&format!("w{writer}/{number:08}")).map(|(value, _)| value.as_str());
+                let value = stored.get(&format!("w{writer}/{number:08}")).map(|(value, _)| value.as_str());
                 assert_eq!(value, Some(format!("value {number}").as_str()), "round {round}, seed {seed}");
             }
-            let mut indexes: Vec<u64> = found.values().map(|(_, index)| *index).collect();
+            let mut indexes: Vec<u64> = stored.values().map(|(_, index)| *index).collect();
             let ordered = indexes.windows(2).all(|pair| pair[0] < pair[1]);
             assert!(ordered, "the indexes of writer {writer} are not in the order of its writes, seed {seed}");
             highest_index = highest_index.max(indexes.pop().unwrap_or(0));
             // A write in flight at the kill may have been applied without an acknowledgement, so
             // continue after it.
-            *last = found.len() as u64;
+            *last = stored.len() as u64;
         }
         let index = agent.get("/v1/kv/?keys").index();
         assert!(index >= highest_index, "the index went back from {highest_index} to {index}, seed {seed}");
@@ -125,21 +125,22 @@ fn recorded_consul_snapshots_restore_their_expected_contents() {
                 .expect("JSON");
         agent.put_ok("/v1/snapshot", &archive);
         let records = expected["records"].as_array().expect("records");
-        let of_type = |kind: &str| records.iter().filter(|row| row["name"] == kind).map(|row| &row["record"]).collect();
+        let records_of_type =
+            |kind: &str| records.iter().filter(|row| row["name"] == kind).map(|row| &row["record"]).collect();
         // The leader removes the state of absent members. Everything else must match the listing.
-        let all: Vec<&Value> = of_type("KVS");
+        let all: Vec<&Value> = records_of_type("KVS");
         let keys: Vec<&Value> = all.iter().copied().filter(|key| key["Session"] == "").collect();
         assert!(!keys.is_empty());
-        let found = agent.get("/v1/kv/?recurse").json();
+        let stored = agent.get("/v1/kv/?recurse").json();
         for key in &keys {
-            let row = found.as_array().expect("a list").iter().find(|row| row["Key"] == key["Key"]);
+            let row = stored.as_array().expect("a list").iter().find(|row| row["Key"] == key["Key"]);
             let row = row.unwrap_or_else(|| panic!("{} is missing", key["Key"]));
             for field in ["Flags", "LockIndex", "CreateIndex", "ModifyIndex"] {
                 assert_eq!(row[field], key[field], "{} {field}", key["Key"]);
             }
         }
-        assert!(found.as_array().is_some_and(|found| found.len() <= all.len()));
-        let nodes: Vec<&Value> = of_type("Register");
+        assert!(stored.as_array().is_some_and(|stored| stored.len() <= all.len()));
+        let nodes: Vec<&Value> = records_of_type("Register");
         let catalog = agent.get("/v1/catalog/nodes").text();
         let is_member =
             |name: &Value| nodes.iter().any(|row| row["Node"] == *name && row["Check"]["CheckID"] == "serfHealth");

@@ -59,7 +59,7 @@ fn repeated_joins_with_a_wrong_key_do_not_flood_the_log() {
 }
 
 /// Returns the key lines of `keyring -list`, as `key [have/all]` for each pool.
-fn listed(agent: &TestAgent, args: &[&str]) -> Vec<String> {
+fn keyring_lines(agent: &TestAgent, args: &[&str]) -> Vec<String> {
     let text = agent.cli_ok(&[&["keyring"], args].concat());
     text.lines()
         .filter(|line| line.contains('[') && line.starts_with("  "))
@@ -79,7 +79,7 @@ fn keys_are_rotated_across_the_cluster_and_survive_restarts() {
     let server = &cluster.servers[cluster.follower()];
     // Three servers in the WAN pool, and all four agents in the LAN pool.
     let everywhere = |key: &str| vec![format!("{key} [3/3]"), format!("{key} [4/4]")];
-    assert_eq!(listed(server, &["-list"]), everywhere(&old));
+    assert_eq!(keyring_lines(server, &["-list"]), everywhere(&old));
     server.cli_ok(&["keyring", "-install", &new]);
     let mut both = [everywhere(&old), everywhere(&new)].concat();
     both.sort();
@@ -87,16 +87,16 @@ fn keys_are_rotated_across_the_cluster_and_survive_restarts() {
         list.sort();
         list
     };
-    assert_eq!(sorted(listed(server, &["-list"])), both);
+    assert_eq!(sorted(keyring_lines(server, &["-list"])), both);
     let early = server.cli(&["keyring", "-remove", &old]);
     assert_eq!(early.status.code(), Some(1));
     assert!(stderr(&early).contains("primary key is not allowed"), "{}", stderr(&early));
     server.cli_ok(&["keyring", "-use", &new]);
     if !testing_consul() {
-        assert_eq!(listed(server, &["-list-primary"]), everywhere(&new));
+        assert_eq!(keyring_lines(server, &["-list-primary"]), everywhere(&new));
     }
     server.cli_ok(&["keyring", "-remove", &old]);
-    assert_eq!(listed(server, &["-list"]), everywhere(&new));
+    assert_eq!(keyring_lines(server, &["-list"]), everywhere(&new));
 
     let late = cluster.client("c2").hcl(&encrypted(&old)).start();
     assert_cannot_join(&late, server, 4);
@@ -131,7 +131,7 @@ fn duplicate_node_name_is_rejected() {
     let cluster = cluster(1);
     let first = cluster.start_client("twin");
     let second = cluster.client("twin").start();
-    let known =
+    let twin_address =
         |agent: &TestAgent| agent.try_get_json("/v1/catalog/node/twin")["Node"]["Address"].as_str().map(str::to_owned);
     wait_until("the conflict to be logged", || {
         let messages = ["conflict", "is reserved by node"];
@@ -140,15 +140,15 @@ fn duplicate_node_name_is_rejected() {
             messages.iter().any(|word| log.contains(word))
         })
     });
-    assert_eq!(known(&cluster.servers[0]), Some(first.address.clone()));
+    assert_eq!(twin_address(&cluster.servers[0]), Some(first.address.clone()));
 }
 
 #[test]
 fn members_outside_the_allowed_cidrs_are_dropped() {
     let server = member("s1").server_of(1);
     let network = |address: &str| address.rsplit_once('.').expect("IPv4").0.to_owned() + ".0/24";
-    let own = network(server.planned_address());
-    let allowed = format!("serf_lan_allowed_cidrs = [{own:?}]");
+    let server_network = network(server.planned_address());
+    let allowed = format!("serf_lan_allowed_cidrs = [{server_network:?}]");
     let server = server.hcl(&allowed).start();
     wait_until("a leader", || server.known_leader().is_some());
     let outside = member("outside");

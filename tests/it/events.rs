@@ -17,7 +17,7 @@ fn events_reach_the_agents_that_match_their_filters() {
     let (first, second) = (cluster.start_client("c1"), cluster.start_client("c2"));
     first.put_ok("/v1/agent/service/register", r#"{"Name":"web","Tags":["v1"]}"#);
     second.put_ok("/v1/agent/service/register", r#"{"Name":"web","Tags":["v2"]}"#);
-    let everyone: Vec<&TestAgent> = cluster.servers.iter().chain([&first, &second]).collect();
+    let all_agents: Vec<&TestAgent> = cluster.servers.iter().chain([&first, &second]).collect();
 
     let watch = Command::new(under_test())
         .args(["watch", "-type=event", "-name=deploy"])
@@ -26,22 +26,22 @@ fn events_reach_the_agents_that_match_their_filters() {
         .stdout(Stdio::piped())
         .spawn();
     let mut watch = watch.expect("the command starts");
-    let mut seen = BufReader::new(watch.stdout.take().expect("piped"));
+    let mut watch_output = BufReader::new(watch.stdout.take().expect("piped"));
 
     let fired = first.cli_ok(&["event", "-name=deploy", "one two"]);
     let id = fired.strip_prefix("Event ID: ").expect("an id").trim().to_owned();
-    for agent in &everyone {
+    for agent in &all_agents {
         wait_until(&format!("the event on {}", agent.name), || events(agent).iter().any(|event| event["ID"] == *id));
         let event = events(agent).into_iter().find(|event| event["ID"] == *id).expect("seen a moment ago");
         assert_eq!(event["Name"], "deploy");
         assert_eq!(event["Payload"], "b25lIHR3bw==");
         assert!(event["LTime"].as_u64().is_some_and(|time| time > 0), "{event}");
     }
-    let found = std::iter::from_fn(|| {
+    let watch_lines = std::iter::from_fn(|| {
         let mut line = String::new();
-        seen.read_line(&mut line).ok().filter(|length| *length > 0).map(|_| line)
+        watch_output.read_line(&mut line).ok().filter(|length| *length > 0).map(|_| line)
     });
-    assert!(found.into_iter().any(|line| line.contains(&id)), "the watch of an agent prints the event");
+    assert!(watch_lines.into_iter().any(|line| line.contains(&id)), "the watch of an agent prints the event");
     watch.kill().expect("the watch can be ended");
     watch.wait().expect("the watch ends");
 
@@ -56,7 +56,7 @@ fn events_reach_the_agents_that_match_their_filters() {
         cluster.servers[number % 3].put_ok(&format!("/v1/event/fire/{name}{filter}"), "");
         // A later unfiltered event shows that the filtered one has had time to reach every agent.
         cluster.servers[number % 3].put_ok(&format!("/v1/event/fire/after-{number}"), "");
-        for agent in &everyone {
+        for agent in &all_agents {
             let names = |agent: &TestAgent| -> Vec<String> {
                 events(agent).iter().filter_map(|event| event["Name"].as_str().map(str::to_owned)).collect()
             };
@@ -114,8 +114,8 @@ fn coordinates_estimate_rtt_and_sort_results() {
         });
         assert_eq!(order(agent, "_agent")[2..], ["east", "west"]);
     }
-    let far = client.cli_ok(&["rtt", "east", "west"]);
-    assert!(far.starts_with("Estimated east <-> west rtt: 5000."), "{far}");
+    let rtt_output = client.cli_ok(&["rtt", "east", "west"]);
+    assert!(rtt_output.starts_with("Estimated east <-> west rtt: 5000."), "{rtt_output}");
     let coordinate = client.get("/v1/coordinate/node/c1").json();
     assert_eq!(coordinate[0]["Coord"]["Vec"].as_array().map(Vec::len), Some(8), "{coordinate}");
 }
@@ -207,21 +207,21 @@ fn lock_command_admits_one_holder_at_a_time() {
             .spawn()
             .expect("the command starts")
     };
-    let held = |child: &mut std::process::Child| {
+    let wait_until_held = |child: &mut std::process::Child| {
         let mut line = String::new();
         let mut output = BufReader::new(child.stdout.take().expect("piped"));
         output.read_line(&mut line).expect("readable");
         assert_eq!(line, "held\n");
     };
     let mut first = start(&client);
-    held(&mut first);
+    wait_until_held(&mut first);
     let mut second = start(&cluster.servers[0]);
     let rejected = cluster.servers[1].cli(&["lock", "-timeout=100ms", "jobs/one", "true"]);
     assert_eq!(rejected.status.code(), Some(1), "{}", stderr(&rejected));
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(first.id() as i32), nix::sys::signal::Signal::SIGTERM)
         .expect("the command can be signalled");
     first.wait().expect("the first ends");
-    held(&mut second);
+    wait_until_held(&mut second);
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(second.id() as i32), nix::sys::signal::Signal::SIGTERM)
         .expect("the command can be signalled");
     second.wait().expect("the second ends");

@@ -48,7 +48,7 @@ impl Writer {
     /// Stops writing and asserts that a consistent read through each agent finds every acknowledged
     /// write.
     #[track_caller]
-    fn check<'a>(self, agents: impl IntoIterator<Item = &'a TestAgent>) {
+    fn stop_and_verify<'a>(self, agents: impl IntoIterator<Item = &'a TestAgent>) {
         self.stop.store(true, Ordering::Relaxed);
         let written = self.thread.join().expect("the writer ends");
         for agent in agents {
@@ -70,9 +70,9 @@ impl Writer {
 fn writes_continue_when_the_leader_is_killed() {
     let mut cluster = cluster(3);
     let client = cluster.start_client("c1");
-    let mut everyone = cluster.addresses();
-    everyone.push(client.address.clone());
-    let writer = Writer::start(everyone);
+    let mut all_addresses = cluster.addresses();
+    all_addresses.push(client.address.clone());
+    let writer = Writer::start(all_addresses);
     writer.wait_more(50);
     let old = cluster.leader();
     cluster.servers[old].kill();
@@ -83,7 +83,7 @@ fn writes_continue_when_the_leader_is_killed() {
     cluster.wait_alive(4);
     writer.wait_more(50);
     cluster.wait_voters(3);
-    writer.check(cluster.servers.iter().chain([&client]));
+    writer.stop_and_verify(cluster.servers.iter().chain([&client]));
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn writes_continue_when_a_follower_is_killed() {
     cluster.servers[victim].restart_member();
     writer.wait_more(20);
     cluster.wait_alive(3);
-    writer.check(&cluster.servers);
+    writer.stop_and_verify(&cluster.servers);
 }
 
 #[test]
@@ -109,8 +109,8 @@ fn minority_rejects_writes_and_consistent_reads_until_quorum_returns() {
     cluster.servers[0].write("kept", "1");
     cluster.wait_replicated("kept", "1");
     let survivor = cluster.leader();
-    let lost: Vec<usize> = (0..3).filter(|number| *number != survivor).collect();
-    for number in &lost {
+    let killed: Vec<usize> = (0..3).filter(|number| *number != survivor).collect();
+    for number in &killed {
         cluster.servers[*number].kill();
     }
     let server = &cluster.servers[survivor];
@@ -124,11 +124,11 @@ fn minority_rejects_writes_and_consistent_reads_until_quorum_returns() {
     let stale = server.get("/v1/kv/kept?raw&stale");
     assert_eq!((stale.status, stale.text().as_str()), (200, "1"));
     assert_eq!(stale.header("x-consul-knownleader"), Some("false"));
-    for number in &lost {
+    for number in &killed {
         cluster.servers[*number].restart_member();
     }
-    assert_eq!(cluster.servers[lost[0]].read("kept").as_deref(), Some("1"));
-    cluster.servers[lost[1]].write("kept", "3");
+    assert_eq!(cluster.servers[killed[0]].read("kept").as_deref(), Some("1"));
+    cluster.servers[killed[1]].write("kept", "3");
     cluster.wait_replicated("kept", "3");
 }
 
@@ -145,7 +145,7 @@ fn acknowledged_writes_survive_killing_all_servers() {
     }
     writer.wait_more(50);
     cluster.wait_voters(3);
-    writer.check(&cluster.servers);
+    writer.stop_and_verify(&cluster.servers);
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn joining_server_catches_up_by_snapshot_and_log_during_writes() {
         let keys = joined.try_get_json("/v1/kv/bulk/?keys&stale");
         keys.as_array().is_some_and(|keys| keys.len() == 200)
     });
-    writer.check(&cluster.servers);
+    writer.stop_and_verify(&cluster.servers);
 }
 
 /// Makes autopilot remove dead servers quickly.
@@ -241,15 +241,15 @@ fn autopilot_removes_dead_servers_but_never_too_many() {
         cluster.servers[*number].kill();
     }
     cluster.wait_voters(3);
-    let gone: Vec<String> = followers[..2].iter().map(|number| cluster.servers[*number].name.clone()).collect();
+    let dead_names: Vec<String> = followers[..2].iter().map(|number| cluster.servers[*number].name.clone()).collect();
     let server = &cluster.servers[cluster.leader()];
-    for name in &gone {
+    for name in &dead_names {
         server.wait_member(name, "left");
         wait_until("no node in the catalog", || !server.lists_node(name));
     }
     server.write("after", "1");
     // One of the remaining three may still be removed, but never one of the last two.
-    cluster.servers.retain(|server| !gone.contains(&server.name));
+    cluster.servers.retain(|server| !dead_names.contains(&server.name));
     let follower = cluster.follower();
     cluster.servers[follower].kill();
     cluster.servers.remove(follower);
@@ -272,8 +272,8 @@ fn sessions_and_their_locks_survive_the_loss_of_the_leader() {
     let brief = create(r#"{"NodeChecks":[],"TTL":"5s","LockDelay":"0s","Behavior":"delete"}"#);
     let lost = create(r#"{"NodeChecks":[],"LockDelay":"1h"}"#);
     for (key, session) in [("held", &holder), ("brief", &brief), ("lost", &lost)] {
-        let taken = cluster.servers[old].put_ok(&format!("/v1/kv/{key}?acquire={session}"), key);
-        assert_eq!(taken.text().trim(), "true", "{key}");
+        let acquired = cluster.servers[old].put_ok(&format!("/v1/kv/{key}?acquire={session}"), key);
+        assert_eq!(acquired.text().trim(), "true", "{key}");
     }
     cluster.servers[old].put_ok(&format!("/v1/session/destroy/{lost}"), "");
     for server in &cluster.servers {
@@ -286,16 +286,16 @@ fn sessions_and_their_locks_survive_the_loss_of_the_leader() {
     let new = cluster.leader();
     assert_ne!(old, new);
     let server = &cluster.servers[new];
-    let taken = |key: &str, session: &str| {
+    let try_acquire = |key: &str, session: &str| {
         let response = wait_for("a response from the new leader", || {
             let response = server.try_put(&format!("/v1/kv/{key}?acquire={session}"), "rival").ok()?;
             (response.status == 200).then_some(response)
         });
         response.text().trim() == "true"
     };
-    assert!(!taken("held", &rival), "the lock is still held");
-    assert!(!taken("lost", &rival), "the lock delay continues under the new leader");
-    assert!(taken("held", &holder), "the holder keeps it");
+    assert!(!try_acquire("held", &rival), "the lock is still held");
+    assert!(!try_acquire("lost", &rival), "the lock delay continues under the new leader");
+    assert!(try_acquire("held", &holder), "the holder keeps it");
     // The new leader restarts the TTL timer and then expires the session.
     wait_until("the TTL session to expire", || server.get("/v1/kv/brief").status == 404);
     assert_eq!(server.get("/v1/kv/held?raw").text(), "rival");

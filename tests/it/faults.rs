@@ -119,7 +119,7 @@ enum Request {
 fn client(shared: &Shared, seed: u64) -> Vec<Event> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut history = Vec::new();
-    let mut seen: HashMap<u32, (Value, u64)> = HashMap::new();
+    let mut last_read: HashMap<u32, (Value, u64)> = HashMap::new();
     let mut server = 0;
     while !shared.stop.load(Ordering::Relaxed) {
         if random.random_bool(0.2) {
@@ -134,14 +134,14 @@ fn client(shared: &Shared, seed: u64) -> Vec<Event> {
             45..70 => Request::Write(Some(fresh)),
             70..75 => Request::Write(None),
             _ => {
-                let (expected, index) = seen.get(&key).copied().unwrap_or((None, 0));
+                let (expected, index) = last_read.get(&key).copied().unwrap_or((None, 0));
                 Request::Swap { expected, index, new: fresh }
             }
         };
         match shared.send(server, key, request) {
             Some((event, index)) => {
                 if let Operation::Read(value) = event.operation {
-                    seen.insert(key, (value, index.unwrap_or(0)));
+                    last_read.insert(key, (value, index.unwrap_or(0)));
                 }
                 if event.responded.is_some() {
                     shared.completed.fetch_add(1, Ordering::Relaxed);
@@ -182,9 +182,9 @@ fn nemesis(cluster: &mut Cluster, network: Option<&Network>, random: &mut StdRng
     }
     let end = Instant::now() + time;
     // Faults follow a time schedule, so sleeping is intended here.
-    let pass = |time: Duration| std::thread::sleep(time.min(end.saturating_duration_since(Instant::now())));
+    let sleep_for = |time: Duration| std::thread::sleep(time.min(end.saturating_duration_since(Instant::now())));
     while Instant::now() < end {
-        pass(Duration::from_millis(random.random_range(300..2500)));
+        sleep_for(Duration::from_millis(random.random_range(300..2500)));
         let fault = *faults.choose(random).expect("some faults");
         let (Fault::Kill(size) | Fault::Pause(size) | Fault::Partition(size)) = fault;
         let mut victims: Vec<usize> = (0..count).collect();
@@ -197,17 +197,17 @@ fn nemesis(cluster: &mut Cluster, network: Option<&Network>, random: &mut StdRng
         match (fault, network) {
             (Fault::Kill(_), _) => {
                 victims.iter().for_each(|victim| cluster.servers[*victim].kill());
-                pass(duration);
+                sleep_for(duration);
                 victims.iter().for_each(|victim| cluster.servers[*victim].restart_no_wait());
             }
             (Fault::Pause(_), _) => {
                 victims.iter().for_each(|victim| cluster.servers[*victim].pause());
-                pass(duration);
+                sleep_for(duration);
                 victims.iter().for_each(|victim| cluster.servers[*victim].resume());
             }
             (Fault::Partition(_), Some(network)) => {
                 network.isolate(&victims);
-                pass(duration);
+                sleep_for(duration);
                 network.heal();
             }
             (Fault::Partition(_), None) => unreachable!("no network, no partitions"),

@@ -27,9 +27,9 @@ verify_server_hostname = true
 "#;
 
 /// Returns the configuration block of the page with this title comment.
-fn of_page(title: &str) -> &'static str {
-    let mut found = blocks(PAGE).into_iter().filter(|block| block.title() == title);
-    found.next().expect("the page has this configuration").text
+fn doc_block(title: &str) -> &'static str {
+    let mut matching = blocks(PAGE).into_iter().filter(|block| block.title() == title);
+    matching.next().expect("the page has this configuration").text
 }
 
 /// Returns a builder for a server. `gateway` is the address of a gateway in the primary datacenter.
@@ -42,14 +42,14 @@ fn server_builder(
     let node = format!("{datacenter}-s{number}");
     let common = format!("server.{datacenter}.consul");
     let files = ca.issue(&node, &[&common, &format!("{node}.{common}")], Validity::Valid);
-    let text = if binary == BINARY { of_page("all servers") } else { LEGACY_CONFIG };
+    let text = if binary == BINARY { doc_block("all servers") } else { LEGACY_CONFIG };
     let text = text.replace("/etc/tribune/ca.pem", &ca.file());
     let text = text.replace("/etc/tribune/server.pem", &files.cert).replace("/etc/tribune/server-key.pem", &files.key);
     let location = format!("datacenter = {datacenter:?}\nports {{ grpc = 8502 }}");
     let server = member_of(binary, &node).hcl(&text).hcl(&location);
     match gateway {
         Some(gateway_address) => {
-            server.hcl(&of_page("servers of the other datacenters").replace("198.51.100.1:8443", gateway_address))
+            server.hcl(&doc_block("servers of the other datacenters").replace("198.51.100.1:8443", gateway_address))
         }
         None => server,
     }
@@ -143,33 +143,33 @@ fn servers_federate_through_mesh_gateways_only() {
 
 #[test]
 fn gateway_federation_survives_the_loss_of_each_leader() {
-    const EACH: usize = 3;
+    const SERVERS_PER_DC: usize = 3;
     let ca = TestCa::new("servers");
-    let several = |datacenter: &str, gateway: Option<&str>| {
+    let start_datacenter = |datacenter: &str, gateway: Option<&str>| {
         let server = |number| server_builder(BINARY, &ca, (datacenter, number), gateway);
-        start_together((1..=EACH).map(server).collect(), |builder| builder.server_of(EACH))
+        start_together((1..=SERVERS_PER_DC).map(server).collect(), |builder| builder.server_of(SERVERS_PER_DC))
     };
-    let east = several("east", None);
+    let east = start_datacenter("east", None);
     let (_east_gateway, gateway_address) = gateway(&east.servers[east.follower()]);
-    let west = several("west", Some(&gateway_address));
+    let west = start_datacenter("west", Some(&gateway_address));
     for server in &west.servers {
         wait_until("the primary responds", || can_reach(server, "east"));
     }
     let (_west_gateway, _) = gateway(&west.servers[west.follower()]);
     let mut both = [east, west];
     let others = ["west", "east"];
-    let whole = |both: &[Cluster; 2]| {
+    let wait_fully_connected = |both: &[Cluster; 2]| {
         for (cluster, other) in both.iter().zip(others) {
             for server in &cluster.servers {
                 wait_until("the other datacenter responds", || can_reach(server, other));
                 wait_until("all servers alive in the WAN pool", || {
                     let members = server.wan_members();
-                    members.len() == 2 * EACH && members.values().all(|status| *status == "alive")
+                    members.len() == 2 * SERVERS_PER_DC && members.values().all(|status| *status == "alive")
                 });
             }
         }
     };
-    whole(&both);
+    wait_fully_connected(&both);
     for at in 0..both.len() {
         let leader = both[at].leader();
         both[at].servers[leader].kill();
@@ -187,7 +187,7 @@ fn gateway_federation_survives_the_loss_of_each_leader() {
             }
         }
         both[at].servers[leader].restart_member();
-        whole(&both);
+        wait_fully_connected(&both);
     }
 }
 
@@ -240,8 +240,8 @@ fn wait_for_no_fault(agent: &TestAgent) {
 
 /// Registers an agent-run gateway from the page's definition.
 fn register_gateway(agent: &TestAgent, text: &str) {
-    let own = &agent.address;
-    let text = text.replace("10.0.0.1", own).replace("198.51.100.1", own);
+    let agent_ip = &agent.address;
+    let text = text.replace("10.0.0.1", agent_ip).replace("198.51.100.1", agent_ip);
     let path = agent.dir.join("gateway.hcl");
     std::fs::write(&path, text).expect("a file");
     agent.cli_ok(&["services", "register", &path.display().to_string()]);
@@ -254,17 +254,17 @@ fn health_diagnoses_broken_gateway_federation() {
         let server = server_builder(BINARY, &ca, (datacenter, 1), gateway).server_of(1);
         server.hcl("connect { run_sidecars = true }").start()
     };
-    let whole = of_page("gateway.hcl");
-    let not_exposing = whole.replace("consul-wan-federation", "something-else");
+    let gateway_config = doc_block("gateway.hcl");
+    let not_exposing = gateway_config.replace("consul-wan-federation", "something-else");
     let east = start("east", None);
     wait_for_fault(&east, "there is no mesh gateway", "-expose-servers");
     register_gateway(&east, &not_exposing);
     wait_for_fault(&east, "the mesh gateway mesh-gateway on east-s1 does not expose the servers", "-expose-servers");
     let west = start("west", Some(&format!("{}:8443", east.address)));
     wait_for_fault(&west, "the primary datacenter east is unknown here: dial server.east.consul", "-expose-servers");
-    register_gateway(&east, whole);
+    register_gateway(&east, gateway_config);
     wait_for_fault(&east, "1 of 1 servers of the datacenter west are unreachable: west-s1", "-expose-servers");
-    register_gateway(&west, whole);
+    register_gateway(&west, gateway_config);
     wait_for_no_fault(&east);
     wait_for_no_fault(&west);
 }
@@ -272,7 +272,7 @@ fn health_diagnoses_broken_gateway_federation() {
 #[test]
 fn health_diagnoses_wrong_datacenter_names() {
     let ca = TestCa::new("servers");
-    let start = |datacenter: &str, more: &str| {
+    let start = |datacenter: &str, extra_config: &str| {
         let node = format!("{datacenter}-s1");
         // Both certificates are for `dc1`.
         let files = ca.issue(&node, &["server.dc1.consul", &format!("{node}.server.dc1.consul")], Validity::Valid);
@@ -283,17 +283,17 @@ fn health_diagnoses_wrong_datacenter_names() {
             files.cert,
             files.key
         );
-        member(&node).server_of(1).hcl(&format!("datacenter = {datacenter:?}\n{more}\n{tls}")).start()
+        member(&node).server_of(1).hcl(&format!("datacenter = {datacenter:?}\n{extra_config}\n{tls}")).start()
     };
-    let one = start("dc1", "");
-    let other = start("dc2", &format!("primary_datacenter = \"dc3\"\nretry_join_wan = [{:?}]", one.address));
-    wait_for_fault(&one, "not server.dc2.consul", "-dc=dc2");
-    wait_for_fault(&other, "other datacenters reject the servers of dc2: x509: ", "correct datacenter");
-    wait_for_fault(&other, "the primary datacenter dc3 is unknown here", "primary_datacenter");
+    let dc1 = start("dc1", "");
+    let dc2 = start("dc2", &format!("primary_datacenter = \"dc3\"\nretry_join_wan = [{:?}]", dc1.address));
+    wait_for_fault(&dc1, "not server.dc2.consul", "-dc=dc2");
+    wait_for_fault(&dc2, "other datacenters reject the servers of dc2: x509: ", "correct datacenter");
+    wait_for_fault(&dc2, "the primary datacenter dc3 is unknown here", "primary_datacenter");
     let upstream = json!({ "DestinationName": "db", "Datacenter": "dc9", "LocalBindPort": 5432 });
     let sidecar = json!({ "SidecarService": { "Proxy": { "Upstreams": [upstream] } } });
-    service(&one, "web", 1).with("Connect", sidecar).register(&one);
-    wait_for_fault(&one, "web-sidecar-proxy on dc1-s1 uses db in the datacenter dc9", "correct the datacenter");
+    service(&dc1, "web", 1).with("Connect", sidecar).register(&dc1);
+    wait_for_fault(&dc1, "web-sidecar-proxy on dc1-s1 uses db in the datacenter dc9", "correct the datacenter");
 }
 
 #[test]
@@ -326,10 +326,10 @@ fn health_diagnoses_unreachable_upstreams() {
         "peering establish -name=west",
     );
     wait_for_fault(&agent, &format!("{web} the prepared query near, which does not exist"), "PUT /v1/query");
-    let of_web = stdout(&agent.cli(&["health", "web"]));
-    assert!(of_web.contains(&format!("{web} mail")), "{of_web}");
-    let of_db = stdout(&agent.cli(&["health", "db"]));
-    assert!(of_db.contains(&format!("{web} db, ")) && !of_db.contains("mail"), "{of_db}");
+    let web_health = stdout(&agent.cli(&["health", "web"]));
+    assert!(web_health.contains(&format!("{web} mail")), "{web_health}");
+    let db_health = stdout(&agent.cli(&["health", "db"]));
+    assert!(db_health.contains(&format!("{web} db, ")) && !db_health.contains("mail"), "{db_health}");
     let resolver = json!({ "Kind": "service-resolver", "Name": "mail", "Redirect": { "Service": "web" } });
     agent.put_ok("/v1/config", resolver.to_string());
     service(&agent, "db", 1).with("Connect", json!({ "SidecarService": {} })).register(&agent);
@@ -337,6 +337,6 @@ fn health_diagnoses_unreachable_upstreams() {
     assert_eq!(agent.send("POST", "/v1/query", query.to_string()).status, 200);
     wait_until("the fixed upstreams to leave the report", || {
         let reported = health(&agent);
-        !["db, ", "mail, ", "near"].iter().any(|gone| reported.contains(gone)) && reported.contains("the peer west")
+        !["db, ", "mail, ", "near"].iter().any(|fixed| reported.contains(fixed)) && reported.contains("the peer west")
     });
 }

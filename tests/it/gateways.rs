@@ -12,7 +12,7 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 use tribune::tls::{Alpn, Clients};
 
-const RUN: &str = "connect { enabled = true run_sidecars = true }";
+const RUN_SIDECARS: &str = "connect { enabled = true run_sidecars = true }";
 
 /// Writes a config entry.
 #[track_caller]
@@ -41,7 +41,7 @@ fn tls_greeting(address: &str, host: &str, root: &str) -> Option<[u8; 2]> {
 
 #[test]
 fn ingress_gateway_exposes_only_its_configured_services() {
-    let agent = dev().hcl(RUN).start();
+    let agent = dev().hcl(RUN_SIDECARS).start();
     write(&agent, json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } }));
     for name in ["web", "api", "secret"] {
         service(&agent, name, web_server(name)).register(&agent);
@@ -52,18 +52,18 @@ fn ingress_gateway_exposes_only_its_configured_services() {
     let gateway_address = format!("{}:8443", agent.address);
     let mut gateway =
         connect_proxy(&agent, &["-gateway=ingress", "-register", "-service", "entrance", "-address", &gateway_address]);
-    let port = format!("{}:8080", agent.address);
-    wait_until("web", || get_host(&port, "www.example") == Some((200, "web".into())));
-    wait_until("api", || get_host(&port, "api.ingress.consul:8080") == Some((200, "api".into())));
+    let listener_address = format!("{}:8080", agent.address);
+    wait_until("web", || get_host(&listener_address, "www.example") == Some((200, "web".into())));
+    wait_until("api", || get_host(&listener_address, "api.ingress.consul:8080") == Some((200, "api".into())));
     for host in ["secret", "secret.ingress.consul", "web.ingress.consul", "127.0.0.1"] {
-        assert_eq!(get_host(&port, host).expect("a response").0, 404, "{host}");
+        assert_eq!(get_host(&listener_address, host).expect("a response").0, 404, "{host}");
     }
     wait_until("the gateway in the catalog", || {
         agent.get("/v1/health/ingress/web?passing").json().as_array().is_some_and(|rows| rows.len() == 1)
     });
     set_intention(&agent, "entrance", "web", "deny");
     wait_until("intentions to apply to the gateway", || {
-        get_host(&port, "www.example").is_some_and(|(status, _)| status != 200)
+        get_host(&listener_address, "www.example").is_some_and(|(status, _)| status != 200)
     });
     gateway.terminate();
     assert_eq!(gateway.wait_exit(), Some(0));
@@ -72,7 +72,7 @@ fn ingress_gateway_exposes_only_its_configured_services() {
 
 #[test]
 fn agent_runs_an_ingress_gateway_with_tls_for_its_hosts() {
-    let agent = dev().hcl(RUN).start();
+    let agent = dev().hcl(RUN_SIDECARS).start();
     service(&agent, "db", echo_server("db")).register(&agent);
     write(
         &agent,
@@ -114,24 +114,24 @@ fn allow_temporary_files() -> String {
 
 #[test]
 fn terminating_gateway_connects_external_services() {
-    let agent = dev().hcl(RUN).hcl(&allow_temporary_files()).start();
+    let agent = dev().hcl(RUN_SIDECARS).hcl(&allow_temporary_files()).start();
     let ca = TestCa::new("outside");
     let safe = tls_greeter(&ca.issue("safe", &["safe.example"], Validity::Valid), "safe");
     for (name, port) in [("bank", echo_server("bank")), ("safe", safe)] {
         let outside = json!({ "Name": name, "Address": "127.0.0.1", "Port": port });
         agent.put_ok("/v1/agent/service/register", outside.to_string());
     }
-    let own = agent.address.clone();
+    let agent_ip = agent.address.clone();
     service(&agent, "web", 1).upstream(&agent, "bank", 5432).upstream(&agent, "safe", 5433).register(&agent);
     write(
         &agent,
         json!({ "Kind": "terminating-gateway", "Name": "exit", "Services": [
         { "Name": "bank" }, { "Name": "safe", "CAFile": ca.file(), "SNI": "safe.example" } ] }),
     );
-    let gateway = json!({ "Kind": "terminating-gateway", "Name": "exit", "Address": own, "Port": 8443 });
+    let gateway = json!({ "Kind": "terminating-gateway", "Name": "exit", "Address": agent_ip, "Port": 8443 });
     agent.put_ok("/v1/agent/service/register", gateway.to_string());
-    wait_reachable(&format!("{own}:5433"), "safe");
-    let bank = format!("{own}:5432");
+    wait_reachable(&format!("{agent_ip}:5433"), "safe");
+    let bank = format!("{agent_ip}:5432");
     let mut times = Vec::new();
     for _ in 0..4 {
         let stream = wait_reachable(&bank, "bank");
@@ -143,12 +143,12 @@ fn terminating_gateway_connects_external_services() {
     println!("intention propagation times: {times:?}");
     // Use the minimum, to exclude scheduling noise on a busy machine.
     assert!(times.iter().min() < Some(&Duration::from_millis(100)), "{times:?}");
-    wait_reachable(&format!("{own}:5433"), "safe");
+    wait_reachable(&format!("{agent_ip}:5433"), "safe");
 }
 
 #[test]
 fn missing_gateway_certificate_files_are_logged() {
-    let agent = dev().hcl(RUN).hcl(&allow_temporary_files()).start();
+    let agent = dev().hcl(RUN_SIDECARS).hcl(&allow_temporary_files()).start();
     let missing = agent.dir.join("missing.pem").display().to_string();
     agent
         .put_ok("/v1/agent/service/register", json!({ "Name": "safe", "Address": "127.0.0.1", "Port": 1 }).to_string());
@@ -167,18 +167,18 @@ fn missing_gateway_certificate_files_are_logged() {
 
 #[test]
 fn datacenters_reach_each_other_through_mesh_gateways() {
-    let start = |name: &str, more: String| {
-        let setting = format!("{RUN}\ndatacenter = {name:?}\nprimary_datacenter = \"dc1\"\n{more}");
+    let start = |name: &str, extra_config: String| {
+        let setting = format!("{RUN_SIDECARS}\ndatacenter = {name:?}\nprimary_datacenter = \"dc1\"\n{extra_config}");
         member(name).server_of(1).hcl(&setting).start()
     };
-    let near = start("dc1", String::new());
-    let far = start("dc2", format!("retry_join_wan = [{:?}]", near.address));
-    service(&far, "db", echo_server("db")).register(&far);
-    let upstream = json!({ "DestinationName": "db", "Datacenter": "dc2", "LocalBindAddress": near.address, "LocalBindPort": 5432 });
+    let primary = start("dc1", String::new());
+    let secondary = start("dc2", format!("retry_join_wan = [{:?}]", primary.address));
+    service(&secondary, "db", echo_server("db")).register(&secondary);
+    let upstream = json!({ "DestinationName": "db", "Datacenter": "dc2", "LocalBindAddress": primary.address, "LocalBindPort": 5432 });
     let sidecar = json!({ "SidecarService": { "Proxy": { "Upstreams": [upstream] } } });
-    service(&near, "web", 1).with("Connect", sidecar).register(&near);
+    service(&primary, "web", 1).with("Connect", sidecar).register(&primary);
     let mode = |mode: &str| {
-        write(&near, json!({ "Kind": "proxy-defaults", "Name": "global", "MeshGateway": { "Mode": mode } }));
+        write(&primary, json!({ "Kind": "proxy-defaults", "Name": "global", "MeshGateway": { "Mode": mode } }));
     };
     let gateway = |agent: &TestAgent| {
         let wan = json!({ "wan": { "Address": agent.address, "Port": 8443 } });
@@ -186,26 +186,26 @@ fn datacenters_reach_each_other_through_mesh_gateways() {
             "TaggedAddresses": wan });
         agent.put_ok("/v1/agent/service/register", gateway.to_string());
     };
-    let db = format!("{}:5432", near.address);
+    let db = format!("{}:5432", primary.address);
     mode("none");
     wait_reachable(&db, "db");
     mode("remote");
     wait_until("there is no gateway in dc2", || greeting(&db).is_none());
-    gateway(&far);
+    gateway(&secondary);
     wait_reachable(&db, "db");
     mode("local");
     wait_until("there is no gateway in dc1", || greeting(&db).is_none());
-    gateway(&near);
+    gateway(&primary);
     let stream = wait_reachable(&db, "db");
     // mTLS is end to end, so intentions for `db` still apply to `web`.
-    set_intention(&near, "web", "db", "deny");
+    set_intention(&primary, "web", "db", "deny");
     wait_closed(stream);
 }
 
 #[test]
 fn an_api_gateway_follows_its_routes() {
-    let agent = dev().hcl(RUN).start();
-    let own = agent.address.clone();
+    let agent = dev().hcl(RUN_SIDECARS).start();
+    let agent_ip = agent.address.clone();
     for name in ["old", "new"] {
         service(&agent, name, web_server(name)).register(&agent);
         write(&agent, json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }));
@@ -235,26 +235,27 @@ fn an_api_gateway_follows_its_routes() {
         json!({ "Kind": "tcp-route", "Name": "db", "Parents": [{ "Name": "api", "SectionName": "db" }],
         "Services": [{ "Name": "db" }] }),
     );
-    let gateway_address = format!("{own}:8443");
+    let gateway_address = format!("{agent_ip}:8443");
     let _gateway =
         connect_proxy(&agent, &["-gateway=api", "-register", "-service", "api", "-address", &gateway_address]);
-    let shop = format!("{own}:8080");
-    let mut seen = BTreeSet::new();
+    let shop = format!("{agent_ip}:8080");
+    let mut services_reached = BTreeSet::new();
     wait_until("both services", || {
-        seen.extend(get_host(&shop, "shop.example").filter(|(status, _)| *status == 200).map(|(_, name)| name));
-        seen.len() == 2
+        services_reached
+            .extend(get_host(&shop, "shop.example").filter(|(status, _)| *status == 200).map(|(_, name)| name));
+        services_reached.len() == 2
     });
     assert_eq!(get_host(&shop, "other.example").expect("a response").0, 404);
     let root = text(&ca.file());
-    wait_until("db with TLS", || tls_greeting(&format!("{own}:5432"), "db.example", &root) == Some(*b"db"));
+    wait_until("db with TLS", || tls_greeting(&format!("{agent_ip}:5432"), "db.example", &root) == Some(*b"db"));
 }
 
 #[test]
 fn terminating_gateway_serves_only_services_its_token_can_write() {
-    let agent = dev().acl().hcl(RUN).start();
+    let agent = dev().acl().hcl(RUN_SIDECARS).start();
     let rules = r#"service "exit" { policy = "write" } service "bank" { policy = "write" } service "safe" { policy = "read" }
         node_prefix "" { policy = "read" }"#;
-    let (_, own) = agent.token(rules);
+    let (_, gateway_token) = agent.token(rules);
     for name in ["bank", "safe"] {
         let outside = json!({ "Name": name, "Address": "127.0.0.1", "Port": echo_server(name) });
         agent.put_ok("/v1/agent/service/register", outside.to_string());
@@ -263,8 +264,7 @@ fn terminating_gateway_serves_only_services_its_token_can_write() {
         &agent,
         json!({ "Kind": "terminating-gateway", "Name": "exit", "Services": [{ "Name": "bank" }, { "Name": "safe" }] }),
     );
-    let gateway =
-        json!({ "Kind": "terminating-gateway", "Name": "exit", "Address": agent.address, "Port": 8443, "Token": own });
+    let gateway = json!({ "Kind": "terminating-gateway", "Name": "exit", "Address": agent.address, "Port": 8443, "Token": gateway_token });
     agent.put_ok("/v1/agent/service/register", gateway.to_string());
     service(&agent, "web", 1).upstream(&agent, "bank", 5432).upstream(&agent, "safe", 5433).register(&agent);
     let [bank, safe] = [5432, 5433].map(|port| format!("{}:{port}", agent.address));
@@ -280,7 +280,7 @@ fn terminating_gateway_serves_only_services_its_token_can_write() {
 fn gateways_work_with_a_consul_agent() {
     let Some(consul) = require_consul() else { return };
     let agent = AgentBuilder::new(&consul, true).hcl("connect { enabled = true }").start();
-    let own = agent.address.clone();
+    let agent_ip = agent.address.clone();
     service(&agent, "db", echo_server("db")).register(&agent);
     let bank = json!({ "Name": "bank", "Address": "127.0.0.1", "Port": echo_server("bank") });
     agent.put_ok("/v1/agent/service/register", bank.to_string());
@@ -291,7 +291,7 @@ fn gateways_work_with_a_consul_agent() {
     );
     write(&agent, json!({ "Kind": "terminating-gateway", "Name": "exit", "Services": [{ "Name": "bank" }] }));
     let start = |kind: &str, name: &str, port: u16| {
-        let address = format!("{own}:{port}");
+        let address = format!("{agent_ip}:{port}");
         connect_proxy(&agent, &["-gateway", kind, "-register", "-service", name, "-address", &address])
     };
     let _proxies = [
@@ -299,8 +299,8 @@ fn gateways_work_with_a_consul_agent() {
         start("ingress", "entrance", 8443),
         start("terminating", "exit", 8444),
     ];
-    wait_reachable(&format!("{own}:5432"), "db");
-    wait_reachable(&format!("{own}:5433"), "bank");
+    wait_reachable(&format!("{agent_ip}:5432"), "db");
+    wait_reachable(&format!("{agent_ip}:5433"), "bank");
 }
 
 #[test]

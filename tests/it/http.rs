@@ -80,7 +80,7 @@ fn segment(name: &str) -> String {
 }
 
 /// Names with special meaning in paths, logs or URLs.
-const ODD: [&str; 12] = [
+const ODD_NAMES: [&str; 12] = [
     "/",
     "//a",
     "a//b/",
@@ -104,12 +104,12 @@ fn every_key_can_be_written_read_listed_and_deleted() {
         agent.put_ok("/v1/txn", set.to_string());
         assert_eq!(agent.put(&format!("/v1/kv/{}", segment(key)), "2").status, 400, "{key:?}");
     }
-    for key in ODD {
+    for key in ODD_NAMES {
         // Send the key verbatim where a URL allows it, and escaped otherwise.
         let target = if key.contains(['?', '%', ' ', '\u{e9}']) { segment(key) } else { key.to_owned() };
         agent.put_ok(&format!("/v1/kv/{target}"), "1");
     }
-    let mut all: Vec<&str> = ODD.into_iter().chain(unprintable).collect();
+    let mut all: Vec<&str> = ODD_NAMES.into_iter().chain(unprintable).collect();
     all.sort_unstable();
     assert_eq!(agent.get("/v1/kv/?keys").json(), serde_json::json!(all));
     for key in all {
@@ -124,7 +124,7 @@ fn every_key_can_be_written_read_listed_and_deleted() {
 #[test]
 fn every_accepted_id_can_be_deregistered() {
     let agent = dev().start();
-    for id in ODD.into_iter().chain(["a\nb", "\u{2028}"]) {
+    for id in ODD_NAMES.into_iter().chain(["a\nb", "\u{2028}"]) {
         let service = serde_json::json!({ "ID": id, "Name": "web", "Check": { "TTL": "1h" } });
         agent.put_ok("/v1/agent/service/register", service.to_string());
         let check = serde_json::json!({ "ID": id, "Name": "c", "TTL": "1h" });
@@ -226,11 +226,11 @@ fn large_responses_are_gzipped_when_accepted() {
     let gzip = [("Accept-Encoding", "gzip")];
     for target in ["/v1/kv/big", "/v1/kv/big?raw"] {
         let plain = agent.get(target);
-        let packed = agent.send_with("GET", target, &gzip, "");
-        assert_eq!(packed.header("content-encoding"), Some("gzip"), "{target}");
-        assert!(packed.body.len() < plain.body.len() / 2);
+        let compressed = agent.send_with("GET", target, &gzip, "");
+        assert_eq!(compressed.header("content-encoding"), Some("gzip"), "{target}");
+        assert!(compressed.body.len() < plain.body.len() / 2);
         let mut body = Vec::new();
-        GzDecoder::new(packed.body.as_slice()).read_to_end(&mut body).expect("gzip");
+        GzDecoder::new(compressed.body.as_slice()).read_to_end(&mut body).expect("gzip");
         assert_eq!(body, plain.body, "{target}");
     }
     let small = agent.send_with("GET", "/v1/status/leader", &gzip, "");
@@ -296,9 +296,9 @@ fn the_http_configuration_is_applied() {
 
 #[test]
 fn csrf_protection_rejects_cross_site_requests_unless_allowed() {
-    let welcome =
+    let allowed_origins_flag =
         "-hcl=http_config { response_headers { \"Access-Control-Allow-Origin\" = \"https://wiki.example\" } }";
-    let agent = dev().arg(welcome).start();
+    let agent = dev().arg(allowed_origins_flag).start();
     /// Method, target, headers, status.
     type Case = (&'static str, &'static str, &'static [(&'static str, &'static str)], u16);
     let cases: &[Case] = &[
@@ -373,10 +373,10 @@ fn half_closed_connection_still_receives_the_response() {
         let mut stream = TcpStream::connect(agent.http_address()).expect("a connection");
         stream.write_all(request.as_bytes()).expect("sent");
         stream.shutdown(Shutdown::Write).expect("half closed");
-        let (begun, mut response) = (Instant::now(), String::new());
+        let (started, mut response) = (Instant::now(), String::new());
         stream.read_to_string(&mut response).expect("a response");
         assert!(response.trim_end().ends_with(end), "{request}: {} bytes", response.len());
-        assert!(begun.elapsed() < Duration::from_secs(9), "the connection closes after the response");
+        assert!(started.elapsed() < Duration::from_secs(9), "the connection closes after the response");
     }
 }
 
@@ -479,16 +479,16 @@ fn monitor_endpoint_streams_the_log() {
     let mut stream = TcpStream::connect(agent.http_address()).expect("a connection");
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     stream.write_all(b"GET /v1/agent/monitor?loglevel=debug HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
-    let mut seen = String::new();
+    let mut received = String::new();
     let mut buffer = [0; 4096];
-    while !seen.contains("\r\n\r\n") {
+    while !received.contains("\r\n\r\n") {
         let read = stream.read(&mut buffer).expect("headers are sent immediately");
-        seen.push_str(&String::from_utf8_lossy(&buffer[..read]));
+        received.push_str(&String::from_utf8_lossy(&buffer[..read]));
     }
     agent.put_ok("/v1/kv/logged", "x");
-    while !seen.contains("/v1/kv/logged") {
+    while !received.contains("/v1/kv/logged") {
         let read = stream.read(&mut buffer).expect("lines come as they are logged");
-        assert!(read > 0, "the stream ended: {seen}");
-        seen.push_str(&String::from_utf8_lossy(&buffer[..read]));
+        assert!(read > 0, "the stream ended: {received}");
+        received.push_str(&String::from_utf8_lossy(&buffer[..read]));
     }
 }

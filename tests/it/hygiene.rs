@@ -69,30 +69,30 @@ fn no_log_shows_a_secret() {
     let agent = agent_with_secrets();
     let mut monitor = TcpStream::connect(agent.http_address()).expect("a connection");
     monitor.write_all(b"GET /v1/agent/monitor?loglevel=trace HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
-    let seen = std::thread::spawn(move || {
-        let mut seen = String::new();
+    let monitor_reader = std::thread::spawn(move || {
+        let mut received = String::new();
         let mut bytes = [0; 65_536];
         while let Ok(len @ 1..) = monitor.read(&mut bytes) {
-            seen.push_str(&String::from_utf8_lossy(&bytes[..len]));
+            received.push_str(&String::from_utf8_lossy(&bytes[..len]));
         }
-        seen
+        received
     });
     send_requests_with_tokens(&agent);
     agent.write_config("bad.hcl", "check { token = \"c0ffee00-0010-4000-8000-0123456789ab\" ttl = 7 }");
     assert!(!agent.cli(&["reload"]).status.success());
     assert!(agent.log().contains("/v1/kv/a?"), "requests are logged");
     assert_eq!(secrets::found_in(&agent.log()), [], "the log");
-    let own = agent.get("/v1/agent/self").text();
-    assert_eq!(secrets::found_in(&own), [], "/v1/agent/self");
+    let agent_self = agent.get("/v1/agent/self").text();
+    assert_eq!(secrets::found_in(&agent_self), [], "/v1/agent/self");
     for target in
         ["/v1/agent/services", "/v1/agent/checks", "/v1/agent/members", "/v1/agent/metrics", "/v1/catalog/services"]
     {
         assert_eq!(secrets::found_in(&agent.get(target).text()), [], "{target}");
     }
     drop(agent);
-    let seen = seen.join().expect("the reader ends");
-    assert!(seen.contains("Request finished"), "the monitor saw something");
-    assert_eq!(secrets::found_in(&seen), [], "the monitor");
+    let monitor_output = monitor_reader.join().expect("the reader ends");
+    assert!(monitor_output.contains("Request finished"), "the monitor saw something");
+    assert_eq!(secrets::found_in(&monitor_output), [], "the monitor");
 }
 
 #[test]
@@ -289,19 +289,22 @@ fn debug_forms() -> Vec<(&'static str, String)> {
         ("Keyring", format!("{:?}", Keyring::from_base64(&[secret()]).expect("a key"))),
         ("Key of a certificate", {
             let (key, pem) = Key::generate().expect("a key");
-            let shown = format!("{key:?}");
+            let debug_output = format!("{key:?}");
             let inside: String = pem.lines().filter(|line| !line.starts_with("--")).collect();
-            assert!(!shown.contains(&inside[8..40]), "{shown}");
-            shown
+            assert!(!debug_output.contains(&inside[8..40]), "{debug_output}");
+            debug_output
         }),
     ]
 }
 
 #[test]
 fn no_debug_output_shows_a_secret() {
-    for (name, shown) in debug_forms() {
-        assert!(!shown.contains(KEY), "{name}: {shown}");
-        assert!(name.starts_with("Key") || shown.contains("<hidden>"), "{name} has no redaction marker: {shown}");
+    for (name, debug_output) in debug_forms() {
+        assert!(!debug_output.contains(KEY), "{name}: {debug_output}");
+        assert!(
+            name.starts_with("Key") || debug_output.contains("<hidden>"),
+            "{name} has no redaction marker: {debug_output}"
+        );
     }
 }
 

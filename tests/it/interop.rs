@@ -45,9 +45,9 @@ fn register_and_discover(cluster: &Cluster, client: &TestAgent) {
     client.put_ok("/v1/agent/service/register", service);
     let woken = waiter.join().expect("the waiter ends").json();
     assert_eq!(woken[0]["Service"]["Service"], "web", "a waiting query is woken by the registration");
-    let own = BTreeSet::from(["c1".to_owned()]);
+    let expected_nodes = BTreeSet::from(["c1".to_owned()]);
     for agent in cluster.servers.iter().chain([client]) {
-        wait_until("a passing service", || agent.passing("web") == own);
+        wait_until("a passing service", || agent.passing("web") == expected_nodes);
         let address = BTreeSet::from([client.address.clone()]);
         wait_until("the service in DNS", || agent.resolve("v1.web.service.consul.").as_ref() == Some(&address));
     }
@@ -130,8 +130,9 @@ fn exchange_events(cluster: &Cluster, client: &TestAgent) {
             wait_until(&format!("{name} on {}", agent.name), || names(agent).contains(&name.to_owned()));
         }
     }
-    let heard = cluster.servers[0].try_get_json("/v1/event/list");
-    let event = heard.as_array().into_iter().flatten().find(|event| event["Name"] == "to-all").expect("just seen");
+    let received_events = cluster.servers[0].try_get_json("/v1/event/list");
+    let event =
+        received_events.as_array().into_iter().flatten().find(|event| event["Name"] == "to-all").expect("just seen");
     assert_eq!(event["Payload"], "cGF5bG9hZA==");
 }
 
@@ -143,8 +144,8 @@ fn exercise_remaining_apis(cluster: &Cluster, client: &TestAgent) {
             .all(|name| nodes.as_array().is_some_and(|rows| rows.iter().any(|row| row["Node"] == **name)))
     });
     assert!(client.cli_ok(&["rtt", "c1", "s1"]).contains("rtt: "));
-    let near = client.get("/v1/catalog/nodes?near=_agent").json();
-    assert_eq!(near.as_array().map(Vec::len), Some(cluster.servers.len() + 1), "{near}");
+    let sorted_nodes = client.get("/v1/catalog/nodes?near=_agent").json();
+    assert_eq!(sorted_nodes.as_array().map(Vec::len), Some(cluster.servers.len() + 1), "{sorted_nodes}");
     let query = client.send("POST", "/v1/query", r#"{"Name":"near-web","Service":{"Service":"web"}}"#);
     assert_eq!(query.status, 200, "{}", query.text());
     let id = query.json()["ID"].as_str().expect("an id").to_owned();
@@ -262,14 +263,14 @@ fn tribune_and_consul_datacenters_federate() {
         let builders = vec![member_of(binary, &format!("{name}-s1"))];
         start_together(builders, |builder| builder.server_of(1).arg(format!("-datacenter={name}")))
     };
-    let (ours, theirs) = (datacenter(&under_test(), "ours"), datacenter(&consul, "theirs"));
-    let (ours, theirs) = (&ours.servers[0], &theirs.servers[0]);
-    ours.cli_ok(&["join", "-wan", &theirs.address]);
-    for (agent, list) in [(ours, ["ours", "theirs"]), (theirs, ["theirs", "ours"])] {
+    let (tribune_dc, consul_dc) = (datacenter(&under_test(), "ours"), datacenter(&consul, "theirs"));
+    let (tribune_dc, consul_dc) = (&tribune_dc.servers[0], &consul_dc.servers[0]);
+    tribune_dc.cli_ok(&["join", "-wan", &consul_dc.address]);
+    for (agent, list) in [(tribune_dc, ["ours", "theirs"]), (consul_dc, ["theirs", "ours"])] {
         wait_until("both datacenters", || agent.try_get_json("/v1/catalog/datacenters") == json!(list));
     }
     let instance = r#"{"Node":"n","Address":"10.9.9.9","Service":{"Service":"web","Port":80}}"#;
-    for (from, to, name) in [(ours, theirs, "theirs"), (theirs, ours, "ours")] {
+    for (from, to, name) in [(tribune_dc, consul_dc, "theirs"), (consul_dc, tribune_dc, "ours")] {
         from.put_ok(&format!("/v1/kv/key?dc={name}"), name);
         assert_eq!(to.get("/v1/kv/key?raw").text(), name);
         let index = from.get(&format!("/v1/kv/key?dc={name}")).index();
@@ -331,7 +332,7 @@ impl Serf {
         stdout(&output.expect("the command starts"))
     }
 
-    fn sees(&self, name: &str, status: &str) -> bool {
+    fn has_member_status(&self, name: &str, status: &str) -> bool {
         let table = self.run(&["members"]);
         let row = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).find(|row| row[0] == name);
         row.is_some_and(|row| row[2] == status)
@@ -363,7 +364,7 @@ fn serf_agent_joins_a_tribune_pool() {
     let mut serf = Serf::start(&binary, "visitor", &old);
     assert!(serf.run(&["join", &format!("{}:8301", server.address)]).contains("Successfully joined"));
     for name in ["s1", "c1", "visitor"] {
-        wait_until(&format!("{name} alive"), || serf.sees(name, "alive"));
+        wait_until(&format!("{name} alive"), || serf.has_member_status(name, "alive"));
         server.wait_member(name, "alive");
         client.wait_member(name, "alive");
     }
@@ -388,11 +389,11 @@ fn serf_agent_joins_a_tribune_pool() {
     assert!(listed.contains(&format!("{new} [3/3]")), "{listed}");
 
     client.kill();
-    wait_until("c1 failed", || serf.sees("c1", "failed"));
+    wait_until("c1 failed", || serf.has_member_status("c1", "failed"));
     client.restart_member();
-    wait_until("c1 alive", || serf.sees("c1", "alive"));
+    wait_until("c1 alive", || serf.has_member_status("c1", "alive"));
     client.cli_ok(&["leave"]);
-    wait_until("c1 left", || serf.sees("c1", "left"));
+    wait_until("c1 left", || serf.has_member_status("c1", "left"));
     serf.run(&["leave"]);
     serf.child.wait().expect("completion");
     server.wait_member("visitor", "left");

@@ -19,7 +19,7 @@ fn write(agent: &TestAgent, entry: Value) {
 }
 
 /// Writes config entries and intentions that all versions support.
-fn fill(agent: &TestAgent) {
+fn write_mesh_config(agent: &TestAgent) {
     write(
         agent,
         json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http", "a": {"b": [1, "c"]}}}),
@@ -41,14 +41,14 @@ fn fill(agent: &TestAgent) {
     }
 }
 
-fn assert_filled(agent: &TestAgent) {
+fn assert_mesh_config(agent: &TestAgent) {
     let entry = |name: &str| agent.get(&format!("/v1/config/{name}")).json();
     assert_eq!(entry("proxy-defaults/global")["Config"], json!({"protocol": "http", "a": {"b": [1, "c"]}}));
     assert_eq!(entry("service-resolver/web")["Subsets"]["v1"]["Filter"], "Service.Meta.v == 1");
     assert_eq!(entry("service-router/web")["Routes"][0]["Destination"]["NumRetries"], 3);
     assert_eq!(entry("ingress-gateway/in")["Listeners"][0]["Services"][0]["Hosts"], json!(["a.b"]));
-    let found = agent.get("/v1/connect/intentions/match?by=destination&name=web").json();
-    let intention = |at: usize| (found["web"][at]["SourceName"].clone(), found["web"][at]["Action"].clone());
+    let matches = agent.get("/v1/connect/intentions/match?by=destination&name=web").json();
+    let intention = |at: usize| (matches["web"][at]["SourceName"].clone(), matches["web"][at]["Action"].clone());
     assert_eq!([intention(0), intention(1)], [(json!("api"), json!("allow")), (json!("*"), json!("deny"))]);
 }
 
@@ -56,9 +56,9 @@ fn assert_filled(agent: &TestAgent) {
 fn use_mesh(cluster: &Cluster, client: &TestAgent) {
     let server = &cluster.servers[0];
     let root = wait_for_ca(server);
-    fill(client);
-    assert_filled(client);
-    assert_filled(server);
+    write_mesh_config(client);
+    assert_mesh_config(client);
+    assert_mesh_config(server);
     let chain = client.get("/v1/discovery-chain/web").json()["Chain"].clone();
     assert_eq!((&chain["Protocol"], &chain["Datacenter"]), (&json!("http"), &json!("dc1")), "{chain}");
     assert!(chain["StartNode"].as_str().is_some_and(|node| node.starts_with("router:web.default")), "{chain}");
@@ -85,8 +85,8 @@ fn use_mesh(cluster: &Cluster, client: &TestAgent) {
     );
     assert_eq!(client.get("/v1/health/ingress/web").json()[0]["Service"]["Service"], "in");
     assert_eq!(client.get("/v1/catalog/gateway-services/in").json()[0]["Hosts"], json!(["a.b"]));
-    let shown = client.get("/v1/internal/ui/gateway-services-nodes/in").json();
-    assert_eq!((&shown[0]["Name"], &shown[0]["InstanceCount"]), (&json!("web"), &json!(1)));
+    let gateway_services = client.get("/v1/internal/ui/gateway-services-nodes/in").json();
+    assert_eq!((&gateway_services[0]["Name"], &gateway_services[0]["InstanceCount"]), (&json!("web"), &json!(1)));
     let listed = client.get("/v1/internal/ui/services");
     assert!(listed.status == 200 && listed.text().contains("ingress-gateway"), "{}", listed.text());
 }
@@ -105,15 +105,16 @@ fn mesh_apis_work_in_mixed_clusters() {
 #[test]
 fn snapshots_carry_entries_and_intentions_to_and_from_consul() {
     let Some(consul) = require_consul() else { return };
-    let [theirs, ours] = [&consul, &under_test()].map(|binary| cluster_of(binary, 1, |builder| builder.hcl(MESH)));
-    let (theirs, ours) = (&theirs.servers[0], &ours.servers[0]);
-    wait_for_ca(theirs);
-    fill(theirs);
-    ours.put_ok("/v1/snapshot", theirs.get("/v1/snapshot").body);
+    let [consul_side, tribune_side] =
+        [&consul, &under_test()].map(|binary| cluster_of(binary, 1, |builder| builder.hcl(MESH)));
+    let (consul_side, tribune_side) = (&consul_side.servers[0], &tribune_side.servers[0]);
+    wait_for_ca(consul_side);
+    write_mesh_config(consul_side);
+    tribune_side.put_ok("/v1/snapshot", consul_side.get("/v1/snapshot").body);
     wait_until("the restored state", || {
-        ours.try_get("/v1/config/proxy-defaults/global").is_some_and(|one| one.status == 200)
+        tribune_side.try_get("/v1/config/proxy-defaults/global").is_some_and(|response| response.status == 200)
     });
-    assert_filled(ours);
+    assert_mesh_config(tribune_side);
 
     // Start afresh, because old Consul versions do not know the virtual IPs that mesh services now
     // have.
@@ -124,9 +125,9 @@ fn snapshots_carry_entries_and_intentions_to_and_from_consul() {
     write(fresh, entry.clone());
     let listener = json!({"Port": 80, "Protocol": "grpc", "Services": [{"Name": "db"}]});
     write(fresh, json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": [listener]}));
-    theirs.put_ok("/v1/snapshot", fresh.get("/v1/snapshot").body);
+    consul_side.put_ok("/v1/snapshot", fresh.get("/v1/snapshot").body);
     wait_until("the restored state there", || {
-        theirs.try_get_json("/v1/config/proxy-defaults/global")["Config"] == entry["Config"]
+        consul_side.try_get_json("/v1/config/proxy-defaults/global")["Config"] == entry["Config"]
     });
-    assert_eq!(theirs.get("/v1/config/ingress-gateway/in").json()["Listeners"][0]["Port"], 80);
+    assert_eq!(consul_side.get("/v1/config/ingress-gateway/in").json()["Listeners"][0]["Port"], 80);
 }

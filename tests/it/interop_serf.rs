@@ -45,7 +45,7 @@ impl Serf {
         Serf { binary: binary.to_owned(), ip, process, directory }
     }
 
-    fn gossip(&self) -> String {
+    fn gossip_address(&self) -> String {
         format!("{}:7946", self.ip)
     }
 
@@ -142,7 +142,7 @@ async fn serf_agents_and_tribune_pool_share_membership() {
     let pool = Pool::start(config("ours")).await.unwrap();
 
     // The pool joins one Serf agent, and the other Serf agent joins the pool.
-    assert_eq!(pool.join(&[one.gossip()]).await, Ok(1));
+    assert_eq!(pool.join(&[one.gossip_address()]).await, Ok(1));
     two.run(&["join", &format!("ours/{}", pool.address())])
         .or_else(|_| two.run(&["join", &pool.address().to_string()]))
         .unwrap();
@@ -161,7 +161,7 @@ async fn serf_agents_and_tribune_pool_share_membership() {
     one.run(&["tags", "-set", "rack=8"]).unwrap();
     until("the new tag arrives here", || pool.member("one").unwrap().tag("rack") == "8").await;
     pool.set_tags(Tags::from([("role".to_owned(), "changed".to_owned())])).await.unwrap();
-    until("our new tag arrives there", || two.member("ours").is_some_and(|ours| ours["tags"]["role"] == "changed"))
+    until("our new tag arrives there", || two.member("ours").is_some_and(|member| member["tags"]["role"] == "changed"))
         .await;
 
     // Coordinates are compatible in both directions.
@@ -186,14 +186,14 @@ async fn serf_agents_and_tribune_pool_share_membership() {
     pool.shutdown().await;
 
     let again = Pool::start(config("again")).await.unwrap();
-    assert_eq!(again.join(&[format!("one/{}", one.gossip())]).await, Ok(1));
+    assert_eq!(again.join(&[format!("one/{}", one.gossip_address())]).await, Ok(1));
     one.until_status("again", "alive").await;
     assert_eq!(again.member("ours").map(|member| member.status), None, "left members are not added by a push/pull");
     again.shutdown().await;
     one.until_status("again", "failed").await;
 
     let last = Pool::start(config("last")).await.unwrap();
-    last.join(&[one.gossip()]).await.unwrap();
+    last.join(&[one.gossip_address()]).await.unwrap();
     one.run(&["leave"]).unwrap();
     until_status(&last, "one", MemberStatus::Left).await;
     last.shutdown().await;
@@ -204,10 +204,10 @@ async fn events_and_queries_flow_both_ways() {
     let Some(binary) = require_serf() else { return };
     let one = Serf::start(&binary, "one", &["-tag", "role=theirs"]);
     one.ready().await;
-    let two = Serf::start(&binary, "two", &["-join", &one.gossip()]);
+    let two = Serf::start(&binary, "two", &["-join", &one.gossip_address()]);
     two.ready().await;
     let pool = Pool::start(config("ours")).await.unwrap();
-    assert_eq!(pool.join(&[one.gossip()]).await, Ok(1));
+    assert_eq!(pool.join(&[one.gossip_address()]).await, Ok(1));
     for name in ["one", "two"] {
         until_status(&pool, name, MemberStatus::Alive).await;
     }
@@ -234,23 +234,24 @@ async fn events_and_queries_flow_both_ways() {
         timeout: WAIT_TIMEOUT,
         ..QueryRequest::default()
     };
-    let only = QueryRequest { filter_tags: BTreeMap::from([("role".into(), "^theirs$".into())]), ..request.clone() };
+    let filtered_request =
+        QueryRequest { filter_tags: BTreeMap::from([("role".into(), "^theirs$".into())]), ..request.clone() };
     for (request, expected) in [
         (request, &["ack one", "ack ours", "ack two", "one: from-one-now", "two: from-two-now"][..]),
-        (only, &["ack one", "one: from-one-now"][..]),
+        (filtered_request, &["ack one", "one: from-one-now"][..]),
     ] {
         let mut responses = pool.query(request).await.unwrap();
-        let mut seen = Vec::new();
-        while seen.len() < expected.len() {
-            seen.push(match responses.next().await.expect("a reply before the deadline") {
+        let mut replies = Vec::new();
+        while replies.len() < expected.len() {
+            replies.push(match responses.next().await.expect("a reply before the deadline") {
                 QueryReply::Ack { from } => format!("ack {from}"),
                 QueryReply::Response { from, payload } => {
                     format!("{from}: {}", String::from_utf8_lossy(&payload).trim())
                 }
             });
         }
-        seen.sort();
-        assert_eq!(seen, expected);
+        replies.sort();
+        assert_eq!(replies, expected);
     }
 
     // A query from Serf to Tribune.
@@ -290,28 +291,34 @@ async fn encryption_and_key_rotation_interoperate_with_serf() {
     // Joins without the key, or with a different one, fail.
     for keys in [vec![], vec![decode_key(KEYS[1]).unwrap()]] {
         let outsider = Pool::start(PoolConfig { keys, ..config("outsider") }).await.unwrap();
-        assert!(outsider.join(&[one.gossip()]).await.is_err());
+        assert!(outsider.join(&[one.gossip_address()]).await.is_err());
         outsider.shutdown().await;
     }
-    let ours: PathBuf = directory.path().join("ours.json");
-    let with_key =
-        PoolConfig { keys: vec![decode_key(KEYS[0]).unwrap()], keyring_file: Some(ours.clone()), ..config("ours") };
+    let pool_keyring: PathBuf = directory.path().join("ours.json");
+    let with_key = PoolConfig {
+        keys: vec![decode_key(KEYS[0]).unwrap()],
+        keyring_file: Some(pool_keyring.clone()),
+        ..config("ours")
+    };
     let pool = Pool::start(with_key).await.unwrap();
-    assert_eq!(pool.join(&[one.gossip()]).await, Ok(1));
+    assert_eq!(pool.join(&[one.gossip_address()]).await, Ok(1));
     one.until_status("ours", "alive").await;
     assert!(one.member("outsider").is_none());
 
     // Serf installs and uses a new key, and Tribune removes the old one.
     let run = |arguments: &[&str]| tokio::task::block_in_place(|| one.run(arguments));
     run(&["keys", &format!("-install={}", KEYS[1])]).unwrap();
-    assert_eq!(saved_keys(&ours), KEYS);
+    assert_eq!(saved_keys(&pool_keyring), KEYS);
     let listed = run(&["keys", "-list"]).unwrap();
     assert_eq!(listed.matches("[2/2]").count(), 2, "{listed}");
     run(&["keys", &format!("-use={}", KEYS[1])]).unwrap();
     assert_eq!(encode_key(&pool.keys()[0]), KEYS[1]);
     let removed = pool.remove_key(&decode_key(KEYS[0]).unwrap(), 0).await;
     assert_eq!((removed.error, removed.num_responses), (None, 2));
-    assert_eq!((saved_keys(&serf_keyring), saved_keys(&ours)), (vec![KEYS[1].to_owned()], vec![KEYS[1].to_owned()]));
+    assert_eq!(
+        (saved_keys(&serf_keyring), saved_keys(&pool_keyring)),
+        (vec![KEYS[1].to_owned()], vec![KEYS[1].to_owned()])
+    );
     let listed = pool.list_keys(0).await;
     assert_eq!(listed.keys, BTreeMap::from([(KEYS[1].to_owned(), 2)]));
 

@@ -35,11 +35,11 @@ fn writes_obey_flags_and_indexes() {
     }
     let entry = agent.get("/v1/kv/a").json()[0].clone();
     assert_eq!(entry["CreateIndex"], index, "an update keeps the create index");
-    let now = entry["ModifyIndex"].as_u64().expect("an index");
-    assert!(now > index);
+    let new_index = entry["ModifyIndex"].as_u64().expect("an index");
+    assert!(new_index > index);
     agent.put_ok("/v1/kv/a", "two");
-    assert_eq!(agent.get("/v1/kv/a").json()[0]["ModifyIndex"], now, "an equal write changes nothing");
-    assert_eq!(agent.delete(&format!("/v1/kv/a?cas={now}")).text().trim(), "true");
+    assert_eq!(agent.get("/v1/kv/a").json()[0]["ModifyIndex"], new_index, "an equal write changes nothing");
+    assert_eq!(agent.delete(&format!("/v1/kv/a?cas={new_index}")).text().trim(), "true");
     assert_eq!(agent.get("/v1/kv/a").status, 404);
 }
 
@@ -134,10 +134,10 @@ fn transactions_are_atomic() {
         (json!({"Verb": "lock", "Key": "t/1", "Session": "nope"}), "invalid session \"nope\"".to_string()),
         (json!({"Verb": "foo", "Key": "t/1"}), "unknown KV operation: foo".to_string()),
     ];
-    for (op, what) in failing {
+    for (op, expected_error) in failing {
         let (status, response) = txn(&agent, json!([set("t/3", "eA=="), {"KV": op}]));
-        assert_eq!((status, &response["Errors"][0]["What"]), (409, &json!(what)), "{response}");
-        assert_eq!(agent.get("/v1/kv/t/3").status, 404, "{what}: nothing of it is applied");
+        assert_eq!((status, &response["Errors"][0]["What"]), (409, &json!(expected_error)), "{response}");
+        assert_eq!(agent.get("/v1/kv/t/3").status, 404, "{expected_error}: nothing of it is applied");
     }
     let rest = json!([
         {"KV": {"Verb": "cas", "Key": "t/1", "Index": index, "Value": "eA=="}},
@@ -180,21 +180,21 @@ fn an_export_brings_every_key_back_byte_for_byte() {
     let set = |(flags, key): (usize, &&str)| json!({"KV": {"Verb": "set", "Key": key, "Value": value, "Flags": flags}});
     let ops: Vec<Value> = keys.iter().enumerate().map(set).collect();
     assert_eq!(txn(&agent, json!(ops)).0, 200);
-    let shown = || -> Vec<Value> {
-        let entries = keys_with(&agent);
+    let dump_entries = || -> Vec<Value> {
+        let entries = all_entries(&agent);
         entries.iter().map(|entry| json!([entry["Key"], entry["Flags"], entry["Value"]])).collect()
     };
-    let before = shown();
+    let before = dump_entries();
     assert_eq!(before.len(), keys.len());
     let export = agent.cli(&["kv", "export"]);
     agent.cli(&["kv", "delete", "-recurse", "/"]);
-    assert!(keys_with(&agent).is_empty());
+    assert!(all_entries(&agent).is_empty());
     let import = agent.cli_with_stdin(&["kv", "import", "-"], &export.stdout);
     assert_eq!(import.status.code(), Some(0), "{}", stderr(&import));
-    assert_eq!(shown(), before);
+    assert_eq!(dump_entries(), before);
 }
 
-fn keys_with(agent: &TestAgent) -> Vec<Value> {
+fn all_entries(agent: &TestAgent) -> Vec<Value> {
     let response = agent.get("/v1/kv/?recurse");
     if response.status == 404 { Vec::new() } else { response.json().as_array().cloned().unwrap_or_default() }
 }

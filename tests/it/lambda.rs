@@ -20,7 +20,7 @@ const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
 #[test]
 fn requests_become_signed_lambda_invocations() {
     if require_envoy() {
-        in_own_network("lambda::requests_become_signed_lambda_invocations", 0, |_| call());
+        in_own_network("lambda::requests_become_signed_lambda_invocations", 0, |_| assert_lambda_invocations());
     }
 }
 
@@ -40,8 +40,9 @@ fn lambda_response(req: &MockRequest) -> (u16, String) {
 
 /// Computes the expected `Authorization` header (AWS Signature Version 4).
 fn signature(req: &MockRequest) -> String {
-    let given = req.header("authorization");
-    let signed = given.split("SignedHeaders=").nth(1).and_then(|rest| rest.split(',').next()).unwrap_or_default();
+    let authorization = req.header("authorization");
+    let signed =
+        authorization.split("SignedHeaders=").nth(1).and_then(|rest| rest.split(',').next()).unwrap_or_default();
     let headers: String = signed.split(';').map(|name| format!("{name}:{}\n", req.header(name))).collect();
     let path = req.line.split(' ').nth(1).unwrap_or_default().replace(':', "%3A");
     let hash = |text: &str| format!("{:x}", Sha256::digest(text));
@@ -56,7 +57,7 @@ fn signature(req: &MockRequest) -> String {
     format!("AWS4-HMAC-SHA256 Credential={ID}/{scope}, SignedHeaders={signed}, Signature={signature}")
 }
 
-fn call() {
+fn assert_lambda_invocations() {
     let (ca, untrusted_ca) = (TestCa::new("public"), TestCa::new("untrusted"));
     let hosts = ca.dir().join("hosts");
     fs::write(&hosts, format!("127.0.0.1 localhost {HOST}\n")).expect("a file");
@@ -88,10 +89,11 @@ fn call() {
     service(&agent, "web", 1).upstream(&agent, "greet", 5432).register(&agent);
     let gateway_address = format!("{}:8443", agent.address);
     let gateway = ["-gateway=terminating", "-register", "-service", "exit", "-address", &gateway_address];
-    let of_aws = |command: &mut Command| {
+    let set_aws_credentials = |command: &mut Command| {
         command.env("AWS_ACCESS_KEY_ID", ID).env("AWS_SECRET_ACCESS_KEY", SECRET);
     };
-    let _proxies = [&gateway[..], &["-sidecar-for", "web"]].map(|args| connect_envoy_as(&agent, args, of_aws));
+    let _proxies =
+        [&gateway[..], &["-sidecar-for", "web"]].map(|args| connect_envoy_as(&agent, args, set_aws_credentials));
 
     let address = format!("{}:5432", agent.address);
     let send_request = |path: &str, body: &str| {

@@ -290,13 +290,13 @@ fn connections_over_the_limit_get_429_and_are_counted() {
     let body = "Your IP is issuing too many concurrent connections, please rate limit your calls\n";
     assert!(text.ends_with(body), "{text}");
     // Earlier connections may still be closing.
-    let taken = || {
+    let try_connect = || {
         let mut stream = connect(&agent);
         stream.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n").ok()?;
         let response = read_response(&mut BufReader::new(stream.try_clone().ok()?), false).ok()?;
         (response.status == 200).then_some(stream)
     };
-    let retained = wait_for("two free connection slots", || Some([taken()?, taken()?]));
+    let retained = wait_for("two free connection slots", || Some([try_connect()?, try_connect()?]));
     for command in [&["members"][..], &["kv", "get", "x"], &["info"], &["leave"], &["catalog", "nodes"]] {
         let reported = stderr(&agent.cli(command));
         assert!(
@@ -346,8 +346,8 @@ fn script_checks_and_remote_exec_are_off_by_default() {
         let response = agent.put("/v1/agent/check/register", script);
         assert_eq!(response.status == 200, remote, "{config}: {}", response.text());
         assert_eq!(response.text().contains(disabled), !remote, "{config}: {}", response.text());
-        let own = "check { id = \"own\" name = \"own\" args = [\"/bin/true\"] interval = \"10s\" }";
-        agent.write_config("check.hcl", own);
+        let local_check = "check { id = \"own\" name = \"own\" args = [\"/bin/true\"] interval = \"10s\" }";
+        agent.write_config("check.hcl", local_check);
         let reload = agent.cli(&["reload"]);
         assert_eq!(reload.status.success(), local, "{config}: {}", stderr(&reload));
     }
@@ -412,11 +412,11 @@ fn oversized_entries_are_rejected_before_raft_by_every_agent() {
 }
 
 /// Appends the contents of all Rust files under a directory to `into`.
-fn sources(dir: &std::path::Path, into: &mut String) {
+fn read_sources(dir: &std::path::Path, into: &mut String) {
     for entry in std::fs::read_dir(dir).expect("a directory").flatten() {
         let path = entry.path();
         if path.is_dir() {
-            sources(&path, into);
+            read_sources(&path, into);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             into.push_str(&std::fs::read_to_string(path).expect("a file"));
         }
@@ -428,18 +428,18 @@ fn limits_page_names_existing_counters_and_tests() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = std::fs::read_to_string(root.join("docs/limits.md")).expect("the page");
     let mut code = String::new();
-    sources(&root.join("src"), &mut code);
-    sources(&root.join("tests/it"), &mut code);
+    read_sources(&root.join("src"), &mut code);
+    read_sources(&root.join("tests/it"), &mut code);
     let mut rows = 0;
     for row in page.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| Limit |")) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
         let [_, _, _, counter, tests] = cells[..] else { panic!("expected five cells: {row}") };
-        let ticked = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
-        for counter in ticked(counter) {
+        let code_spans = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
+        for counter in code_spans(counter) {
             assert!(code.contains(&format!("\"{counter}\"")), "no counter {counter}");
         }
-        assert!(!ticked(tests).is_empty(), "no test: {row}");
-        for test in ticked(tests) {
+        assert!(!code_spans(tests).is_empty(), "no test: {row}");
+        for test in code_spans(tests) {
             assert!(code.contains(&format!("fn {test}(")), "no test {test}");
         }
         rows += 1;

@@ -145,11 +145,11 @@ fn child_is_killed_within_the_session_ttl_when_the_agent_hangs() {
     locking.output.read_line(&mut pid).expect("a pipe");
     assert!(is_running(pid.trim()), "{pid}");
     agent.signal(Signal::SIGSTOP);
-    let silent = Instant::now();
+    let stopped_at = Instant::now();
     locking.wait_line("Lock lost, killing child");
     wait_until("the grandchild to exit", || !is_running(pid.trim()));
     // The session TTL, plus slack for a busy machine.
-    assert!(silent.elapsed() < Duration::from_secs(15 + 3), "{:?}", silent.elapsed());
+    assert!(stopped_at.elapsed() < Duration::from_secs(15 + 3), "{:?}", stopped_at.elapsed());
     let (_, errors, code) = locking.finish();
     agent.signal(Signal::SIGCONT);
     assert_eq!(code, Some(1), "{errors}");
@@ -189,15 +189,15 @@ fn semaphore_admits_up_to_its_limit() {
 fn semaphore_is_shared_with_the_consul_cli() {
     let Some(consul) = require_consul() else { return };
     let agent = dev().start();
-    let mut ours = LockProcess::start(&agent, &["-verbose", "-n=2", "sem", "exec sleep 60"]);
-    ours.wait_line("Starting handler");
+    let mut tribune_lock = LockProcess::start(&agent, &["-verbose", "-n=2", "sem", "exec sleep 60"]);
+    tribune_lock.wait_line("Starting handler");
     let env = [("CONSUL_HTTP_ADDR", &*agent.http_address())];
     let from_consul = run_cli(&consul, &["lock", "-verbose", "-n=2", "sem", "echo inside"], &env, b"");
     assert!(stdout(&from_consul).contains("\ninside\n"), "{}", stdout(&from_consul));
     let blocked = run_cli(&consul, &["lock", "-timeout=100ms", "mutex", "true"], &env, b"");
     assert_eq!(blocked.status.code(), Some(0));
-    ours.signal(Signal::SIGTERM);
-    assert_eq!(ours.finish().2, Some(0));
+    tribune_lock.signal(Signal::SIGTERM);
+    assert_eq!(tribune_lock.finish().2, Some(0));
 }
 
 #[test]

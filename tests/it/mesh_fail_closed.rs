@@ -12,7 +12,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 
-const RUN: &str = "connect { enabled = true run_sidecars = true }";
+const RUN_SIDECARS: &str = "connect { enabled = true run_sidecars = true }";
 
 scenarios! { exposed_check_listener_rejects_other_source_addresses }
 
@@ -44,7 +44,7 @@ fn client_agent_restart_changes_no_envoy_listener() {
     let mut cluster = cluster_with(1, |server| server.hcl("connect { enabled = true }"));
     let mut agent = cluster.client("c1").hcl("ports { grpc = 8502 }").start();
     wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
-    let own = agent.address.clone();
+    let agent_ip = agent.address.clone();
     agent.put_ok("/v1/config", required_ext_authz("api").to_string());
     let defaults = json!({ "Kind": "service-defaults", "Name": "web", "Expose": { "Checks": true } });
     agent.put_ok("/v1/config", defaults.to_string());
@@ -57,13 +57,13 @@ fn client_agent_restart_changes_no_envoy_listener() {
         .upstream(&agent, "db", 5432)
         .upstream(&agent, "api", 5433)
         .register(&agent);
-    let admins = [19000, 19001, 19002].map(|port| format!("{own}:{port}"));
+    let admins = [19000, 19001, 19002].map(|port| format!("{agent_ip}:{port}"));
     let _envoys = [("db", 0), ("api", 1), ("web", 2)]
         .map(|(id, index)| connect_envoy(&agent, &["-sidecar-for", id, "-admin-bind", &admins[index]]));
-    let mut stream = wait_reachable(&format!("{own}:5432"), "db");
-    let api = format!("{own}:5433");
+    let mut stream = wait_reachable(&format!("{agent_ip}:5432"), "db");
+    let api = format!("{agent_ip}:5433");
     wait_until("ext-authz denies", || status(&api, "/") == Some(403));
-    wait_until("the exposed check", || status(&format!("{own}:21500"), "/health") == Some(200));
+    wait_until("the exposed check", || status(&format!("{agent_ip}:21500"), "/health") == Some(200));
     let counters = |name: &str| admins.each_ref().map(|admin| envoy_counter(admin, name));
     let changes = || {
         let listeners = ["added", "modified", "removed"].map(|what| format!("listener_manager.listener_{what}"));
@@ -101,7 +101,7 @@ fn client_agent_restart_changes_no_envoy_listener() {
 
 #[test]
 fn agent_proxy_rejects_traffic_while_an_extension_is_required() {
-    let agent = dev().hcl(RUN).start();
+    let agent = dev().hcl(RUN_SIDECARS).start();
     let mut defaults = required_ext_authz("api");
     defaults["EnvoyExtensions"][0]["Required"] = json!(false);
     agent.put_ok("/v1/config", defaults.to_string());
@@ -233,7 +233,7 @@ fn api_registrations_use_sockets_below_the_allowed_directories_only() {
     serve_socket(&docker);
     serve_socket(&allowed.join("web.sock"));
     std::os::unix::fs::symlink(&docker, allowed.join("link.sock")).expect("a link");
-    let agent = dev().hcl(RUN).start();
+    let agent = dev().hcl(RUN_SIDECARS).start();
     let set_directories = |directories: &[&Path]| {
         agent.write_config("paths.hcl", &format!("connect {{ allowed_proxy_dirs = {directories:?} }}"));
         assert!(agent.cli(&["reload"]).status.success());
@@ -270,7 +270,7 @@ fn configuration_files_may_name_any_socket() {
     let root = tempfile::tempdir().expect("a directory");
     let socket = root.path().join("web.sock");
     serve_socket(&socket);
-    let builder = dev().hcl(RUN);
+    let builder = dev().hcl(RUN_SIDECARS);
     let address = builder.planned_address().to_owned();
     let expose = r#"expose { paths = [{ path = "/info", listener_port = 21600 }] }"#;
     let sidecar = format!("sidecar_service {{ proxy {{ local_service_socket_path = {socket:?} {expose} }} }}");

@@ -58,11 +58,11 @@ fn envoy_commands_from_the_docs_work() {
     service(&agent, "db", echo_server("db")).register(&agent);
     service(&agent, "web", 1).upstream(&agent, "db", 5432).register(&agent);
     let _db = connect_envoy(&agent, &["-sidecar-for", "db"]);
-    let shown = blocks(ENVOY_PAGE)
+    let doc_lines = blocks(ENVOY_PAGE)
         .into_iter()
         .filter(|block| block.heading == "Starting Envoy")
         .flat_map(|block| block.text.lines());
-    let commands: Vec<&str> = shown.filter(|line| line.starts_with("$ tribune connect envoy")).collect();
+    let commands: Vec<&str> = doc_lines.filter(|line| line.starts_with("$ tribune connect envoy")).collect();
     assert_eq!(commands.len(), 3);
     for command in commands {
         let command = command.split(" #").next().unwrap_or_default();

@@ -29,36 +29,46 @@ fn write_gateway(agent: &TestAgent) {
 #[test]
 fn config_entries_replicate_with_the_replication_token() {
     let primary = "-hcl=primary_datacenter = \"dc1\"";
-    let near = member("near").acl().server_of(1).arg(primary).start();
-    wait_until("access control", || near.try_get("/v1/acl/token/self").is_some_and(|response| response.status == 200));
-    write_gateway(&near);
+    let primary_server = member("near").acl().server_of(1).arg(primary).start();
+    wait_until("access control", || {
+        primary_server.try_get("/v1/acl/token/self").is_some_and(|response| response.status == 200)
+    });
+    write_gateway(&primary_server);
     let source = json!([{"Name": "api", "Action": "allow"}]);
-    write(&near, json!({"Kind": "service-intentions", "Name": "web", "Sources": source}));
+    write(&primary_server, json!({"Kind": "service-intentions", "Name": "web", "Sources": source}));
 
-    let join = format!("-retry-join-wan={}", near.address);
-    let far = member("far").acl().server_of(1).arg("-datacenter=dc2").arg(primary).arg(join).start();
+    let join = format!("-retry-join-wan={}", primary_server.address);
+    let secondary_server = member("far").acl().server_of(1).arg("-datacenter=dc2").arg(primary).arg(join).start();
     // This token can read only some entries, and partial replication is worse than none.
     let use_rules = |rules: &str| {
-        let body = json!({"Token": near.token(rules).1}).to_string();
-        wait_until("the replication token", || far.put("/v1/agent/token/replication", &body).status == 200);
+        let body = json!({"Token": primary_server.token(rules).1}).to_string();
+        wait_until("the replication token", || {
+            secondary_server.put("/v1/agent/token/replication", &body).status == 200
+        });
     };
     use_rules(r#"service_prefix "" { policy = "read" }"#);
-    wait_until("the permission error", || far.log().contains("the replication token may not read all config entries"));
-    assert_eq!(names(&far), Vec::<String>::new());
+    wait_until("the permission error", || {
+        secondary_server.log().contains("the replication token may not read all config entries")
+    });
+    assert_eq!(names(&secondary_server), Vec::<String>::new());
 
     use_rules(r#"acl = "read" operator = "read" service_prefix "" { policy = "read" intentions = "read" }"#);
     wait_until("replication", || {
-        let (replicas, originals) = (names(&far), names(&near));
+        let (replicas, originals) = (names(&secondary_server), names(&primary_server));
         replicas == originals && originals.len() == 5
     });
     let check = "/v1/connect/intentions/check?source=api&destination=web";
-    assert_eq!(far.get(check).json(), json!({"Allowed": true}));
+    assert_eq!(secondary_server.get(check).json(), json!({"Allowed": true}));
     // Route status written by the primary's leader is replicated too.
     wait_until("the route's state", || {
-        far.try_get_json("/v1/config/http-route/r")["Status"] == near.try_get_json("/v1/config/http-route/r")["Status"]
+        secondary_server.try_get_json("/v1/config/http-route/r")["Status"]
+            == primary_server.try_get_json("/v1/config/http-route/r")["Status"]
     });
-    write(&near, json!({"Kind": "service-intentions", "Name": "web", "Sources": [{"Name": "api", "Action": "deny"}]}));
-    wait_until("the change", || far.try_get_json(check) == json!({"Allowed": false}));
+    write(
+        &primary_server,
+        json!({"Kind": "service-intentions", "Name": "web", "Sources": [{"Name": "api", "Action": "deny"}]}),
+    );
+    wait_until("the change", || secondary_server.try_get_json(check) == json!({"Allowed": false}));
 }
 
 #[test]

@@ -66,12 +66,12 @@ fn intentions_apply_to_requests_on_open_connections(proxy: StartProxy) {
     let mut connection = Connection::open(&address);
     // The built-in proxy closes the connection between the proxies, so the caller's proxy responds
     // with 503.
-    let holds =
+    let status_matches =
         |action: &str, status: u16| if action == "allow" { status == 200 } else { [403, 503].contains(&status) };
     for action in ["deny", "allow", "deny", "allow"] {
         set_intention(&agent, "web", "db", action);
         let decided = Instant::now();
-        wait_until("the intention to apply", || holds(action, connection.get("/")));
+        wait_until("the intention to apply", || status_matches(action, connection.get("/")));
         println!("{action} after {:?}", decided.elapsed());
     }
     let permission = json!({ "Action": "allow", "HTTP": { "PathPrefix": "/public", "Methods": ["GET"] } });
@@ -166,10 +166,10 @@ fn one_healthy_instance_of_two_gets_all_requests(proxy: StartProxy) {
     let address = format!("{}:5432", agent.address);
     let get_ok = || request(&address, "GET", "/", &[], b"").ok().filter(|response| response.status == 200);
     let responder = || get_ok().map(|response| response.text()).unwrap_or_default();
-    let (mut seen, both) = (std::collections::BTreeSet::new(), ["db-1", "db-2"].map(str::to_owned));
+    let (mut responders, both) = (std::collections::BTreeSet::new(), ["db-1", "db-2"].map(str::to_owned));
     wait_until("both instances", || {
-        seen.insert(responder());
-        both.iter().all(|id| seen.contains(id))
+        responders.insert(responder());
+        both.iter().all(|id| responders.contains(id))
     });
     agent.put_ok("/v1/agent/check/fail/db-2-up", "");
     let mut in_a_row = 0;
@@ -244,16 +244,16 @@ fn splitter_sends_a_canary_its_share_of_requests(proxy: StartProxy) {
     let _proxies = ["db-1", "db-2", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
     let send_request = || request(&address, "GET", "/", &[], b"").ok().filter(|response| response.status == 200);
-    let mut seen = BTreeMap::new();
+    let mut counts = BTreeMap::new();
     wait_until("both versions", || {
-        seen.extend(send_request().map(|response| (response.text(), 0)));
-        seen.len() == 2
+        counts.extend(send_request().map(|response| (response.text(), 0)));
+        counts.len() == 2
     });
     // With a 10 % weight, 1000 samples fall outside this range about once in a million runs.
     for _ in 0..1000 {
-        *seen.entry(send_request().expect("a response").text()).or_default() += 1;
+        *counts.entry(send_request().expect("a response").text()).or_default() += 1;
     }
-    assert!((55..=150).contains(&seen["new"]), "{seen:?}");
+    assert!((55..=150).contains(&counts["new"]), "{counts:?}");
 }
 
 fn intentions_can_require_a_jwt_with_claims(proxy: StartProxy) {
@@ -278,8 +278,8 @@ fn intentions_can_require_a_jwt_with_claims(proxy: StartProxy) {
     };
     wait_until("the admin role to be allowed", || send_request("admin") == 200);
     assert_eq!(send_request("guest"), 403);
-    let without = request(&address, "GET", "/", &[], b"").expect("a response").status;
-    assert!([401, 403].contains(&without), "{without}");
+    let status_without_token = request(&address, "GET", "/", &[], b"").expect("a response").status;
+    assert!([401, 403].contains(&status_without_token), "{status_without_token}");
 }
 
 fn failover_applies_while_no_instance_is_healthy(proxy: StartProxy) {
@@ -400,23 +400,24 @@ fn external_services_are_reached_through_a_terminating_gateway(proxy: StartProxy
 }
 
 fn datacenters_reach_each_other_through_mesh_gateways(proxy: StartProxy) {
-    let start = |name: &str, more: String| {
-        let setting = format!("datacenter = {name:?}\nprimary_datacenter = \"dc1\"\nports {{ grpc = 8502 }}\n{more}");
+    let start = |name: &str, extra_config: String| {
+        let setting =
+            format!("datacenter = {name:?}\nprimary_datacenter = \"dc1\"\nports {{ grpc = 8502 }}\n{extra_config}");
         member(name).server_of(1).hcl(&setting).start()
     };
-    let near = start("dc1", String::new());
-    let far = start("dc2", format!("retry_join_wan = [{:?}]", near.address));
-    service(&far, "db", echo_server("db")).register(&far);
-    let upstream = json!({ "DestinationName": "db", "Datacenter": "dc2", "LocalBindAddress": near.address, "LocalBindPort": 5432 });
+    let primary = start("dc1", String::new());
+    let secondary = start("dc2", format!("retry_join_wan = [{:?}]", primary.address));
+    service(&secondary, "db", echo_server("db")).register(&secondary);
+    let upstream = json!({ "DestinationName": "db", "Datacenter": "dc2", "LocalBindAddress": primary.address, "LocalBindPort": 5432 });
     let sidecar = json!({ "SidecarService": { "Proxy": { "Upstreams": [upstream] } } });
-    service(&near, "web", 1).with("Connect", sidecar).register(&near);
+    service(&primary, "web", 1).with("Connect", sidecar).register(&primary);
     let entry = json!({ "Kind": "proxy-defaults", "Name": "global", "MeshGateway": { "Mode": "local" } });
-    near.put_ok("/v1/config", entry.to_string());
-    let _proxies = [proxy(&far, &["-sidecar-for", "db"]), proxy(&near, &["-sidecar-for", "web"])];
-    let _gateways = [&near, &far].map(|agent| gateway(agent, proxy, "mesh", "mesh-gateway"));
-    let db = format!("{}:5432", near.address);
+    primary.put_ok("/v1/config", entry.to_string());
+    let _proxies = [proxy(&secondary, &["-sidecar-for", "db"]), proxy(&primary, &["-sidecar-for", "web"])];
+    let _gateways = [&primary, &secondary].map(|agent| gateway(agent, proxy, "mesh", "mesh-gateway"));
+    let db = format!("{}:5432", primary.address);
     let stream = wait_reachable(&db, "db");
     // mTLS is end to end, so intentions for `db` still apply to `web`.
-    set_intention(&near, "web", "db", "deny");
+    set_intention(&primary, "web", "db", "deny");
     wait_closed(stream);
 }

@@ -51,10 +51,10 @@ fn wait_local_state_synced(agent: &TestAgent, node: &str, id: &str) {
     wait_until(&format!("{node} as it was, seen by {}", agent.name), || {
         let rows = agent.try_get_json(&format!("/v1/health/node/{node}"));
         let rows = rows.as_array().cloned().unwrap_or_default();
-        let found: BTreeSet<(&str, &str)> =
+        let actual: BTreeSet<(&str, &str)> =
             rows.iter().filter_map(|row| Some((row["CheckID"].as_str()?, row["Status"].as_str()?))).collect();
         let has_output = rows.iter().any(|row| row["CheckID"] == "ttl" && row["Output"] == "so so");
-        found == expected && has_output && agent.try_get_json(&format!("/v1/catalog/node/{node}"))["Node"]["ID"] == id
+        actual == expected && has_output && agent.try_get_json(&format!("/v1/catalog/node/{node}"))["Node"]["ID"] == id
     });
     let service = &agent.try_get_json("/v1/catalog/service/web")[0];
     assert_eq!((&service["ServiceID"], &service["ServiceTags"]), (&json!("web-1"), &json!(["v1"])));
@@ -66,7 +66,7 @@ fn ttl_check_status(client: &TestAgent) -> String {
 }
 
 /// Writes server state: a key, a prepared query and an external node.
-fn fill(server: &TestAgent) {
+fn write_server_state(server: &TestAgent) {
     server.write("config/color", "blue");
     assert_eq!(server.send("POST", "/v1/query", r#"{"Name":"near","Service":{"Service":"web"}}"#).status, 200);
     let outside = r#"{"Node":"outside","Address":"10.0.0.9","Service":{"Service":"db","Port":5432}}"#;
@@ -74,7 +74,7 @@ fn fill(server: &TestAgent) {
 }
 
 #[track_caller]
-fn assert_filled(server: &TestAgent) {
+fn assert_server_state(server: &TestAgent) {
     assert_eq!(server.read("config/color").as_deref(), Some("blue"));
     let queries = server.get("/v1/query").json();
     assert_eq!(queries[0]["Name"], "near", "{queries}");
@@ -83,18 +83,18 @@ fn assert_filled(server: &TestAgent) {
 
 /// Waits until the catalog lists every server with its current node ID.
 #[track_caller]
-fn wait_own_nodes(cluster: &Cluster) {
+fn wait_server_nodes(cluster: &Cluster) {
     for server in &cluster.servers {
-        let own = json!(node_id(server));
+        let current_id = json!(node_id(server));
         wait_until(&format!("the id of {} in the catalog", server.name), || {
-            cluster.servers[0].try_get_json(&format!("/v1/catalog/node/{}", server.name))["Node"]["ID"] == own
+            cluster.servers[0].try_get_json(&format!("/v1/catalog/node/{}", server.name))["Node"]["ID"] == current_id
         });
     }
 }
 
 /// Runs a line against an agent.
 #[track_caller]
-fn against(sandbox: &Sandbox, agent: &TestAgent, line: &str) -> String {
+fn run_against(sandbox: &Sandbox, agent: &TestAgent, line: &str) -> String {
     let address = agent.http_address();
     sandbox.run_with(&[("CONSUL_HTTP_ADDR", &address)], line).unwrap_or_else(|error| panic!("{error}"))
 }
@@ -120,7 +120,7 @@ fn servers_and_client_agents_move_side_by_side() {
     });
     let mut client = old.client_of(&consul, "c1").hcl(&encrypt(&old_key)).start();
     register_local_state(&client);
-    fill(&old.servers[0]);
+    write_server_state(&old.servers[0]);
     let id = node_id(&client);
     wait_local_state_synced(&old.servers[0], "c1", &id);
 
@@ -149,13 +149,13 @@ fn servers_and_client_agents_move_side_by_side() {
     let mut cluster = Cluster { servers: new.into_iter().zip(&old.servers).map(start).collect() };
     cluster.servers.iter_mut().for_each(TestAgent::wait_ready);
     cluster.wait_voters(3);
-    assert_eq!(against(&sandbox, &cluster.servers[0], list).matches("true").count(), 3);
+    assert_eq!(run_against(&sandbox, &cluster.servers[0], list).matches("true").count(), 3);
 
     // 2. Move the state.
     for line in blocks[1].lines() {
-        against(&sandbox, if line.starts_with("consul") { &old.servers[0] } else { &cluster.servers[0] }, line);
+        run_against(&sandbox, if line.starts_with("consul") { &old.servers[0] } else { &cluster.servers[0] }, line);
     }
-    assert_filled(&cluster.servers[0]);
+    assert_server_state(&cluster.servers[0]);
 
     // 3. Move the client agent, which still runs Consul.
     let (leave, start) = blocks[2].split_once("# in its configuration").expect("the configuration is changed");
@@ -171,7 +171,7 @@ fn servers_and_client_agents_move_side_by_side() {
     sandbox.run_on(&mut client, start);
     assert_eq!(ttl_check_status(&client), "warning");
     wait_local_state_synced(&cluster.servers[0], "c1", &id);
-    assert!(against(&sandbox, &client, "tribune members").contains("new-1"));
+    assert!(run_against(&sandbox, &client, "tribune members").contains("new-1"));
 
     // 4. Replace its binary.
     let (_, moved) = blocks[3].split_once("mv ").expect("the data is moved");
@@ -197,7 +197,7 @@ fn servers_and_client_agents_move_side_by_side() {
     for server in &old.servers {
         wait_until("no node of an old server", || !cluster.servers[0].lists_node(&server.name));
     }
-    assert_filled(&cluster.servers[0]);
+    assert_server_state(&cluster.servers[0]);
     // The data directory of a Consul server is rejected.
     let mut wrong = member("wrong").server_of(1).dir(&old.servers[0].dir).no_wait().start();
     assert_eq!(wrong.wait_exit(), Some(1));
@@ -213,10 +213,10 @@ fn servers_are_replaced_in_place_and_client_agents_find_them() {
     let mut old = cluster_of(&consul, 3, |builder| builder.hcl(&encrypt(&key)));
     let client = old.client_of(&consul, "c1").hcl(&encrypt(&key)).start();
     register_local_state(&client);
-    fill(&old.servers[0]);
+    write_server_state(&old.servers[0]);
     let id = node_id(&client);
     wait_local_state_synced(&old.servers[0], "c1", &id);
-    against(&sandbox, &old.servers[0], command(PAGE, SECTION, "consul snapshot save"));
+    run_against(&sandbox, &old.servers[0], command(PAGE, SECTION, "consul snapshot save"));
     let addresses = old.addresses();
     let stopped = Instant::now();
     for server in &mut old.servers {
@@ -230,13 +230,13 @@ fn servers_are_replaced_in_place_and_client_agents_find_them() {
     cluster.servers.iter_mut().for_each(TestAgent::wait_ready);
     cluster.wait_voters(3);
     let leader = cluster.leader();
-    against(&sandbox, &cluster.servers[leader], command(PAGE, SECTION, "tribune snapshot restore"));
+    run_against(&sandbox, &cluster.servers[leader], command(PAGE, SECTION, "tribune snapshot restore"));
     println!("restored {:?} after the stop", stopped.elapsed());
-    assert_filled(&cluster.servers[0]);
+    assert_server_state(&cluster.servers[0]);
     wait_until("a key through the client agent", || client.read("config/color").as_deref() == Some("blue"));
     wait_local_state_synced(&cluster.servers[0], "c1", &id);
     println!("the client agent is back {:?} after the stop", stopped.elapsed());
-    wait_own_nodes(&cluster);
+    wait_server_nodes(&cluster);
     println!("the servers are back {:?} after the stop", stopped.elapsed());
     client.put_ok("/v1/agent/service/register", r#"{"Name":"new","Port":81}"#);
     wait_until("a new service", || cluster.servers[1].passing("new").contains("c1"));
@@ -251,14 +251,14 @@ fn a_cluster_goes_back_to_consul() {
     let cluster = cluster_with(3, |builder| builder.hcl(&encrypt(&tribune_key)));
     let mut client = cluster.client("c1").file("key.hcl", &encrypt(&tribune_key)).start();
     register_local_state(&client);
-    fill(&cluster.servers[0]);
+    write_server_state(&cluster.servers[0]);
     let id = node_id(&client);
     wait_local_state_synced(&cluster.servers[0], "c1", &id);
     let builders = (1..=3).map(|number| member_of(&consul, &format!("old-{number}"))).collect();
     let old = start_together(builders, |builder| builder.server_of(3).hcl(&encrypt(&consul_key)));
-    against(&sandbox, &cluster.servers[0], command(PAGE, SECTION, "tribune snapshot save"));
-    against(&sandbox, &old.servers[0], command(PAGE, SECTION, "consul snapshot restore"));
-    assert_filled(&old.servers[0]);
+    run_against(&sandbox, &cluster.servers[0], command(PAGE, SECTION, "tribune snapshot save"));
+    run_against(&sandbox, &old.servers[0], command(PAGE, SECTION, "consul snapshot restore"));
+    assert_server_state(&old.servers[0]);
 
     let blocks = commands(PAGE, SECTION);
     let (leave, start) = blocks[1].split_once("# in the configuration").expect("the configuration is changed");
@@ -276,5 +276,5 @@ fn a_cluster_goes_back_to_consul() {
     wait_local_state_synced(&old.servers[0], "c1", &id);
     assert_eq!(node_id(&client), id);
     assert!(!client.log().contains("Failed decoding"), "{}", client.log());
-    assert_filled(&old.servers[0]);
+    assert_server_state(&old.servers[0]);
 }

@@ -13,7 +13,7 @@ const ALERTS: &str = include_str!("../../packaging/monitoring/alerts.yml");
 const OPERATIONS: &str = include_str!("../../docs/operations.md");
 
 /// Metric prefixes that do not appear in an idle cluster, each with the condition that produces it.
-const RARE: &[(&str, &str)] = &[
+const RARE_METRICS: &[(&str, &str)] = &[
     ("consul_acl_", "access control, which has a test of its own"),
     ("consul_leader_replication_", "a secondary datacenter"),
     ("consul_serf_member_flap", "a member that failed and came back within a minute"),
@@ -33,34 +33,34 @@ fn names(text: &str) -> BTreeSet<String> {
 }
 
 /// Collects the dashboard's query expressions, including those of its variables.
-fn expressions(value: &Value, found: &mut Vec<String>) {
+fn expressions(value: &Value, queries: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
             for (key, value) in fields {
                 match value {
-                    Value::String(text) if key == "expr" || key == "query" => found.push(text.clone()),
-                    value => expressions(value, found),
+                    Value::String(text) if key == "expr" || key == "query" => queries.push(text.clone()),
+                    value => expressions(value, queries),
                 }
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| expressions(item, found)),
+        Value::Array(items) => items.iter().for_each(|item| expressions(item, queries)),
         _ => {}
     }
 }
 
 fn dashboard_names() -> BTreeSet<String> {
     let dashboard: Value = serde_json::from_str(DASHBOARD).expect("the dashboard is JSON");
-    let mut found = Vec::new();
-    expressions(&dashboard, &mut found);
-    assert!(found.len() > 40, "the dashboard has {} expressions", found.len());
-    found.iter().flat_map(|text| names(text)).collect()
+    let mut queries = Vec::new();
+    expressions(&dashboard, &mut queries);
+    assert!(queries.len() > 40, "the dashboard has {} expressions", queries.len());
+    queries.iter().flat_map(|text| names(text)).collect()
 }
 
 fn alert_names() -> BTreeSet<String> {
     let lines = ALERTS.lines().filter(|line| line.trim_start().starts_with("expr:"));
-    let found: BTreeSet<String> = lines.flat_map(names).collect();
-    assert!(found.len() > 10, "{found:?}");
-    found
+    let metrics: BTreeSet<String> = lines.flat_map(names).collect();
+    assert!(metrics.len() > 10, "{metrics:?}");
+    metrics
 }
 
 /// Returns the metrics that `docs/operations.md` lists as `consul.raft.apply`, in their Prometheus
@@ -68,13 +68,13 @@ fn alert_names() -> BTreeSet<String> {
 fn documented_names() -> BTreeSet<String> {
     let quoted =
         OPERATIONS.split('`').skip(1).step_by(2).filter(|word| word.starts_with("consul.") && !word.contains(' '));
-    let found: BTreeSet<String> = quoted.map(|word| word.replace(['.', '-'], "_")).collect();
-    assert!(found.len() > 30, "{found:?}");
-    found
+    let metrics: BTreeSet<String> = quoted.map(|word| word.replace(['.', '-'], "_")).collect();
+    assert!(metrics.len() > 30, "{metrics:?}");
+    metrics
 }
 
 fn is_rare(name: &str) -> bool {
-    RARE.iter().any(|(rare, _)| name.starts_with(rare))
+    RARE_METRICS.iter().any(|(rare, _)| name.starts_with(rare))
 }
 
 /// Returns the names of all series that an agent exports.
@@ -90,11 +90,11 @@ fn exported(agent: &TestAgent) -> BTreeSet<String> {
 fn every_dashboard_alert_and_documented_metric_is_exported() {
     let servers = cluster(3);
     let client = servers.start_client("web-1");
-    let gone = member("web-2").retry_join(&servers.addresses()).start();
+    let leaving = member("web-2").retry_join(&servers.addresses()).start();
     wait_until("the client agents in the catalog", || {
         client.health_of_node("web-1") == "passing" && client.health_of_node("web-2") == "passing"
     });
-    gone.cli_ok(&["leave"]);
+    leaving.cli_ok(&["leave"]);
 
     let web = r#"{"Name": "web", "Port": 80}"#;
     client.put_ok("/v1/agent/service/register", web);
@@ -114,8 +114,8 @@ fn every_dashboard_alert_and_documented_metric_is_exported() {
     let agents: Vec<&TestAgent> = servers.servers.iter().chain([&client]).collect();
     let missing = || {
         let have: BTreeSet<String> = agents.iter().flat_map(|agent| exported(agent)).collect();
-        let known = |name: &str| have.contains(name) || have.contains(&format!("{name}_count"));
-        expected.iter().filter(|name| !known(name) && !is_rare(name)).cloned().collect::<Vec<String>>()
+        let is_exported = |name: &str| have.contains(name) || have.contains(&format!("{name}_count"));
+        expected.iter().filter(|name| !is_exported(name) && !is_rare(name)).cloned().collect::<Vec<String>>()
     };
     let start = Instant::now();
     loop {
@@ -207,9 +207,9 @@ fn certificate_expiry_metric_is_in_seconds() {
     wait_until("the expiry metric", || {
         let text = agent.get("/v1/agent/metrics?format=prometheus").text();
         let line = text.lines().find_map(|line| line.strip_prefix("consul_agent_tls_cert_expiry "));
-        let Some(left) = line.and_then(|value| value.parse::<f64>().ok()) else { return false };
+        let Some(seconds_left) = line.and_then(|value| value.parse::<f64>().ok()) else { return false };
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
-        assert!((end - now.as_secs_f64() - left).abs() < 60.0, "{left}");
+        assert!((end - now.as_secs_f64() - seconds_left).abs() < 60.0, "{seconds_left}");
         true
     });
 }

@@ -37,15 +37,15 @@ impl Listener {
     #[track_caller]
     fn until(&self, what: &str, predicate: impl Fn(&str) -> bool) -> Vec<String> {
         let start = Instant::now();
-        let mut seen = Vec::new();
+        let mut messages = Vec::new();
         loop {
             let message = self.next();
             let found = message.as_deref().is_some_and(&predicate);
-            seen.extend(message);
+            messages.extend(message);
             if found {
-                return seen;
+                return messages;
             }
-            assert!(start.elapsed() < WAIT_TIMEOUT, "no {what} in {seen:?}");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "no {what} in {messages:?}");
         }
     }
 
@@ -145,9 +145,9 @@ fn no_watchdog_pings_when_watchdog_pid_is_another_process() {
     let listener = Listener::new();
     let agent =
         dev().env("NOTIFY_SOCKET", listener.path()).env("WATCHDOG_USEC", "30000").env("WATCHDOG_PID", "1").start();
-    let seen = listener.until("a status", |message| message.starts_with("STATUS=Leader"));
+    let messages = listener.until("a status", |message| message.starts_with("STATUS=Leader"));
     agent.put_ok("/v1/kv/a", "b");
-    let all = [seen, listener.drain()].concat();
+    let all = [messages, listener.drain()].concat();
     assert!(!all.iter().any(|message| message.contains("WATCHDOG")), "{all:?}");
 }
 

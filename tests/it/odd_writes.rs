@@ -217,7 +217,7 @@ impl Mutator {
     }
 
     /// Returns a different value of the same type, or null.
-    fn other(&mut self, value: &Value) -> Value {
+    fn different_value(&mut self, value: &Value) -> Value {
         match value {
             Value::String(text) if text.ends_with('h') || text.ends_with('s') => json!("87600h"),
             Value::String(_) => json!(self.text()),
@@ -250,7 +250,7 @@ impl Mutator {
                 }
             }
             leaf if free && self.one_in(8) => *leaf = self.nested(),
-            leaf if self.one_in(12) => *leaf = self.other(leaf),
+            leaf if self.one_in(12) => *leaf = self.different_value(leaf),
             _ => {}
         }
     }
@@ -262,7 +262,7 @@ fn escaped(name: &str) -> String {
 
 /// Lists from which objects are occasionally deleted: list path, ID field, and the method and path
 /// for deletion.
-const REMOVED: [(&str, &str, &str, &str); 9] = [
+const DELETABLE_LISTS: [(&str, &str, &str, &str); 9] = [
     ("session/list", "ID", "PUT", "session/destroy"),
     ("query", "ID", "DELETE", "query"),
     ("acl/policies", "ID", "DELETE", "acl/policy"),
@@ -275,17 +275,17 @@ const REMOVED: [(&str, &str, &str, &str); 9] = [
 ];
 
 /// Deletes a random object from one of the lists, and asserts that its name does not prevent that.
-fn remove_one(agent: &TestAgent, odd: &mut Mutator, seed: u64) {
-    let (page, field, method, path) = REMOVED.choose(&mut odd.random).expect("a non-empty list");
+fn remove_one(agent: &TestAgent, mutator: &mut Mutator, seed: u64) {
+    let (page, field, method, path) = DELETABLE_LISTS.choose(&mut mutator.random).expect("a non-empty list");
     let rows = agent.get(&format!("/v1/{page}")).json();
     // Keep built-in objects and those that later requests refer to.
-    let own = agent.get("/v1/acl/token/self").json()["AccessorID"].clone();
+    let own_accessor = agent.get("/v1/acl/token/self").json()["AccessorID"].clone();
     let is_deletable = |row: &&Value| {
         let builtin = row[field].as_str().is_some_and(|id| id.starts_with("00000000-0000-0000-0000-"));
-        row["Name"] != "plain" && !builtin && row["AccessorID"] != own && row[field].is_string()
+        row["Name"] != "plain" && !builtin && row["AccessorID"] != own_accessor && row[field].is_string()
     };
     let rows: Vec<&Value> = rows.as_array().expect("a list").iter().filter(is_deletable).collect();
-    let Some(row) = rows.choose(&mut odd.random) else { return };
+    let Some(row) = rows.choose(&mut mutator.random) else { return };
     let name = row[field].as_str().expect("a name");
     let response = agent.send(method, &format!("/v1/{path}/{}", escaped(name)), "");
     assert_eq!(response.status, 200, "seed {seed}: {page} has {name:?}, which cannot be removed: {}", response.text());
@@ -337,19 +337,19 @@ fn dump_state(agent: &TestAgent) -> Vec<(String, String)> {
 fn assert_state(agent: &TestAgent, expected: &[(String, String)], when: &str, seed: u64) {
     let start = std::time::Instant::now();
     loop {
-        let found = dump_state(agent);
-        if found == expected {
+        let actual = dump_state(agent);
+        if actual == expected {
             return;
         }
         if start.elapsed() > std::time::Duration::from_secs(10) {
-            let different = expected.iter().zip(&found).find(|(expected, found)| expected != found);
-            let ((page, expected), (_, found)) = different.expect("as many pages");
-            let at = expected.bytes().zip(found.bytes()).position(|(one, other)| one != other).unwrap_or(0);
+            let different = expected.iter().zip(&actual).find(|(expected, actual)| expected != actual);
+            let ((page, expected), (_, actual)) = different.expect("as many pages");
+            let at = expected.bytes().zip(actual.bytes()).position(|(one, other)| one != other).unwrap_or(0);
             let around = |text: &str| {
                 String::from_utf8_lossy(&text.as_bytes()[at.saturating_sub(300)..(at + 100).min(text.len())])
                     .into_owned()
             };
-            panic!("{when}, seed {seed}: {page} is not as before\n{}\n{}", around(expected), around(found));
+            panic!("{when}, seed {seed}: {page} is not as before\n{}\n{}", around(expected), around(actual));
         }
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
@@ -359,7 +359,7 @@ fn assert_state(agent: &TestAgent, expected: &[(String, String)], when: &str, se
 fn accepted_writes_survive_crash_snapshot_and_restore() {
     let seed: u64 = std::env::var("TRIBUNE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     println!("seed {seed} (set TRIBUNE_SEED for another one)");
-    let mut odd = Mutator { random: StdRng::seed_from_u64(seed), number: 0 };
+    let mut mutator = Mutator { random: StdRng::seed_from_u64(seed), number: 0 };
     let mut agent = server().acl().file("paths.hcl", "disable_http_unprintable_char_filter = true").start();
     let plain = writes();
     for (method, target, mut body) in writes() {
@@ -373,17 +373,17 @@ fn accepted_writes_survive_crash_snapshot_and_restore() {
     let mut accepted = 0;
     for number in 0..REQUESTS {
         if number % 8 == 7 {
-            remove_one(&agent, &mut odd, seed);
+            remove_one(&agent, &mut mutator, seed);
         }
-        let (method, target, body) = plain.choose(&mut odd.random).expect("a non-empty list");
+        let (method, target, body) = plain.choose(&mut mutator.random).expect("a non-empty list");
         let mut body = body.clone();
-        odd.mutate(&mut body, false);
+        mutator.mutate(&mut body, false);
         // Many names must be unique.
-        if body.get("Name").is_some() && odd.one_in(2) {
-            odd.number += 1;
-            body["Name"] = json!(format!("odd-{}", odd.number));
+        if body.get("Name").is_some() && mutator.one_in(2) {
+            mutator.number += 1;
+            body["Name"] = json!(format!("odd-{}", mutator.number));
         }
-        let target = target.replace("{}", &escaped(&odd.text()));
+        let target = target.replace("{}", &escaped(&mutator.text()));
         let response = agent.send(method, &target, if body.is_null() { String::new() } else { body.to_string() });
         accepted += usize::from(response.status == 200);
         assert!(!response.text().contains("panic"), "seed {seed}: {method} {target}: {}", response.text());

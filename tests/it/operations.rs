@@ -33,9 +33,9 @@ fn checks(agent: &TestAgent, node: &str) -> Vec<(String, String)> {
     let rows = agent.try_get_json(&format!("/v1/health/node/{node}"));
     let text = |row: &Value, field: &str| row[field].as_str().unwrap_or("").to_owned();
     let rows = rows.as_array().cloned().unwrap_or_default();
-    let mut found: Vec<_> = rows.iter().map(|row| (text(row, "CheckID"), text(row, "Status"))).collect();
-    found.sort();
-    found
+    let mut statuses: Vec<_> = rows.iter().map(|row| (text(row, "CheckID"), text(row, "Status"))).collect();
+    statuses.sort();
+    statuses
 }
 
 /// Returns the expected result of [`checks`] after [`register`].
@@ -75,12 +75,12 @@ fn rolling_upgrade_of_servers_and_clients_under_traffic() {
         sessions.push(session.as_str().expect("an id").to_owned());
     }
     let session_exists = |server: &TestAgent, session: &str| {
-        let found = server.get(&format!("/v1/session/info/{session}?consistent")).json();
-        found.as_array().is_some_and(|rows| !rows.is_empty())
+        let info = server.get(&format!("/v1/session/info/{session}?consistent")).json();
+        info.as_array().is_some_and(|rows| !rows.is_empty())
     };
     let sandbox = Sandbox::new();
     let traffic = Traffic::start(cluster.servers.iter().chain(&clients).map(Endpoint::plain).collect());
-    let mut down = Downtimes::default();
+    let mut downtimes = Downtimes::default();
     let line = |start: &str| command(PAGE, "Upgrade", start);
 
     sandbox.run_on(&mut cluster.servers[0], line("tribune snapshot save"));
@@ -90,24 +90,24 @@ fn rolling_upgrade_of_servers_and_clients_under_traffic() {
     let followers: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
     for number in followers {
         let server = &mut cluster.servers[number];
-        down.during(&server.name.clone(), || sandbox.run_on(server, line("apt install")));
+        downtimes.during(&server.name.clone(), || sandbox.run_on(server, line("apt install")));
         wait_healthy(&sandbox, server);
         traffic.wait_more(10);
     }
     let old = cluster.leader();
     assert_eq!(old, leader, "restarting followers causes no election");
-    down.during("the leader", || {
+    downtimes.during("the leader", || {
         sandbox.run_on(&mut cluster.servers[old], line("tribune operator raft transfer-leader"));
         wait_until("another leader", || cluster.leader_now().is_some_and(|now| now != old));
     });
     let server = &mut cluster.servers[old];
-    down.during(&server.name.clone(), || sandbox.run_on(server, line("apt install")));
+    downtimes.during(&server.name.clone(), || sandbox.run_on(server, line("apt install")));
     wait_healthy(&sandbox, server);
     traffic.wait_more(10);
 
     for client in &mut clients {
         let before = node_id(client);
-        down.during(&client.name.clone(), || sandbox.run_on(client, line("apt install")));
+        downtimes.during(&client.name.clone(), || sandbox.run_on(client, line("apt install")));
         assert_eq!(client.get("/v1/agent/checks").json()["ttl"]["Status"], "warning");
         wait_registered(&cluster.servers[0], &client.name);
         assert_eq!(node_id(client), before);
@@ -121,7 +121,7 @@ fn rolling_upgrade_of_servers_and_clients_under_traffic() {
     cluster.wait_voters(3);
 
     // Clients of running agents see no errors, only a delay during the leadership transfer.
-    down.assert_explains(&traffic.finish(&Endpoint::plain(&cluster.servers[0])));
+    downtimes.assert_explains(&traffic.finish(&Endpoint::plain(&cluster.servers[0])));
 }
 
 #[test]
@@ -154,8 +154,8 @@ fn new_server_replaces_one_that_leaves() {
         voter == Some(true)
     });
     assert!(seen_without_vote, "it begins as a non-voter");
-    let mut down = Downtimes::default();
-    down.during(&old_name, || {
+    let mut downtimes = Downtimes::default();
+    downtimes.during(&old_name, || {
         sandbox.run_on(&mut cluster.servers[old], line("tribune leave"));
         assert_eq!(cluster.servers[old].wait_exit(), Some(0));
     });
@@ -168,7 +168,7 @@ fn new_server_replaces_one_that_leaves() {
     wait_until("no node of the old one", || !cluster.servers[leader].lists_node(&old_name));
     traffic.wait_more(10);
     // The old leader transfers leadership before it leaves.
-    down.assert_explains(&traffic.finish(&Endpoint::plain(&cluster.servers[leader])));
+    downtimes.assert_explains(&traffic.finish(&Endpoint::plain(&cluster.servers[leader])));
 }
 
 #[test]
@@ -290,8 +290,8 @@ fn several_survivors_recover_with_peers_json() {
     for server in survivors.iter_mut() {
         let id = sandbox.run_on(server, stop).trim().to_owned();
         let address = format!("{}:8300", server.address);
-        let known = (pattern["id"].as_str().expect("an id"), pattern["address"].as_str().expect("an address"));
-        entries.push(example.replace(known.0, &id).replace(known.1, &address));
+        let placeholders = (pattern["id"].as_str().expect("an id"), pattern["address"].as_str().expect("an address"));
+        entries.push(example.replace(placeholders.0, &id).replace(placeholders.1, &address));
     }
     sandbox.substitute(example, &entries.join(",\n"));
     for server in survivors.iter_mut() {
@@ -412,8 +412,8 @@ fn single_server_is_restored_from_snapshots_in_its_corrupt_directory() {
     assert!(printed.contains("KVS") && printed.contains("Restored snapshot"), "{printed}");
     let keys = server.get("/v1/kv/kept/?keys&consistent").json();
     // Writes after the last snapshot are lost.
-    let found = keys.as_array().map_or(0, Vec::len);
-    assert!((20..=100).contains(&found), "{found}");
+    let key_count = keys.as_array().map_or(0, Vec::len);
+    assert!((20..=100).contains(&key_count), "{key_count}");
     wait_until("its new id in the catalog", || {
         server.try_get_json("/v1/catalog/node/s1")["Node"]["ID"] == node_id(&server).as_str()
     });
@@ -466,9 +466,9 @@ fn clients_reconnect_after_all_servers_are_restored_from_backup() {
     }
     // The catalog has the node IDs of the new servers.
     for server in &cluster.servers {
-        let own = json!(node_id(server));
+        let current_id = json!(node_id(server));
         wait_until("the new id in the catalog", || {
-            cluster.servers[0].try_get_json(&format!("/v1/catalog/node/{}", server.name))["Node"]["ID"] == own
+            cluster.servers[0].try_get_json(&format!("/v1/catalog/node/{}", server.name))["Node"]["ID"] == current_id
         });
     }
     assert!(cluster.servers[0].lists_node("outside"));

@@ -156,13 +156,13 @@ fn recover_command_rebuilds_a_cluster_from_its_survivors() {
     let sandbox = Sandbox::new();
     sandbox.run(&format!("export CONSUL_HTTP_TOKEN={MANAGEMENT}")).expect("a token");
     sandbox.substitute("server-1,server-2", "s1,s2");
-    let shown = sandbox.run_on(&mut cluster.servers[0], command(PAGE, SECTION, "tribune operator raft recover  "));
+    let preview = sandbox.run_on(&mut cluster.servers[0], command(PAGE, SECTION, "tribune operator raft recover  "));
     for server in &cluster.servers {
-        let row = shown.lines().find(|line| line.starts_with(&server.name)).expect("a row");
-        assert_eq!(row.split_whitespace().nth(6), Some(last_log_index(server).as_str()), "{shown}");
+        let row = preview.lines().find(|line| line.starts_with(&server.name)).expect("a row");
+        assert_eq!(row.split_whitespace().nth(6), Some(last_log_index(server).as_str()), "{preview}");
         assert!(!peers_file(server).exists());
     }
-    assert!(shown.contains("can lose data") && shown.contains("-servers=s1,s2 -yes"), "{shown}");
+    assert!(preview.contains("can lose data") && preview.contains("-servers=s1,s2 -yes"), "{preview}");
 
     for server in &mut cluster.servers {
         let printed = sandbox.run_on(server, command(PAGE, SECTION, "tribune operator raft recover -servers"));

@@ -63,18 +63,18 @@ fn minority_of_five_rejects_writes_and_catches_up() {
     in_own_network(test, 5, |network| {
         let cluster = cluster_in(network);
         let leader = cluster.leader();
-        let island: Vec<usize> = (0..5).filter(|number| *number != leader).take(2).collect();
-        network.isolate(&island);
-        let small = &cluster.servers[island[0]];
-        wait_until("no leader on the island", || small.known_leader().is_none());
+        let minority: Vec<usize> = (0..5).filter(|number| *number != leader).take(2).collect();
+        network.isolate(&minority);
+        let isolated = &cluster.servers[minority[0]];
+        wait_until("no leader on the island", || isolated.known_leader().is_none());
         // The isolated servers still see each other.
-        small.wait_member(&cluster.servers[island[1]].name, "alive");
-        small.wait_member(&cluster.servers[leader].name, "failed");
-        assert_eq!(small.put("/v1/kv/key", "1").status, 500);
+        isolated.wait_member(&cluster.servers[minority[1]].name, "alive");
+        isolated.wait_member(&cluster.servers[leader].name, "failed");
+        assert_eq!(isolated.put("/v1/kv/key", "1").status, 500);
         assert_eq!(cluster.leader(), leader, "the larger side keeps its leader");
         cluster.servers[leader].write("key", "2");
         network.heal();
         cluster.wait_replicated("key", "2");
-        small.write("key", "3");
+        isolated.write("key", "3");
     });
 }

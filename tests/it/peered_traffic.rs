@@ -2,7 +2,7 @@
 //! same datacenter and service names, so only the trust domain distinguishes callers.
 
 use crate::mesh_traffic::{StartProxy, echoes, gateway, scenarios};
-use crate::peering::{establish, exports, token};
+use crate::peering::{establish, export_services, token};
 use crate::support::cluster::cluster_of;
 use crate::support::mesh::*;
 use crate::support::tls::Tls;
@@ -26,7 +26,7 @@ pub fn peers(exported: &[&str]) -> [TestAgent; 2] {
 
 /// Peers `west` with `east`, and exports these services from `west`.
 fn join(west: &TestAgent, east: &TestAgent, exported: &[&str]) {
-    exports(west, exported, "east");
+    export_services(west, exported, "east");
     let token = token(west, "east");
     wait_until("the peering", || establish(east, "west", &token).status == 200);
 }
@@ -71,7 +71,7 @@ fn intentions_distinguish_peer_callers_from_local_ones(proxy: StartProxy) {
     }
     assert_eq!(west.delete("/v1/config/service-intentions/db").status, 200);
     wait_until("both callers to be allowed again", || echoes(&local) && echoes(&remote));
-    exports(&west, &["other"], "east");
+    export_services(&west, &["other"], "east");
     wait_until("the unexported service to be unreachable", || !echoes(&remote));
     assert!(echoes(&local));
 }
@@ -127,7 +127,7 @@ fn failover_to_a_peer_applies_while_no_instance_is_healthy(proxy: StartProxy) {
 
 /// Connects to a cluster's mesh gateway with this certificate and SNI, and returns the greeting of
 /// the service that it reaches.
-fn greets(gateway: &TestAgent, identity: &Identity, name: &str) -> Option<String> {
+fn greeting_via_gateway(gateway: &TestAgent, identity: &Identity, name: &str) -> Option<String> {
     let config = Clients::new(Roots::System, Some(identity.clone())).get(true, Alpn::Nothing).expect("a client");
     let mut greeting = [0; 64];
     let length =
@@ -145,17 +145,20 @@ fn peer_reaches_only_exported_services(proxy: StartProxy) {
     let certificate = |agent: &TestAgent| {
         let leaf = agent.get("/v1/agent/connect/ca/leaf/web").json();
         let [chain, key] = ["CertPEM", "PrivateKeyPEM"].map(|name| leaf[name].as_str().expect("a string").to_owned());
-        tribune::tls::pem::identity_of(chain.as_bytes(), key.as_bytes()).expect("an identity")
+        tribune::tls::pem::parse_identity(chain.as_bytes(), key.as_bytes()).expect("an identity")
     };
-    let (own, foreign) = (certificate(&west), certificate(&east));
+    let (local_identity, peer_identity) = (certificate(&west), certificate(&east));
     let domain = west.get("/v1/connect/ca/roots").json()["TrustDomain"].as_str().expect("a domain").to_owned();
     let secret = format!("secret.default.dc1.internal.{domain}");
     wait_until("db", || {
-        greets(&west, &foreign, &format!("db.default.default.east.external.{domain}")).as_deref() == Some("db")
+        greeting_via_gateway(&west, &peer_identity, &format!("db.default.default.east.external.{domain}")).as_deref()
+            == Some("db")
     });
-    wait_until("a local caller to reach the service", || greets(&west, &own, &secret).as_deref() == Some("secret"));
+    wait_until("a local caller to reach the service", || {
+        greeting_via_gateway(&west, &local_identity, &secret).as_deref() == Some("secret")
+    });
     for name in [secret, format!("secret.default.default.east.external.{domain}"), format!("x.{domain}")] {
-        assert_eq!(greets(&west, &foreign, &name), None, "{name}");
+        assert_eq!(greeting_via_gateway(&west, &peer_identity, &name), None, "{name}");
     }
 }
 
@@ -166,17 +169,18 @@ fn peered_traffic_flows_to_and_from_a_consul_cluster() {
     if !require_envoy() {
         return;
     }
-    let start = |ours: bool| if ours { dev().start() } else { AgentBuilder::new(&consul, true).start() };
-    for ours_is_called in [true, false] {
-        let [west, east] = [start(ours_is_called), start(!ours_is_called)];
+    let start = |is_tribune: bool| if is_tribune { dev().start() } else { AgentBuilder::new(&consul, true).start() };
+    for tribune_is_destination in [true, false] {
+        let [west, east] = [start(tribune_is_destination), start(!tribune_is_destination)];
         // The built-in proxy does not support peering when it runs against a Consul agent.
-        let [called, calls]: [StartProxy; 2] =
-            if ours_is_called { [connect_proxy, connect_envoy] } else { [connect_envoy, connect_proxy] };
+        let [destination_proxy, source_proxy]: [StartProxy; 2] =
+            if tribune_is_destination { [connect_proxy, connect_envoy] } else { [connect_envoy, connect_proxy] };
         join(&west, &east, &["db"]);
         service(&west, "db", echo_server("db")).register(&west);
         web(&east).register(&east);
-        let _gateway = gateway(&west, called, "mesh", "mesh-gateway");
-        let _proxies = [called(&west, &["-sidecar-for", "db"]), calls(&east, &["-sidecar-for", "web"])];
+        let _gateway = gateway(&west, destination_proxy, "mesh", "mesh-gateway");
+        let _proxies =
+            [destination_proxy(&west, &["-sidecar-for", "db"]), source_proxy(&east, &["-sidecar-for", "web"])];
         let db = format!("{}:5432", east.address);
         wait_reachable(&db, "db");
         let source = |name: &str, peer: &str| json!({ "Name": name, "Peer": peer, "Action": "deny" });

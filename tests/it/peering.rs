@@ -19,7 +19,7 @@ fn cluster(datacenter: &str) -> TestAgent {
 }
 
 /// Exports exactly these services to a peer.
-pub fn exports(agent: &TestAgent, services: &[&str], peer: &str) {
+pub fn export_services(agent: &TestAgent, services: &[&str], peer: &str) {
     let services: Vec<Value> =
         services.iter().map(|name| json!({"Name": name, "Consumers": [{"Peer": peer}]})).collect();
     let entry = json!({"Kind": "exported-services", "Name": "default", "Services": services});
@@ -64,7 +64,7 @@ fn imported(agent: &TestAgent, peer: &str, service: &str) -> Vec<(String, String
     rows.iter().map(|row| (text(&row["Service"]["Address"]), text(&row["Checks"][0]["Status"]))).collect()
 }
 
-fn one(address: &str, status: &str) -> Vec<(String, String)> {
+fn single_instance(address: &str, status: &str) -> Vec<(String, String)> {
     vec![(address.to_owned(), status.to_owned())]
 }
 
@@ -75,18 +75,25 @@ fn peering_lifecycle_imports_updates_and_removes_services() {
     register(&west, "secret", "10.1.0.2", "passing");
     register(&east, "web", "10.2.0.1", "passing");
     register(&east, "db", "10.2.0.2", "warning");
-    exports(&west, &["web"], "east");
-    exports(&east, &["db"], "west");
+    export_services(&west, &["web"], "east");
+    export_services(&east, &["db"], "west");
     let token = token(&west, "east");
     assert_eq!(state(&west, "east").as_deref(), Some("PENDING"));
     let done = east.cli(&["peering", "establish", "-name=west", &format!("-peering-token={token}")]);
     assert_eq!(stdout(&done), "Successfully established peering connection with west\n", "{}", stderr(&done));
 
-    wait_until("the service of the other cluster", || imported(&east, "west", "web") == one("10.1.0.1", "passing"));
-    wait_until("the one of the cluster that dialed", || imported(&west, "east", "db") == one("10.2.0.2", "warning"));
+    wait_until("the service of the other cluster", || {
+        imported(&east, "west", "web") == single_instance("10.1.0.1", "passing")
+    });
+    wait_until("the one of the cluster that dialed", || {
+        imported(&west, "east", "db") == single_instance("10.2.0.2", "warning")
+    });
     assert_eq!(imported(&east, "west", "secret"), [], "only what is exported is seen");
-    let own = east.get("/v1/health/service/web").json();
-    assert!(own.as_array().is_some_and(|rows| rows.len() == 1) && own[0]["Service"]["Address"] == "10.2.0.1");
+    let local_instances = east.get("/v1/health/service/web").json();
+    assert!(
+        local_instances.as_array().is_some_and(|rows| rows.len() == 1)
+            && local_instances[0]["Service"]["Address"] == "10.2.0.1"
+    );
     let names = east.get("/v1/catalog/services").json();
     assert!(names["web"].is_array() && names["secret"].is_null());
 
@@ -96,16 +103,19 @@ fn peering_lifecycle_imports_updates_and_removes_services() {
         |node: &Value| [&node["Node"], &node["PeerName"]].map(|name| name.as_str().unwrap_or_default().to_owned());
     let mut nodes: Vec<[String; 2]> = nodes.as_array().expect("a list").iter().map(name).collect();
     nodes.sort();
-    let box_of = |service: &str, peer: &str| [format!("{service}-box"), peer.to_owned()];
-    assert_eq!(nodes, [box_of("db", ""), ["node1", ""].map(str::to_owned), box_of("web", ""), box_of("web", "west")]);
+    let node_for = |service: &str, peer: &str| [format!("{service}-box"), peer.to_owned()];
+    assert_eq!(
+        nodes,
+        [node_for("db", ""), ["node1", ""].map(str::to_owned), node_for("web", ""), node_for("web", "west")]
+    );
     let node = east.get("/v1/internal/ui/node/web-box?peer=west").json();
     assert_eq!((&node["Address"], &node["Services"][0]["Service"]), (&json!("10.1.0.1"), &json!("web")));
 
     // Changes are streamed to the peer.
     let index = east.get("/v1/health/service/web?peer=west").index();
     register(&west, "web", "10.1.0.1", "critical");
-    let changed = east.get(&format!("/v1/health/service/web?peer=west&index={index}&wait=30s")).json();
-    assert_eq!(changed[0]["Checks"][0]["Status"], "critical");
+    let updated = east.get(&format!("/v1/health/service/web?peer=west&index={index}&wait=30s")).json();
+    assert_eq!(updated[0]["Checks"][0]["Status"], "critical");
     register(&west, "web", "10.1.0.1", "passing");
 
     // Imported services resolve in DNS.
@@ -122,11 +132,12 @@ fn peering_lifecycle_imports_updates_and_removes_services() {
 
     // A restarted server still has the imports, and reconnects.
     east.restart();
-    assert_eq!(imported(&east, "west", "web"), one("10.1.0.1", "passing"));
+    assert_eq!(imported(&east, "west", "web"), single_instance("10.1.0.1", "passing"));
     wait_until("the connection", || state(&east, "west").as_deref() == Some("ACTIVE"));
-    exports(&west, &["secret"], "east");
+    export_services(&west, &["secret"], "east");
     wait_until("the change of the exports", || {
-        imported(&east, "west", "web").is_empty() && imported(&east, "west", "secret") == one("10.1.0.2", "passing")
+        imported(&east, "west", "web").is_empty()
+            && imported(&east, "west", "secret") == single_instance("10.1.0.2", "passing")
     });
 
     // Deletion terminates the peering on the other side.
@@ -188,7 +199,7 @@ fn malicious_peer_can_only_write_its_own_catalog() {
     let agent = cluster("dc1");
     register(&agent, "web", "10.1.0.1", "passing");
     register(&agent, "secret", "10.1.0.2", "passing");
-    exports(&agent, &["web"], "other");
+    export_services(&agent, &["web"], "other");
     let (token, mut client) = raw_peer(&runtime, &agent, "evil");
     let text = |name: &str| token[name].as_str().expect("a string").to_owned();
     let id = text("PeerID");
@@ -216,8 +227,8 @@ fn malicious_peer_can_only_write_its_own_catalog() {
     let row = |node: &str, service: &str| {
         let mut row = tribune_types::CheckServiceNode::default();
         let node = tribune_types::Node { node: node.into(), address: "6.6.6.6".into(), ..Default::default() };
-        let own = tribune_types::NodeService { id: service.into(), service: service.into(), ..Default::default() };
-        (row.node, row.service) = (node.into(), own.into());
+        let instance = tribune_types::NodeService { id: service.into(), service: service.into(), ..Default::default() };
+        (row.node, row.service) = (node.into(), instance.into());
         row
     };
     // A trust bundle that claims this cluster's own trust domain.
@@ -236,25 +247,27 @@ fn malicious_peer_can_only_write_its_own_catalog() {
     ];
     let outcome = runtime.block_on(async {
         let mut incoming = client.stream(outgoing(messages)).await.expect("a stream");
-        let (mut acks, mut seen) = (std::collections::BTreeMap::new(), Vec::new());
+        let (mut acks, mut received) = (std::collections::BTreeMap::new(), Vec::new());
         while acks.len() < 5 {
             let message = tokio::time::timeout(Duration::from_secs(30), incoming.next()).await.expect("in time");
             match message.expect("another message").expect("a message").payload {
                 Some(Payload::Request(request)) if !request.nonce.is_empty() => {
                     acks.insert(request.nonce.clone(), request.error.map(|error| error.message));
                 }
-                Some(Payload::Response(response)) => seen.push(Resource::read(&response).expect("a resource")),
+                Some(Payload::Response(response)) => {
+                    received.push(Resource::from_response(&response).expect("a resource"))
+                }
                 _ => {}
             }
         }
-        (acks, seen)
+        (acks, received)
     });
     let rejected: Vec<bool> = outcome.0.values().map(Option::is_some).collect();
     assert_eq!(rejected, [false, true, true, true, true], "{:?}", outcome.0);
     assert!(outcome.1.iter().all(|resource| *resource == Resource::Services(Vec::new())), "{:?}", outcome.1);
     assert_eq!(imported(&agent, "evil", "web").len(), 1);
-    let own = agent.get("/v1/catalog/node/web-box").json();
-    assert_eq!(own["Node"]["Address"], "10.1.0.1", "the local node of the same name is unchanged");
+    let local_node = agent.get("/v1/catalog/node/web-box").json();
+    assert_eq!(local_node["Node"]["Address"], "10.1.0.1", "the local node of the same name is unchanged");
     assert_eq!(agent.get("/v1/health/service/web").json()[0]["Service"]["Address"], "10.1.0.1");
 
     // An oversized message ends the stream.
@@ -268,15 +281,15 @@ fn malicious_peer_can_only_write_its_own_catalog() {
 #[test]
 fn number_of_peerings_is_limited() {
     let agent = dev().start();
-    let make = |number: usize| {
+    let generate_token = |number: usize| {
         let body = json!({"PeerName": format!("peer-{number}")}).to_string();
         agent.send("POST", "/v1/peering/token", body)
     };
-    wait_until("the CA", || make(0).status == 200);
-    assert!((1..256).all(|number| make(number).status == 200));
-    let rejected = make(256);
+    wait_until("the CA", || generate_token(0).status == 200);
+    assert!((1..256).all(|number| generate_token(number).status == 200));
+    let rejected = generate_token(256);
     assert_eq!((rejected.status, rejected.text().as_str()), (500, "cannot create more than 256 peerings"));
-    assert_eq!(make(255).status, 200, "an existing peering can get a new token");
+    assert_eq!(generate_token(255).status, 200, "an existing peering can get a new token");
 }
 
 #[test]
@@ -291,32 +304,36 @@ fn idle_connection_to_the_peering_port_is_closed() {
 #[ignore = "needs Consul 1.14 or later in CONSUL_BIN"]
 fn peering_with_consul_works_in_both_dial_directions() {
     let binary = consul_at_least(1, 14);
-    for ours_dials in [true, false] {
-        let ours = cluster("dc1");
-        let from_consul = AgentBuilder::new(&binary, true).arg("-datacenter=dc2").start();
-        register(&ours, "web", "10.1.0.1", "passing");
-        register(&from_consul, "db", "10.2.0.1", "warning");
-        exports(&ours, &["web"], "theirs");
-        exports(&from_consul, &["db"], "ours");
-        let make = |agent: &TestAgent, peer: &str| {
+    for tribune_dials in [true, false] {
+        let tribune_agent = cluster("dc1");
+        let consul_agent = AgentBuilder::new(&binary, true).arg("-datacenter=dc2").start();
+        register(&tribune_agent, "web", "10.1.0.1", "passing");
+        register(&consul_agent, "db", "10.2.0.1", "warning");
+        export_services(&tribune_agent, &["web"], "theirs");
+        export_services(&consul_agent, &["db"], "ours");
+        let generate_token = |agent: &TestAgent, peer: &str| {
             let response = agent.send("POST", "/v1/peering/token", json!({ "PeerName": peer }).to_string());
             (response.status == 200).then(|| response.json()["PeeringToken"].as_str().expect("a token").to_owned())
         };
-        let (dialer, peer, token) = match ours_dials {
-            true => (&ours, "theirs", wait_for("a token", || make(&from_consul, "ours"))),
-            false => (&from_consul, "ours", wait_for("a token", || make(&ours, "theirs"))),
+        let (dialer, peer, token) = match tribune_dials {
+            true => (&tribune_agent, "theirs", wait_for("a token", || generate_token(&consul_agent, "ours"))),
+            false => (&consul_agent, "ours", wait_for("a token", || generate_token(&tribune_agent, "theirs"))),
         };
         // Consul issues tokens shortly before its port serves the server name in them.
         wait_until("the peering", || establish(dialer, peer, &token).status == 200);
-        wait_until("their service", || imported(&ours, "theirs", "db") == one("10.2.0.1", "warning"));
-        wait_until("our service", || imported(&from_consul, "ours", "web") == one("10.1.0.1", "passing"));
-        register(&ours, "web", "10.1.0.1", "critical");
-        wait_until("a change of ours", || imported(&from_consul, "ours", "web") == one("10.1.0.1", "critical"));
-        for (agent, peer) in [(&ours, "theirs"), (&from_consul, "ours")] {
+        wait_until("their service", || {
+            imported(&tribune_agent, "theirs", "db") == single_instance("10.2.0.1", "warning")
+        });
+        wait_until("our service", || imported(&consul_agent, "ours", "web") == single_instance("10.1.0.1", "passing"));
+        register(&tribune_agent, "web", "10.1.0.1", "critical");
+        wait_until("a change of ours", || {
+            imported(&consul_agent, "ours", "web") == single_instance("10.1.0.1", "critical")
+        });
+        for (agent, peer) in [(&tribune_agent, "theirs"), (&consul_agent, "ours")] {
             wait_until("both to be active", || state(agent, peer).as_deref() == Some("ACTIVE"));
         }
-        assert_eq!(from_consul.delete("/v1/peering/ours").status, 200);
-        wait_until("termination", || state(&ours, "theirs").as_deref() == Some("TERMINATED"));
-        assert!(imported(&ours, "theirs", "db").is_empty());
+        assert_eq!(consul_agent.delete("/v1/peering/ours").status, 200);
+        wait_until("termination", || state(&tribune_agent, "theirs").as_deref() == Some("TERMINATED"));
+        assert!(imported(&tribune_agent, "theirs", "db").is_empty());
     }
 }

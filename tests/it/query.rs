@@ -52,7 +52,7 @@ fn lookup(agent: &TestAgent, query: &Message) -> Message {
     Message::from_vec(&bytes).expect("a DNS message")
 }
 
-fn data(response: &Message) -> Vec<String> {
+fn answer_data(response: &Message) -> Vec<String> {
     let mut data: Vec<String> = response.answers.iter().map(|record| record.data.to_string()).collect();
     data.sort();
     data
@@ -63,23 +63,26 @@ fn a_definition_is_stored_shown_replaced_and_removed() {
     let agent = dev().start();
     assert_eq!(agent.get("/v1/query").text(), "[]");
     let id = create(&agent, r#"{"Name":"Web","Service":{"Service":"web"}}"#);
-    let shown = agent.get(&format!("/v1/query/{id}")).json();
-    assert_eq!((shown[0]["Name"].as_str(), shown[0]["Service"]["Tags"].is_null()), (Some("Web"), true));
+    let stored = agent.get(&format!("/v1/query/{id}")).json();
+    assert_eq!((stored[0]["Name"].as_str(), stored[0]["Service"]["Tags"].is_null()), (Some("Web"), true));
     let before = agent.get("/v1/query").index();
     assert_eq!(agent.put(&format!("/v1/query/{id}"), r#"{"Name":"web2","Service":{"Service":"web"}}"#).status, 200);
     assert!(agent.get("/v1/query").index() > before);
     assert_eq!(agent.get("/v1/query/Web/execute").status, 404);
     assert_eq!(agent.get("/v1/query/WEB2/execute").json()["Service"], "web");
-    let taken = agent.send("POST", "/v1/query", r#"{"Name":"WEB2","Service":{"Service":"x"}}"#);
+    let duplicate = agent.send("POST", "/v1/query", r#"{"Name":"WEB2","Service":{"Service":"x"}}"#);
     assert_eq!(
-        (taken.status, taken.text().as_str()),
+        (duplicate.status, duplicate.text().as_str()),
         (500, "raft apply failed: name 'WEB2' aliases an existing query name")
     );
     assert_eq!(agent.delete(&format!("/v1/query/{id}")).status, 200);
-    let gone = agent.get(&format!("/v1/query/{id}"));
-    assert_eq!((gone.status, gone.text().as_str(), gone.header("x-consul-index")), (404, "Query not found", None));
-    let odd = agent.get("/v1/query/nope");
-    assert_eq!((odd.status, odd.header("x-consul-index")), (500, Some("1")));
+    let after_delete = agent.get(&format!("/v1/query/{id}"));
+    assert_eq!(
+        (after_delete.status, after_delete.text().as_str(), after_delete.header("x-consul-index")),
+        (404, "Query not found", None)
+    );
+    let invalid_id = agent.get("/v1/query/nope");
+    assert_eq!((invalid_id.status, invalid_id.header("x-consul-index")), (500, Some("1")));
 }
 
 #[test]
@@ -122,8 +125,8 @@ fn results_are_filtered_by_health_tags_metadata_and_limit() {
     }
     assert_eq!(result_nodes(&agent, "/v1/query/q0/execute?limit=1").len(), 1);
     assert_eq!(result_nodes(&agent, "/v1/query/q0/execute?connect=true").len(), 0);
-    let near = agent.get("/v1/query/q0/execute?near=n2").json();
-    assert_eq!(near["Nodes"][0]["Node"]["Node"], "n2", "the `near` node comes first");
+    let sorted = agent.get("/v1/query/q0/execute?near=n2").json();
+    assert_eq!(sorted["Nodes"][0]["Node"]["Node"], "n2", "the `near` node comes first");
     let by_address = agent.send_with("GET", "/v1/query/q0/execute?near=_ip", &[("X-Forwarded-For", "10.0.0.2, x")], "");
     assert_eq!(by_address.json()["Nodes"][0]["Node"]["Node"], "n2");
 }
@@ -181,10 +184,10 @@ fn dns_returns_query_results_with_the_query_ttl() {
     create(&agent, r#"{"Name":"my.pq","Service":{"Service":"web"},"DNS":{"TTL":"10s"}}"#);
     create(&agent, r#"{"Name":"t-","Template":{"Type":"name_prefix_match"},"Service":{"Service":"${name.suffix}"}}"#);
     let response = lookup(&agent, &dns_query("My.PQ.query.consul.", RecordType::A));
-    assert_eq!(data(&response), ["10.0.0.1", "10.0.0.2"]);
+    assert_eq!(answer_data(&response), ["10.0.0.1", "10.0.0.2"]);
     assert!(response.answers.iter().all(|record| record.ttl == 10));
     let srv = lookup(&agent, &dns_query("_t-web._tcp.query.dc1.consul.", RecordType::SRV));
-    assert_eq!(data(&srv), ["1 1 80 n1.node.dc1.consul.", "1 1 80 n2.node.dc1.consul."]);
+    assert_eq!(answer_data(&srv), ["1 1 80 n1.node.dc1.consul.", "1 1 80 n2.node.dc1.consul."]);
     for (name, code) in [
         ("t-none.query.consul.", ResponseCode::NXDomain),
         ("nope.query.consul.", ResponseCode::NXDomain),
@@ -199,30 +202,30 @@ fn dns_returns_query_results_with_the_query_ttl() {
 
 #[test]
 fn query_fails_over_to_other_datacenters() {
-    let near = server().arg("-datacenter=near").start();
-    let join = format!("-hcl=retry_join_wan = [\"{}\"]", near.address);
-    let mut far = server().arg("-datacenter=far").arg(join).start();
-    wait_until("both datacenters", || near.get("/v1/catalog/datacenters").text() == r#"["near","far"]"#);
-    register_web(&far);
+    let local = server().arg("-datacenter=near").start();
+    let join = format!("-hcl=retry_join_wan = [\"{}\"]", local.address);
+    let mut remote = server().arg("-datacenter=far").arg(join).start();
+    wait_until("both datacenters", || local.get("/v1/catalog/datacenters").text() == r#"["near","far"]"#);
+    register_web(&remote);
     create(
-        &near,
+        &local,
         r#"{"Name":"geo","Service":{"Service":"web","OnlyPassing":true,
             "Failover":{"NearestN":1,"Datacenters":["nosuch","far"]}},"DNS":{"TTL":"3s"}}"#,
     );
-    let response = near.get("/v1/query/geo/execute").json();
+    let response = local.get("/v1/query/geo/execute").json();
     assert_eq!((&response["Datacenter"], &response["Failovers"]), (&"far".into(), &1.into()));
-    assert_eq!(result_nodes(&near, "/v1/query/geo/execute"), ["n1"]);
-    assert_eq!(data(&lookup(&near, &dns_query("geo.query.consul.", RecordType::A))), ["10.0.0.1"]);
-    let srv = lookup(&near, &dns_query("geo.query.near.consul.", RecordType::SRV));
-    assert_eq!(data(&srv), ["1 1 80 n1.node.far.consul."]);
-    assert_eq!(data(&lookup(&near, &dns_query("n2.node.far.consul.", RecordType::A))), ["10.0.0.2"]);
-    assert_eq!(near.get("/v1/query?dc=far").text(), "[]");
-    register_web(&near);
-    let response = near.get("/v1/query/geo/execute").json();
+    assert_eq!(result_nodes(&local, "/v1/query/geo/execute"), ["n1"]);
+    assert_eq!(answer_data(&lookup(&local, &dns_query("geo.query.consul.", RecordType::A))), ["10.0.0.1"]);
+    let srv = lookup(&local, &dns_query("geo.query.near.consul.", RecordType::SRV));
+    assert_eq!(answer_data(&srv), ["1 1 80 n1.node.far.consul."]);
+    assert_eq!(answer_data(&lookup(&local, &dns_query("n2.node.far.consul.", RecordType::A))), ["10.0.0.2"]);
+    assert_eq!(local.get("/v1/query?dc=far").text(), "[]");
+    register_web(&local);
+    let response = local.get("/v1/query/geo/execute").json();
     assert_eq!((&response["Datacenter"], &response["Failovers"]), (&"near".into(), &0.into()));
-    far.kill();
-    near.put_ok("/v1/catalog/deregister", r#"{"Node":"n1"}"#);
-    let empty = near.get("/v1/query/geo/execute");
+    remote.kill();
+    local.put_ok("/v1/catalog/deregister", r#"{"Node":"n1"}"#);
+    let empty = local.get("/v1/query/geo/execute");
     assert_eq!((empty.status, empty.json()["Nodes"].to_string()), (200, "[]".to_owned()));
 }
 

@@ -17,10 +17,10 @@ fn transparent_proxy_routes_virtual_ips() {
     if !require_program("iptables") {
         return;
     }
-    in_own_network("redirect_traffic::transparent_proxy_routes_virtual_ips", 0, |_| transparent());
+    in_own_network("redirect_traffic::transparent_proxy_routes_virtual_ips", 0, |_| assert_transparent_routing());
 }
 
-fn transparent() {
+fn assert_transparent_routing() {
     let agent = dev().start();
     service(&agent, "db", echo_server("db")).register(&agent);
     let check = json!({ "CheckID": "web-up", "Name": "up", "TTL": "1h", "Status": "passing" });
@@ -58,10 +58,10 @@ fn transparent_proxy_routes_virtual_ips_of_a_peer() {
         return;
     }
     let name = "redirect_traffic::transparent_proxy_routes_virtual_ips_of_a_peer";
-    in_own_network(name, 0, |_| transparent_to_peer());
+    in_own_network(name, 0, |_| assert_transparent_routing_to_peer());
 }
 
-fn transparent_to_peer() {
+fn assert_transparent_routing_to_peer() {
     let [west, east] = crate::peered_traffic::peers(&["db"]);
     service(&west, "db", echo_server("db")).register(&west);
     let check = json!({ "CheckID": "web-up", "Name": "up", "TTL": "1h", "Status": "passing" });
@@ -79,8 +79,8 @@ fn transparent_to_peer() {
     let args = ["connect", "redirect-traffic", "-proxy-uid", &uid, "-proxy-id", "web-sidecar-proxy"];
     east.cli_ok(&[&args[..], &["-exclude-outbound-cidr", "127.0.0.0/8"]].concat());
     let address = wait_for("the virtual IP", || {
-        let found = crate::dns::lookup(&east, "db.virtual.west.peer.consul.", RecordType::A).answers;
-        found.first().map(|record| record.data.to_string())
+        let answers = crate::dns::lookup(&east, "db.virtual.west.peer.consul.", RecordType::A).answers;
+        answers.first().map(|record| record.data.to_string())
     });
     wait_reachable(&format!("{address}:5432"), "db");
 }
@@ -90,10 +90,14 @@ fn callers_without_certificates_reach_a_permissive_service() {
     if !require_program("iptables") {
         return;
     }
-    in_own_network("redirect_traffic::callers_without_certificates_reach_a_permissive_service", 1, permissive);
+    in_own_network(
+        "redirect_traffic::callers_without_certificates_reach_a_permissive_service",
+        1,
+        assert_permissive_mode,
+    );
 }
 
-fn permissive(network: &Network) {
+fn assert_permissive_mode(network: &Network) {
     let agent = dev().start();
     let port = echo_server("db");
     let check = json!({ "CheckID": "db-up", "Name": "up", "TTL": "1h", "Status": "passing" });

@@ -108,9 +108,9 @@ const PROOFS: &[(&str, Proof)] = &[
     (
         "telemetry.prefix_filter",
         Observed("", "telemetry { prefix_filter = [\"-consul.raft.apply\"] }", |w| {
-            let before = w.counted("consul_raft_apply ");
+            let before = w.metric_value("consul_raft_apply ");
             w.agent.put_ok("/v1/kv/counted", "");
-            w.counted("consul_raft_apply ") == before
+            w.metric_value("consul_raft_apply ") == before
         }),
     ),
     (
@@ -186,11 +186,11 @@ const PROOFS: &[(&str, Proof)] = &[
     ("dns_config.soa.retry", Observed("", "dns_config { soa { retry = 12 } }", |w| w.soa().retry == 12)),
     ("dns_config.soa.expire", Observed("", "dns_config { soa { expire = 13 } }", |w| w.soa().expire == 13)),
     ("dns_config.soa.min_ttl", Observed("", "dns_config { soa { min_ttl = 14 } }", |w| w.soa().minimum == 14)),
-    ("dns_config.use_cache", Observed("", "dns_config { use_cache = true }", |w| w.fetches(1) == 1)),
+    ("dns_config.use_cache", Observed("", "dns_config { use_cache = true }", |w| w.cache_fetches(1) == 1)),
     (
         "dns_config.cache_max_age",
         Observed("dns_config { use_cache = true }", "dns_config { use_cache = true cache_max_age = \"1ms\" }", |w| {
-            w.fetches(2) == 2
+            w.cache_fetches(2) == 2
         }),
     ),
     ("connect.run_sidecars", Test("reload_starts_and_stops_sidecars")),
@@ -207,17 +207,17 @@ const PROOFS: &[(&str, Proof)] = &[
     ("limits.rpc_rate", Test("client_agent_relays_server_rate_limits_and_has_its_own")),
     ("limits.rpc_max_burst", Test("client_agent_relays_server_rate_limits_and_has_its_own")),
     ("limits.rpc_max_conns_per_client", Test("rpc_connections_are_limited_per_client_address")),
-    ("audit.enabled", Observed("audit { $SINK_A }", "audit { enabled = true $SINK_A }", |w| w.writes("a", "PUT"))),
+    ("audit.enabled", Observed("audit { $SINK_A }", "audit { enabled = true $SINK_A }", |w| w.is_audited("a", "PUT"))),
     (
         "audit.sink",
         Observed("audit { enabled = true $SINK_A }", "audit { enabled = true $SINK_A $SINK_B }", |w| {
-            w.writes("b", "PUT")
+            w.is_audited("b", "PUT")
         }),
     ),
     (
         "audit.include_reads",
         Observed("audit { enabled = true $SINK_A }", "audit { enabled = true include_reads = true $SINK_A }", |w| {
-            w.writes("a", "GET")
+            w.is_audited("a", "GET")
         }),
     ),
     ("audit.rpc_enabled", Test("rpc_calls_are_audited_unless_disabled")),
@@ -339,7 +339,7 @@ struct Fixtures {
     files: CertFiles,
     other: CertFiles,
     /// Substitutions for `$NAME`.
-    names: Vec<(&'static str, String)>,
+    substitutions: Vec<(&'static str, String)>,
 }
 
 /// Starts a recursor that resolves every name to `192.0.2.<last>`.
@@ -369,7 +369,7 @@ impl Fixtures {
             "check {{ id = \"own\" name = \"own\" http = \"https://{}:8501/v1/status/leader\" interval = \"50ms\" }}",
             agent.address
         );
-        let names = vec![
+        let substitutions = vec![
             ("$ONE", fixed_recursor(1)),
             ("$TWO", fixed_recursor(2)),
             ("$SILENT", silent.local_addr().expect("an address").to_string()),
@@ -384,7 +384,7 @@ impl Fixtures {
         ];
         // Keep the socket and the CA's files until the test process ends.
         std::mem::forget((silent, other_ca));
-        let fixtures = Fixtures { agent, acl_agent, ca, files, other, names };
+        let fixtures = Fixtures { agent, acl_agent, ca, files, other, substitutions };
         for number in 1..=5 {
             let status = if number == 5 { "warning" } else { "passing" };
             let body = format!(
@@ -397,7 +397,7 @@ impl Fixtures {
 
     /// Reloads an agent with this configuration in addition to its base one.
     fn reload(&self, agent: &TestAgent, config: &str) {
-        let config = self.names.iter().fold(config.to_owned(), |text, (name, value)| text.replace(name, value));
+        let config = self.substitutions.iter().fold(config.to_owned(), |text, (name, value)| text.replace(name, value));
         agent.write_config("change.hcl", &config);
         let response = agent.put("/v1/agent/reload", "");
         assert_eq!(response.status, 200, "{config}: {}", response.text());
@@ -405,10 +405,16 @@ impl Fixtures {
 
     /// Checks that reloading from `before` to `after` flips the predicate, and describes the
     /// failure if not.
-    fn prove(&self, agent: &TestAgent, before: &str, after: &str, seen: fn(&Fixtures) -> bool) -> Option<&'static str> {
+    fn prove(
+        &self,
+        agent: &TestAgent,
+        before: &str,
+        after: &str,
+        is_applied: fn(&Fixtures) -> bool,
+    ) -> Option<&'static str> {
         let becomes = |expected: bool| {
             let start = Instant::now();
-            while seen(self) != expected {
+            while is_applied(self) != expected {
                 if start.elapsed() > WAIT_TIMEOUT {
                     return false;
                 }
@@ -434,7 +440,7 @@ impl Fixtures {
     }
 
     /// Returns the value of a Prometheus series, or 0 if it is missing.
-    fn counted(&self, series: &str) -> u64 {
+    fn metric_value(&self, series: &str) -> u64 {
         let text = self.agent.get("/v1/agent/metrics?format=prometheus").text();
         let value = text.lines().find_map(|line| line.strip_prefix(series));
         value.map_or(0, |value| value.parse::<f64>().expect("a number") as u64)
@@ -443,8 +449,8 @@ impl Fixtures {
     /// Returns whether a write is included in a Raft snapshot shortly afterwards.
     fn takes_snapshots(&self) -> bool {
         let raft = |name: &str| {
-            let own = self.agent.get("/v1/agent/self").json();
-            own["Stats"]["raft"][name].as_str().expect("a Raft stat").parse::<u64>().expect("a number")
+            let agent_self = self.agent.get("/v1/agent/self").json();
+            agent_self["Stats"]["raft"][name].as_str().expect("a Raft stat").parse::<u64>().expect("a number")
         };
         self.agent.put_ok("/v1/kv/snapshot", "");
         let written = raft("applied_index");
@@ -477,16 +483,16 @@ impl Fixtures {
     }
 
     /// Looks up a new prepared query `times` times and returns the number of cache fetches.
-    fn fetches(&self, times: usize) -> u64 {
+    fn cache_fetches(&self, times: usize) -> u64 {
         let name = format!("x{:x}", rand::random::<u32>());
         self.agent.send("POST", "/v1/query", format!(r#"{{"Name":"{name}","Service":{{"Service":"web"}}}}"#));
         let name = format!("{name}.query.consul.");
-        let before = self.counted("consul_cache_fetch_success ");
+        let before = self.metric_value("consul_cache_fetch_success ");
         for _ in 0..times {
             lookup(&self.agent, &name, RecordType::A);
             std::thread::sleep(Duration::from_millis(20));
         }
-        self.counted("consul_cache_fetch_success ") - before
+        self.metric_value("consul_cache_fetch_success ") - before
     }
 
     /// Returns whether a cached response follows three changes within five seconds.
@@ -511,7 +517,7 @@ impl Fixtures {
     }
 
     /// Returns whether a request with this method is written to the audit sink.
-    fn writes(&self, sink: &str, method: &str) -> bool {
+    fn is_audited(&self, sink: &str, method: &str) -> bool {
         let path = self.agent.dir.join(format!("{sink}.json"));
         let length = || std::fs::metadata(&path).map_or(0, |file| file.len());
         let before = length();
@@ -541,18 +547,20 @@ impl Fixtures {
 
 #[test]
 fn reload_applies_every_setting_declared_reloadable() {
-    let promised: BTreeSet<String> =
+    let reloadable: BTreeSet<String> =
         rows().into_iter().filter(|row| row.key.change == Change::Reload).map(|row| row.path).collect();
     let proven: BTreeSet<String> = PROOFS.iter().map(|(key, _)| (*key).to_owned()).collect();
-    assert_eq!(promised, proven, "every reloadable setting needs a proof");
+    assert_eq!(reloadable, proven, "every reloadable setting needs a proof");
     let tests = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it")).expect("a directory").flatten();
     let tests: String = tests.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect();
     let proof_of = |setting: &str| PROOFS.iter().find(|(key, _)| *key == setting).map(|(_, proof)| proof);
     let fixtures = Fixtures::new();
     let wrong = PROOFS.iter().filter_map(|(key, proof)| {
         let wrong = match proof {
-            Observed(before, after, seen) => fixtures.prove(&fixtures.agent, before, after, *seen),
-            ObservedWithAcls(before, after, seen) => fixtures.prove(&fixtures.acl_agent, before, after, *seen),
+            Observed(before, after, is_applied) => fixtures.prove(&fixtures.agent, before, after, *is_applied),
+            ObservedWithAcls(before, after, is_applied) => {
+                fixtures.prove(&fixtures.acl_agent, before, after, *is_applied)
+            }
             Test(name) => (!tests.contains(&format!("fn {name}()"))).then_some("has no such test"),
             With(other) => proof_of(other)
                 .is_none_or(|proof| matches!(proof, With(_)))
@@ -566,17 +574,17 @@ fn reload_applies_every_setting_declared_reloadable() {
 #[test]
 fn settings_that_need_a_restart_are_logged_on_reload() {
     let agent = dev().start();
-    let waits =
+    let restart_warnings =
         || agent.log().lines().filter(|line| line.contains("needs a restart: ")).map(str::to_owned).collect::<Vec<_>>();
     agent.write_config("change.hcl", "log_level = \"warn\" dns_config { node_ttl = \"1s\" }");
     agent.cli_ok(&["reload"]);
-    assert!(waits().is_empty(), "{:?}", waits());
+    assert!(restart_warnings().is_empty(), "{:?}", restart_warnings());
     agent.write_config(
         "change.hcl",
         "max_query_time = \"5s\" ports { serf_wan = 8402 } dns_config { node_ttl = \"2s\" }",
     );
     agent.cli_ok(&["reload"]);
-    let lines = waits();
+    let lines = restart_warnings();
     assert!(lines.len() == 1 && lines[0].ends_with("needs a restart: ports.serf_wan, max_query_time"), "{lines:?}");
     assert_eq!(
         agent.get("/v1/agent/self").json()["DebugConfig"]["MaxQueryTime"],

@@ -177,20 +177,20 @@ fn a_server_does_not_start_on_or_restore_the_data_of_a_newer_cluster() {
 
 #[test]
 fn a_server_stops_when_it_receives_the_snapshot_of_a_newer_cluster() {
-    let rules = |threshold: u32| {
+    let snapshot_settings = |threshold: u32| {
         format!("raft_snapshot_threshold = {threshold}\nraft_snapshot_interval = \"50ms\"\nraft_trailing_logs = 1")
     };
-    let mut cluster = cluster_with(1, |builder| builder.file("snapshots.hcl", &rules(5)));
+    let mut cluster = cluster_with(1, |builder| builder.file("snapshots.hcl", &snapshot_settings(5)));
     wait_newest_version(&cluster);
     let leader = &mut cluster.servers[0];
     // The log is purged up to the older of the two retained snapshots.
-    let mut seen = std::collections::BTreeSet::new();
+    let mut snapshots_seen = std::collections::BTreeSet::new();
     wait_until("a purged log", || {
         leader.write("k", &rand::random::<u64>().to_string());
-        seen.extend(snapshot_files(leader));
-        seen.len() > 4
+        snapshots_seen.extend(snapshot_files(leader));
+        snapshots_seen.len() > 4
     });
-    leader.write_config("snapshots.hcl", &rules(100_000));
+    leader.write_config("snapshots.hcl", &snapshot_settings(100_000));
     leader.restart_member();
     leader.write("k", "v");
     snapshot_files(leader).iter().for_each(|file| set_future_version(file));

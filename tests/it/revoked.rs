@@ -31,7 +31,7 @@ fn long_requests(agent: &TestAgent, secret: &str) -> Vec<String> {
 }
 
 /// Sends a request and reads on a thread until the connection closes.
-fn begin(agent: &TestAgent, secret: &str, target: &str) -> std::thread::JoinHandle<String> {
+fn start_request(agent: &TestAgent, secret: &str, target: &str) -> std::thread::JoinHandle<String> {
     let mut stream = TcpStream::connect(agent.http_address()).expect("a connection");
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let head = format!("GET {target} HTTP/1.1\r\nHost: x\r\nX-Consul-Token: {secret}\r\nConnection: close\r\n\r\n");
@@ -62,16 +62,16 @@ fn blocking_queries_and_streams_end_when_their_token_is_deleted() {
     });
     for agent in [server, &client] {
         for target in long_requests(agent, &secret) {
-            requests.push(begin(agent, &secret, &target));
+            requests.push(start_request(agent, &secret, &target));
         }
     }
     std::thread::sleep(std::time::Duration::from_millis(500));
     assert!(requests.iter().all(|request| !request.is_finished()), "they all wait");
     assert_eq!(server.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
     for request in requests {
-        let ended = request.join().expect("ended in time");
-        let streams = ended.contains("/monitor") || ended.contains("/metrics/stream");
-        assert!(ended.contains(if streams { " 200 " } else { " 403 " }), "{ended}");
+        let outcome = request.join().expect("ended in time");
+        let streams = outcome.contains("/monitor") || outcome.contains("/metrics/stream");
+        assert!(outcome.contains(if streams { " 200 " } else { " 403 " }), "{outcome}");
     }
 }
 

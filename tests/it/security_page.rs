@@ -54,11 +54,11 @@ impl Machines {
     fn configuration(&self, machine: &'static str, text: &str) -> String {
         let work = self.sandbox.path();
         let key = fs::read_to_string(work.join("gossip.key")).expect("the page made a key");
-        let own = &self.addresses[machine];
+        let address = &self.addresses[machine];
         let text = text
-            .replace(r#"bind_addr        = "10.0.0.1""#, &format!("bind_addr = {own:?}"))
-            .replace(r#"https = "10.0.0.1""#, &format!("https = {own:?}"))
-            .replace(r#"dns = "127.0.0.1""#, &format!("dns = {own:?}"))
+            .replace(r#"bind_addr        = "10.0.0.1""#, &format!("bind_addr = {address:?}"))
+            .replace(r#"https = "10.0.0.1""#, &format!("https = {address:?}"))
+            .replace(r#"dns = "127.0.0.1""#, &format!("dns = {address:?}"))
             .replace(r#"node_name        = "server-1""#, &format!("node_name = {machine:?}"))
             .replace("contents of gossip.key", key.trim())
             .replace("/etc/tribune.d/tls", &work.join(machine).display().to_string())
@@ -102,7 +102,7 @@ impl Machines {
     }
 
     /// Returns the client TLS configuration from the variables that the page exported.
-    fn exported(&self) -> Arc<rustls::ClientConfig> {
+    fn exported_tls_config(&self) -> Arc<rustls::ClientConfig> {
         let printed = self.run("echo $CONSUL_CACERT $CONSUL_CLIENT_CERT $CONSUL_CLIENT_KEY");
         let paths: Vec<PathBuf> = printed.split_whitespace().map(|path| self.sandbox.path().join(path)).collect();
         let file = |number: usize| paths[number].display().to_string();
@@ -120,19 +120,19 @@ impl Machines {
 
     /// Asserts that an agent that was down during a gossip key rotation cannot rejoin until its
     /// keyring is removed.
-    fn assert_rejoins_without_keyring(&self, away: &mut TestAgent) {
-        let keyring = away.dir.join("data/serf/local.keyring");
+    fn assert_rejoins_without_keyring(&self, offline_agent: &mut TestAgent) {
+        let keyring = offline_agent.dir.join("data/serf/local.keyring");
         assert!(keyring.exists());
         let key = self.run("cat new-gossip.key");
-        away.write_config("key.hcl", &format!("encrypt = {:?}", key.trim()));
-        let before = away.log().len();
-        away.restart_member();
-        wait_until("a join that fails", || away.log()[before..].contains("will retry"));
+        offline_agent.write_config("key.hcl", &format!("encrypt = {:?}", key.trim()));
+        let before = offline_agent.log().len();
+        offline_agent.restart_member();
+        wait_until("a join that fails", || offline_agent.log()[before..].contains("will retry"));
         let listed = self.sandbox.run("tribune members | grep '^away .* alive '");
         assert!(listed.is_err(), "{listed:?}");
-        away.stop();
+        offline_agent.stop();
         fs::remove_file(keyring).expect("a keyring");
-        away.restart_member();
+        offline_agent.restart_member();
         self.sandbox.run_with_retries("tribune members | grep '^away .* alive '");
     }
 
@@ -158,14 +158,14 @@ fn is_check(text: &str) -> bool {
 }
 
 /// Runs the first part of the page, which builds a secured cluster.
-fn secured() -> Machines {
+fn build_secured_cluster() -> Machines {
     let mut machines = Machines::new();
     let all = blocks(PAGE);
     let first: Vec<&Block> =
         all.iter().take_while(|block| !CHANGES.contains(&block.heading) && !STEPS.contains(&block.heading)).collect();
     let configuration = |kind: &str| {
-        let found = first.iter().find(|block| block.language == "hcl" && block.title() == kind);
-        found.expect("the block is on the page").text
+        let block = first.iter().find(|block| block.language == "hcl" && block.title() == kind);
+        block.expect("the block is on the page").text
     };
     let (server, client) = (configuration("server"), configuration("client"));
     let mut ran = 0;
@@ -176,8 +176,8 @@ fn secured() -> Machines {
             "sh" if text.starts_with("systemctl") => machines.start(server, client),
             "sh" if text.starts_with("dig") && !require_program("dig") => {
                 let client = &machines.agents[3];
-                let found = || client.resolve("web.service.consul.").is_some_and(|found| !found.is_empty());
-                wait_until("the service in DNS", found);
+                let resolves = || client.resolve("web.service.consul.").is_some_and(|resolves| !resolves.is_empty());
+                wait_until("the service in DNS", resolves);
             }
             "sh" if text.contains("dig ") => drop(machines.sandbox.run_with_retries(&format!("test -n \"$({text})\""))),
             "sh" if needs_retries(text) => drop(machines.sandbox.run_with_retries(text)),
@@ -194,7 +194,7 @@ fn secured() -> Machines {
 
 #[test]
 fn the_steps_of_the_security_page_lead_to_a_secured_cluster() {
-    let machines = secured();
+    let machines = build_secured_cluster();
     // An agent without the gossip key cannot join.
     let outsider =
         member("outsider").retry_join(std::slice::from_ref(&machines.addresses["server-1"])).no_wait().start();
@@ -212,8 +212,8 @@ fn reload(machines: &Machines, endpoints: &[Endpoint], token: &str) {
         let (config, name) = endpoint.tls.as_ref().expect("over TLS");
         let expected = CertFiles { cert: file, key: String::new() }.der();
         wait_until("the new certificate", || {
-            let shown = Tls::connect(&config.read().clone(), &endpoint.address, name, &[]);
-            shown.is_ok_and(|tls| tls.server_certificate() == expected)
+            let connection = Tls::connect(&config.read().clone(), &endpoint.address, name, &[]);
+            connection.is_ok_and(|tls| tls.server_certificate() == expected)
         });
         // A change of only the CA is not observable, so wait for a second, synchronous reload.
         let again = endpoint.send(token, "PUT", "/v1/agent/reload", b"").expect("a response");
@@ -223,12 +223,12 @@ fn reload(machines: &Machines, endpoints: &[Endpoint], token: &str) {
 
 #[test]
 fn gossip_key_certificates_and_ca_rotate_under_traffic() {
-    let mut machines = secured();
-    let config = Arc::new(RwLock::new(machines.exported()));
+    let mut machines = build_secured_cluster();
+    let config = Arc::new(RwLock::new(machines.exported_tls_config()));
     let token = machines.secret("bootstrap.txt");
     let endpoints = machines.endpoints(&config);
-    let mut away = machines.start_gossip_only_agent("away");
-    away.stop();
+    let mut offline_agent = machines.start_gossip_only_agent("away");
+    offline_agent.stop();
     let traffic = Traffic::start_with(endpoints.clone(), &token);
     let mut connections: Vec<Tls> = endpoints
         .iter()
@@ -243,7 +243,7 @@ fn gossip_key_certificates_and_ca_rotate_under_traffic() {
             text if is_check(text) => machines.run_check(text),
             text => drop(machines.run(text)),
         }
-        *config.write() = machines.exported();
+        *config.write() = machines.exported_tls_config();
         traffic.wait_more(5);
         for (tls, endpoint) in connections.iter_mut().zip(&endpoints) {
             let response = tls.get("/v1/status/leader").unwrap_or_else(|error| {
@@ -256,7 +256,7 @@ fn gossip_key_certificates_and_ca_rotate_under_traffic() {
     let listed = machines.run("tribune keyring -list");
     let old = machines.run("cat gossip.key");
     assert!(!listed.contains(old.trim()) && listed.contains(machines.run("cat new-gossip.key").trim()));
-    machines.assert_rejoins_without_keyring(&mut away);
+    machines.assert_rejoins_without_keyring(&mut offline_agent);
     // An agent that restarts now needs only the new key and certificates.
     for number in [1, 3] {
         machines.agents[number].stop();
@@ -274,18 +274,18 @@ fn gossip_key_certificates_and_ca_rotate_under_traffic() {
 
 /// Performs a rolling restart: followers first, then the leader after a leadership transfer, then
 /// the client agent.
-fn rolling_restart(cluster: &mut Cluster, client: &mut TestAgent, down: &mut Downtimes) {
+fn rolling_restart(cluster: &mut Cluster, client: &mut TestAgent, downtimes: &mut Downtimes) {
     let leader = cluster.leader();
     for number in (0..3).filter(|number| *number != leader).chain([leader]) {
         if number == leader {
-            down.during("the leader", || {
+            downtimes.during("the leader", || {
                 cluster.servers[leader].cli_ok(&["operator", "raft", "transfer-leader"]);
                 wait_until("another leader", || cluster.leader_now().is_some_and(|now| now != leader));
             });
         }
         let server = &mut cluster.servers[number];
         let name = server.name.clone();
-        down.during(&name, || {
+        downtimes.during(&name, || {
             server.stop();
             server.start_again();
         });
@@ -295,7 +295,7 @@ fn rolling_restart(cluster: &mut Cluster, client: &mut TestAgent, down: &mut Dow
         });
         cluster.wait_alive(4);
     }
-    down.during("web-1", || {
+    downtimes.during("web-1", || {
         client.stop();
         client.start_again();
     });
@@ -315,8 +315,8 @@ fn security_can_be_enabled_on_a_running_cluster_under_traffic() {
     client.put_ok("/v1/agent/service/register", r#"{"Name":"web","Port":80}"#);
     let endpoints: Vec<Endpoint> = cluster.servers.iter().chain([&client]).map(Endpoint::plain).collect();
     let traffic = Traffic::start(endpoints.clone());
-    let mut down = Downtimes::default();
-    let mut deny = String::new();
+    let mut downtimes = Downtimes::default();
+    let mut bootstrap_secret = String::new();
     for block in blocks_under(&STEPS) {
         if block.language == "sh" {
             if block.text.starts_with("grep") {
@@ -325,21 +325,21 @@ fn security_can_be_enabled_on_a_running_cluster_under_traffic() {
                 machines.run(block.text);
                 let secret = machines.secret("bootstrap.txt");
                 cluster.servers.iter_mut().chain([&mut client]).for_each(|agent| agent.use_token(&secret));
-                deny = secret;
+                bootstrap_secret = secret;
             }
             continue;
         }
-        let (part, how) = block.title().split_once(": ").expect("a title of the form `part: restart|reload`");
+        let (part, apply_by) = block.title().split_once(": ").expect("a title of the form `part: restart|reload`");
         for agent in cluster.servers.iter().chain([&client]) {
             let name = NAMES.iter().find(|name| **name == agent.name).expect("a machine of the page");
             agent.write_config(&format!("{part}.hcl"), &machines.configuration(name, block.text));
         }
         if block.text.contains("\"deny\"") {
-            traffic.use_token(&deny);
+            traffic.use_token(&bootstrap_secret);
             traffic.wait_more(3);
         }
-        match how {
-            "restart" => rolling_restart(&mut cluster, &mut client, &mut down),
+        match apply_by {
+            "restart" => rolling_restart(&mut cluster, &mut client, &mut downtimes),
             "reload" => {
                 for agent in cluster.servers.iter().chain([&client]) {
                     agent.signal(Signal::SIGHUP);
@@ -353,8 +353,8 @@ fn security_can_be_enabled_on_a_running_cluster_under_traffic() {
         let server = &cluster.servers[0];
         wait_until("the service", || server.passing("web").contains("web-1"));
     }
-    let seen = traffic.finish(&endpoints[0]);
-    down.assert_explains(&seen);
+    let stats = traffic.finish(&endpoints[0]);
+    downtimes.assert_explains(&stats);
     assert_is_secured(&machines, &cluster, &client);
 }
 
@@ -363,8 +363,8 @@ fn assert_anonymous_requests_are_audited(machines: &Machines, command: &str, tra
     traffic.wait_more(5);
     for name in NAMES {
         let log = machines.sandbox.path().join(name).display().to_string();
-        let found = machines.run(&command.replace("/var/log/tribune", &log));
-        assert!(found.contains("/v1/kv/traffic/") && found.contains("remote_addr"), "{name}: {found}");
+        let matches = machines.run(&command.replace("/var/log/tribune", &log));
+        assert!(matches.contains("/v1/kv/traffic/") && matches.contains("remote_addr"), "{name}: {matches}");
     }
 }
 

@@ -128,8 +128,8 @@ fn session_expires_without_renewal() {
     let index = agent.get("/v1/session/list").index();
     assert!(acquire(&agent, "lock", &session));
     let start = Instant::now();
-    let gone = agent.get(&format!("/v1/session/info/{session}?index={index}&wait=30s"));
-    assert_eq!(gone.json(), json!([]));
+    let after_expiry = agent.get(&format!("/v1/session/info/{session}?index={index}&wait=30s"));
+    assert_eq!(after_expiry.json(), json!([]));
     assert!((900..15_000).contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
     assert_eq!(agent.get("/v1/kv/lock").status, 404);
 }

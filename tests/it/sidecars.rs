@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 use std::net::TcpStream;
 use std::time::Instant;
 
-const RUN: &str = "connect { enabled = true run_sidecars = true }";
+const RUN_SIDECARS: &str = "connect { enabled = true run_sidecars = true }";
 
 /// Returns a service definition. Addresses are explicit because all test agents share one machine.
 fn file(agent: &TestAgent, name: &str, port: u16, upstreams: &str) -> String {
-    let own = &agent.address;
+    let agent_ip = &agent.address;
     format!(
         r#"service {{
   name = "{name}"
   port = {port}
-  address = "{own}"
+  address = "{agent_ip}"
   connect {{ sidecar_service {{ proxy {{ upstreams = [{upstreams}] }} }} }}
 }}"#
     )
@@ -36,7 +36,7 @@ fn register(agent: &TestAgent, name: &str, port: u16, upstreams: &str) {
 
 #[test]
 fn agent_runs_sidecars_for_registered_services() {
-    let agent = dev().hcl(RUN).start();
+    let agent = dev().hcl(RUN_SIDECARS).start();
     register(&agent, "db", echo_server("db"), "");
     register(&agent, "web", echo_server("web"), &db_at(&agent, 5432));
     let db = format!("{}:5432", agent.address);
@@ -61,7 +61,7 @@ fn reload_starts_and_stops_sidecars() {
     let agent = dev().start();
     register(&agent, "db", echo_server("db"), "");
     let listens = || TcpStream::connect((agent.address.as_str(), 21000)).is_ok();
-    agent.write_config("sidecars.hcl", RUN);
+    agent.write_config("sidecars.hcl", RUN_SIDECARS);
     assert!(agent.cli(&["reload"]).status.success());
     wait_until("a proxy", listens);
     agent.write_config("sidecars.hcl", "");
@@ -76,7 +76,7 @@ fn denial_names_its_intention_in_log_metrics_and_audit_log() {
     let audit = format!(
         "audit {{ enabled = true sink \"main\" {{ type = \"file\" format = \"json\" path = {path:?} delivery_guarantee = \"best-effort\" }} }}"
     );
-    let agent = dev().dir(dir.path()).hcl(&audit).hcl(RUN).start();
+    let agent = dev().dir(dir.path()).hcl(&audit).hcl(RUN_SIDECARS).start();
     register(&agent, "db", echo_server("db"), "");
     register(&agent, "web", echo_server("web"), &db_at(&agent, 5432));
     let db = format!("{}:5432", agent.address);
@@ -97,7 +97,7 @@ fn denial_names_its_intention_in_log_metrics_and_audit_log() {
 
 #[test]
 fn checks_go_through_the_proxy_that_exposes_them() {
-    let agent = dev().hcl(RUN).start();
+    let agent = dev().hcl(RUN_SIDECARS).start();
     let port = web_server("db");
     let check = json!({ "CheckID": "health", "HTTP": format!("http://127.0.0.1:{port}/health"), "Interval": "1s" });
     let service = |expose: Value| {
@@ -130,10 +130,11 @@ fn checks_go_through_the_proxy_that_exposes_them() {
 
 #[test]
 fn sidecars_use_the_token_of_their_service() {
-    let agent = dev().acl().hcl(RUN).start();
-    let (_, own) = agent.token(r#"service "db" { policy = "write" } service "db-sidecar-proxy" { policy = "write" }"#);
+    let agent = dev().acl().hcl(RUN_SIDECARS).start();
+    let (_, db_token) =
+        agent.token(r#"service "db" { policy = "write" } service "db-sidecar-proxy" { policy = "write" }"#);
     let upstreams = db_at(&agent, 5432);
-    let mut body = json!({ "Name": "db", "Port": echo_server("db"), "Address": agent.address, "Token": own });
+    let mut body = json!({ "Name": "db", "Port": echo_server("db"), "Address": agent.address, "Token": db_token });
     body["Connect"] = json!({ "SidecarService": {} });
     agent.put_ok("/v1/agent/service/register", body.to_string());
     register(&agent, "web", echo_server("web"), &upstreams);

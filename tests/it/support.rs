@@ -144,9 +144,9 @@ pub fn request_within(
     stream.set_write_timeout(Some(timeout))?;
     let mut head = format!("{method} {target} HTTP/1.1\r\nConnection: close\r\n");
     let is_host = |(name, _): &&(&str, &str)| name.eq_ignore_ascii_case("host");
-    let own = [("Host", address)];
-    let own = own.iter().filter(|_| !headers.iter().any(|header| is_host(&header)));
-    for (name, value) in own.chain(headers) {
+    let default_host = [("Host", address)];
+    let default_host = default_host.iter().filter(|_| !headers.iter().any(|header| is_host(&header)));
+    for (name, value) in default_host.chain(headers) {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
     if !body.is_empty() || method == "PUT" || method == "POST" {
@@ -274,16 +274,16 @@ pub fn server() -> AgentBuilder {
 impl AgentBuilder {
     /// Creates a builder for any binary with a Consul-compatible command line.
     pub fn new(binary: &str, dev: bool) -> Self {
-        Self::of_kind(binary, "node1", if dev { AgentKind::Dev } else { AgentKind::Single })
+        Self::with_kind(binary, "node1", if dev { AgentKind::Dev } else { AgentKind::Single })
     }
 
     /// Creates a builder for a cluster member. Its arguments and files make it a server or a
     /// client.
     pub fn member(binary: &str, name: &str) -> Self {
-        Self::of_kind(binary, name, AgentKind::Member)
+        Self::with_kind(binary, name, AgentKind::Member)
     }
 
-    fn of_kind(binary: &str, name: &str, kind: AgentKind) -> Self {
+    fn with_kind(binary: &str, name: &str, kind: AgentKind) -> Self {
         AgentBuilder {
             binary: binary.to_owned(),
             name: name.to_owned(),
@@ -461,7 +461,7 @@ impl TestAgent {
     /// Returns the `/proc` directories of the threads whose names start with `name`.
     pub fn threads(&self, name: &str) -> Vec<PathBuf> {
         let all = fs::read_dir(format!("/proc/{}/task", self.child.id())).expect("the process runs").flatten();
-        let is_named = |dir: &PathBuf| fs::read_to_string(dir.join("comm")).is_ok_and(|own| own.starts_with(name));
+        let is_named = |dir: &PathBuf| fs::read_to_string(dir.join("comm")).is_ok_and(|comm| comm.starts_with(name));
         all.map(|thread| Path::new("/proc").join(thread.file_name())).filter(is_named).collect()
     }
 
@@ -479,8 +479,8 @@ impl TestAgent {
                 request(&address, "GET", "/v1/agent/self", &self.token_header(), &[])
                     .is_ok_and(|response| response.status == 200)
             } else {
-                let known = request(&address, "GET", "/v1/catalog/node/node1", &self.token_header(), &[]);
-                known
+                let catalog_node = request(&address, "GET", "/v1/catalog/node/node1", &self.token_header(), &[]);
+                catalog_node
                     .is_ok_and(|response| response.text().contains("\"consul\"") && response.text().contains("\"lan\""))
             };
             if ready {
@@ -655,17 +655,17 @@ impl Drop for TestAgent {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if !std::thread::panicking() && self.binary == BINARY {
-            let found = secrets::found_in_logs(&self.dir);
-            assert!(found.is_empty(), "secrets in the log of {} at {}: {found:#?}", self.name, self.address);
+            let leaks = secrets::found_in_logs(&self.dir);
+            assert!(leaks.is_empty(), "secrets in the log of {} at {}: {leaks:#?}", self.name, self.address);
             return;
         }
         if std::thread::panicking() {
             let log = self.log();
             // Polling floods the log, so drop request lines and collapse lines that differ only in
             // numbers.
-            let but_numbers = |line: &str| line.replace(|letter: char| letter.is_ascii_digit(), "");
+            let without_digits = |line: &str| line.replace(|letter: char| letter.is_ascii_digit(), "");
             let mut relevant: Vec<&str> = log.lines().filter(|line| !line.contains("Request finished")).collect();
-            relevant.dedup_by_key(|line| but_numbers(line));
+            relevant.dedup_by_key(|line| without_digits(line));
             let tail: Vec<&str> = relevant.into_iter().rev().take(80).collect();
             eprintln!("--- log of {} at {} ---", self.name, self.address);
             for line in tail.iter().rev() {

@@ -11,9 +11,9 @@ use std::process::{Command, Stdio};
 use tribune::tls::{Alpn, Clients};
 
 /// Returns a configuration that enables the HTTPS port with this certificate.
-fn https(files: &CertFiles, more: &str) -> String {
+fn https_config(files: &CertFiles, extra_settings: &str) -> String {
     format!(
-        "ports {{ https = 8501 }}\ntls {{ https {{ cert_file = {:?} key_file = {:?} {more} }} }}",
+        "ports {{ https = 8501 }}\ntls {{ https {{ cert_file = {:?} key_file = {:?} {extra_settings} }} }}",
         files.cert, files.key
     )
 }
@@ -23,7 +23,7 @@ fn address(agent: &TestAgent) -> String {
 }
 
 /// Reads until the connection ends, and returns whether the peer closed or reset it.
-fn ended(mut stream: TcpStream) -> bool {
+fn is_closed_by_peer(mut stream: TcpStream) -> bool {
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let mut sink = [0; 1024];
     loop {
@@ -39,7 +39,7 @@ fn ended(mut stream: TcpStream) -> bool {
 fn https_supports_keep_alive_resumption_and_http2() {
     let test_ca = TestCa::new("one");
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
-    let agent = dev().file("tls.hcl", &https(&files, "")).start();
+    let agent = dev().file("tls.hcl", &https_config(&files, "")).start();
     let config = test_ca.client(None);
     let mut first = Tls::connect(&config, &address(&agent), "agent.test", &[]).expect("a handshake");
     for _ in 0..3 {
@@ -70,7 +70,7 @@ fn https_supports_keep_alive_resumption_and_http2() {
 fn complete_request_is_served_without_tls_close_notify() {
     let test_ca = TestCa::new("one");
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
-    let agent = dev().file("tls.hcl", &https(&files, "")).start();
+    let agent = dev().file("tls.hcl", &https_config(&files, "")).start();
     for _ in 0..20 {
         let mut tls = Tls::connect(&test_ca.client(None), &address(&agent), "agent.test", &[]).expect("a handshake");
         tls.send(b"PUT /v1/kv/half HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\na").expect("sent");
@@ -83,8 +83,8 @@ fn cli_uses_mtls_from_flags_and_environment() {
     let (test_ca, other) = (TestCa::new("one"), TestCa::new("other"));
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
     let user = test_ca.issue("user", &["cli.dc1.consul"], Validity::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
-    let agent = dev().file("tls.hcl", &https(&files, &more)).start();
+    let extra_settings = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
+    let agent = dev().file("tls.hcl", &https_config(&files, &extra_settings)).start();
     let url = format!("https://{}", address(&agent));
     let (ca, wrong) = (test_ca.file(), other.file());
     let flags = |list: &[(&str, &str)]| -> Vec<String> {
@@ -154,8 +154,8 @@ fn cli_uses_mtls_from_flags_and_environment() {
 fn mtls_rejects_missing_expired_and_untrusted_client_certificates() {
     let (test_ca, other) = (TestCa::new("one"), TestCa::new("other"));
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
-    let agent = dev().file("tls.hcl", &https(&files, &more)).start();
+    let extra_settings = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
+    let agent = dev().file("tls.hcl", &https_config(&files, &extra_settings)).start();
     let send_request = |identity: Option<&CertFiles>| -> std::io::Result<u16> {
         let config = test_ca.client(identity);
         let mut tls = Tls::connect(&config, &address(&agent), "agent.test", &[])?;
@@ -182,7 +182,7 @@ fn mtls_rejects_missing_expired_and_untrusted_client_certificates() {
 fn clients_verify_the_server_name_ca_and_validity() {
     let (test_ca, other) = (TestCa::new("one"), TestCa::new("other"));
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
-    let agent = dev().file("tls.hcl", &https(&files, "")).start();
+    let agent = dev().file("tls.hcl", &https_config(&files, "")).start();
     let handshake = |config, name: &str| Tls::connect(&config, &address(&agent), name, &[]).map(drop);
     assert!(handshake(test_ca.client(None), "agent.test").is_ok());
     assert!(handshake(test_ca.client(None), "other.test").is_err());
@@ -207,7 +207,7 @@ fn old_hello(version: [u8; 2]) -> Vec<u8> {
 fn tls_versions_below_the_minimum_are_rejected() {
     let test_ca = TestCa::new("one");
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
-    let agent = dev().file("tls.hcl", &https(&files, "")).start();
+    let agent = dev().file("tls.hcl", &https_config(&files, "")).start();
     for version in [[3, 0], [3, 1], [3, 2]] {
         let mut stream = TcpStream::connect(address(&agent)).expect("connected");
         stream.write_all(&old_hello(version)).expect("sent");
@@ -231,11 +231,14 @@ fn tls_versions_below_the_minimum_are_rejected() {
     };
     let handshake = |config| Tls::connect(&config, &address(&agent), "agent.test", &[]).map(drop);
     assert!(handshake(only(&rustls::version::TLS12)).is_ok() && handshake(only(&rustls::version::TLS13)).is_ok());
-    agent.write_config("tls.hcl", &https(&files, "tls_min_version = \"TLSv1_3\""));
+    agent.write_config("tls.hcl", &https_config(&files, "tls_min_version = \"TLSv1_3\""));
     agent.cli_ok(&["reload"]);
     assert!(handshake(only(&rustls::version::TLS12)).is_err());
     assert!(handshake(only(&rustls::version::TLS13)).is_ok());
-    agent.write_config("tls.hcl", &https(&files, "tls_cipher_suites = \"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384\""));
+    agent.write_config(
+        "tls.hcl",
+        &https_config(&files, "tls_cipher_suites = \"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384\""),
+    );
     agent.cli_ok(&["reload"]);
     let tls = Tls::connect(&only(&rustls::version::TLS12), &address(&agent), "agent.test", &[]).expect("a handshake");
     let suite = tls.state().negotiated_cipher_suite().expect("a completed handshake").suite();
@@ -246,7 +249,7 @@ fn tls_versions_below_the_minimum_are_rejected() {
 fn reload_installs_a_new_certificate_and_keeps_open_connections() {
     let test_ca = TestCa::new("one");
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
-    let agent = dev().file("tls.hcl", &https(&files, "")).start();
+    let agent = dev().file("tls.hcl", &https_config(&files, "")).start();
     let config = test_ca.client(None);
     let connect = || Tls::connect(&config, &address(&agent), "agent.test", &[]).expect("a handshake");
     let mut open = connect();
@@ -275,15 +278,15 @@ fn reload_installs_a_new_certificate_and_keeps_open_connections() {
 fn enabling_verify_incoming_by_reload_also_blocks_resumption() {
     let test_ca = TestCa::new("one");
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
-    let agent = dev().file("tls.hcl", &https(&files, "")).start();
+    let agent = dev().file("tls.hcl", &https_config(&files, "")).start();
     let config = test_ca.client(None);
     let send_request = || {
         let mut tls = Tls::connect(&config, &address(&agent), "agent.test", &[])?;
         tls.get("/v1/status/leader").map(|response| response.status)
     };
     assert_eq!(send_request().expect("a response"), 200);
-    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
-    agent.write_config("tls.hcl", &https(&files, &more));
+    let extra_settings = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
+    agent.write_config("tls.hcl", &https_config(&files, &extra_settings));
     agent.cli_ok(&["reload"]);
     assert!(send_request().is_err());
 }
@@ -299,7 +302,7 @@ fn garbage_and_partial_handshakes_time_out() {
         files.cert,
         files.key
     );
-    let agent = dev().file("tls.hcl", &https(&files, "")).file("more.hcl", &format!("{limits}\n{rpc}")).start();
+    let agent = dev().file("tls.hcl", &https_config(&files, "")).file("more.hcl", &format!("{limits}\n{rpc}")).start();
     let hello = {
         let name = rustls::pki_types::ServerName::try_from("a.test").expect("a name");
         let mut client = rustls::ClientConnection::new(test_ca.client(None), name).expect("a client");
@@ -323,13 +326,13 @@ fn garbage_and_partial_handshakes_time_out() {
     for (to, bytes) in cases {
         let mut stream = TcpStream::connect(to).expect("connected");
         let _ = stream.write_all(&bytes);
-        assert!(ended(stream), "{to}: {} bytes", bytes.len());
+        assert!(is_closed_by_peer(stream), "{to}: {} bytes", bytes.len());
     }
     // Plaintext protocols on a port that requires TLS.
     for kind in [0u8, 1, 4, 5, 8, 16] {
         let mut stream = TcpStream::connect(&rpc_port).expect("connected");
         stream.write_all(&[kind]).expect("sent");
-        assert!(ended(stream), "type {kind}");
+        assert!(is_closed_by_peer(stream), "type {kind}");
     }
     assert_eq!(agent.get("/v1/status/leader").status, 200);
 }
@@ -388,7 +391,7 @@ fn invalid_tls_settings_fail_startup() {
 fn checks_present_the_agent_certificate_when_enabled() {
     let test_ca = TestCa::new("one");
     let files = test_ca.issue("agent", &["node1", "localhost"], Validity::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
+    let extra_settings = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
     let rpc = format!(
         "tls {{ internal_rpc {{ ca_file = {:?} cert_file = {:?} key_file = {:?} }} }}",
         test_ca.file(),
@@ -396,7 +399,7 @@ fn checks_present_the_agent_certificate_when_enabled() {
         files.key
     );
     let agent = dev()
-        .file("tls.hcl", &https(&files, &more))
+        .file("tls.hcl", &https_config(&files, &extra_settings))
         .file("rpc.hcl", &rpc)
         .file("checks.hcl", "enable_agent_tls_for_checks = true")
         .start();
@@ -416,14 +419,15 @@ fn checks_present_the_agent_certificate_when_enabled() {
 fn watches_work_on_an_https_only_agent() {
     let test_ca = TestCa::new("one");
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
+    let extra_settings = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
     let dir = tempfile::tempdir().expect("a directory");
-    let seen = dir.path().join("seen");
+    let watch_output = dir.path().join("seen");
     let watch = format!(
         "ports {{ http = -1 }}\nwatches = [{{ type = \"key\" key = \"a\" args = [\"sh\", \"-c\", \"cat > {}\"] }}]",
-        seen.display()
+        watch_output.display()
     );
-    let agent = dev().file("tls.hcl", &https(&files, &more)).file("watch.hcl", &watch).no_wait().start();
+    let agent =
+        dev().file("tls.hcl", &https_config(&files, &extra_settings)).file("watch.hcl", &watch).no_wait().start();
     let user = test_ca.client(Some(&files));
     let put = || -> std::io::Result<String> {
         let mut tls = Tls::connect(&user, &address(&agent), "agent.test", &[])?;
@@ -433,7 +437,9 @@ fn watches_work_on_an_https_only_agent() {
         Ok(String::from_utf8_lossy(&response[..length]).into_owned())
     };
     wait_until("a written key", || put().is_ok_and(|response| response.starts_with("HTTP/1.1 200")));
-    wait_until("the watch's handler", || std::fs::read_to_string(&seen).is_ok_and(|text| text.contains("bmV3")));
+    wait_until("the watch's handler", || {
+        std::fs::read_to_string(&watch_output).is_ok_and(|text| text.contains("bmV3"))
+    });
 }
 
 #[test]
@@ -444,8 +450,8 @@ fn openssl_interoperates_and_cannot_renegotiate() {
     let test_ca = TestCa::new("one");
     let files = test_ca.issue("agent", &["agent.test"], Validity::Valid);
     let user = test_ca.issue("user", &["user.test"], Validity::Valid);
-    let more = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
-    let agent = dev().file("tls.hcl", &https(&files, &more)).start();
+    let extra_settings = format!("ca_file = {:?} verify_incoming = true", test_ca.file());
+    let agent = dev().file("tls.hcl", &https_config(&files, &extra_settings)).start();
     let ca = test_ca.file();
     let command = |args: &[&str]| {
         let connect = address(&agent);
@@ -462,17 +468,17 @@ fn openssl_interoperates_and_cannot_renegotiate() {
         (output.status.success(), stdout(&output) + &stderr(&output))
     };
     let request = b"GET /v1/status/leader HTTP/1.1\r\nHost: t\r\nConnection: close\r\n\r\n";
-    let own = ["-cert", user.cert.as_str(), "-key", user.key.as_str(), "-ign_eof"];
+    let client_args = ["-cert", user.cert.as_str(), "-key", user.key.as_str(), "-ign_eof"];
     for version in ["-tls1_2", "-tls1_3"] {
-        let (ok, text) = client(&[&own[..], &[version]].concat(), request);
+        let (ok, text) = client(&[&client_args[..], &[version]].concat(), request);
         assert!(ok && text.contains("Verify return code: 0 (ok)") && text.contains("HTTP/1.1 200 OK"), "{text}");
     }
     let (_, text) = client(&["-tls1_3", "-ign_eof"], request);
     assert!(!text.contains("HTTP/1.1 200 OK"), "no certificate was shown: {text}");
-    let (ok, text) = client(&[&own[..4], &["-tls1_1"]].concat(), b"");
+    let (ok, text) = client(&[&client_args[..4], &["-tls1_1"]].concat(), b"");
     assert!(!ok, "{text}");
     // `R` requests a renegotiation, and `-state` prints each step of both handshakes.
-    let mut child = command(&[&own[..4], &["-tls1_2", "-state"]].concat());
+    let mut child = command(&[&client_args[..4], &["-tls1_2", "-state"]].concat());
     let mut input = child.stdin.take().expect("piped");
     let mut steps = std::io::BufReader::new(child.stderr.take().expect("piped"));
     let (sender, receiver) = std::sync::mpsc::channel();
@@ -482,19 +488,19 @@ fn openssl_interoperates_and_cannot_renegotiate() {
             let _ = sender.send(std::mem::take(&mut line));
         }
     });
-    let mut seen = String::new();
+    let mut handshake_log = String::new();
     let mut until = |what: &str, times: usize| {
         wait_until(what, || {
-            seen.extend(receiver.try_iter());
-            seen.matches(what).count() >= times
+            handshake_log.extend(receiver.try_iter());
+            handshake_log.matches(what).count() >= times
         });
-        seen.clone()
+        handshake_log.clone()
     };
     let first = until("read finished", 1).matches("write client hello").count();
     input.write_all(b"R\n").expect("written");
     until("write client hello", first + 1);
     for _ in 0..5 {
-        let (_, text) = client(&[&own[..], &["-tls1_3"]].concat(), request);
+        let (_, text) = client(&[&client_args[..], &["-tls1_3"]].concat(), request);
         assert!(text.contains("HTTP/1.1 200 OK"), "others are served: {text}");
     }
     let steps = until("write client hello", first + 1);
@@ -513,10 +519,10 @@ fn grpc_certificate_can_be_added_by_reload() {
     let trusted = std::fs::read(test_ca.file()).expect("a file");
     let trusted = tribune::tls::pem::certificates(&trusted).expect("certificates");
     let config = Clients::trusting(&trusted).get(false, Alpn::Nothing).expect("a client");
-    let speaks = || Tls::connect(&config, &format!("{}:8503", agent.address), "agent.example", b"").is_ok();
-    assert!(!speaks(), "there is no certificate yet");
+    let accepts_tls = || Tls::connect(&config, &format!("{}:8503", agent.address), "agent.example", b"").is_ok();
+    assert!(!accepts_tls(), "there is no certificate yet");
     let setting = format!("tls {{ grpc {{ cert_file = {:?} key_file = {:?} }} }}", files.cert, files.key);
     agent.write_config("grpc.hcl", &setting);
     agent.cli_ok(&["reload"]);
-    assert!(speaks());
+    assert!(accepts_tls());
 }

@@ -10,7 +10,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 /// Returns a configuration with all TLS verification enabled.
-fn strict(ca: &str, files: &CertFiles) -> String {
+fn strict_tls_config(ca: &str, files: &CertFiles) -> String {
     format!(
         "tls {{ defaults {{ ca_file = {ca:?} cert_file = {:?} key_file = {:?} verify_incoming = true verify_outgoing = true }}\n\
          internal_rpc {{ verify_server_hostname = true }} }}",
@@ -28,7 +28,7 @@ fn client_files(ca: &TestCa) -> CertFiles {
 
 /// Starts servers that require mTLS.
 fn strict_cluster(ca: &TestCa, count: usize) -> Cluster {
-    let text = strict(&ca.file(), &server_files(ca, "dc1"));
+    let text = strict_tls_config(&ca.file(), &server_files(ca, "dc1"));
     cluster_with(count, |builder| builder.file("tls.hcl", &text))
 }
 
@@ -36,7 +36,7 @@ fn strict_cluster(ca: &TestCa, count: usize) -> Cluster {
 fn three_servers_and_a_client_agent_do_everything_over_tls() {
     let ca = TestCa::new("one");
     let mut cluster = strict_cluster(&ca, 3);
-    let text = strict(&ca.file(), &client_files(&ca));
+    let text = strict_tls_config(&ca.file(), &client_files(&ca));
     let client = cluster.client("c1").file("tls.hcl", &text).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     client.write("a", "1");
@@ -67,17 +67,17 @@ fn peers_without_tls_or_with_an_untrusted_certificate_are_rejected() {
     let port = format!("{}:8300", cluster.servers[0].address);
     // The yamux type byte and a ping, which gets an immediate reply.
     let ping = [4u8, 0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9];
-    let greeted = |config: &std::sync::Arc<rustls::ClientConfig>, before: &[u8], inner: &[u8]| -> bool {
+    let responds = |config: &std::sync::Arc<rustls::ClientConfig>, before: &[u8], inner: &[u8]| -> bool {
         let Ok(mut tls) = Tls::connect(config, &port, "server.dc1.consul", before) else { return false };
         tls.send(inner).is_ok() && tls.receive(&mut [0; 64]).is_ok_and(|length| length > 0)
     };
     let good = ca.client(Some(&client_files(&ca)));
-    assert!(greeted(&good, &[3], &ping), "the right certificate is served");
+    assert!(responds(&good, &[3], &ping), "the right certificate is served");
     let untrusted = other.issue("untrusted", &["server.dc1.consul"], Validity::Valid);
     let expired = ca.issue("expired", &["server.dc1.consul"], Validity::Expired);
     let rejected = [insecure_client(None), insecure_client(Some(&untrusted)), insecure_client(Some(&expired))];
     for config in &rejected {
-        assert!(!greeted(config, &[3], &ping));
+        assert!(!responds(config, &[3], &ping));
     }
     for before in [&[4u8][..], &[0], &[5], &[8], &[16]] {
         let mut stream = TcpStream::connect(&port).expect("connected");
@@ -88,8 +88,8 @@ fn peers_without_tls_or_with_an_untrusted_certificate_are_rejected() {
         assert!(response.is_empty(), "type {before:?} without TLS got {response:?}");
     }
     // Nested TLS, and the insecure RPC type (7) on a server without `auto_encrypt`.
-    assert!(!greeted(&good, &[3], &[3]));
-    assert!(!greeted(&insecure_client(None), &[7], &ping));
+    assert!(!responds(&good, &[3], &[3]));
+    assert!(!responds(&insecure_client(None), &[7], &ping));
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn native_tls_serves_the_protocol_negotiated_by_alpn() {
 fn a_client_certificate_cannot_act_as_a_server() {
     let ca = TestCa::new("one");
     let cluster = strict_cluster(&ca, 1);
-    let text = strict(&ca.file(), &client_files(&ca));
+    let text = strict_tls_config(&ca.file(), &client_files(&ca));
     let impostor = cluster.joining_server("impostor").file("tls.hcl", &text).start();
     cluster.servers[0].wait_member("impostor", "alive");
     // The real server rejects the impostor's certificate.
@@ -145,10 +145,10 @@ fn clients_reject_a_server_with_another_name_or_ca() {
     let (ca, other) = (TestCa::new("one"), TestCa::new("other"));
     let cluster = strict_cluster(&ca, 1);
     let files = client_files(&ca);
-    let wrong_name = format!("{}\ndomain = \"elsewhere.\"", strict(&ca.file(), &files));
+    let wrong_name = format!("{}\ndomain = \"elsewhere.\"", strict_tls_config(&ca.file(), &files));
     let cases = [
         ("c1", wrong_name.as_str(), "certificate is valid for server.dc1.consul, localhost, not server.dc1.elsewhere"),
-        ("c2", &strict(&other.file(), &files), "certificate signed by unknown authority"),
+        ("c2", &strict_tls_config(&other.file(), &files), "certificate signed by unknown authority"),
     ];
     for (name, text, reason) in cases {
         let client = cluster.client(name).file("tls.hcl", text).start();
@@ -191,7 +191,7 @@ fn servers_are_verified_by_their_datacenter_name() {
     let wan = format!("retry_join_wan = {}", hcl_list(&first.addresses()));
     let start = |name: &str, dc: &str, files: &CertFiles| {
         let builder = member(name).server_of(1).arg(format!("-datacenter={dc}"));
-        builder.file("tls.hcl", &strict(&ca.file(), files)).file("wan.hcl", &wan).start()
+        builder.file("tls.hcl", &strict_tls_config(&ca.file(), files)).file("wan.hcl", &wan).start()
     };
     let second = start("far", "dc2", &server_files(&ca, "dc2"));
     wait_until("a value in the other datacenter", || {
@@ -280,8 +280,8 @@ fn envoy_connects_to_client_agents_over_tls() {
     let cluster = cluster_with(1, |builder| builder.acl().hcl(&auto_encrypt_server_config(&test_ca, "dc1")));
     let key = auto_encrypt_server_config(&test_ca, "dc1").lines().next().expect("the gossip key").to_owned();
     let (ca, files) = (test_ca.file(), client_files(&test_ca));
-    let given = strict(&ca, &files);
-    let fetched = format!(
+    let manual_tls = strict_tls_config(&ca, &files);
+    let auto_encrypt_tls = format!(
         "auto_encrypt {{ tls = true }}
          tls {{ defaults {{ ca_file = {ca:?} verify_outgoing = true }} internal_rpc {{ verify_server_hostname = true }}
                 grpc {{ use_auto_cert = true }} }}"
@@ -301,21 +301,22 @@ fn envoy_connects_to_client_agents_over_tls() {
     };
 
     // This agent requires client certificates, also from Envoy.
-    let client = start("given", &given);
+    let client = start("given", &manual_tls);
     let rejected = client.cli(&["connect", "envoy", "-sidecar-for", "web", "-bootstrap", "-grpc-ca-file", &ca]);
     assert!(stderr(&rejected).contains("-client-cert"), "{}", stderr(&rejected));
-    let (with_scheme, without) = (format!("https://{}:8503", client.address), format!("{}:8503", client.address));
-    let own = ["-client-cert", &files.cert, "-client-key", &files.key];
-    listens(&client, &[&["-grpc-addr", &with_scheme, "-grpc-ca-file", &ca], &own[..]].concat(), &[]);
+    let (with_scheme, without_scheme) =
+        (format!("https://{}:8503", client.address), format!("{}:8503", client.address));
+    let client_cert_args = ["-client-cert", &files.cert, "-client-key", &files.key];
+    listens(&client, &[&["-grpc-addr", &with_scheme, "-grpc-ca-file", &ca], &client_cert_args[..]].concat(), &[]);
     let env = [
-        ("CONSUL_GRPC_ADDR", without.as_str()),
+        ("CONSUL_GRPC_ADDR", without_scheme.as_str()),
         ("CONSUL_CLIENT_CERT", &files.cert),
         ("CONSUL_CLIENT_KEY", &files.key),
     ];
     listens(&client, &["-grpc-ca-file", &ca], &env);
 
     // With `auto_encrypt`, the agent's certificate chains to the service mesh CA.
-    let client = start("fetched", &fetched);
+    let client = start("fetched", &auto_encrypt_tls);
     let roots = client.dir.join("roots.pem");
     std::fs::write(&roots, client.get("/v1/connect/ca/roots?pem=true").body).expect("a file");
     listens(&client, &["-grpc-ca-file", &roots.display().to_string()], &[]);

@@ -29,43 +29,43 @@ fn mode(path: &Path) -> u32 {
 #[test]
 fn files_have_their_names_modes_and_numbers() {
     let dir = tempfile::tempdir().expect("a directory");
-    let at = dir.path();
+    let dir_path = dir.path();
     assert_fails(
-        at,
+        dir_path,
         &["cert", "create", "-server"],
         "Error reading CA: open consul-agent-ca.pem: no such file or directory",
     );
-    assert_eq!(ok(at, &["ca", "create"]), "==> Saved consul-agent-ca.pem\n==> Saved consul-agent-ca-key.pem\n");
-    assert_fails(at, &["ca", "create"], "consul-agent-ca.pem already exists.");
-    let text = ok(at, &["cert", "create", "-server", "-node", "n1"]);
+    assert_eq!(ok(dir_path, &["ca", "create"]), "==> Saved consul-agent-ca.pem\n==> Saved consul-agent-ca-key.pem\n");
+    assert_fails(dir_path, &["ca", "create"], "consul-agent-ca.pem already exists.");
+    let text = ok(dir_path, &["cert", "create", "-server", "-node", "n1"]);
     let expected = "==> WARNING: Server Certificates grants authority to become a\n    server and access all state in the \
                     cluster including root keys\n    and all ACL tokens. Do not distribute them to production hosts\n    \
                     that are not server nodes. Store them as securely as CA keys.\n==> Using consul-agent-ca.pem and \
                     consul-agent-ca-key.pem\n==> Saved dc1-server-consul-0.pem\n==> Saved dc1-server-consul-0-key.pem\n";
     assert_eq!(text, expected);
-    assert!(ok(at, &["cert", "create", "-client"]).ends_with("==> Saved dc1-client-consul-0-key.pem\n"));
-    assert!(ok(at, &["cert", "create", "-client"]).ends_with("==> Saved dc1-client-consul-1-key.pem\n"));
-    assert!(ok(at, &["cert", "create", "-cli", "-dc", "far"]).ends_with("==> Saved far-cli-consul-0-key.pem\n"));
+    assert!(ok(dir_path, &["cert", "create", "-client"]).ends_with("==> Saved dc1-client-consul-0-key.pem\n"));
+    assert!(ok(dir_path, &["cert", "create", "-client"]).ends_with("==> Saved dc1-client-consul-1-key.pem\n"));
+    assert!(ok(dir_path, &["cert", "create", "-cli", "-dc", "far"]).ends_with("==> Saved far-cli-consul-0-key.pem\n"));
     for name in ["consul-agent-ca.pem", "dc1-server-consul-0.pem", "dc1-client-consul-1.pem"] {
-        assert_eq!(mode(&at.join(name)), 0o644, "{name}");
+        assert_eq!(mode(&dir_path.join(name)), 0o644, "{name}");
     }
     for name in ["consul-agent-ca-key.pem", "dc1-server-consul-0-key.pem", "far-cli-consul-0-key.pem"] {
-        assert_eq!(mode(&at.join(name)), 0o600, "{name}");
-        let text = std::fs::read_to_string(at.join(name)).expect("a key");
+        assert_eq!(mode(&dir_path.join(name)), 0o600, "{name}");
+        let text = std::fs::read_to_string(dir_path.join(name)).expect("a key");
         assert!(text.starts_with("-----BEGIN EC PRIVATE KEY-----\n"), "{name}");
     }
-    let key = std::fs::read(at.join("dc1-client-consul-0-key.pem")).expect("a key");
-    let other = std::fs::read(at.join("dc1-client-consul-1-key.pem")).expect("a key");
+    let key = std::fs::read(dir_path.join("dc1-client-consul-0-key.pem")).expect("a key");
+    let other = std::fs::read(dir_path.join("dc1-client-consul-1-key.pem")).expect("a key");
     assert_ne!(key, other);
 }
 
 #[test]
 fn invalid_arguments_are_rejected_and_create_no_files() {
     let dir = tempfile::tempdir().expect("a directory");
-    let at = dir.path();
-    ok(at, &["ca", "create"]);
-    std::fs::write(at.join("empty.pem"), "").expect("a file");
-    let before = std::fs::read_dir(at).expect("a directory").count();
+    let dir_path = dir.path();
+    ok(dir_path, &["ca", "create"]);
+    std::fs::write(dir_path.join("empty.pem"), "").expect("a file");
+    let before = std::fs::read_dir(dir_path).expect("a directory").count();
     let kind = "Please provide either -server, -client, or -cli";
     let cases: [(&[&str], &str); 14] = [
         (&["cert", "create"], kind),
@@ -93,28 +93,28 @@ fn invalid_arguments_are_rejected_and_create_no_files() {
         (&["ca", "create", "-domain", "other", "-days", "99999999"], "-days cannot be more than 36525"),
     ];
     for (args, text) in cases {
-        assert_fails(at, args, text);
+        assert_fails(dir_path, args, text);
     }
-    assert_eq!(std::fs::read_dir(at).expect("a directory").count(), before);
-    ok(at, &["cert", "create", "-cli"]);
+    assert_eq!(std::fs::read_dir(dir_path).expect("a directory").count(), before);
+    ok(dir_path, &["cert", "create", "-cli"]);
     let wrong = ["cert", "create", "-client", "-key", "dc1-cli-consul-0-key.pem"];
-    assert_fails(at, &wrong, "x509: provided PrivateKey doesn't match parent's PublicKey");
+    assert_fails(dir_path, &wrong, "x509: provided PrivateKey doesn't match parent's PublicKey");
 }
 
 #[test]
 fn name_constrained_ca_signs_only_permitted_names() {
     let dir = tempfile::tempdir().expect("a directory");
-    let at = dir.path();
-    ok(at, &["ca", "create", "-domain=own", "-name-constraint", "-additional-name-constraint=ui.example"]);
-    ok(at, &["cert", "create", "-server", "-domain=own"]);
-    ok(at, &["cert", "create", "-server", "-domain=own", "-additional-dnsname=ui.example"]);
+    let dir_path = dir.path();
+    ok(dir_path, &["ca", "create", "-domain=own", "-name-constraint", "-additional-name-constraint=ui.example"]);
+    ok(dir_path, &["cert", "create", "-server", "-domain=own"]);
+    ok(dir_path, &["cert", "create", "-server", "-domain=own", "-additional-dnsname=ui.example"]);
     let text = "x509: a root or intermediate certificate is not authorized to sign for this name: a name of the certificate \
                 is not permitted by any constraint";
-    assert_fails(at, &["cert", "create", "-server", "-domain=own", "-additional-dnsname=bad.example"], text);
+    assert_fails(dir_path, &["cert", "create", "-server", "-domain=own", "-additional-dnsname=bad.example"], text);
 }
 
 /// Returns `openssl`'s description of a certificate, without the fields that differ between runs.
-fn described(path: &Path) -> String {
+fn describe_certificate(path: &Path) -> String {
     let output =
         Command::new("openssl").args(["x509", "-noout", "-text", "-in"]).arg(path).output().expect("openssl runs");
     assert!(output.status.success(), "{}", stderr(&output));
@@ -122,8 +122,8 @@ fn described(path: &Path) -> String {
     let keep = |line: &&str| {
         let line = line.trim();
         let random = line.chars().all(|c| c.is_ascii_hexdigit() || c == ':');
-        let own = ["Issuer:", "Subject:", "Not Before", "Not After"].iter().any(|start| line.starts_with(start));
-        !random && !own
+        let varies = ["Issuer:", "Subject:", "Not Before", "Not After"].iter().any(|start| line.starts_with(start));
+        !random && !varies
     };
     let text: String = text.lines().filter(keep).map(|line| format!("{}\n", line.trim_end())).collect();
     // The order of extensions has no meaning.
@@ -139,7 +139,8 @@ fn certificate_layout_matches_consul() {
         return;
     }
     let Some(consul) = require_consul() else { return };
-    let (ours, from_consul) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let (tribune_dir, consul_dir) =
+        (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
     let commands: [&[&str]; 7] = [
         &["ca", "create"],
         &["cert", "create", "-server", "-node=n1", "-additional-dnsname=a.b", "-additional-ipaddress=10.0.0.1"],
@@ -150,8 +151,13 @@ fn certificate_layout_matches_consul() {
         &["cert", "create", "-client", "-domain=own", "-days=3"],
     ];
     for args in commands {
-        let (our, their) = (run(BINARY, ours.path(), args), run(&consul, from_consul.path(), args));
-        assert_eq!((stdout(&our), our.status.code()), (stdout(&their), their.status.code()), "{args:?}");
+        let (tribune_output, consul_output) =
+            (run(BINARY, tribune_dir.path(), args), run(&consul, consul_dir.path(), args));
+        assert_eq!(
+            (stdout(&tribune_output), tribune_output.status.code()),
+            (stdout(&consul_output), consul_output.status.code()),
+            "{args:?}"
+        );
     }
     let names = [
         "consul-agent-ca.pem",
@@ -163,12 +169,16 @@ fn certificate_layout_matches_consul() {
         "dc1-client-own-0.pem",
     ];
     for name in names {
-        assert_eq!(described(&ours.path().join(name)), described(&from_consul.path().join(name)), "{name}");
+        assert_eq!(
+            describe_certificate(&tribune_dir.path().join(name)),
+            describe_certificate(&consul_dir.path().join(name)),
+            "{name}"
+        );
     }
     // Each binary can sign with the CA that the other one created.
     let signed = ["cert", "create", "-server", "-domain=own", "-dc=mixed"];
-    let output = run(BINARY, from_consul.path(), &signed);
+    let output = run(BINARY, consul_dir.path(), &signed);
     assert!(output.status.success(), "{}", stderr(&output));
-    let output = run(&consul, ours.path(), &signed);
+    let output = run(&consul, tribune_dir.path(), &signed);
     assert!(output.status.success(), "{}", stderr(&output));
 }

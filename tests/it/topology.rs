@@ -81,12 +81,13 @@ fn topology_comes_from_registrations_chains_gateways_and_intentions() {
     let intentions = agent.get("/v1/internal/ui/gateway-intentions/out").json();
     assert_eq!((&intentions[0]["SourceName"], &intentions[0]["DestinationName"]), (&json!("web"), &json!("bank")));
     let listed = agent.get("/v1/internal/ui/services").json();
-    let of = |name: &str| listed.as_array().unwrap().iter().find(|one| one["Name"] == name).expect(name).clone();
+    let service_named =
+        |name: &str| listed.as_array().unwrap().iter().find(|row| row["Name"] == name).expect(name).clone();
     assert_eq!(
-        (&of("bank")["ConnectedWithGateway"], &of("old")["ConnectedWithGateway"]),
+        (&service_named("bank")["ConnectedWithGateway"], &service_named("old")["ConnectedWithGateway"]),
         (&json!(true), &json!(false))
     );
-    assert_eq!(of("in")["GatewayConfig"], json!({"AssociatedServiceCount": 1}));
+    assert_eq!(service_named("in")["GatewayConfig"], json!({"AssociatedServiceCount": 1}));
 }
 
 #[test]
@@ -126,9 +127,9 @@ fn gateway_and_topology_changes_wake_blocking_queries() {
     ];
     for (target, entry) in changes {
         let before = agent.get(target);
-        let (sign, index) = (if target.contains('?') { '&' } else { '?' }, before.index());
+        let (separator, index) = (if target.contains('?') { '&' } else { '?' }, before.index());
         let waiter = {
-            let (address, target) = (agent.http_address(), format!("{target}{sign}index={index}&wait=60s"));
+            let (address, target) = (agent.http_address(), format!("{target}{separator}index={index}&wait=60s"));
             std::thread::spawn(move || {
                 request_within(WAIT_TIMEOUT, &address, "GET", &target, &[], b"").expect("a response")
             })
@@ -146,7 +147,7 @@ fn topology_does_not_leak_names_hidden_by_acls() {
     let rules = r#"service "web" { policy = "read" } service "in" { policy = "read" } service "out" { policy = "read" }
         node "ext" { policy = "read" }"#;
     let (_, secret) = agent.token(rules);
-    for (target, seen) in [
+    for (target, visible) in [
         ("/v1/internal/ui/service-topology/web?kind=", "\"in\""),
         ("/v1/catalog/gateway-services/in", "\"web\""),
         ("/v1/catalog/gateway-services/out", "null"),
@@ -156,7 +157,7 @@ fn topology_does_not_leak_names_hidden_by_acls() {
     ] {
         let response = agent.send_as(&secret, "GET", target, "");
         let text = response.text();
-        assert!(response.status == 200 && text.contains(seen), "{target}: {text}");
+        assert!(response.status == 200 && text.contains(visible), "{target}: {text}");
         for hidden in ["old", "bank", "api", "db"] {
             assert!(!text.contains(&format!("\"{hidden}\"")), "{target} shows {hidden}: {text}");
         }

@@ -50,8 +50,8 @@ impl Side {
     /// Checks that the side has its own data, and no members or nodes but its own and `others`.
     #[track_caller]
     fn assert_intact(&self, others: &[&str]) {
-        let own = [self.server.name.as_str(), &self.client.name];
-        let expected: BTreeSet<String> = own.iter().chain(others).map(|name| (*name).to_owned()).collect();
+        let own_names = [self.server.name.as_str(), &self.client.name];
+        let expected: BTreeSet<String> = own_names.iter().chain(others).map(|name| (*name).to_owned()).collect();
         wait_until("exactly the side's nodes in the catalog", || {
             let nodes = self.server.try_get_json("/v1/catalog/nodes");
             let names = nodes.as_array().into_iter().flatten().filter_map(|node| node["Node"].as_str());

@@ -201,10 +201,10 @@ fn consul_ui_bookmarks_open_the_equivalent_page() {
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web-1", "payments", "passing", "200 OK");
     agent.put_ok("/v1/kv/app", "blue");
-    for (address, visible, own) in BOOKMARKS {
+    for (address, visible, redirect) in BOOKMARKS {
         browser.open(&format!("/ui{address}"));
         browser.wait_for_text(&[visible]);
-        assert_eq!(browser.path(), format!("/ui{}", if own.is_empty() { address } else { own }), "{address}");
+        assert_eq!(browser.path(), format!("/ui{}", if redirect.is_empty() { address } else { redirect }), "{address}");
     }
 }
 
@@ -558,8 +558,8 @@ fn registered_data_is_escaped_against_xss() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     let evil = "<img src=x onerror=document.title='owned'>";
-    let turned = json!({ "Node": "web-1", "Address": "10.0.0.7", "Service": { "Service": "constructor", "Tags": ["a\u{202e}gpj.exe"] } });
-    agent.put_ok("/v1/catalog/register", turned.to_string());
+    let bidi_registration = json!({ "Node": "web-1", "Address": "10.0.0.7", "Service": { "Service": "constructor", "Tags": ["a\u{202e}gpj.exe"] } });
+    agent.put_ok("/v1/catalog/register", bidi_registration.to_string());
     browser.open("/ui/dc1/services/constructor");
     browser.wait_for_text(&["1 healthy", "a‹U+202E›gpj.exe", "constructor.service.consul"]);
     let body = json!({

@@ -13,7 +13,7 @@ fn settings(page: &str) -> serde_json::Value {
 }
 
 /// Returns the path of one of the page's stylesheets.
-fn sheet(agent: &TestAgent) -> String {
+fn stylesheet_path(agent: &TestAgent) -> String {
     let page = agent.get("/ui/").text();
     let name = regex::Regex::new(r#"href="([^"]+\.css)""#).expect("a pattern").captures(&page).expect("a style sheet");
     format!("/ui/{}", &name[1])
@@ -28,7 +28,7 @@ fn every_ui_path_serves_a_file_or_the_index_page() {
         ("/ui/index.html", 200, "text/html; charset=utf-8", "./"),
         ("/ui/lab/services", 200, "text/html; charset=utf-8", "../"),
         ("/ui/lab/kv/a//b%2Fc/%01/d.js?x=/", 200, "text/html; charset=utf-8", "../../../../../../"),
-        (&sheet(&agent), 200, "text/css; charset=utf-8", ""),
+        (&stylesheet_path(&agent), 200, "text/css; charset=utf-8", ""),
         ("/ui/nothing.js", 404, "text/plain; charset=utf-8", ""),
     ];
     for (target, status, content_type, base) in cases {
@@ -37,9 +37,9 @@ fn every_ui_path_serves_a_file_or_the_index_page() {
         let head = format!("<head>\n<base href=\"{base}\">\n");
         assert_eq!(response.text().contains(&head), !base.is_empty(), "{target}: {}", response.text());
     }
-    let about = settings(&agent.get("/ui/").text());
+    let page_settings = settings(&agent.get("/ui/").text());
     assert_eq!(
-        (&about["Datacenter"], &about["ACLsEnabled"], &about["API"]),
+        (&page_settings["Datacenter"], &page_settings["ACLsEnabled"], &page_settings["API"]),
         (&"lab".into(), &false.into(), &"../v1/".into())
     );
     let wrong = agent.put("/ui/", "x");
@@ -50,17 +50,17 @@ fn every_ui_path_serves_a_file_or_the_index_page() {
 fn ui_files_have_gzip_etags_and_a_strict_csp() {
     let agent =
         dev().file("headers.hcl", "http_config { response_headers { referrer-policy = \"no-referrer\" } }").start();
-    let sheet = sheet(&agent);
+    let sheet = stylesheet_path(&agent);
     let plain = agent.get(&sheet);
-    let packed = agent.send_with("GET", &sheet, &[("Accept-Encoding", "gzip")], "");
+    let compressed = agent.send_with("GET", &sheet, &[("Accept-Encoding", "gzip")], "");
     let mut text = Vec::new();
-    GzDecoder::new(&packed.body[..]).read_to_end(&mut text).expect("gzip");
-    assert!(text == plain.body && packed.body.len() < plain.body.len());
-    assert_eq!(packed.header("vary"), Some("Accept-Encoding"));
-    let etag = packed.header("etag").expect("a tag");
+    GzDecoder::new(&compressed.body[..]).read_to_end(&mut text).expect("gzip");
+    assert!(text == plain.body && compressed.body.len() < plain.body.len());
+    assert_eq!(compressed.header("vary"), Some("Accept-Encoding"));
+    let etag = compressed.header("etag").expect("a tag");
     assert_eq!(plain.header("etag"), Some(etag));
-    let known = agent.send_with("GET", &sheet, &[("If-None-Match", &format!("\"other\", {etag}"))], "");
-    assert_eq!((known.status, known.body.len(), known.header("etag")), (304, 0, Some(etag)));
+    let revalidated = agent.send_with("GET", &sheet, &[("If-None-Match", &format!("\"other\", {etag}"))], "");
+    assert_eq!((revalidated.status, revalidated.body.len(), revalidated.header("etag")), (304, 0, Some(etag)));
     for target in ["/ui/", "/ui/dc1/nodes", &sheet] {
         let response = agent.get(target);
         let policy = response.header("content-security-policy").expect("a policy");
@@ -92,7 +92,7 @@ fn ui_dir_replaces_the_built_in_ui() {
     for target in ["/ui/../secret.txt", "/ui/%2e%2e/secret.txt", "/ui/..%2Fsecret.txt", "/ui//../secret.txt"] {
         assert!(!agent.get(target).text().contains("secret"), "{target}");
     }
-    assert_eq!(agent.get(&sheet(&dev().start())).status, 404, "nothing of the built-in pages is left");
+    assert_eq!(agent.get(&stylesheet_path(&dev().start())).status, 404, "nothing of the built-in pages is left");
 }
 
 #[test]
@@ -113,8 +113,8 @@ fn content_path_also_prefixes_the_api_and_its_redirects() {
     assert!(page.text().contains("<base href=\"../\">"), "{}", page.text());
     agent.put_ok("/tools/v1/kv/a//b", "1");
     assert_eq!(agent.get("/v1/kv/a//b?raw").text(), "1");
-    for gone in ["/ui/", "/other/v1/status/leader", "/tools/", "/tools/v2/x"] {
-        assert_eq!(agent.get(gone).status, 404, "{gone}");
+    for outside_path in ["/ui/", "/other/v1/status/leader", "/tools/", "/tools/v2/x"] {
+        assert_eq!(agent.get(outside_path).status, 404, "{outside_path}");
     }
 }
 

@@ -52,9 +52,9 @@ fn metrics_proxy_enforces_its_allowlist_and_validates_responses() {
         assert_eq!(response.status, status, "{path}: {}", response.text());
         assert!(response.text().contains(text), "{path}: {}", response.text());
     }
-    let seen: Vec<_> = requests.try_iter().collect();
-    assert_eq!(seen[0], ("GET /prom/api/v1/query?query=up%7B%7D HTTP/1.1".to_owned(), "secret".to_owned()));
-    assert_eq!(seen.len(), 5, "{seen:?}");
+    let proxied: Vec<_> = requests.try_iter().collect();
+    assert_eq!(proxied[0], ("GET /prom/api/v1/query?query=up%7B%7D HTTP/1.1".to_owned(), "secret".to_owned()));
+    assert_eq!(proxied.len(), 5, "{proxied:?}");
     assert!(
         agent.log().contains("provider responded with status 302") && agent.log().contains("larger than 1048576 bytes")
     );

@@ -157,9 +157,9 @@ fn a_cluster_is_upgraded_one_server_at_a_time_under_writes() {
     let mut cluster = cluster_of(&previous, 3, with_settings);
     populate_cluster(&cluster);
     let traffic = Traffic::start_with(cluster.servers.iter().map(Endpoint::plain).collect(), MANAGEMENT);
-    let mut down = Downtimes::default();
+    let mut downtimes = Downtimes::default();
     let mut step = |name: &str, action: &mut dyn FnMut()| {
-        down.during(name, action);
+        downtimes.during(name, action);
         traffic.wait_more(10);
     };
 
@@ -180,7 +180,7 @@ fn a_cluster_is_upgraded_one_server_at_a_time_under_writes() {
     wait_newest_version(&cluster);
     assert_replicas_equal(&cluster.servers[0]);
     assert_all_populated(&cluster);
-    down.assert_explains(&traffic.finish(&Endpoint::plain(&cluster.servers[0])));
+    downtimes.assert_explains(&traffic.finish(&Endpoint::plain(&cluster.servers[0])));
 
     // Afterwards, an old server is not added, and one that is downgraded stops.
     let _old = member_of(&previous, "s4").server_of(0).retry_join(&cluster.addresses()).no_wait().start();

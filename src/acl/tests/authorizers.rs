@@ -55,18 +55,18 @@ fn equality_ignores_the_accessor() {
     assert_eq!(one, other);
     assert_eq!(hasher.hash_one(&one), hasher.hash_one(&other));
     assert_ne!(one, authorizer("one", r#"key_prefix "" { policy = "list" }"#));
-    assert_ne!(one, Authorizer::of_base("one", Base::Deny));
+    assert_ne!(one, Authorizer::from_base("one", Base::Deny));
     assert_ne!(one, Authorizer::manage());
 }
 
 #[test]
 fn default_allow_does_not_grant_acl_access() {
-    let allow = Authorizer::of_base("", Base::Allow);
+    let allow = Authorizer::from_base("", Base::Allow);
     assert!(allow.allows(Resource::Operator, Access::Write, ""));
     assert!(allow.allows(Resource::Mesh, Access::Write, ""));
     assert!(!allow.allows(Resource::Acl, Access::Read, ""));
     assert!(Authorizer::manage().allows(Resource::Acl, Access::Write, ""));
-    assert!(!Authorizer::of_base("", Base::Deny).allows(Resource::Peering, Access::Read, ""));
+    assert!(!Authorizer::from_base("", Base::Deny).allows(Resource::Peering, Access::Read, ""));
 }
 
 #[test]

@@ -66,14 +66,14 @@ impl NaiveEvaluator<'_> {
 
     /// Returns the merged level of one label across all policies.
     fn merged_level(&self, resource: Resource, prefix: bool, label: &str) -> Option<Level> {
-        let of = |resource| {
+        let rules_for = |resource| {
             let rules = self.policies.iter().flat_map(|policy| &policy.rules);
             rules.filter(move |rule| rule.resource == resource && rule.prefix == prefix && rule.label == label)
         };
         if resource != Resource::Intention {
-            return Self::strongest(&of(resource).map(|rule| rule.level).collect::<Vec<_>>());
+            return Self::strongest(&rules_for(resource).map(|rule| rule.level).collect::<Vec<_>>());
         }
-        let explicit: Vec<Level> = of(Resource::Service).filter_map(|rule| rule.intentions).collect();
+        let explicit: Vec<Level> = rules_for(Resource::Service).filter_map(|rule| rule.intentions).collect();
         Self::strongest(&explicit).or_else(|| match self.merged_level(Resource::Service, prefix, label)? {
             Level::Deny => Some(Level::Deny),
             _ => Some(Level::Read),
@@ -180,9 +180,9 @@ proptest! {
     #[test]
     fn the_order_and_number_of_policies_changes_nothing(base in base(), policies in proptest::collection::vec(policy(), 1..4)) {
         let once = Permissions::merged(base, &policies);
-        let mut turned: Vec<Rules> = policies.iter().rev().cloned().collect();
-        turned.extend(policies.clone());
-        prop_assert_eq!(once, Permissions::merged(base, &turned));
+        let mut reordered: Vec<Rules> = policies.iter().rev().cloned().collect();
+        reordered.extend(policies.clone());
+        prop_assert_eq!(once, Permissions::merged(base, &reordered));
     }
 }
 
@@ -198,6 +198,6 @@ fn everything_is_true_only_if_nothing_is_denied() {
     assert!(Permissions::merged(Base::Deny, [&all]).everything());
     let but_one = Rules::parse(r#"key "x" { policy = "list" }"#).expect("valid");
     assert!(!Permissions::merged(Base::Deny, [&all, &but_one]).everything());
-    assert!(Permissions::of_base(Base::Manage).everything());
-    assert!(!Permissions::of_base(Base::Allow).everything());
+    assert!(Permissions::from_base(Base::Manage).everything());
+    assert!(!Permissions::from_base(Base::Allow).everything());
 }

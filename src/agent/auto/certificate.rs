@@ -30,7 +30,7 @@ pub(super) struct AgentIdentity {
 
 impl AgentIdentity {
     /// Builds the agent's identity with additional DNS and IP SANs.
-    pub fn of(config: &RuntimeConfig, dns: &[String], ips: &[IpAddr]) -> AgentIdentity {
+    pub fn from_config(config: &RuntimeConfig, dns: &[String], ips: &[IpAddr]) -> AgentIdentity {
         let loopback = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
         AgentIdentity {
             datacenter: config.datacenter.clone(),
@@ -79,7 +79,7 @@ impl ActiveCertificate {
     /// be read.
     pub fn install(tls: &Configurator, bundle: CertificateBundle) -> Result<ActiveCertificate> {
         let CertificateBundle { cert, roots, manual_roots, verify_server_hostname } = bundle;
-        let identity = pem::identity_of(cert.cert_pem.as_bytes(), cert.private_key_pem.as_bytes());
+        let identity = pem::parse_identity(cert.cert_pem.as_bytes(), cert.private_key_pem.as_bytes());
         let identity =
             identity.map_err(|error| Error::new(format!("unusable certificate from the servers: {error}")))?;
         let (connect, manual) = (root_certificates(&roots), pem::valid_certificates(&manual_roots));
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn csr_contains_agent_identity_and_loopback_addresses() {
         let config = RuntimeConfig { datacenter: "dc1".into(), node_name: "web-1".into(), ..RuntimeConfig::default() };
-        let identity = AgentIdentity::of(&config, &["web.example".into()], &[IpAddr::from([10, 0, 0, 7])]);
+        let identity = AgentIdentity::from_config(&config, &["web.example".into()], &[IpAddr::from([10, 0, 0, 7])]);
         let (csr, key) = identity.csr("unknown").expect("a request");
         let csr = Csr::from_pem(&csr).expect("readable");
         assert_eq!(csr.names().uris(), ["spiffe://unknown/agent/client/dc/dc1/id/web-1"]);

@@ -20,7 +20,7 @@ pub(super) const RETRY_JITTER: Range<f64> = 1.0..1.25;
 
 /// An RPC client for an agent that has not joined the cluster yet.
 pub(super) struct EnrollmentClient {
-    joining: BootstrapClient,
+    bootstrap: BootstrapClient,
     /// Configured server addresses. Parse errors are logged on every attempt.
     hosts: Vec<(String, Result<JoinAddress, AddressError>)>,
     /// The name of the request, for log messages.
@@ -37,7 +37,7 @@ impl EnrollmentClient {
         let source = config.bind_addr.filter(|address| !address.is_unspecified());
         let port = rpc_port(config);
         let hosts = hosts.iter().map(|text| (text.clone(), JoinAddress::parse(text, port))).collect();
-        EnrollmentClient { joining: BootstrapClient::new(tls.clone(), source), hosts, request_name }
+        EnrollmentClient { bootstrap: BootstrapClient::new(tls.clone(), source), hosts, request_name }
     }
 
     /// Creates a client for the `retry_join` hosts, replacing their gossip port with the RPC port.
@@ -63,11 +63,11 @@ impl EnrollmentClient {
     /// Tries each server once and returns the first successful response.
     async fn try_each_server<M: Method>(&self, args: &M::Args) -> Option<M::Reply> {
         for (host, address) in &self.hosts {
-            let found = match address {
+            let resolved = match address {
                 Ok(address) => address.resolve().await,
                 Err(error) => Err(error.clone()),
             };
-            let addresses = match found {
+            let addresses = match resolved {
                 Ok(addresses) => addresses,
                 Err(error) => {
                     let error = error.to_string();
@@ -76,7 +76,7 @@ impl EnrollmentClient {
                 }
             };
             for address in addresses {
-                match self.joining.call::<M>(address, args).await {
+                match self.bootstrap.call::<M>(address, args).await {
                     Ok(reply) => return Some(reply),
                     Err(error) => {
                         tracing::error!(target: "agent.auto_config", addr = %address, error = %error, "{} RPC failed", M::NAME);

@@ -7,7 +7,7 @@ use tribune_rpc::auto_config::{Acl, Config, Gossip, GossipEncryption, Tls};
 use tribune_tls::settings::MinVersion;
 
 /// Returns the part of the configuration that is the same for all clients.
-pub(crate) fn common(config: &RuntimeConfig) -> Config {
+pub(crate) fn common_client_config(config: &RuntimeConfig) -> Config {
     let (acl, tls) = (&config.acl, &config.tls.internal_rpc);
     let primary = match config.primary_datacenter.as_str() {
         "" => &config.datacenter,
@@ -67,7 +67,7 @@ fn prune_empty(value: Value) -> Option<Value> {
 }
 
 /// Renders the configuration as a JSON source. The agent's own files take precedence over it.
-pub(super) fn fragment(config: Option<&Config>) -> String {
+pub(super) fn to_config_source(config: Option<&Config>) -> String {
     let Some(config) = config else { return "{}".to_owned() };
     let mut document = json!({
         "datacenter": config.datacenter,
@@ -114,8 +114,8 @@ mod tests {
     use tribune_config::{Load, load};
     use tribune_rpc::auto_config::{AclTokens, AutoConfigResponse};
 
-    fn loaded(fragment: String, own: &str) -> RuntimeConfig {
-        let load_with = Load { auto_config: Some(fragment), hcl: vec![own.to_owned()], ..Load::default() };
+    fn loaded(fragment: String, local_hcl: &str) -> RuntimeConfig {
+        let load_with = Load { auto_config: Some(fragment), hcl: vec![local_hcl.to_owned()], ..Load::default() };
         load(&load_with).expect("a good configuration").config
     }
 
@@ -124,7 +124,7 @@ mod tests {
         let mut server = loaded("{}".into(), "data_dir = \"/tmp/x\" acl { enabled = true default_policy = \"deny\" }");
         server.tls.internal_rpc.verify_server_hostname = true;
         server.tls.internal_rpc.verify_outgoing = true;
-        let mut config = common(&server);
+        let mut config = common_client_config(&server);
         config.node_name = "web-1".into();
         let key = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
         let encryption = Some(GossipEncryption { key: key.into(), verify_incoming: true, verify_outgoing: false });
@@ -132,7 +132,7 @@ mod tests {
         if let Some(acl) = &mut config.acl {
             acl.tokens = Some(AclTokens { agent: "a-token".into(), ..AclTokens::default() });
         }
-        let agent = loaded(fragment(Some(&config)), "data_dir = \"/tmp/x\" acl { default_policy = \"allow\" }");
+        let agent = loaded(to_config_source(Some(&config)), "data_dir = \"/tmp/x\" acl { default_policy = \"allow\" }");
         assert!(agent.acl.enabled && agent.tls.internal_rpc.verify_server_hostname && !agent.encrypt_verify_outgoing);
         assert_eq!((agent.acl.default_policy.name(), agent.acl.tokens.agent.as_str()), ("allow", "a-token"));
         assert_eq!((agent.node_name.as_str(), agent.encrypt.as_str()), ("web-1", key));
@@ -143,7 +143,7 @@ mod tests {
     fn response_from_older_server_is_accepted() {
         let text = include_str!("../../../tests/vectors/auto-config.json");
         let response: AutoConfigResponse = serde_json::from_str(text).expect("decodes");
-        let agent = loaded(fragment(response.config.as_ref()), "data_dir = \"/tmp/x\"");
+        let agent = loaded(to_config_source(response.config.as_ref()), "data_dir = \"/tmp/x\"");
         assert_eq!((agent.node_name.as_str(), agent.tls.internal_rpc.tls_min_version.name()), ("c1", "TLSv1_2"));
         assert!(agent.acl.enabled && agent.tls.internal_rpc.verify_outgoing);
     }

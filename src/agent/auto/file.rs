@@ -25,7 +25,7 @@ pub(super) struct StoredConfig {
 
 impl StoredConfig {
     /// Returns the file in the data directory. In dev mode or without one, nothing is stored.
-    pub fn of(config: &RuntimeConfig) -> StoredConfig {
+    pub fn from_config(config: &RuntimeConfig) -> StoredConfig {
         let directory = config.data_dir.as_ref().filter(|_| !config.dev_mode);
         StoredConfig { path: directory.map(|directory| directory.join(FILE)), response: None }
     }
@@ -34,20 +34,20 @@ impl StoredConfig {
     pub fn read(&self) -> Option<AutoConfigResponse> {
         let path = self.path.as_ref()?;
         let text = std::fs::read(path).ok()?;
-        let shown = path.display();
+        let display_path = path.display();
         let response: AutoConfigResponse = match serde_json::from_slice(&text) {
             Ok(response) => response,
             Err(error) => {
-                tracing::warn!(target: "agent.auto_config", path = %shown, error = %error, "stored configuration is corrupt, requesting a new one");
+                tracing::warn!(target: "agent.auto_config", path = %display_path, error = %error, "stored configuration is corrupt, requesting a new one");
                 return None;
             }
         };
         let end = response.certificate.as_ref().and_then(|certificate| certificate.valid_before);
         if end.is_none_or(|end| end.seconds <= Timestamp::now().unix()) {
-            tracing::warn!(target: "agent.auto_config", path = %shown, "stored certificate has expired, requesting a new configuration");
+            tracing::warn!(target: "agent.auto_config", path = %display_path, "stored certificate has expired, requesting a new configuration");
             return None;
         }
-        tracing::info!(target: "agent.auto_config", path = %shown, "restored the configuration");
+        tracing::info!(target: "agent.auto_config", path = %display_path, "restored the configuration");
         Some(response)
     }
 
@@ -82,7 +82,7 @@ mod tests {
     fn stored_config_is_restored_until_its_certificate_expires() {
         let directory = tempfile::tempdir().expect("a directory");
         let config = RuntimeConfig { data_dir: Some(directory.path().to_owned()), ..RuntimeConfig::default() };
-        let mut stored = StoredConfig::of(&config);
+        let mut stored = StoredConfig::from_config(&config);
         assert!(stored.read().is_none());
         let now = Timestamp::now().unix();
         let ending = |valid_before| IssuedCert {
@@ -95,11 +95,11 @@ mod tests {
         stored.write(&AutoConfigResponse { certificate, ..AutoConfigResponse::default() });
         let path = directory.path().join(FILE);
         assert_eq!(std::fs::metadata(&path).expect("file exists").permissions().mode() & 0o777, 0o600);
-        let read = StoredConfig::of(&config).read().expect("still good");
+        let read = StoredConfig::from_config(&config).read().expect("still good");
         assert_eq!(read.certificate.expect("a certificate").private_key_pem, "key");
         stored.update(&ending(now - 60), &IndexedCaRoots::default());
-        assert!(StoredConfig::of(&config).read().is_none(), "certificate has expired");
+        assert!(StoredConfig::from_config(&config).read().is_none(), "certificate has expired");
         std::fs::write(&path, "{").expect("written");
-        assert!(StoredConfig::of(&config).read().is_none());
+        assert!(StoredConfig::from_config(&config).read().is_none());
     }
 }

@@ -29,7 +29,7 @@ use tribune_tls::Configurator;
 use tribune_types::ca::IssuedCert;
 use tribune_types::{Error, Result};
 
-pub(super) use configuration::common;
+pub(super) use configuration::common_client_config;
 
 /// How long an `auto_encrypt` client that has a valid certificate on disk waits for a new one at
 /// startup.
@@ -94,19 +94,19 @@ pub(super) async fn configure(
     logging::release();
     check(config, tls)?;
     let client = EnrollmentClient::for_config(config, tls);
-    let identity = AgentIdentity::of(config, &config.auto_config.dns_sans, &config.auto_config.ip_sans);
-    let mut stored = StoredConfig::of(config);
+    let identity = AgentIdentity::from_config(config, &config.auto_config.dns_sans, &config.auto_config.ip_sans);
+    let mut stored = StoredConfig::from_config(config);
     let response = match stored.read() {
         Some(response) => response,
         None => request_config(&client, &identity, config).await?,
     };
-    let fragment = configuration::fragment(response.config.as_ref());
+    let fragment = configuration::to_config_source(response.config.as_ref());
     load.auto_config = Some(fragment);
     let loaded = config::load(load).map_err(|error| Error::new(error.to_string()))?;
     preflight::check_enum_values(&loaded.config)?;
     *config = loaded.config;
-    let changed = tls.prepare(crate::security::tls::settings(config))?;
-    tls.apply(changed);
+    let prepared_tls = tls.prepare(crate::security::tls::settings(config))?;
+    tls.apply(prepared_tls);
     stored.write(&response);
     let bundle = bundle_from_response(&response)?;
     let certificate = ActiveCertificate::install(tls, bundle)?;
@@ -138,8 +138,8 @@ pub(super) async fn encrypt(
         );
     }
     let client = EnrollmentClient::for_encrypt(config, tls)?;
-    let identity = AgentIdentity::of(config, &config.auto_encrypt.dns_san, &config.auto_encrypt.ip_san);
-    let mut stored = StoredCertificate::of(config);
+    let identity = AgentIdentity::from_config(config, &config.auto_encrypt.dns_san, &config.auto_encrypt.ip_san);
+    let mut stored = StoredCertificate::from_config(config);
     // Prefer a new certificate: the cluster may have a new CA that does not accept the stored one.
     let request = request_certificate(&client, &identity, tokens);
     let bundle = match stored.read(&identity) {
@@ -186,10 +186,10 @@ async fn request_config(
     let request = || {
         let jwt = intro_token(config)?;
         let (datacenter, node, csr) = (identity.datacenter.clone(), identity.node.clone(), csr.clone());
-        Ok(Protobuf::of(&AutoConfigRequest { datacenter, node, jwt, csr, ..AutoConfigRequest::default() }))
+        Ok(Protobuf::from_message(&AutoConfigRequest { datacenter, node, jwt, csr, ..AutoConfigRequest::default() }))
     };
     let reply = client.call_with_retry::<AutoConfigInitialConfiguration>(request).await;
-    let mut response: AutoConfigResponse = reply.read().map_err(Error::new)?;
+    let mut response: AutoConfigResponse = reply.decode().map_err(Error::new)?;
     if let Some(certificate) = &mut response.certificate {
         certificate.private_key_pem = key;
     }

@@ -32,8 +32,8 @@ impl Enrolled {
                     if changed.is_err() {
                         return;
                     }
-                    let known = roots.borrow_and_update().clone();
-                    self.update_roots(&agent, known).await;
+                    let latest_roots = roots.borrow_and_update().clone();
+                    self.update_roots(&agent, latest_roots).await;
                 }
             }
         }
@@ -41,11 +41,11 @@ impl Enrolled {
 
     /// Installs new CA roots, and renews the certificate if the active root has changed.
     async fn update_roots(&mut self, agent: &Agent, roots: IndexedCaRoots) {
-        let found = root_certificates(&roots);
-        if found.is_empty() {
+        let certificates = root_certificates(&roots);
+        if certificates.is_empty() {
             return;
         }
-        if let Err(error) = self.tls.update_auto(|auto| auto.connect_roots = found) {
+        if let Err(error) = self.tls.update_auto(|auto| auto.connect_roots = certificates) {
             tracing::error!(target: "agent.auto_config", %error, "failed to update the CA roots");
         }
         let rotated = roots.active_root_id != self.certificate.active_root;
@@ -71,8 +71,8 @@ impl Enrolled {
                 ActiveCertificate::install(&self.tls, bundle)
             });
             match installed {
-                Ok(holder) => {
-                    self.certificate = holder;
+                Ok(certificate) => {
+                    self.certificate = certificate;
                     return;
                 }
                 Err(error) => {
@@ -120,22 +120,27 @@ impl Enrolled {
 
 /// Watches the CA roots with a blocking query and publishes changes.
 async fn watch_roots(agent: Agent, sender: watch::Sender<IndexedCaRoots>) {
-    let (mut seen, mut backoff): (Index, Backoff) = (0, RETRY_BACKOFF);
+    let (mut last_index, mut backoff): (Index, Backoff) = (0, RETRY_BACKOFF);
     while !sender.is_closed() {
-        let max_query_time = if seen > 0 { MAX_QUERY_TIME } else { GoDuration::ZERO };
+        let max_query_time = if last_index > 0 { MAX_QUERY_TIME } else { GoDuration::ZERO };
         let token = agent.tokens().agent();
-        let query =
-            QueryOptions { token, min_query_index: seen, max_query_time, allow_stale: true, ..QueryOptions::default() };
+        let query = QueryOptions {
+            token,
+            min_query_index: last_index,
+            max_query_time,
+            allow_stale: true,
+            ..QueryOptions::default()
+        };
         match agent.call::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await {
             Ok(reply) => {
                 backoff.reset();
                 // Reset the index if it goes backwards, since the state was replaced.
-                seen = if reply.meta.index < seen { 0 } else { reply.meta.index.max(1) };
-                sender.send_if_modified(|known| {
-                    let same = known.active_root_id == reply.active_root_id && known.roots == reply.roots;
+                last_index = if reply.meta.index < last_index { 0 } else { reply.meta.index.max(1) };
+                sender.send_if_modified(|current| {
+                    let same = current.active_root_id == reply.active_root_id && current.roots == reply.roots;
                     let changed = !same && !reply.roots.is_empty();
                     if changed {
-                        *known = reply;
+                        *current = reply;
                     }
                     changed
                 });

@@ -29,7 +29,7 @@ pub(super) struct StoredCertificate {
 
 impl StoredCertificate {
     /// Returns the file in the data directory of a configuration.
-    pub fn of(config: &RuntimeConfig) -> StoredCertificate {
+    pub fn from_config(config: &RuntimeConfig) -> StoredCertificate {
         let directory = config.data_dir.as_ref().filter(|_| !config.dev_mode);
         StoredCertificate { path: directory.map(|directory| directory.join(FILE)), verify_server_hostname: None }
     }
@@ -66,7 +66,8 @@ mod tests {
     fn certificate_is_restored_only_for_the_same_names_and_until_it_expires() {
         let directory = tempfile::tempdir().expect("a directory");
         let config = RuntimeConfig { data_dir: Some(directory.path().to_owned()), ..RuntimeConfig::default() };
-        let (identity, mut stored) = (AgentIdentity::of(&config, &[], &[]), StoredCertificate::of(&config));
+        let (identity, mut stored) =
+            (AgentIdentity::from_config(&config, &[], &[]), StoredCertificate::from_config(&config));
         let bundle = |seconds_left: i64, verify_server_hostname| CertificateBundle {
             cert: IssuedCert {
                 valid_before: Timestamp::from_unix(Timestamp::now().unix() + seconds_left),
@@ -79,7 +80,7 @@ mod tests {
         stored.write(&identity, &bundle(600, Some(true)));
         stored.write(&identity, &bundle(600, None));
         assert_eq!(stored.read(&identity).expect("valid").verify_server_hostname, Some(true));
-        assert!(stored.read(&AgentIdentity::of(&config, &["web.example".into()], &[])).is_none());
+        assert!(stored.read(&AgentIdentity::from_config(&config, &["web.example".into()], &[])).is_none());
         stored.write(&identity, &bundle(-1, None));
         assert!(stored.read(&identity).is_none());
     }

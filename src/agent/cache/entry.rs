@@ -95,9 +95,9 @@ impl Value {
 
     fn weight(&self) -> usize {
         let bodies = self.bodies.lock();
-        let rows =
+        let decoded_bytes =
             bodies.iter().map(|(_, body)| body.len() * DECODED_SIZE_FACTOR).max().unwrap_or(DEFAULT_WEIGHT_BYTES);
-        rows + bodies.iter().map(|(_, body)| body.len()).sum::<usize>()
+        decoded_bytes + bodies.iter().map(|(_, body)| body.len()).sum::<usize>()
     }
 }
 
@@ -109,7 +109,7 @@ pub struct CachedReply<R> {
 
 impl<R: Send + Sync + 'static> CachedReply<R> {
     /// Wraps a value whose reply type is `R`.
-    pub fn of(value: Arc<Value>) -> CachedReply<R> {
+    pub fn new(value: Arc<Value>) -> CachedReply<R> {
         CachedReply { value, reply: PhantomData }
     }
 
@@ -125,8 +125,8 @@ impl<R: Send + Sync + 'static> CachedReply<R> {
     pub fn encoded(&self, encoding: &Encoding<R>) -> Result<Encoded> {
         let Shared { meta, body: reply, not_found } = self.shared();
         let mut bodies = self.value.bodies.lock();
-        let known = bodies.iter().find(|(name, _)| *name == encoding.name).map(|(_, body)| body.clone());
-        let body = match known {
+        let memoized = bodies.iter().find(|(name, _)| *name == encoding.name).map(|(_, body)| body.clone());
+        let body = match memoized {
             Some(body) => body,
             None => {
                 let body = (encoding.encode)(&reply)?;
@@ -147,7 +147,7 @@ struct State {
     /// When the current run of failures began.
     failing_since: Option<Instant>,
     /// Number of completed fetches.
-    done: u64,
+    completed_fetches: u64,
     fetching: bool,
 }
 
@@ -161,7 +161,7 @@ pub struct Entry {
     /// The permissions that the value is fetched with.
     pub authorizer: Option<Authorizer>,
     /// Background refresh: the task keeps a blocking query open, so hits are always current.
-    refreshed: bool,
+    background_refresh: bool,
     state: watch::Sender<State>,
     fetch_requested: Arc<Notify>,
     last_used: AtomicU64,
@@ -198,15 +198,16 @@ impl Entry {
     pub fn start(
         key: Box<dyn Key>,
         authorizer: Option<Authorizer>,
-        refreshed: bool,
+        background_refresh: bool,
         fetch: Fetch,
         rate: Arc<Rate>,
     ) -> Arc<Entry> {
-        let state = State { value: None, error: None, failures: 0, failing_since: None, done: 0, fetching: true };
+        let state =
+            State { value: None, error: None, failures: 0, failing_since: None, completed_fetches: 0, fetching: true };
         let entry = Arc::new(Entry {
             key,
             authorizer,
-            refreshed,
+            background_refresh,
             state: watch::Sender::new(state),
             fetch_requested: Arc::new(Notify::new()),
             last_used: AtomicU64::new(0),
@@ -236,7 +237,7 @@ impl Entry {
 
     /// Cuts the backoff short if background refresh is failing.
     pub fn retry(&self) {
-        if self.refreshed && self.state.borrow().failing_since.is_some() {
+        if self.background_refresh && self.state.borrow().failing_since.is_some() {
             self.fetch_requested.notify_one();
         }
     }
@@ -260,22 +261,23 @@ impl Entry {
     pub async fn get(&self, options: &CacheOptions) -> Result<(Arc<Value>, Hit)> {
         let _reading = ReaderGuard::begin(&self.readers);
         let mut states = self.state.subscribe();
-        let done_before = if self.first_read.swap(false, Ordering::Relaxed) {
+        let completed_before = if self.first_read.swap(false, Ordering::Relaxed) {
             // The first fetch may already have completed.
             states.mark_changed();
             0
         } else {
             let state = states.borrow_and_update();
-            if let Some(value) = self.acceptable(&state, options).filter(|_| self.refreshed || !options.must_revalidate)
+            if let Some(value) =
+                self.acceptable(&state, options).filter(|_| self.background_refresh || !options.must_revalidate)
             {
                 return Ok((value.clone(), Hit { age: Some(self.age(&state, value)) }));
             }
             if !state.fetching {
                 self.fetch_requested.notify_one();
             }
-            state.done
+            state.completed_fetches
         };
-        let blocks = self.refreshed && options.index > 0;
+        let blocks = self.background_refresh && options.index > 0;
         let deadline = blocks.then(|| Instant::now() + options.wait);
         loop {
             let changed = match deadline {
@@ -284,23 +286,23 @@ impl Entry {
             };
             let state = states.borrow_and_update();
             if changed.is_err() {
-                let held = state.value.clone().map(|value| (value, Hit::default()));
-                return held
+                let cached = state.value.clone().map(|value| (value, Hit::default()));
+                return cached
                     .ok_or_else(|| state.error.clone().unwrap_or_else(|| Error::new("timed out waiting for a value")));
             }
-            if state.done == done_before {
+            if state.completed_fetches == completed_before {
                 continue;
             }
             match (&state.error, self.acceptable(&state, options)) {
                 (None, Some(value)) => return Ok((value.clone(), Hit::default())),
                 // The value was fetched for this caller, so its age does not matter.
-                (None, None) if !self.refreshed => {
+                (None, None) if !self.background_refresh => {
                     if let Some(value) = &state.value {
                         return Ok((value.clone(), Hit::default()));
                     }
                 }
                 // With background refresh, prefer a stale value to an error.
-                (Some(_), Some(value)) if self.refreshed => return Ok((value.clone(), Hit::default())),
+                (Some(_), Some(value)) if self.background_refresh => return Ok((value.clone(), Hit::default())),
                 (Some(error), _) if !blocks || state.value.is_none() || state.failures > 1 => {
                     return self.stale_fallback(&state, options).ok_or_else(|| error.clone());
                 }
@@ -312,7 +314,7 @@ impl Entry {
     /// Returns the cached value if it satisfies `options`.
     fn acceptable<'s>(&self, state: &'s State, options: &CacheOptions) -> Option<&'s Arc<Value>> {
         let value = state.value.as_ref()?;
-        let accepted = if self.refreshed {
+        let accepted = if self.background_refresh {
             options.index == 0 || value.response.meta.index > options.index
         } else {
             options.max_age.is_none_or(|age| value.fetched.elapsed() <= age)
@@ -329,16 +331,16 @@ impl Entry {
 
     /// Returns the value's age. With background refresh, it ages only while fetches fail.
     fn age(&self, state: &State, value: &Value) -> Duration {
-        if !self.refreshed {
+        if !self.background_refresh {
             return value.fetched.elapsed();
         }
-        state.failing_since.map_or(Duration::ZERO, |lost| lost.elapsed())
+        state.failing_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Records the result of a fetch.
     fn finish(&self, result: Result<ReadResponse<Body>>) {
         self.state.send_modify(|state| {
-            state.done += 1;
+            state.completed_fetches += 1;
             state.fetching = false;
             match result {
                 Ok(response) => {
@@ -371,10 +373,10 @@ impl Entry {
     /// Returns whether the response matches the cached value.
     fn is_unchanged(&self, response: &ReadResponse<Body>) -> bool {
         let state = self.state.borrow();
-        let value = state.value.as_ref().filter(|_| self.refreshed);
+        let value = state.value.as_ref().filter(|_| self.background_refresh);
         value.is_some_and(|value| {
-            let held = &value.response;
-            held.meta.index == response.meta.index && held.not_found == response.not_found
+            let cached = &value.response;
+            cached.meta.index == response.meta.index && cached.not_found == response.not_found
         })
     }
 
@@ -399,28 +401,32 @@ enum Next {
 /// Runs the fetch loop of an entry until the entry is dropped.
 async fn fetch_loop(entry: Weak<Entry>, fetch: Fetch, mut limiter: FetchLimiter) {
     let Some(fetch_requested) = entry.upgrade().map(|entry| entry.fetch_requested.clone()) else { return };
-    let mut seen = 0;
+    let mut last_index = 0;
     loop {
         limiter.take().await;
         match entry.upgrade() {
             Some(entry) => entry.begin(),
             None => return,
         }
-        let begun = Instant::now();
-        let result = fetch(seen).await;
+        let started_at = Instant::now();
+        let result = fetch(last_index).await;
         let Some(entry) = entry.upgrade() else { return };
         let next = match &result {
-            Ok(_) if !entry.refreshed => Next::OnDemand,
+            Ok(_) if !entry.background_refresh => Next::OnDemand,
             Ok(response) => {
-                let same = seen > 0 && response.meta.index == seen;
+                let same = last_index > 0 && response.meta.index == last_index;
                 // Reset the index if it goes backwards, since the state was replaced.
-                seen = if response.meta.index < seen { 0 } else { response.meta.index.max(1) };
-                if same && begun.elapsed() < MIN_BLOCKING_TIME { Next::Delay(MIN_BLOCKING_TIME) } else { Next::Now }
+                last_index = if response.meta.index < last_index { 0 } else { response.meta.index.max(1) };
+                if same && started_at.elapsed() < MIN_BLOCKING_TIME {
+                    Next::Delay(MIN_BLOCKING_TIME)
+                } else {
+                    Next::Now
+                }
             }
             Err(error) => {
                 // Make the next query non-blocking, so that recovery is noticed immediately.
-                seen = 0;
-                let gives_up = !entry.refreshed || error.is_denial();
+                last_index = 0;
+                let gives_up = !entry.background_refresh || error.is_denial();
                 if gives_up { Next::OnDemand } else { Next::Delay(backoff_delay(entry.state.borrow().failures + 1)) }
             }
         };

@@ -94,8 +94,8 @@ impl Cache {
         self.started.elapsed().as_secs()
     }
 
-    fn hash(&self, key: &dyn Key, refreshed: bool) -> u64 {
-        self.hasher.hash_one((key.digest(&self.hasher), refreshed))
+    fn hash(&self, key: &dyn Key, background_refresh: bool) -> u64 {
+        self.hasher.hash_one((key.digest(&self.hasher), background_refresh))
     }
 
     /// Returns the entry for a request, creating it if necessary. An entry that was fetched with
@@ -104,26 +104,26 @@ impl Cache {
         &self,
         key: K,
         authorizer: Option<&Authorizer>,
-        refreshed: bool,
+        background_refresh: bool,
         fetch: impl FnOnce(&K) -> Fetch,
     ) -> Arc<Entry> {
-        let hash = self.hash(&key, refreshed);
+        let hash = self.hash(&key, background_refresh);
         let now = self.now();
         let mut entries = self.entries.lock();
-        let found = entries.get(&hash).cloned();
-        let mut taken = found.is_some();
-        if let Some(entry) = found.filter(|entry| entry.key.is_same(&key)) {
+        let existing = entries.get(&hash).cloned();
+        let mut collides = existing.is_some();
+        if let Some(entry) = existing.filter(|entry| entry.key.is_same(&key)) {
             if entry.authorizer.as_ref() == authorizer {
                 entry.touch(now);
                 return entry;
             }
-            taken = false;
+            collides = false;
         }
         let fetch = fetch(&key);
-        let entry = Entry::start(Box::new(key), authorizer.cloned(), refreshed, fetch, self.rate.clone());
+        let entry = Entry::start(Box::new(key), authorizer.cloned(), background_refresh, fetch, self.rate.clone());
         entry.touch(now);
         // On a hash collision the existing entry stays, and the new one is not cached.
-        if !taken {
+        if !collides {
             if entries.len() >= MAX_ENTRIES {
                 evict_lru(&mut entries, MAX_ENTRIES / 16, 0);
             }
@@ -134,8 +134,8 @@ impl Cache {
     }
 
     /// Removes the entry for a request.
-    fn remove(&self, key: &dyn Key, refreshed: bool) {
-        let hash = self.hash(key, refreshed);
+    fn remove(&self, key: &dyn Key, background_refresh: bool) {
+        let hash = self.hash(key, background_refresh);
         self.entries.lock().pop(&hash);
     }
 
@@ -208,7 +208,7 @@ impl Agent {
     /// Returns the error of [`Agent::call`] if no acceptable value is cached.
     pub async fn cached<M: ReadEndpoint>(&self, args: M::Args) -> Result<Cached<M::Reply>> {
         let (value, hit) = self.cached_value(any_read::typed::<M>(args)).await?;
-        Ok((CachedReply::of(value), hit))
+        Ok((CachedReply::new(value), hit))
     }
 
     async fn cached_value(&self, mut read: Box<dyn AnyRead>) -> Result<(Arc<Value>, Hit)> {
@@ -219,18 +219,18 @@ impl Agent {
             let authorizer = self.resolve_for_cache(&token, &read, true).await;
             let entry = self.cache().entry(read.clone(), authorizer.as_ref(), true, |read| {
                 let (agent, read) = (Arc::downgrade(&self.inner), read.clone());
-                Box::new(move |seen: Index| {
+                Box::new(move |last_index: Index| {
                     let (agent, mut read) = (agent.clone(), read.clone());
                     let options = read.options_mut();
-                    options.min_query_index = seen;
-                    options.max_query_time = if seen > 0 { REFRESH_WAIT } else { GoDuration::ZERO };
+                    options.min_query_index = last_index;
+                    options.max_query_time = if last_index > 0 { REFRESH_WAIT } else { GoDuration::ZERO };
                     Box::pin(async move {
                         let agent = upgrade(&agent)?;
                         // A read that is waiting for servers must not look like one that has seen
                         // no change.
                         tokio::select! {
                             result = agent.query(read) => result,
-                            error = agent.without_servers() => Err(error),
+                            error = agent.wait_until_no_servers() => Err(error),
                         }
                     })
                 })
@@ -239,12 +239,12 @@ impl Agent {
                 return entry.get(&freshness).await;
             }
             // Stop blocking if the token's permissions change.
-            let changed = |now: &Authorizer| Some(now) != authorizer.as_ref();
+            let permissions_changed = |current: &Authorizer| Some(current) != authorizer.as_ref();
             tokio::select! {
                 result = entry.get(&freshness) => if self.resolve(&token).await.ok() == authorizer {
                     return result;
                 },
-                () = self.wait_until_denied(&token, changed), if authorizer.is_some() => {}
+                () = self.wait_until_denied(&token, permissions_changed), if authorizer.is_some() => {}
             }
             freshness.index = 0;
         }
@@ -274,7 +274,7 @@ impl Agent {
             })
         });
         let (value, hit) = entry.get(&freshness).await?;
-        Ok((CachedReply::of(value), hit))
+        Ok((CachedReply::new(value), hit))
     }
 
     /// Caches the result of a custom `fetch` with background refresh, shared by all callers with
@@ -290,15 +290,15 @@ impl Agent {
     ) -> Result<Cached<R>> {
         let entry = self.cache().entry(key, None, true, fetch);
         let (value, hit) = entry.get(&self.cache_options(options)).await?;
-        Ok((CachedReply::of(value), hit))
+        Ok((CachedReply::new(value), hit))
     }
 
     /// Resolves the permissions that an entry is cached under. If the token does not resolve, the
     /// entry is evicted so that the servers reject the request themselves.
-    async fn resolve_for_cache(&self, token: &str, key: &dyn Key, refreshed: bool) -> Option<Authorizer> {
+    async fn resolve_for_cache(&self, token: &str, key: &dyn Key, background_refresh: bool) -> Option<Authorizer> {
         let authorizer = self.resolve(token).await.ok();
         if authorizer.is_none() {
-            self.cache().remove(key, refreshed);
+            self.cache().remove(key, background_refresh);
         }
         authorizer
     }

@@ -32,13 +32,14 @@ impl Source {
 
     fn fetch(self: &Arc<Self>) -> Fetch {
         let source = self.clone();
-        Box::new(move |seen| {
+        Box::new(move |last_index| {
             let source = source.clone();
             Box::pin(async move {
                 source.fetches.fetch_add(1, Ordering::SeqCst);
                 let mut results = source.result.subscribe();
-                let update =
-                    results.wait_for(|result| result.as_ref().map_or(true, |(index, _)| seen == 0 || *index > seen));
+                let update = results.wait_for(|result| {
+                    result.as_ref().map_or(true, |(index, _)| last_index == 0 || *index > last_index)
+                });
                 let (index, text) = tokio::time::timeout(REFRESH_WAIT.to_std(), update).await.map_or_else(
                     |_| source.result.borrow().clone(),
                     |update| update.expect("source is alive").clone(),
@@ -54,19 +55,24 @@ fn cache() -> Cache {
     Cache::new(f64::INFINITY, 2)
 }
 
-async fn get(cache: &Cache, source: &Arc<Source>, refreshed: bool, options: CacheOptions) -> Result<(Text, Hit)> {
-    let entry = cache.entry("args", None, refreshed, |_| source.fetch());
-    entry.get(&options).await.map(|(value, hit)| (*CachedReply::of(value).shared().body, hit))
+async fn get(
+    cache: &Cache,
+    source: &Arc<Source>,
+    background_refresh: bool,
+    options: CacheOptions,
+) -> Result<(Text, Hit)> {
+    let entry = cache.entry("args", None, background_refresh, |_| source.fetch());
+    entry.get(&options).await.map(|(value, hit)| (*CachedReply::new(value).shared().body, hit))
 }
 
 const MISS: Hit = Hit { age: None };
 const CURRENT: Hit = Hit { age: Some(Duration::ZERO) };
 
 /// Polls the cache until it returns a hit that matches `expected`.
-async fn until(cache: &Cache, source: &Arc<Source>, expected: impl Fn(Text, Duration) -> bool) {
+async fn wait_for_hit(cache: &Cache, source: &Arc<Source>, expected: impl Fn(Text, Duration) -> bool) {
     loop {
-        let (text, found) = get(cache, source, true, CacheOptions::default()).await.expect("a value");
-        if found.age.is_some_and(|age| expected(text, age)) {
+        let (text, hit) = get(cache, source, true, CacheOptions::default()).await.expect("a value");
+        if hit.age.is_some_and(|age| expected(text, age)) {
             return;
         }
         tokio::task::yield_now().await;
@@ -80,9 +86,13 @@ async fn background_refresh_keeps_value_current() {
     assert_eq!(get(&cache, &source, true, any).await, Ok(("old", MISS)));
     assert_eq!(get(&cache, &source, true, any).await, Ok(("old", CURRENT)));
     source.set(6, "new");
-    until(&cache, &source, |text, age| text == "new" && age.is_zero()).await;
-    let picky = CacheOptions { must_revalidate: true, max_age: Some(Duration::ZERO), ..any };
-    assert_eq!(get(&cache, &source, true, picky).await, Ok(("new", CURRENT)), "refreshed entries ignore revalidation");
+    wait_for_hit(&cache, &source, |text, age| text == "new" && age.is_zero()).await;
+    let revalidate = CacheOptions { must_revalidate: true, max_age: Some(Duration::ZERO), ..any };
+    assert_eq!(
+        get(&cache, &source, true, revalidate).await,
+        Ok(("new", CURRENT)),
+        "refreshed entries ignore revalidation"
+    );
     assert!(source.fetches() <= 3 && cache.len() == 1);
 }
 
@@ -108,7 +118,7 @@ async fn refreshed_value_survives_outage_and_reports_its_age() {
     let wait = |millis| CacheOptions { index: 5, wait: Duration::from_millis(millis), ..CacheOptions::default() };
     get(&cache, &source, true, CacheOptions::default()).await.expect("fetched");
     source.fail();
-    until(&cache, &source, |text, age| text == "kept" && !age.is_zero()).await;
+    wait_for_hit(&cache, &source, |text, age| text == "kept" && !age.is_zero()).await;
     assert_eq!(get(&cache, &source, true, wait(60_000)).await, Err(Error::new("away")), "blocking read gets the error");
     assert!(source.fetches() < 10, "{} fetches while the source is away", source.fetches());
     source.set(5, "kept");
@@ -120,12 +130,12 @@ async fn refreshed_value_survives_outage_and_reports_its_age() {
 async fn error_is_returned_without_value_and_next_read_retries() {
     let (cache, source) = (cache(), Source::new(5, "late"));
     source.fail();
-    for refreshed in [true, false] {
-        assert_eq!(get(&cache, &source, refreshed, CacheOptions::default()).await, Err(Error::new("away")));
+    for background_refresh in [true, false] {
+        assert_eq!(get(&cache, &source, background_refresh, CacheOptions::default()).await, Err(Error::new("away")));
     }
     source.set(5, "late");
-    for refreshed in [true, false] {
-        assert_eq!(get(&cache, &source, refreshed, CacheOptions::default()).await, Ok(("late", MISS)));
+    for background_refresh in [true, false] {
+        assert_eq!(get(&cache, &source, background_refresh, CacheOptions::default()).await, Ok(("late", MISS)));
     }
 }
 
@@ -206,10 +216,10 @@ async fn idle_and_excess_entries_are_evicted() {
 #[tokio::test]
 async fn value_fetched_with_other_permissions_is_not_served() {
     let (cache, source) = (cache(), Source::new(5, "all rows"));
-    let (more, less) = (Authorizer::manage(), Authorizer::of_base("", tribune_acl::Base::Deny));
+    let (more, less) = (Authorizer::manage(), Authorizer::from_base("", tribune_acl::Base::Deny));
     let read = async |authorizer: &Authorizer| {
         let entry = cache.entry("args", Some(authorizer), true, |_| source.fetch());
-        entry.get(&CacheOptions::default()).await.map(|(value, hit)| (*CachedReply::of(value).shared().body, hit))
+        entry.get(&CacheOptions::default()).await.map(|(value, hit)| (*CachedReply::new(value).shared().body, hit))
     };
     assert_eq!(read(&more).await, Ok(("all rows", MISS)));
     assert_eq!(read(&more).await, Ok(("all rows", CURRENT)));

@@ -41,7 +41,7 @@ impl Client {
     }
 
     /// Creates a client with the configured limits and an empty server list.
-    pub(crate) fn of(config: &RuntimeConfig, security: Arc<dyn Security>) -> Client {
+    pub(crate) fn from_config(config: &RuntimeConfig, security: Arc<dyn Security>) -> Client {
         let connections = ConnectionSettings {
             source: config.bind_addr.filter(|address| !address.is_unspecified()),
             security,
@@ -85,10 +85,10 @@ impl Client {
         Box::pin(async move {
             let server = self.servers().pick().ok_or_else(|| Error::new("No known Consul servers"))?;
             let restores = request.op == SnapshotOp::Restore;
-            let made = self.connections().snapshot(server.address, request, restores.then_some(archive)).await;
-            let (reply, archive) = made.inspect_err(|error| {
+            let result = self.connections().snapshot(server.address, request, restores.then_some(archive)).await;
+            let (reply, archive) = result.inspect_err(|error| {
                 if error.is_broken() {
-                    self.servers().failed(&server);
+                    self.servers().record_failure(&server);
                 }
             })?;
             Ok(SnapshotReply { meta: reply.meta, archive: (!restores).then_some(archive) })

@@ -44,7 +44,7 @@ impl Agent {
 
     /// Returns the identity that the audit log records for a token secret.
     pub fn accessor<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, String> {
-        Box::pin(async move { tribune_server::audit::owner(self.resolve(secret).await) })
+        Box::pin(async move { tribune_server::audit::caller_identity(self.resolve(secret).await) })
     }
 
     /// Calls a server method.

@@ -103,23 +103,23 @@ impl Event {
     pub fn encode(&self) -> Vec<u8> {
         let mut fields = 0;
         let mut out = vec![0];
-        let mut text = |out: &mut Vec<u8>, key: &str, value: &str, always: bool| {
+        let mut put_field = |out: &mut Vec<u8>, key: &str, value: &str, always: bool| {
             if always || !value.is_empty() {
                 put_str(out, key);
                 put_str(out, value);
                 fields += 1;
             }
         };
-        text(&mut out, "ID", &self.id, true);
-        text(&mut out, "n", &self.name, true);
-        text(&mut out, "nf", &self.node_filter, false);
+        put_field(&mut out, "ID", &self.id, true);
+        put_field(&mut out, "n", &self.name, true);
+        put_field(&mut out, "nf", &self.node_filter, false);
         let payload = u8::from(!self.payload.is_empty());
         if payload > 0 {
             put_str(&mut out, "p");
             put(&mut out, &self.payload.0, None, [0xc4, 0xc5, 0xc6]);
         }
-        text(&mut out, "sf", &self.service_filter, false);
-        text(&mut out, "tf", &self.tag_filter, false);
+        put_field(&mut out, "sf", &self.service_filter, false);
+        put_field(&mut out, "tf", &self.tag_filter, false);
         put_str(&mut out, "v");
         out.push(self.version);
         out[0] = 0x80 | (fields + payload + 1);
@@ -164,8 +164,9 @@ impl Event {
         let tagged = |service: &NodeService| {
             self.tag_filter.is_empty() || service.tags.iter().flatten().any(|tag| tag_filter.is_match(tag))
         };
-        let served = || services.iter().any(|(id, service)| service_filter.is_match(id) && tagged(service));
-        Ok(node_filter.is_match(node) && (self.service_filter.is_empty() || served()))
+        let has_matching_service =
+            || services.iter().any(|(id, service)| service_filter.is_match(id) && tagged(service));
+        Ok(node_filter.is_match(node) && (self.service_filter.is_empty() || has_matching_service()))
     }
 
     /// Returns the blocking query index of a list that ends with this event.
@@ -178,12 +179,12 @@ impl Event {
 /// A ring buffer of recent events, oldest first.
 pub struct Events {
     recent: Mutex<VecDeque<Arc<Event>>>,
-    changed: watch::Sender<u64>,
+    change_count: watch::Sender<u64>,
 }
 
 impl Default for Events {
     fn default() -> Self {
-        Events { recent: Mutex::default(), changed: watch::Sender::new(0) }
+        Events { recent: Mutex::default(), change_count: watch::Sender::new(0) }
     }
 }
 
@@ -194,21 +195,21 @@ impl Events {
             recent.pop_front();
         }
         recent.push_back(Arc::new(event));
-        self.changed.send_modify(|count| *count += 1);
+        self.change_count.send_modify(|count| *count += 1);
     }
 
     /// Returns the index and the list of events that are called `name` (any if empty) and whose
     /// name `is_readable` accepts.
-    pub fn named(&self, name: &str, may_see: impl Fn(&str) -> bool) -> (u64, Vec<Arc<Event>>) {
+    pub fn list_by_name(&self, name: &str, is_readable: impl Fn(&str) -> bool) -> (u64, Vec<Arc<Event>>) {
         let recent = self.recent.lock();
-        let matches = |event: &&Arc<Event>| (name.is_empty() || event.name == name) && may_see(&event.name);
+        let matches = |event: &&Arc<Event>| (name.is_empty() || event.name == name) && is_readable(&event.name);
         let events: Vec<_> = recent.iter().filter(matches).cloned().collect();
         (events.last().map_or(1, |event| event.index()), events)
     }
 
     /// Returns a receiver that is notified of every new event.
     pub fn changes(&self) -> watch::Receiver<u64> {
-        self.changed.subscribe()
+        self.change_count.subscribe()
     }
 }
 
@@ -315,11 +316,11 @@ mod tests {
         for number in 0..MAX_RECENT_EVENTS + 2 {
             events.add(Event { time: number as u64, ..event(if number % 2 == 0 { "even" } else { "odd" }) });
         }
-        let (index, all) = events.named("", |_| true);
+        let (index, all) = events.list_by_name("", |_| true);
         assert_eq!((all.len(), all[0].time, index), (MAX_RECENT_EVENTS, 2, all[MAX_RECENT_EVENTS - 1].index()));
-        assert!(events.named("odd", |_| true).1.iter().all(|event| event.name == "odd"));
+        assert!(events.list_by_name("odd", |_| true).1.iter().all(|event| event.name == "odd"));
         for (name, hidden) in [("none", "odd"), ("odd", "odd")] {
-            let (index, events) = events.named(name, |name| name != hidden);
+            let (index, events) = events.list_by_name(name, |name| name != hidden);
             assert_eq!((index, events.len()), (1, 0), "a hidden event looks like none");
         }
     }

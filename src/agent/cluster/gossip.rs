@@ -28,7 +28,7 @@ const RETRY_JOIN_HEAD_START: Duration = Duration::from_secs(3);
 ///
 /// # Errors
 /// Returns an error if the keyring is unusable or the LAN port is disabled.
-pub(crate) fn lan(config: &RuntimeConfig, node_id: &str) -> Result<PoolConfig> {
+pub(crate) fn lan_config(config: &RuntimeConfig, node_id: &str) -> Result<PoolConfig> {
     let bind = config.serf_bind_addr_lan.ok_or_else(|| Error::new("serf-lan-port must be greater than zero"))?;
     let base = PoolConfig::new(&config.node_name, bind);
     let keys = keyring::load(config, keyring::LOCAL, "LAN")?;
@@ -36,7 +36,7 @@ pub(crate) fn lan(config: &RuntimeConfig, node_id: &str) -> Result<PoolConfig> {
         advertise: config.serf_advertise_addr_lan.unwrap_or(base.advertise),
         tags: tags(config, node_id),
         timing: timing(Timing::lan(), &config.gossip_lan),
-        snapshot_path: file(config, "serf/local.snapshot"),
+        snapshot_path: data_file(config, "serf/local.snapshot"),
         rejoin_delay: if config.server || config.join.retry_join.is_empty() {
             Duration::ZERO
         } else {
@@ -48,7 +48,7 @@ pub(crate) fn lan(config: &RuntimeConfig, node_id: &str) -> Result<PoolConfig> {
         event_channel_size: if config.server { base.event_channel_size } else { CLIENT_EVENTS },
         log: if config.server { Logger::ServerLan } else { Logger::ClientLan },
         network: "lan",
-        ..common(config, keys, base)
+        ..with_shared_settings(config, keys, base)
     })
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn lan(config: &RuntimeConfig, node_id: &str) -> Result<PoolConfig> {
 ///
 /// # Errors
 /// Returns an error if the keyring is unusable.
-pub(crate) fn wan(
+pub(crate) fn wan_config(
     config: &RuntimeConfig,
     node_id: &str,
     gateways: Option<Arc<Gateways>>,
@@ -71,14 +71,14 @@ pub(crate) fn wan(
         advertise: config.serf_advertise_addr_wan.unwrap_or(base.advertise),
         tags,
         timing: timing(Timing::wan(), &config.gossip_wan),
-        snapshot_path: file(config, "serf/remote.snapshot"),
+        snapshot_path: data_file(config, "serf/remote.snapshot"),
         reconnect_timeout: config.reconnect_timeout_wan.to_std(),
         allowed_cidrs: config.serf_wan_allowed_cidrs.clone(),
         merge_check: Some(Arc::new(wan_check)),
         gateway_transport: gateways.map(|gateways| Arc::new(ThroughGateways(gateways)) as Arc<dyn GatewayTransport>),
         log: Logger::ServerWan,
         network: "wan",
-        ..common(config, keys, base)
+        ..with_shared_settings(config, keys, base)
     }))
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn wan(
 /// # Errors
 /// Returns `Failed to start LAN Serf: ...`.
 pub(crate) async fn start_lan(config: &RuntimeConfig, node_id: &str) -> Result<Pool> {
-    let pool = Pool::start(lan(config, node_id)?).await;
+    let pool = Pool::start(lan_config(config, node_id)?).await;
     pool.map_err(|error| {
         error.prefixed(&format!("Failed to start {} Serf: ", if config.server { "LAN" } else { "lan" }))
     })
@@ -102,12 +102,12 @@ pub(crate) async fn start_wan(
     node_id: &str,
     gateways: Option<Arc<Gateways>>,
 ) -> Result<Option<Pool>> {
-    let Some(settings) = wan(config, node_id, gateways)? else { return Ok(None) };
+    let Some(settings) = wan_config(config, node_id, gateways)? else { return Ok(None) };
     Pool::start(settings).await.map(Some).map_err(|error| error.prefixed("Failed to start WAN Serf: "))
 }
 
 /// Applies the settings that both pools share.
-fn common(config: &RuntimeConfig, keys: keyring::LoadedKeyring, base: PoolConfig) -> PoolConfig {
+fn with_shared_settings(config: &RuntimeConfig, keys: keyring::LoadedKeyring, base: PoolConfig) -> PoolConfig {
     PoolConfig {
         keys: keys.keys,
         keyring_file: keys.file,
@@ -120,7 +120,7 @@ fn common(config: &RuntimeConfig, keys: keyring::LoadedKeyring, base: PoolConfig
 }
 
 /// Returns a path in the data directory, or `None` if nothing is persisted.
-fn file(config: &RuntimeConfig, name: &str) -> Option<PathBuf> {
+fn data_file(config: &RuntimeConfig, name: &str) -> Option<PathBuf> {
     config.data_dir.as_ref().filter(|_| !config.dev_mode).map(|directory| directory.join(name))
 }
 

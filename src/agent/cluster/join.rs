@@ -18,14 +18,14 @@ struct RetryJoin {
     addresses: Vec<String>,
     interval: GoDuration,
     /// Maximum number of retries, or 0 for no limit.
-    max: u64,
+    max_retries: u64,
 }
 
 /// Minimum interval between attempts to rejoin a pool.
 const MIN_REJOIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Logs the result of a join.
-fn report(pool: &str, joined: &Result<usize>) {
+fn log_join_result(pool: &str, joined: &Result<usize>) {
     match joined {
         Ok(number) => tracing::info!(target: "agent", number_of_nodes = *number, "({pool}) joined"),
         Err(error) => tracing::warn!(target: "agent", number_of_nodes = 0, error = %error, "({pool}) couldn't join"),
@@ -69,7 +69,7 @@ impl Agent {
         Box::pin(async move {
             tracing::info!(target: "agent", lan_addresses = format_addresses(addresses), "(LAN) joining");
             let joined = self.lan().join(addresses).await;
-            report("LAN", &joined);
+            log_join_result("LAN", &joined);
             if joined.is_ok() {
                 notify::ready();
             }
@@ -89,7 +89,7 @@ impl Agent {
                 (None, Delegate::Server(_)) => Err(Error::new("WAN federation is disabled")),
                 (None, Delegate::Client(_)) => Err(Error::new("Must be a server to join WAN cluster")),
             };
-            report("WAN", &joined);
+            log_join_result("WAN", &joined);
             joined
         })
     }
@@ -140,7 +140,7 @@ impl Agent {
                 cluster: "LAN",
                 addresses: join.retry_join,
                 interval: join.retry_interval,
-                max: join.retry_max,
+                max_retries: join.retry_max,
             },
             RetryJoin {
                 cluster: "WAN",
@@ -150,7 +150,7 @@ impl Agent {
                     join.retry_join_wan
                 },
                 interval: join.retry_interval_wan,
-                max: join.retry_max_wan,
+                max_retries: join.retry_max_wan,
             },
         ];
         for pool in pools {
@@ -169,7 +169,7 @@ impl Agent {
     }
 
     async fn retry_join(&self, pool: &RetryJoin) -> Result<()> {
-        let RetryJoin { cluster, addresses, interval, max } = pool;
+        let RetryJoin { cluster, addresses, interval, max_retries } = pool;
         tracing::info!(target: "agent", cluster = *cluster, "Joining cluster...");
         let mut attempt = 0;
         loop {
@@ -188,7 +188,7 @@ impl Agent {
                 Err(error) => error,
             };
             attempt += 1;
-            if *max > 0 && attempt > *max {
+            if *max_retries > 0 && attempt > *max_retries {
                 return Err(Error::new(format!("agent: max join {cluster} retry exhausted, exiting")));
             }
             if *cluster == "LAN" {
@@ -205,16 +205,16 @@ impl Agent {
     /// Rejoins a pool at every interval while the agent is isolated from it.
     async fn rejoin_when_isolated(&self, pool: &RetryJoin) {
         let RetryJoin { cluster, addresses, interval, .. } = pool;
-        let mut lost = false;
+        let mut isolated = false;
         loop {
             tokio::time::sleep(interval.to_std().max(MIN_REJOIN_INTERVAL)).await;
             let gossip = if *cluster == "WAN" { self.wan() } else { Some(self.lan()) };
             let Some(gossip) = gossip.filter(|gossip| gossip.state() == PoolState::Alive) else { return };
-            let before = std::mem::replace(&mut lost, self.is_isolated(cluster));
-            if !lost {
+            let was_isolated = std::mem::replace(&mut isolated, self.is_isolated(cluster));
+            if !isolated {
                 continue;
             }
-            if !before {
+            if !was_isolated {
                 tracing::warn!(
                     target: "agent", cluster = *cluster, retry_interval = %interval, addresses = format_addresses(addresses),
                     "lost contact with the cluster, retrying join until it succeeds"
@@ -242,10 +242,10 @@ impl Agent {
             ("WAN", None, _) => false,
             (_, _, Delegate::Client(client)) => client.servers().is_empty(),
             (_, _, Delegate::Server(server)) => {
-                let own = &self.config().node_name;
-                let other = |member: &Member| member.tag("role") == "consul" && member.name != *own;
+                let local_name = &self.config().node_name;
+                let is_other_server = |member: &Member| member.tag("role") == "consul" && member.name != *local_name;
                 server.leader_address().is_empty()
-                    && !self.lan().members().iter().any(|member| member.is_alive() && other(member))
+                    && !self.lan().members().iter().any(|member| member.is_alive() && is_other_server(member))
             }
         }
     }

@@ -39,10 +39,10 @@ impl Agent {
     /// Keeps the server list in sync with gossip membership.
     async fn follow_servers(self, client: Client) {
         let mut changes = self.lan().changes();
-        let mut known = HashMap::new();
+        let mut known_servers = HashMap::new();
         loop {
             changes.borrow_and_update();
-            if self.update_servers(&client, &mut known) {
+            if self.update_servers(&client, &mut known_servers) {
                 self.notify_server_up();
             }
             if changes.changed().await.is_err() {
@@ -52,14 +52,14 @@ impl Agent {
     }
 
     /// Updates the server list and returns whether any server was added.
-    fn update_servers(&self, client: &Client, known: &mut HashMap<String, Arc<Member>>) -> bool {
+    fn update_servers(&self, client: &Client, known_servers: &mut HashMap<String, Arc<Member>>) -> bool {
         let datacenter = self.config().datacenter.clone();
         let members = self.lan().members();
         let mut next = HashMap::new();
         let mut added = false;
         for member in members.iter().filter(|member| member.is_alive() && member.tag("role") == "consul") {
             next.insert(member.name.clone(), Arc::clone(member));
-            if known.get(&member.name).is_some_and(|before| before == member) {
+            if known_servers.get(&member.name).is_some_and(|before| before == member) {
                 continue;
             }
             match gossip::server_address(member, &datacenter) {
@@ -77,21 +77,21 @@ impl Agent {
                 None => {}
             }
         }
-        for name in known.keys().filter(|name| !next.contains_key(*name)) {
+        for name in known_servers.keys().filter(|name| !next.contains_key(*name)) {
             let list = client.servers().list();
             let Some(server) = list.iter().find(|server| server.name == *name) else { continue };
             tracing::info!(target: "agent.client", server = describe_server(server), "removing server");
             client.servers().remove(name);
             client.connections().evict(server.address);
         }
-        *known = next;
+        *known_servers = next;
         added
     }
 
     /// Waits until a client agent has no known servers, and returns the error for pending reads.
-    pub(crate) async fn without_servers(&self) -> Error {
+    pub(crate) async fn wait_until_no_servers(&self) -> Error {
         match self.delegate() {
-            Delegate::Client(client) => client.servers().lost().await,
+            Delegate::Client(client) => client.servers().wait_until_empty().await,
             Delegate::Server(_) => std::future::pending().await,
         }
         Error::new("No known Consul servers")

@@ -27,7 +27,7 @@ const INTERNAL_ERROR_EXIT_CODE: i32 = 255;
 /// The event payload, which locates the job in the KV store.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Call {
+struct JobLocation {
     prefix: String,
     session: String,
 }
@@ -46,11 +46,11 @@ struct Job {
 /// Runs the job that an event announces; returns when its exit code is written.
 pub async fn handle(agent: &Agent, event: &Event) {
     tracing::debug!(target: "agent", id = event.id, "received remote exec event");
-    let call: Call = match serde_json::from_slice(&event.payload.0) {
+    let location: JobLocation = match serde_json::from_slice(&event.payload.0) {
         Ok(call) => call,
         Err(error) => return tracing::error!(target: "agent", error = %error, "failed to decode remote exec payload"),
     };
-    let execution = Execution { agent, call };
+    let execution = Execution { agent, location };
     let job = match execution.job().await {
         Ok(Some(job)) => job,
         Ok(None) => return,
@@ -68,12 +68,12 @@ pub async fn handle(agent: &Agent, event: &Event) {
 /// A job with the agent that runs it.
 struct Execution<'a> {
     agent: &'a Agent,
-    call: Call,
+    location: JobLocation,
 }
 
 impl Execution<'_> {
     fn key(&self, rest: &str) -> String {
-        format!("{}/{}/{rest}", self.call.prefix.trim_end_matches('/'), self.call.session)
+        format!("{}/{}/{rest}", self.location.prefix.trim_end_matches('/'), self.location.session)
     }
 
     fn token(&self) -> String {
@@ -91,8 +91,8 @@ impl Execution<'_> {
                 ..QueryOptions::default()
             };
             let request = KeyRequest { key: self.key("job"), query, ..KeyRequest::default() };
-            let found = self.agent.call::<KvsGet>(request).await?.entries.unwrap_or_default();
-            if let Some(entry) = found.first() {
+            let entries = self.agent.call::<KvsGet>(request).await?.entries.unwrap_or_default();
+            if let Some(entry) = entries.first() {
                 return serde_json::from_slice(&entry.value.0).map(Some).map_err(|error| Error::new(error.to_string()));
             }
         }
@@ -104,7 +104,7 @@ impl Execution<'_> {
         let dir_ent = DirEntry {
             key: self.key(&format!("{}/{name}", self.agent.config().node_name)),
             value: Blob(value),
-            session: self.call.session.clone(),
+            session: self.location.session.clone(),
             ..DirEntry::default()
         };
         let request = KvRequest { op: KvOp::Lock, dir_ent, token: self.token(), ..KvRequest::default() };
@@ -182,12 +182,12 @@ struct Running {
 }
 
 fn start(job: &Job) -> Result<Running, String> {
-    let text = |error: std::io::Error| tribune_types::error::os_message(&error);
+    let os_message = |error: std::io::Error| tribune_types::error::os_message(&error);
     let (mut command, script) = match (job.script.is_empty(), job.command.is_empty(), job.args.split_first()) {
         (false, ..) => {
-            let directory = tempdir::TempDir::new().map_err(text)?;
+            let directory = tempdir::TempDir::new().map_err(os_message)?;
             let path = directory.path().join("script");
-            process::write_program(&path, &job.script.0).map_err(text)?;
+            process::write_program(&path, &job.script.0).map_err(os_message)?;
             (process::script_command(&path.to_string_lossy()), Some(directory))
         }
         (_, false, _) => (process::script_command(&job.command), None),
@@ -198,7 +198,7 @@ fn start(job: &Job) -> Result<Running, String> {
         }
         _ => return Err("need an executable to run".into()),
     };
-    let process = process::Running::start(command.stdin(Stdio::null()).kill_on_drop(true)).map_err(text)?;
+    let process = process::Running::start(command.stdin(Stdio::null()).kill_on_drop(true)).map_err(os_message)?;
     Ok(Running { process, _script: script })
 }
 
@@ -274,8 +274,8 @@ mod tests {
     #[tokio::test]
     async fn background_processes_are_not_waited_for() {
         let ended = outcome(r#"{"Command":"sleep 600 & echo $!; exit 5"}"#);
-        let (left, code) = tokio::time::timeout(Duration::from_secs(60), ended).await.expect("in time");
-        std::process::Command::new("kill").arg(left.trim()).status().expect("kill");
+        let (background_pid, code) = tokio::time::timeout(Duration::from_secs(60), ended).await.expect("in time");
+        std::process::Command::new("kill").arg(background_pid.trim()).status().expect("kill");
         assert_eq!(code, 5);
     }
 

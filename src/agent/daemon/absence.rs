@@ -25,18 +25,20 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// # Errors
 /// Returns an error if one of them has a leader and its Raft configuration omits this server.
 pub(super) async fn check_membership(config: &RuntimeConfig, tls: &Arc<Configurator>) -> Result<()> {
-    let (own, max_age) = (server_address(config)?, config.server_rejoin_age_max);
+    let (local_address, max_age) = (server_address(config)?, config.server_rejoin_age_max);
     let connections = Connections::new(ConnectionSettings {
         source: config.bind_addr.filter(|address| !address.is_unspecified()),
         security: crate::security::tls::security(tls),
         ..ConnectionSettings::default()
     });
-    let hosts = config.join.retry_join.iter().filter_map(|host| JoinAddress::parse(host, own.port()).ok());
+    let hosts = config.join.retry_join.iter().filter_map(|host| JoinAddress::parse(host, local_address.port()).ok());
     let resolved = join_all(hosts.map(|host| async move { host.resolve().await.unwrap_or_default() })).await;
-    let servers = resolved.into_iter().flatten().map(|address| SocketAddr::new(address.ip(), own.port()));
+    let servers = resolved.into_iter().flatten().map(|address| SocketAddr::new(address.ip(), local_address.port()));
     let clusters = join_all(servers.map(|server| running_cluster(&connections, &config.datacenter, server))).await;
     connections.close();
-    if let Some((leader, _)) = clusters.into_iter().flatten().find(|(_, peers)| !peers.contains(&own.to_string())) {
+    if let Some((leader, _)) =
+        clusters.into_iter().flatten().find(|(_, peers)| !peers.contains(&local_address.to_string()))
+    {
         return Err(Error::new(format!(
             "refusing to rejoin cluster because server has been offline for more than the configured \
              server_rejoin_age_max ({max_age}) and the cluster led by {leader} runs without it. If that cluster has \

@@ -13,8 +13,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 type Fingerprint = Option<(u64, u64, i64, i64)>;
 
 fn fingerprint(path: &Path) -> Fingerprint {
-    let found = std::fs::metadata(path).ok()?;
-    Some((found.ino(), found.size(), found.mtime(), found.mtime_nsec()))
+    let metadata = std::fs::metadata(path).ok()?;
+    Some((metadata.ino(), metadata.size(), metadata.mtime(), metadata.mtime_nsec()))
 }
 
 fn fingerprints(paths: &[PathBuf]) -> Vec<Fingerprint> {
@@ -45,7 +45,7 @@ impl Watcher {
     }
 
     /// Polls the files and returns whether they have changed and are now stable.
-    fn changed(&mut self) -> bool {
+    fn poll_changed(&mut self) -> bool {
         let now = fingerprints(&self.paths);
         let stable = now == self.last;
         self.last = now;
@@ -73,7 +73,7 @@ impl Agent {
         let mut watcher = Watcher::new(self.watched_paths());
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if !watcher.changed() {
+            if !watcher.poll_changed() {
                 continue;
             }
             tracing::debug!(target: "agent", "auto-reload config triggered");
@@ -96,13 +96,13 @@ mod tests {
         let (present, absent) = (directory.path().join("a.hcl"), directory.path().join("b.hcl"));
         std::fs::write(&present, "one").expect("a file");
         let mut watcher = Watcher::new(vec![present.clone(), absent.clone()]);
-        assert!(!watcher.changed(), "nothing happened");
+        assert!(!watcher.poll_changed(), "nothing happened");
         std::fs::write(&present, "other").expect("a file");
-        assert!(!watcher.changed(), "not stable yet");
-        assert!(watcher.changed());
+        assert!(!watcher.poll_changed(), "not stable yet");
+        assert!(watcher.poll_changed());
         watcher.loaded = watcher.last.clone();
-        assert!(!watcher.changed(), "loaded");
+        assert!(!watcher.poll_changed(), "loaded");
         std::fs::write(&absent, "").expect("a file");
-        assert!(!watcher.changed() && watcher.changed());
+        assert!(!watcher.poll_changed() && watcher.poll_changed());
     }
 }

@@ -58,8 +58,8 @@ impl DataDir {
     /// # Errors
     /// Returns an error if the directory is not writable or another agent has locked it.
     pub fn open(path: &Path) -> Result<DataDir> {
-        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
-        made.map_err(|error| io_error("create data_dir", path, &error))?;
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+        created.map_err(|error| io_error("create data_dir", path, &error))?;
         let lock_path = path.join(LOCK);
         let file = fs::OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(&lock_path);
         let file = file.map_err(|error| io_error("write to data_dir", &lock_path, &error))?;
@@ -130,10 +130,10 @@ impl DataDir {
     /// Recovers the node ID when its file is empty or missing, or generates one if nothing depends
     /// on the old ID.
     fn recover_node_id(&self, path: &Path, random: bool) -> Result<String> {
-        let shown = path.display();
+        let display_path = path.display();
         if let Some(id) = self.server_metadata().and_then(|metadata| valid_id(&metadata.node_id).ok()) {
             tracing::warn!(
-                target: "agent", path = %shown, id,
+                target: "agent", path = %display_path, id,
                 "the node ID file was lost, restoring the ID that owns the Raft log; if this data_dir was copied from \
                  another server, start with an empty one"
             );
@@ -141,12 +141,12 @@ impl DataDir {
         }
         if self.has_log() {
             return Err(Error::new(format!(
-                "{shown} is empty or missing, but the Raft log belongs to the ID it contained: write that ID to the file \
+                "{display_path} is empty or missing, but the Raft log belongs to the ID it contained: write that ID to the file \
                  ('operator raft list-peers' on another server shows it), or delete {} to let this server join as a new one",
                 self.path.display()
             )));
         }
-        tracing::warn!(target: "agent", path = %shown, "the node ID file is empty, generating a new ID");
+        tracing::warn!(target: "agent", path = %display_path, "the node ID file is empty, generating a new ID");
         Ok(new_node_id(random))
     }
 
@@ -163,10 +163,10 @@ impl DataDir {
         let raft = self.path.join("raft");
         let foreign = ["raft.db", "wal"].map(|name| raft.join(name)).into_iter().find(|path| path.exists());
         match foreign.filter(|_| !raft.join("log").exists()) {
-            Some(found) => Err(Error::new(format!(
+            Some(foreign_log) => Err(Error::new(format!(
                 "{} is the log of a Consul server, which cannot be read here; start with an empty data_dir and bring the state \
                  over with 'snapshot save' there and 'snapshot restore' here",
-                found.display()
+                foreign_log.display()
             ))),
             None => Ok(()),
         }
@@ -196,18 +196,18 @@ impl DataDir {
     /// Returns an error if the file cannot be read.
     pub fn was_offline_longer_than(&self, max_age: GoDuration, now: SystemTime) -> Result<bool> {
         let path = self.path.join(SERVER_METADATA);
-        let found = fs::read(&path).and_then(|text| Ok((text, fs::metadata(&path)?.modified()?)));
-        let (text, written) = match found {
-            Ok(found) => found,
+        let contents = fs::read(&path).and_then(|text| Ok((text, fs::metadata(&path)?.modified()?)));
+        let (text, modified_at) = match contents {
+            Ok(contents) => contents,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
             Err(error) => return Err(io_error("read", &path, &error)),
         };
         let last_seen = match serde_json::from_slice::<ServerMetadata>(&text) {
             Ok(metadata) => metadata.last_seen_unix,
             Err(error) => {
-                let shown = path.display();
-                tracing::warn!(target: "agent", path = %shown, error = %error, "server metadata is corrupt, using its modification time");
-                unix_secs(written)
+                let display_path = path.display();
+                tracing::warn!(target: "agent", path = %display_path, error = %error, "server metadata is corrupt, using its modification time");
+                unix_secs(modified_at)
             }
         };
         Ok(unix_secs(now).saturating_sub(last_seen) > max_age.0 / 1_000_000_000)
@@ -259,18 +259,18 @@ pub(crate) fn is_blank(bytes: &[u8]) -> bool {
 
 /// Recursively removes group and other permissions. Does not follow symlinks.
 fn restrict_to_owner(path: &Path) -> std::io::Result<()> {
-    let found = match fs::symlink_metadata(path) {
+    let metadata = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        found => found?,
+        result => result?,
     };
-    if !found.is_dir() && !found.is_file() {
+    if !metadata.is_dir() && !metadata.is_file() {
         return Ok(());
     }
-    let mode = found.permissions().mode();
+    let mode = metadata.permissions().mode();
     if mode & 0o077 != 0 {
         fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o700))?;
     }
-    if found.is_dir() {
+    if metadata.is_dir() {
         fs::read_dir(path)?.try_for_each(|entry| restrict_to_owner(&entry?.path()))?;
     }
     Ok(())

@@ -10,12 +10,12 @@ pub(crate) mod reload;
 mod server;
 mod signals;
 
-pub(super) use server::{authorizer, reconfiguration};
+pub(super) use server::{auto_config_authorizer, reconfiguration};
 use signals::{CaughtSignal, Signals};
 
 use crate::cluster::gossip;
 use crate::daemon::data_dir::{DataDir, new_node_id, valid_id};
-use crate::{Agent, Client, Delegate, Leaving, Parts, auto};
+use crate::{Agent, AgentParts, Client, Delegate, LeaveState, auto};
 use futures::future::BoxFuture;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -115,7 +115,7 @@ pub fn level(level: LogLevel) -> tracing::Level {
 fn start_log(config: &RuntimeConfig) -> std::result::Result<(), String> {
     let log = &config.log;
     let file = log.log_file.as_deref().map(|path| logging::Rotation {
-        path: logging::Rotation::path_of(path),
+        path: logging::Rotation::resolve_path(path),
         duration: log.log_rotate_duration.to_std(),
         bytes: log.log_rotate_bytes,
         max_files: log.log_rotate_max_files,
@@ -252,7 +252,7 @@ async fn start(
         }
         data_dir.record_last_seen(&node_id, SystemTime::now())?;
     }
-    let configured = auto::configure(&mut load, &mut config, &tls).await?;
+    let config_enrollment = auto::configure(&mut load, &mut config, &tls).await?;
     if !config.log.log_json {
         print!("{}", banner::render(&config, &node_id));
     }
@@ -268,7 +268,7 @@ async fn start(
     let (secrets, token_store) = crate::security::tokens::load(&config)?;
     let tokens = Tokens::new(secrets);
     let acl = config.acl_settings(Arc::clone(&tokens));
-    let encrypted = auto::encrypt(&config, &tokens, &tls).await?;
+    let encrypt_enrollment = auto::encrypt(&config, &tokens, &tls).await?;
     let security = crate::security::tls::security(&tls);
     let (lan, wan, delegate) = match config.server {
         true => {
@@ -278,10 +278,10 @@ async fn start(
         false => {
             let lan = gossip::start_lan(&config, &node_id).await;
             let lan = lan.map_err(|error| error.prefixed("Failed to start Consul client: "))?;
-            (lan, None, Delegate::Client(Client::of(&config, security)))
+            (lan, None, Delegate::Client(Client::from_config(&config, security)))
         }
     };
-    let parts = Parts { config: config.clone(), load, node_id, tokens, token_store, lan, wan, delegate, tls };
+    let parts = AgentParts { config: config.clone(), load, node_id, tokens, token_store, lan, wan, delegate, tls };
     let agent = Agent::new(parts);
     let mut process = Process {
         agent: agent.clone(),
@@ -292,7 +292,7 @@ async fn start(
     };
     match process.open(&config, frontends).await {
         Ok(()) => {
-            if let Some(enrolled) = configured.or(encrypted) {
+            if let Some(enrolled) = config_enrollment.or(encrypt_enrollment) {
                 crate::spawn(enrolled.run_renewal(agent));
             }
             Ok(process)
@@ -430,7 +430,7 @@ async fn serve(agent: &Agent, signals: &mut Signals) -> i32 {
     let mut leaving = agent.inner.leaving.subscribe();
     loop {
         tokio::select! {
-            _ = leaving.wait_for(|leaving| *leaving == Leaving::Left) => return 0,
+            _ = leaving.wait_for(|leaving| *leaving == LeaveState::Left) => return 0,
             caught = signals.next() => {
                 tracing::info!(target: "agent", signal = caught.name(), "Caught");
                 let config = agent.config();

@@ -105,10 +105,10 @@ pub async fn report_status(agent: Agent) {
         return;
     }
     let watchdog = watchdog();
-    let every = watchdog.map_or(STATUS_INTERVAL, |limit| (limit / 3).clamp(Duration::from_millis(1), STATUS_INTERVAL));
-    let mut ticks = tokio::time::interval(every);
+    let period = watchdog.map_or(STATUS_INTERVAL, |limit| (limit / 3).clamp(Duration::from_millis(1), STATUS_INTERVAL));
+    let mut ticks = tokio::time::interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut shown = String::new();
+    let mut last_status = String::new();
     loop {
         ticks.tick().await;
         let probed = agent.clone();
@@ -117,9 +117,9 @@ pub async fn report_status(agent: Agent) {
         if watchdog.is_some() {
             send("WATCHDOG=1");
         }
-        if line != shown && PHASE.load(Ordering::Relaxed) == RUNNING {
+        if line != last_status && PHASE.load(Ordering::Relaxed) == RUNNING {
             send(&status(&line));
-            shown = line;
+            last_status = line;
         }
     }
 }
@@ -128,7 +128,7 @@ impl Agent {
     /// Returns whether Raft responds, waiting as long as that takes. Always true on a client agent.
     async fn is_responsive(&self) -> bool {
         match self.delegate() {
-            Delegate::Server(server) => server.raft().responds().await,
+            Delegate::Server(server) => server.raft().is_responsive().await,
             Delegate::Client(_) => true,
         }
     }

@@ -1,7 +1,7 @@
 //! Preflight validation of the configuration and the files it names. Startup runs the same
 //! validations and stops at the first error, while the `validate` command reports them all.
 
-use crate::daemon::authorizer;
+use crate::daemon::auto_config_authorizer;
 use crate::daemon::data_dir::valid_id;
 use crate::security::tls;
 use crate::services::registration;
@@ -42,52 +42,56 @@ pub(crate) fn check_enum_values(config: &RuntimeConfig) -> Result<()> {
 pub fn errors(config: &RuntimeConfig) -> Vec<ConfigProblem> {
     let last = |path: &'static str| path.rsplit('.').next().unwrap_or(path);
     let invalid = config.invalid_values.iter();
-    let mut found: Vec<_> =
+    let mut problems: Vec<_> =
         invalid.map(|value| ConfigProblem::new(&value.message, last(value.path), &value.value)).collect();
-    let mut note = |outcome: Result<()>, key: &'static str, value: &str| {
-        found.extend(outcome.err().map(|error| ConfigProblem::new(error, key, value)));
+    let mut record = |outcome: Result<()>, key: &'static str, value: &str| {
+        problems.extend(outcome.err().map(|error| ConfigProblem::new(error, key, value)));
     };
     match Configurator::new(tls::settings(config)) {
-        Ok(tls) => note(auto::check(config, &tls), "auto_config", ""),
+        Ok(tls) => record(auto::check(config, &tls), "auto_config", ""),
         Err(error) => {
-            let (key, value) = file_in(config, &error);
-            note(Err(error.into()), key, value);
+            let (key, value) = tls_file_of_error(config, &error);
+            record(Err(error.into()), key, value);
         }
     }
     if !config.node_id.is_empty() {
         let id = valid_id(&config.node_id).map(drop);
-        note(id.map_err(|error| error.prefixed("node_id is invalid: ")), "node_id", &config.node_id);
+        record(id.map_err(|error| error.prefixed("node_id is invalid: ")), "node_id", &config.node_id);
     }
     if config.server {
-        note(authorizer(config).map(drop), "authorization", "");
+        record(auto_config_authorizer(config).map(drop), "authorization", "");
     }
     for watch in &config.watches {
         let kind = watch.get("type").and_then(serde_json::Value::as_str).unwrap_or_default();
-        let alone = RuntimeConfig { watches: vec![watch.clone()], ..config.clone() };
-        note(watches::check(&alone), "type", kind);
+        let single_watch = RuntimeConfig { watches: vec![watch.clone()], ..config.clone() };
+        record(watches::check(&single_watch), "type", kind);
     }
     for definition in &config.services {
         let name = &definition.service.service;
         let prefix = format!("Failed to register service {name:?}: ");
-        let completed = registration::complete(&mut definition.service.clone());
-        note(completed.map_err(|error| error.prefixed(&prefix)), "name", name);
+        let completed = registration::fill_defaults(&mut definition.service.clone());
+        record(completed.map_err(|error| error.prefixed(&prefix)), "name", name);
         for check in &definition.checks {
-            note(may_run(config, check).map_err(|error| error.prefixed(&prefix)), "args", longest_arg(check));
+            record(
+                check_script_permission(config, check).map_err(|error| error.prefixed(&prefix)),
+                "args",
+                longest_arg(check),
+            );
         }
     }
     for definition in &config.checks {
         let prefix = format!("Failed to register check '{}': ", definition.id);
-        let allowed = may_run(config, &definition.check);
-        note(allowed.map_err(|error| error.prefixed(&prefix)), "args", longest_arg(&definition.check));
+        let allowed = check_script_permission(config, &definition.check);
+        record(allowed.map_err(|error| error.prefixed(&prefix)), "args", longest_arg(&definition.check));
     }
-    found
+    problems
 }
 
 /// Returns warnings for script checks whose program does not exist on this machine.
 pub fn warnings(config: &RuntimeConfig) -> Vec<ConfigProblem> {
-    let of_services = config.services.iter().flat_map(|definition| &definition.checks);
-    let checks = of_services.chain(config.checks.iter().map(|definition| &definition.check));
-    let scripts = checks.filter(|check| CheckKind::of(check) == Some(CheckKind::Script));
+    let service_checks = config.services.iter().flat_map(|definition| &definition.checks);
+    let checks = service_checks.chain(config.checks.iter().map(|definition| &definition.check));
+    let scripts = checks.filter(|check| CheckKind::from_definition(check) == Some(CheckKind::Script));
     let programs = scripts.filter_map(|check| check.script_args.as_ref()?.first());
     let missing = programs.filter(|program| program.contains('/') && !Path::new(program).exists());
     missing
@@ -96,8 +100,8 @@ pub fn warnings(config: &RuntimeConfig) -> Vec<ConfigProblem> {
 }
 
 /// Fails if the check is a script or Docker check and those are disabled.
-fn may_run(config: &RuntimeConfig, check: &CheckType) -> Result<()> {
-    match CheckKind::of(check) {
+fn check_script_permission(config: &RuntimeConfig, check: &CheckType) -> Result<()> {
+    match CheckKind::from_definition(check) {
         Some(CheckKind::Script | CheckKind::Docker) => checks::script_permission(
             CheckSource::Config,
             config.enable_script_checks,
@@ -113,7 +117,7 @@ fn longest_arg(check: &CheckType) -> &str {
 }
 
 /// Returns the key and path of the TLS file or directory that caused an error.
-fn file_in<'a>(config: &'a RuntimeConfig, error: &ConfigError) -> (&'static str, &'a str) {
+fn tls_file_of_error<'a>(config: &'a RuntimeConfig, error: &ConfigError) -> (&'static str, &'a str) {
     let blocks = [&config.tls.internal_rpc, &config.tls.https, &config.tls.grpc];
     let files = blocks.into_iter().flat_map(|block| {
         [

@@ -26,15 +26,15 @@ pub async fn start(
     tls: &Arc<Configurator>,
     security: Arc<dyn Security>,
 ) -> Result<(Pool, Option<Pool>, Delegate)> {
-    let auto_config = authorizer(config)?;
+    let auto_config = auto_config_authorizer(config)?;
     let port = bind_rpc_port(config).await?.with_security(security.clone());
     let lan = gossip::start_lan(config, node_id).await?;
     let gateways = gateways(config, tls);
     let wan = gossip::start_wan(config, node_id, gateways.clone()).await?;
-    let pools = Gossip::pools(&config.datacenter, lan.clone(), wan.clone());
+    let pools = Gossip::from_pools(&config.datacenter, lan.clone(), wan.clone());
     let settings = ServerConfig {
         acl,
-        connect: config.connect_enabled.then(|| CaSettings::of(&config.connect)),
+        connect: config.connect_enabled.then(|| CaSettings::from_connect_block(&config.connect)),
         peering: config.peering_enabled,
         grpc_tls: !config.grpc_tls_addrs.is_empty(),
         allow_without_intention: Some(&config.default_intention_policy)
@@ -69,7 +69,7 @@ fn gateways(config: &RuntimeConfig, tls: &Arc<Configurator>) -> Option<Arc<Gatew
 
 /// Builds the authorizer for `auto_config` requests, or `None` if `auto_config.authorization` is
 /// disabled.
-pub fn authorizer(config: &RuntimeConfig) -> Result<Option<Arc<AutoConfig>>> {
+pub fn auto_config_authorizer(config: &RuntimeConfig) -> Result<Option<Arc<AutoConfig>>> {
     if !config.auto_config.authorization.enabled {
         return Ok(None);
     }
@@ -80,7 +80,7 @@ pub fn authorizer(config: &RuntimeConfig) -> Result<Option<Arc<AutoConfig>>> {
             "auto_config.authorization.static has no claim_assertions: any client with a valid JWT can claim any node name"
         );
     }
-    let tokens = JwtConfig {
+    let jwt_config = JwtConfig {
         validation_pub_keys: rules.jwt_validation_pub_keys,
         jwks_url: rules.jwks_url,
         jwks_ca_cert: rules.jwks_ca_cert,
@@ -97,7 +97,8 @@ pub fn authorizer(config: &RuntimeConfig) -> Result<Option<Arc<AutoConfig>>> {
             clock_skew: rules.clock_skew_leeway,
         },
     };
-    AutoConfig::new(tokens, rules.claim_assertions, auto::common(config)).map(|made| Some(Arc::new(made)))
+    AutoConfig::new(jwt_config, rules.claim_assertions, auto::common_client_config(config))
+        .map(|auto_config| Some(Arc::new(auto_config)))
 }
 
 /// Binds the RPC port.
@@ -175,13 +176,13 @@ fn has_join_addresses(config: &RuntimeConfig) -> bool {
     if config.dev_mode {
         return false;
     }
-    let is_own = |address: &String| config.advertise_addr.is_some_and(|own| address.parse() == Ok(own));
-    let remembers_others = |dir: &PathBuf| {
+    let is_local = |address: &String| config.advertise_addr.is_some_and(|local| address.parse() == Ok(local));
+    let snapshot_has_peers = |dir: &PathBuf| {
         let snapshot = std::fs::read_to_string(dir.join("serf/local.snapshot")).unwrap_or_default();
         let mut members = snapshot.lines().filter_map(|line| line.strip_prefix("alive: ")?.rsplit_once(' '));
         members.any(|(name, _)| name != config.node_name)
     };
-    !config.join.retry_join.iter().all(is_own) || config.data_dir.as_ref().is_some_and(remembers_others)
+    !config.join.retry_join.iter().all(is_local) || config.data_dir.as_ref().is_some_and(snapshot_has_peers)
 }
 
 /// Returns the server's request rate limits.

@@ -36,17 +36,17 @@ fn to_string_array<T: Display>(items: &[T]) -> Value {
 }
 
 /// Renders the TLS settings of one protocol.
-fn tls(port: &TlsProtocol) -> Value {
+fn tls(protocol: &TlsProtocol) -> Value {
     json!({
-        "CAFile": port.ca_file,
-        "CAPath": port.ca_path,
-        "CertFile": port.cert_file,
-        "CipherSuites": port.tls_cipher_suites,
+        "CAFile": protocol.ca_file,
+        "CAPath": protocol.ca_path,
+        "CertFile": protocol.cert_file,
+        "CipherSuites": protocol.tls_cipher_suites,
         "KeyFile": HIDDEN,
-        "UseAutoCert": port.use_auto_cert,
-        "VerifyIncoming": port.verify_incoming,
-        "VerifyOutgoing": port.verify_outgoing,
-        "VerifyServerHostname": port.verify_server_hostname,
+        "UseAutoCert": protocol.use_auto_cert,
+        "VerifyIncoming": protocol.verify_incoming,
+        "VerifyOutgoing": protocol.verify_outgoing,
+        "VerifyServerHostname": protocol.verify_server_hostname,
     })
 }
 

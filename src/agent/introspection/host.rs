@@ -165,7 +165,7 @@ fn disk() -> std::io::Result<Value> {
     let (total, available) = (stat.blocks() as u64 * block, stat.blocks_available() as u64 * block);
     let used = (stat.blocks() - stat.blocks_free()) as u64 * block;
     let (inodes, inodes_free) = (stat.files() as u64, stat.files_free() as u64);
-    let share = |part: u64, whole: u64| if whole == 0 { 0.0 } else { part as f64 / whole as f64 * 100.0 };
+    let percent = |part: u64, whole: u64| if whole == 0 { 0.0 } else { part as f64 / whole as f64 * 100.0 };
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     let root = mounts
         .lines()
@@ -177,11 +177,11 @@ fn disk() -> std::io::Result<Value> {
         "total": total,
         "free": available,
         "used": used,
-        "usedPercent": share(used, used + available),
+        "usedPercent": percent(used, used + available),
         "inodesTotal": inodes,
         "inodesUsed": inodes - inodes_free,
         "inodesFree": inodes_free,
-        "inodesUsedPercent": share(inodes - inodes_free, inodes),
+        "inodesUsedPercent": percent(inodes - inodes_free, inodes),
     }))
 }
 

@@ -75,7 +75,7 @@ impl Agent {
     pub fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         let (services, checks) = self.local().counts();
         let (ttls, monitors) = {
-            let running = self.inner.running.lock();
+            let running = self.inner.running_checks.lock();
             let ttls = running.values().filter(|running| running.handle.kind() == CheckKind::Ttl).count();
             let scripts = running.values().filter(|running| running.handle.kind() == CheckKind::Script).count();
             (ttls, scripts)

@@ -57,16 +57,16 @@ pub struct SyncTokens {
 
 impl SyncTokens {
     /// Returns the agent token, falling back to the default token.
-    pub fn of_agent(&self) -> &str {
+    pub fn agent_token(&self) -> &str {
         if self.agent.is_empty() { &self.default } else { &self.agent }
     }
 
     /// Returns the token that registers a service or check.
-    fn of_item<'a>(&'a self, own: &'a str, from_file: bool) -> &'a str {
-        match own {
+    fn registration_token<'a>(&'a self, item_token: &'a str, from_file: bool) -> &'a str {
+        match item_token {
             "" if from_file && !self.config_file.is_empty() => &self.config_file,
             "" => &self.default,
-            own => own,
+            item_token => item_token,
         }
     }
 }
@@ -107,7 +107,7 @@ struct CheckState {
     /// True until the first result, which is synced immediately even if the status is unchanged.
     awaiting_result: bool,
     /// When an output-only change is due to be pushed.
-    deferred: Option<Instant>,
+    deferred_until: Option<Instant>,
     critical_since: Option<Instant>,
 }
 
@@ -268,7 +268,7 @@ impl LocalState {
         let mut tables = self.tables.write();
         tables.put_service(service, token, from_file);
         drop(tables);
-        self.changed();
+        self.notify_changed();
     }
 
     /// Adds or replaces a check.
@@ -287,7 +287,7 @@ impl LocalState {
         let mut tables = self.tables.write();
         tables.put_check(check, token, from_file)?;
         drop(tables);
-        self.changed();
+        self.notify_changed();
         Ok(())
     }
 
@@ -302,10 +302,10 @@ impl LocalState {
             None => return Err(unknown_service(id)),
         }
         for state in tables.checks.values_mut().filter(|state| state.check.service_id == id) {
-            (state.deleted, state.in_sync, state.deferred) = (true, false, None);
+            (state.deleted, state.in_sync, state.deferred_until) = (true, false, None);
         }
         drop(tables);
-        self.changed();
+        self.notify_changed();
         Ok(())
     }
 
@@ -316,11 +316,11 @@ impl LocalState {
     pub fn remove_check(&self, id: &str) -> Result<()> {
         let mut tables = self.tables.write();
         match tables.checks.get_mut(id).filter(|state| !state.deleted) {
-            Some(state) => (state.deleted, state.in_sync, state.deferred) = (true, false, None),
+            Some(state) => (state.deleted, state.in_sync, state.deferred_until) = (true, false, None),
             None => return Err(unknown_check(id)),
         }
         drop(tables);
-        self.changed();
+        self.notify_changed();
         Ok(())
     }
 
@@ -348,13 +348,13 @@ impl LocalState {
             state.critical_since = Some(now);
         }
         if status_changed || first || interval.is_zero() {
-            (state.in_sync, state.deferred) = (false, None);
-        } else if state.deferred.is_none() && state.in_sync {
+            (state.in_sync, state.deferred_until) = (false, None);
+        } else if state.deferred_until.is_none() && state.in_sync {
             let random = interval.mul_f64(rand::rng().random::<f64>());
-            state.deferred = Some(now + interval / 2 + random);
+            state.deferred_until = Some(now + interval / 2 + random);
         }
         drop(tables);
-        self.changed();
+        self.notify_changed();
     }
 
     /// Marks deferred output changes that are due as out of sync, and returns when the next is due.
@@ -362,9 +362,9 @@ impl LocalState {
         let mut tables = self.tables.write();
         let mut next = None;
         for state in tables.checks.values_mut() {
-            match state.deferred {
+            match state.deferred_until {
                 Some(due) if due <= now => {
-                    (state.deferred, state.in_sync) = (None, false);
+                    (state.deferred_until, state.in_sync) = (None, false);
                     self.sync_requested.store(true, SeqCst);
                 }
                 Some(due) => next = Some(next.map_or(due, |earliest: Instant| earliest.min(due))),
@@ -417,7 +417,7 @@ impl LocalState {
         self.wake.notify_one();
     }
 
-    fn changed(&self) {
+    fn notify_changed(&self) {
         self.changes.send_modify(|count| *count += 1);
         self.request_sync();
     }
@@ -485,7 +485,7 @@ impl Tables {
             in_sync,
             deleted: false,
             awaiting_result: old.is_none_or(|old| old.awaiting_result) || check.output.is_empty(),
-            deferred: old.filter(|_| in_sync).and_then(|old| old.deferred),
+            deferred_until: old.filter(|_| in_sync).and_then(|old| old.deferred_until),
             critical_since: critical.then_some(since),
             check: Arc::new(check),
         };

@@ -92,7 +92,7 @@ impl LocalState {
                 datacenter: settings.node.datacenter.clone(),
                 node: settings.node.name.clone(),
                 query: QueryOptions {
-                    token: settings.tokens.of_agent().to_owned(),
+                    token: settings.tokens.agent_token().to_owned(),
                     allow_stale: true,
                     max_stale_duration: MAX_STALE,
                     ..QueryOptions::default()
@@ -138,7 +138,7 @@ impl LocalState {
                 state.in_sync = false;
                 continue;
             }
-            if let Some(service) = adopt(&state.service, row) {
+            if let Some(service) = adopt_catalog_fields(&state.service, row) {
                 state.service = Arc::new(service);
                 adopted = true;
             }
@@ -165,7 +165,9 @@ impl LocalState {
         tables.checks.retain(|id, state| !state.deleted || remote.contains_key(id.as_str()));
         for (id, state) in &mut tables.checks {
             state.in_sync = match remote.get(id.as_str()) {
-                Some(row) if !state.deleted && state.deferred.is_some() => same_check_but_output(&state.check, row),
+                Some(row) if !state.deleted && state.deferred_until.is_some() => {
+                    same_check_but_output(&state.check, row)
+                }
                 Some(row) if !state.deleted => same_check(&state.check, row),
                 _ => false,
             };
@@ -182,7 +184,7 @@ impl LocalState {
                 in_sync: false,
                 deleted: true,
                 awaiting_result: false,
-                deferred: None,
+                deferred_until: None,
                 critical_since: None,
             });
         }
@@ -206,7 +208,7 @@ impl LocalState {
         }
         let not_stopped = |_: &String| !self.sync_stopped.load(SeqCst);
         for id in self
-            .dirty(|tables| tables.services.iter().map(|(id, s)| (id, s.in_sync)).collect(), "Service")
+            .dirty_ids(|tables| tables.services.iter().map(|(id, s)| (id, s.in_sync)).collect(), "Service")
             .into_iter()
             .take_while(not_stopped)
         {
@@ -219,7 +221,7 @@ impl LocalState {
             errors.extend(pushed.err());
         }
         for id in self
-            .dirty(|tables| tables.checks.iter().map(|(id, s)| (id, s.in_sync)).collect(), "Check")
+            .dirty_ids(|tables| tables.checks.iter().map(|(id, s)| (id, s.in_sync)).collect(), "Check")
             .into_iter()
             .take_while(not_stopped)
         {
@@ -235,11 +237,11 @@ impl LocalState {
     }
 
     /// Returns the IDs that are out of sync and logs the others at DEBUG.
-    fn dirty(&self, rows: impl Fn(&super::Tables) -> Vec<(&String, bool)>, what: &str) -> Vec<String> {
+    fn dirty_ids(&self, rows: impl Fn(&super::Tables) -> Vec<(&String, bool)>, kind: &str) -> Vec<String> {
         let tables = self.tables.read();
         let mut dirty = Vec::new();
         for (id, in_sync) in rows(&tables) {
-            match (in_sync, what) {
+            match (in_sync, kind) {
                 (false, _) => dirty.push(id.clone()),
                 (true, "Service") => tracing::debug!(target: "agent", service = %id, "Service in sync"),
                 (true, _) => tracing::debug!(target: "agent", check = %id, "Check in sync"),
@@ -260,7 +262,7 @@ impl LocalState {
             tagged_addresses: node.tagged_addresses.clone(),
             node_meta: node.meta.clone(),
             locality: node.locality.clone(),
-            token: settings.tokens.of_agent().to_owned(),
+            token: settings.tokens.agent_token().to_owned(),
             ..RegisterRequest::default()
         }
     }
@@ -292,11 +294,11 @@ impl LocalState {
             let tables = self.tables.read();
             let Some(state) = tables.services.get(id) else { return Ok(()) };
             let tokens = self.settings.read().tokens.clone();
-            let token = tokens.of_item(&state.token, state.from_file);
+            let token = tokens.registration_token(&state.token, state.from_file);
             checks = tables
                 .live_checks()
                 .filter(|(_, check)| check.check.service_id == id && !check.in_sync)
-                .filter(|(_, check)| tokens.of_item(&check.token, check.from_file) == token)
+                .filter(|(_, check)| tokens.registration_token(&check.token, check.from_file) == token)
                 .map(|(_, check)| check.check.clone())
                 .scan(0, |bytes, check| {
                     *bytes += msgpack::to_vec(&*check).map_or(0, |encoded| encoded.len());
@@ -340,9 +342,15 @@ impl LocalState {
     }
 
     /// Marks what was pushed as in sync, unless it has changed meanwhile.
-    fn mark_service_synced(&self, id: &str, service: &Arc<NodeService>, checks: &[Arc<HealthCheck>], node_too: bool) {
+    fn mark_service_synced(
+        &self,
+        id: &str,
+        service: &Arc<NodeService>,
+        checks: &[Arc<HealthCheck>],
+        node_synced: bool,
+    ) {
         let mut tables = self.tables.write();
-        tables.node_in_sync |= node_too;
+        tables.node_in_sync |= node_synced;
         if let Some(state) = tables.services.get_mut(id).filter(|state| Arc::ptr_eq(&state.service, service)) {
             state.in_sync = !state.deleted;
         }
@@ -354,7 +362,7 @@ impl LocalState {
         let check = {
             let tables = self.tables.read();
             let Some(state) = tables.checks.get(id) else { return Ok(()) };
-            request.token = self.settings.read().tokens.of_item(&state.token, state.from_file).to_owned();
+            request.token = self.settings.read().tokens.registration_token(&state.token, state.from_file).to_owned();
             request.skip_node_update = tables.node_in_sync;
             let service = tables.services.get(&state.check.service_id).filter(|service| !service.deleted);
             request.service = service.map(|service| service.service.clone());
@@ -432,27 +440,32 @@ impl LocalState {
         DeregisterRequest {
             datacenter: settings.node.datacenter.clone(),
             node: settings.node.name.clone(),
-            token: settings.tokens.of_agent().to_owned(),
+            token: settings.tokens.agent_token().to_owned(),
             ..DeregisterRequest::default()
         }
     }
 
     /// Deregisters an item with its registration token, falling back to the agent token if that is
     /// denied.
-    async fn deregister(&self, catalog: &dyn Catalog, request: DeregisterRequest, own: Option<String>) -> Result<()> {
-        if let Some(token) = own.filter(|token| !token.is_empty() && *token != request.token) {
+    async fn deregister(
+        &self,
+        catalog: &dyn Catalog,
+        request: DeregisterRequest,
+        item_token: Option<String>,
+    ) -> Result<()> {
+        if let Some(token) = item_token.filter(|token| !token.is_empty() && *token != request.token) {
             match catalog.deregister(DeregisterRequest { token, ..request.clone() }).await {
                 Err(error) if matches!(classify_error(&error), SyncFailure::Blocked) => {}
-                settled => return settled,
+                result => return result,
             }
         }
         catalog.deregister(request).await
     }
 
     async fn delete_service(&self, catalog: &dyn Catalog, id: &str) -> Result<()> {
-        let own = self.tables.read().services.get(id).map(|state| state.token.clone());
+        let item_token = self.tables.read().services.get(id).map(|state| state.token.clone());
         let request = DeregisterRequest { service_id: id.to_owned(), ..self.deregister_request() };
-        let result = self.deregister(catalog, request, own).await;
+        let result = self.deregister(catalog, request, item_token).await;
         match result.as_ref().err().map(classify_error) {
             None | Some(SyncFailure::Unknown) => {
                 let mut tables = self.tables.write();
@@ -481,9 +494,9 @@ impl LocalState {
     }
 
     async fn delete_check(&self, catalog: &dyn Catalog, id: &str) -> Result<()> {
-        let own = self.tables.read().checks.get(id).map(|state| state.token.clone());
+        let item_token = self.tables.read().checks.get(id).map(|state| state.token.clone());
         let request = DeregisterRequest { check_id: id.to_owned(), ..self.deregister_request() };
-        let result = self.deregister(catalog, request, own).await;
+        let result = self.deregister(catalog, request, item_token).await;
         match result.as_ref().err().map(classify_error) {
             None | Some(SyncFailure::Unknown) => {
                 let mut tables = self.tables.write();
@@ -524,7 +537,7 @@ fn mark_check_synced(tables: &mut super::Tables, pushed: &Arc<HealthCheck>) {
 
 /// Copies the fields that the catalog owns into a local service: tags under `enable_tag_override`,
 /// and server-assigned addresses. Returns `None` if nothing changes.
-fn adopt(local: &NodeService, remote: &NodeService) -> Option<NodeService> {
+fn adopt_catalog_fields(local: &NodeService, remote: &NodeService) -> Option<NodeService> {
     let mut service = local.clone();
     if local.enable_tag_override {
         service.tags.clone_from(&remote.tags);
@@ -532,8 +545,9 @@ fn adopt(local: &NodeService, remote: &NodeService) -> Option<NodeService> {
     if let Some(tagged) = &mut service.tagged_addresses {
         tagged.retain(|name, _| !name.starts_with(VIRTUAL_IP_PREFIX));
     }
-    let given = remote.tagged_addresses.iter().flatten().filter(|(name, _)| name.starts_with(SERVER_ADDRESS_PREFIX));
-    for (name, address) in given {
+    let server_assigned =
+        remote.tagged_addresses.iter().flatten().filter(|(name, _)| name.starts_with(SERVER_ADDRESS_PREFIX));
+    for (name, address) in server_assigned {
         service.tagged_addresses.get_or_insert_default().insert(name.clone(), address.clone());
     }
     (!same_service(local, &service)).then_some(service)

@@ -103,7 +103,7 @@ impl FakeCatalog {
         self.rows.lock().error = Some(Error::from_message(text));
     }
 
-    async fn until(&self, predicate: impl Fn(&Rows) -> bool) {
+    async fn wait_until(&self, predicate: impl Fn(&Rows) -> bool) {
         while !predicate(&self.rows.lock()) {
             self.changed.notified().await;
         }
@@ -234,12 +234,12 @@ async fn addresses_given_by_servers_are_adopted() {
     local.add_service(web(&[]), "", false);
     sync(&local, &catalog).await.expect("accepted");
     let virtual_ip = ServiceAddress { address: "240.0.0.1".into(), port: 80 };
-    let given = BTreeMap::from([("consul-virtual".to_owned(), virtual_ip.clone())]);
+    let server_assigned = BTreeMap::from([("consul-virtual".to_owned(), virtual_ip.clone())]);
     catalog
         .rows
         .lock()
         .services
-        .insert("w1".into(), Arc::new(NodeService { tagged_addresses: Some(given), ..web(&[]) }));
+        .insert("w1".into(), Arc::new(NodeService { tagged_addresses: Some(server_assigned), ..web(&[]) }));
     catalog.take_calls();
     sync(&local, &catalog).await.expect("accepted");
     assert_eq!(catalog.take_calls(), [""; 0]);
@@ -355,14 +355,14 @@ async fn changes_are_pushed_as_they_come() {
     let (local, catalog) = (Arc::new(local()), Arc::new(FakeCatalog::default()));
     let (_server_up, sync) = syncer(&local, &catalog);
     let task = tokio::spawn(sync.run());
-    catalog.until(|rows| rows.node.is_some()).await;
+    catalog.wait_until(|rows| rows.node.is_some()).await;
     local.add_service(web(&[]), "", false);
-    catalog.until(|rows| rows.services.contains_key("w1")).await;
+    catalog.wait_until(|rows| rows.services.contains_key("w1")).await;
     let guard = local.pause();
     local.remove_service("w1").expect("exists");
     assert!(local.is_paused());
     drop(guard);
-    catalog.until(|rows| rows.services.is_empty()).await;
+    catalog.wait_until(|rows| rows.services.is_empty()).await;
     task.abort();
 }
 
@@ -384,10 +384,10 @@ async fn a_new_leader_makes_a_failed_sync_start_over() {
     catalog.fail_with("No cluster leader");
     let (server_up, sync) = syncer(&local, &catalog);
     let task = tokio::spawn(sync.run());
-    catalog.until(|rows| rows.comparisons == 1).await;
+    catalog.wait_until(|rows| rows.comparisons == 1).await;
     catalog.rows.lock().error = None;
     local.add_service(web(&[]), "", false);
     server_up.send_modify(|count| *count += 1);
-    catalog.until(|rows| rows.services.contains_key("w1")).await;
+    catalog.wait_until(|rows| rows.services.contains_key("w1")).await;
     task.abort();
 }

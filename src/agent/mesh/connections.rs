@@ -15,14 +15,14 @@ impl Agent {
     /// # Errors
     /// Returns an error if the servers are unreachable or the token cannot read the intentions.
     pub async fn may_connect(&self, domain: &str, source: &str, target: &str, token: String) -> Result<(bool, String)> {
-        let peer = self.peer_of(domain, &token).await?;
+        let peer = self.peer_by_trust_domain(domain, &token).await?;
         let request = IntentionQueryRequest {
             matching: Some(IntentionQueryMatch::new("destination", [target.to_owned()])),
             query: QueryOptions { token, ..QueryOptions::default() },
             ..IntentionQueryRequest::default()
         };
-        let found = self.call::<IntentionMatch>(request).await?;
-        if let Some(rule) = found.matches.iter().flatten().find(|rule| rule.is_from_peer(&peer, source)) {
+        let reply = self.call::<IntentionMatch>(request).await?;
+        if let Some(rule) = reply.matches.iter().flatten().find(|rule| rule.is_from_peer(&peer, source)) {
             let (layer, allowed) = match rule.permissions.is_empty() {
                 true => ("L4", rule.action == "allow"),
                 false => ("L7", false),
@@ -35,12 +35,12 @@ impl Agent {
 
     /// Returns the name of the peer with this trust domain, or an empty string for the local or an
     /// unknown domain.
-    async fn peer_of(&self, domain: &str, token: &str) -> Result<String> {
+    async fn peer_by_trust_domain(&self, domain: &str, token: &str) -> Result<String> {
         let query = QueryOptions { token: token.to_owned(), ..QueryOptions::default() };
-        let found = self.mesh_peers(query).await?;
-        let mut peers = found.iter().flat_map(|found| &found.body.peers);
-        let known = peers.find(|peer| peer.trust_domain.eq_ignore_ascii_case(domain));
-        Ok(known.map(|peer| peer.name.clone()).unwrap_or_default())
+        let response = self.mesh_peers(query).await?;
+        let mut peers = response.iter().flat_map(|response| &response.body.peers);
+        let matching = peers.find(|peer| peer.trust_domain.eq_ignore_ascii_case(domain));
+        Ok(matching.map(|peer| peer.name.clone()).unwrap_or_default())
     }
 
     /// Returns the peer data that proxies need, or `None` from Consul servers, which do not have
@@ -48,7 +48,7 @@ impl Agent {
     pub(crate) async fn mesh_peers(&self, query: QueryOptions) -> Result<Option<Shared<IndexedMeshPeers>>> {
         match self.cached::<InternalMeshPeers>(DcRequest { query, ..DcRequest::default() }).await {
             Err(error) if error.is(ErrorKind::UnknownMethod) => Ok(None),
-            found => Ok(Some(found?.0.shared())),
+            result => Ok(Some(result?.0.shared())),
         }
     }
 

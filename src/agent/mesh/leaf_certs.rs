@@ -62,15 +62,15 @@ struct RenewalState {
 }
 
 impl RenewalState {
-    fn of(cert: &IssuedCert, now: i64) -> Result<RenewalState> {
+    fn for_cert(cert: &IssuedCert, now: i64) -> Result<RenewalState> {
         let unusable = || Error::new("unusable certificate from the servers");
         let chain = pem::certificates(cert.cert_pem.as_bytes()).map_err(|_| unusable())?;
         let leaf = ParsedCert::from_der(chain.first().ok_or_else(unusable)?)?;
         let left = (leaf.not_after - now).max(0);
-        let part = rand::rng().random_range(RENEWAL_WINDOW_PERCENT.0..RENEWAL_WINDOW_PERCENT.1);
+        let percent = rand::rng().random_range(RENEWAL_WINDOW_PERCENT.0..RENEWAL_WINDOW_PERCENT.1);
         Ok(RenewalState {
             signer: leaf.issuer_key_id_hex(),
-            due: now + (left * part / 100).max(MIN_RENEWAL_DELAY_SECS),
+            due: now + (left * percent / 100).max(MIN_RENEWAL_DELAY_SECS),
         })
     }
 }
@@ -85,9 +85,9 @@ struct LeafIssuer {
 impl LeafIssuer {
     /// Issues the next certificate when renewal is due, or immediately if there is none or the last
     /// attempt failed.
-    async fn next(&self, seen: Index) -> Result<ReadResponse<Body>> {
+    async fn next(&self, last_index: Index) -> Result<ReadResponse<Body>> {
         let agent = crate::cache::upgrade(&self.agent)?;
-        let renewal = self.renewal.lock().clone().filter(|_| seen > 0);
+        let renewal = self.renewal.lock().clone().filter(|_| last_index > 0);
         if let Some(renewal) = renewal {
             tokio::select! {
                 () = sleep_until_unix(renewal.due) => {}
@@ -95,7 +95,7 @@ impl LeafIssuer {
             }
         }
         let cert = agent.sign_leaf(&self.leaf_request).await?;
-        *self.renewal.lock() = Some(RenewalState::of(&cert, Timestamp::now().unix())?);
+        *self.renewal.lock() = Some(RenewalState::for_cert(&cert, Timestamp::now().unix())?);
         let meta = QueryMeta { index: cert.modify_index, known_leader: true, ..QueryMeta::default() };
         Ok(ReadResponse { meta, body: Body::typed(cert), not_found: false })
     }
@@ -130,32 +130,32 @@ impl Agent {
         mut options: QueryOptions,
     ) -> Result<Cached<IssuedCert>> {
         let is_host = |host: &&String| host.is_ascii() && is_domain_name(host);
-        if let Some(wrong) = hosts.into_iter().flatten().find(|host| !is_host(host)) {
-            return Err(Error::bad_request(format!("Host {} must be a valid DNS hostname", go_quote(wrong))));
+        if let Some(invalid) = hosts.into_iter().flatten().find(|host| !is_host(host)) {
+            return Err(Error::bad_request(format!("Host {} must be a valid DNS hostname", go_quote(invalid))));
         }
         let hosts = hosts.map_or_else(Vec::new, |hosts| [hosts, &self.ingress_names()].concat());
         let leaf_request = LeafRequest { service: service.to_owned(), hosts, token: options.token.clone() };
         loop {
             self.resolve(&leaf_request.token).await?.check(Resource::Service, Access::Write, service)?;
-            let found = self.cached_with(leaf_request.clone(), &options, |leaf_request| {
+            let cached = self.cached_with(leaf_request.clone(), &options, |leaf_request| {
                 let leaf = LeafIssuer {
                     agent: Arc::downgrade(&self.inner),
                     leaf_request: leaf_request.clone(),
                     renewal: Mutex::default(),
                 };
                 let leaf = Arc::new(leaf);
-                let fetch: Fetch = Box::new(move |seen| {
+                let fetch: Fetch = Box::new(move |last_index| {
                     let leaf = leaf.clone();
-                    Box::pin(async move { leaf.next(seen).await })
+                    Box::pin(async move { leaf.next(last_index).await })
                 });
                 fetch
             });
-            let lost = self.wait_until_denied(&leaf_request.token, |authorizer| {
+            let denied = self.wait_until_denied(&leaf_request.token, |authorizer| {
                 !authorizer.allows(Resource::Service, Access::Write, service)
             });
             tokio::select! {
-                found = found => return found.and_then(reject_expired),
-                () = lost => options.min_query_index = 0,
+                result = cached => return result.and_then(reject_expired),
+                () = denied => options.min_query_index = 0,
             }
         }
     }
@@ -172,7 +172,7 @@ impl Agent {
         let (roots, _) = self.cached::<ConnectCaRoots>(DcRequest::default()).await?;
         let host = roots.shared().body.trust_domain.clone();
         if host.is_empty() {
-            return Err(Error::of(ErrorKind::Unavailable, "cluster has no CA bootstrapped yet"));
+            return Err(Error::with_kind(ErrorKind::Unavailable, "cluster has no CA bootstrapped yet"));
         }
         let subject = Subject::Service(leaf_request.service.clone());
         let id = SpiffeId { host, datacenter: self.config().datacenter.clone(), subject };
@@ -195,16 +195,16 @@ impl Agent {
 
     /// Waits until the CA no longer signs with the key `signer`.
     async fn wait_for_rotation(&self, signer: &str) {
-        let mut seen = 0;
+        let mut last_index = 0;
         loop {
-            let query = QueryOptions { min_query_index: seen, ..QueryOptions::default() };
+            let query = QueryOptions { min_query_index: last_index, ..QueryOptions::default() };
             match self.cached::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await {
                 Ok((roots, _)) => {
                     let roots = roots.shared();
                     if has_rotated(&roots.body, signer) {
                         return;
                     }
-                    seen = roots.meta.index.max(1);
+                    last_index = roots.meta.index.max(1);
                 }
                 Err(_) => sleep(RETRY_DELAY).await,
             }
@@ -220,13 +220,13 @@ impl Agent {
 }
 
 /// Turns an expired cached certificate into an error.
-fn reject_expired(found: Cached<IssuedCert>) -> Result<Cached<IssuedCert>> {
-    let cert = found.0.shared().body;
+fn reject_expired(cached: Cached<IssuedCert>) -> Result<Cached<IssuedCert>> {
+    let cert = cached.0.shared().body;
     if cert.valid_before > Timestamp::now() {
-        return Ok(found);
+        return Ok(cached);
     }
     let text = format!("the certificate of {} has expired and the servers have not issued a new one", cert.service);
-    Err(Error::of(ErrorKind::Unavailable, text))
+    Err(Error::with_kind(ErrorKind::Unavailable, text))
 }
 
 #[cfg(test)]
@@ -242,18 +242,18 @@ mod tests {
             let cert = request.self_signed(&key).expect("a certificate");
             let cert_pem = tribune_tls::x509::encode_pem("CERTIFICATE", &cert);
             let renewal =
-                RenewalState::of(&IssuedCert { cert_pem, ..IssuedCert::default() }, 1_000_000).expect("readable");
+                RenewalState::for_cert(&IssuedCert { cert_pem, ..IssuedCert::default() }, 1_000_000).expect("readable");
             assert!(due.contains(&(renewal.due - 1_000_000)), "{left}: {}", renewal.due);
         }
-        assert!(RenewalState::of(&IssuedCert::default(), 0).is_err());
+        assert!(RenewalState::for_cert(&IssuedCert::default(), 0).is_err());
     }
 
     #[test]
     fn only_a_new_active_root_triggers_renewal() {
         let root = |key: &str, active| Arc::new(CaRoot { signing_key_id: key.into(), active, ..CaRoot::default() });
-        let of = |roots| IndexedCaRoots { roots, ..IndexedCaRoots::default() };
-        assert!(!has_rotated(&of(vec![root("old", true)]), "old"));
-        assert!(has_rotated(&of(vec![root("old", false), root("new", true)]), "old"));
-        assert!(!has_rotated(&of(Vec::new()), "old"), "an empty root list is not a rotation");
+        let indexed_roots = |roots| IndexedCaRoots { roots, ..IndexedCaRoots::default() };
+        assert!(!has_rotated(&indexed_roots(vec![root("old", true)]), "old"));
+        assert!(has_rotated(&indexed_roots(vec![root("old", false), root("new", true)]), "old"));
+        assert!(!has_rotated(&indexed_roots(Vec::new()), "old"), "an empty root list is not a rotation");
     }
 }

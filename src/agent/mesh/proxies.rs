@@ -57,14 +57,14 @@ type Overridden = BTreeMap<String, (CheckStatus, String, String)>;
 #[derive(Default)]
 pub(crate) struct Proxies {
     /// The supervisor task and its stop signal. It also stops when this is dropped.
-    follower: Option<(oneshot::Sender<Duration>, JoinHandle<()>)>,
+    supervisor: Option<(oneshot::Sender<Duration>, JoinHandle<()>)>,
     /// `connect.allowed_proxy_dirs`.
     directories: watch::Sender<Vec<PathBuf>>,
 }
 
 /// A running proxy. Sending a drain timeout on `stop_tx` stops it.
 struct RunningProxy {
-    end: oneshot::Sender<Duration>,
+    stop_tx: oneshot::Sender<Duration>,
     paths: watch::Sender<PathPolicy>,
     task: JoinHandle<()>,
 }
@@ -74,19 +74,19 @@ impl Agent {
     pub(crate) fn run_proxies(&self, enabled: bool) {
         let mut proxies = self.inner.proxies.lock();
         proxies.directories.send_replace(self.allowed_proxy_dirs());
-        if proxies.follower.is_none() {
+        if proxies.supervisor.is_none() {
             let services = self.local().services().into_iter().filter(|(_, service)| enabled && runs_in_agent(service));
             self.retain_proxy_caches(&services.map(|(id, _)| id).collect::<Vec<_>>());
         }
-        match (enabled, &proxies.follower) {
+        match (enabled, &proxies.supervisor) {
             (true, None) => {
-                let (end, ended) = oneshot::channel();
+                let (stop_tx, stop_rx) = oneshot::channel();
                 let directories = proxies.directories.subscribe();
-                let follower = supervise(Arc::downgrade(&self.inner), self.local().subscribe(), directories, ended);
-                proxies.follower = Some((end, tokio::spawn(follower)));
+                let supervisor = supervise(Arc::downgrade(&self.inner), self.local().subscribe(), directories, stop_rx);
+                proxies.supervisor = Some((stop_tx, tokio::spawn(supervisor)));
             }
-            (false, _) => proxies.follower.take().into_iter().for_each(|(end, _)| {
-                let _ = end.send(DRAIN_TIMEOUT);
+            (false, _) => proxies.supervisor.take().into_iter().for_each(|(stop_tx, _)| {
+                let _ = stop_tx.send(DRAIN_TIMEOUT);
             }),
             (true, Some(_)) => {}
         }
@@ -134,7 +134,7 @@ impl Agent {
             ..HealthCheck::default()
         };
         // This fails only if the proxy has just been deregistered.
-        let _ = self.local().add_check(check, &self.token_of_proxy(proxy), false);
+        let _ = self.local().add_check(check, &self.proxy_token(proxy), false);
     }
 
     /// Keeps the TTL checks of a proxy critical while its token is revoked, and restores them
@@ -172,32 +172,38 @@ impl Agent {
 
     /// Stops all proxies after draining their connections.
     pub(crate) async fn stop_proxies(&self) {
-        let follower = self.inner.proxies.lock().follower.take();
-        if let Some((end, task)) = follower {
-            let _ = end.send(SHUTDOWN_DRAIN_TIMEOUT);
+        let supervisor = self.inner.proxies.lock().supervisor.take();
+        if let Some((stop_tx, task)) = supervisor {
+            let _ = stop_tx.send(SHUTDOWN_DRAIN_TIMEOUT);
             let _ = task.await;
         }
     }
 
     /// Returns a proxy's token: that of its registration, or else the default. Empty if ACLs are
     /// disabled.
-    pub(crate) fn token_of_proxy(&self, id: &str) -> String {
+    pub(crate) fn proxy_token(&self, id: &str) -> String {
         if !self.config().acl.enabled {
             return String::new();
         }
-        let own = self.local().service_token(id).filter(|token| !token.is_empty());
-        own.unwrap_or_else(|| {
+        let registration_token = self.local().service_token(id).filter(|token| !token.is_empty());
+        registration_token.unwrap_or_else(|| {
             let tokens = self.tokens().get();
-            let of_files = &tokens.config_file_service_registration;
+            let config_file_token = &tokens.config_file_service_registration;
             let is_from_file = self.local().ids_from_files().0.iter().any(|known| known == id);
-            if is_from_file && !of_files.is_empty() { of_files.clone() } else { tokens.default.clone() }
+            if is_from_file && !config_file_token.is_empty() {
+                config_file_token.clone()
+            } else {
+                tokens.default.clone()
+            }
         })
     }
 
     /// Marks a proxy's "listening" check as passing without waiting for its next interval.
     fn mark_listening(&self, proxy: &NodeService) {
         let checks = self.local().checks_of(&proxy.id);
-        for check in checks.iter().filter(|check| check.kind == "tcp" && check.name == crate::mesh::sidecar::LISTENING)
+        for check in checks
+            .iter()
+            .filter(|check| check.kind == "tcp" && check.name == crate::mesh::sidecar::LISTENING_CHECK_NAME)
         {
             let host = if proxy.address.is_empty() { "127.0.0.1" } else { &proxy.address };
             let output = format!("TCP connect {host}:{}: Success", proxy.port);
@@ -208,17 +214,18 @@ impl Agent {
 
 /// Returns whether the agent runs this proxy: a sidecar or gateway that has no process of its own.
 fn runs_in_agent(service: &NodeService) -> bool {
-    let is_alone = || !service.meta.as_ref().is_some_and(|meta| meta.contains_key(tribune_proxycfg::OWN_PROCESS));
+    let has_no_own_process =
+        || !service.meta.as_ref().is_some_and(|meta| meta.contains_key(tribune_proxycfg::OWN_PROCESS));
     let is_sidecar = service.kind == CONNECT_PROXY && service.locally_registered_as_sidecar;
-    (is_sidecar || GATEWAYS.contains(&service.kind.as_str())) && is_alone()
+    (is_sidecar || GATEWAYS.contains(&service.kind.as_str())) && has_no_own_process()
 }
 
 /// Returns the paths that a proxy may use. Configuration files add the sockets of its own
 /// registration, and the public sockets of other sidecars, which accept mTLS only.
 fn path_policy(proxy: &str, directories: &[PathBuf], from_files: &[NodeService]) -> PathPolicy {
-    let own = from_files.iter().filter(|service| service.id == proxy).flat_map(socket_paths).map(PathBuf::from);
+    let own_sockets = from_files.iter().filter(|service| service.id == proxy).flat_map(socket_paths).map(PathBuf::from);
     let sidecars = from_files.iter().filter(|service| service.kind == CONNECT_PROXY && !service.socket_path.is_empty());
-    let sockets = own.chain(sidecars.map(|service| PathBuf::from(&service.socket_path))).collect();
+    let sockets = own_sockets.chain(sidecars.map(|service| PathBuf::from(&service.socket_path))).collect();
     PathPolicy { directories: directories.to_vec(), sockets }
 }
 
@@ -227,7 +234,7 @@ async fn supervise(
     agent: Weak<Inner>,
     mut changes: watch::Receiver<u64>,
     mut directories: watch::Receiver<Vec<PathBuf>>,
-    mut ended: oneshot::Receiver<Duration>,
+    mut stop_rx: oneshot::Receiver<Duration>,
 ) {
     let mut running: BTreeMap<String, RunningProxy> = BTreeMap::new();
     let grace = loop {
@@ -235,11 +242,11 @@ async fn supervise(
         let Some(inner) = agent.upgrade() else { break Duration::ZERO };
         let services = inner.local.services();
         let should_run = |id: &String| services.get(id).is_some_and(|service| runs_in_agent(service));
-        let gone: Vec<String> = running.keys().filter(|id| !should_run(id)).cloned().collect();
-        for id in gone {
+        let deregistered: Vec<String> = running.keys().filter(|id| !should_run(id)).cloned().collect();
+        for id in deregistered {
             if let Some(proxy) = running.remove(&id) {
                 tracing::info!(target: "agent.proxy", proxy = id, "service was deregistered, stopping its proxy");
-                let _ = proxy.end.send(DRAIN_TIMEOUT);
+                let _ = proxy.stop_tx.send(DRAIN_TIMEOUT);
             }
         }
         let allowed = directories.borrow_and_update().clone();
@@ -247,8 +254,12 @@ async fn supervise(
         for id in services.keys().filter(|id| should_run(id)) {
             let policy = path_policy(id, &allowed, &from_files);
             let proxy = running.entry(id.clone()).or_insert_with(|| {
-                let ((end, ended), (paths, followed)) = (oneshot::channel(), watch::channel(policy.clone()));
-                RunningProxy { end, paths, task: tokio::spawn(run_proxy(agent.clone(), id.clone(), followed, ended)) }
+                let ((stop_tx, stop_rx), (paths, paths_rx)) = (oneshot::channel(), watch::channel(policy.clone()));
+                RunningProxy {
+                    stop_tx,
+                    paths,
+                    task: tokio::spawn(run_proxy(agent.clone(), id.clone(), paths_rx, stop_rx)),
+                }
             });
             if *proxy.paths.borrow() != policy {
                 proxy.paths.send_replace(policy);
@@ -258,14 +269,14 @@ async fn supervise(
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { break Duration::ZERO },
             changed = directories.changed() => if changed.is_err() { break Duration::ZERO },
-            grace = &mut ended => break grace.unwrap_or_default(),
+            grace = &mut stop_rx => break grace.unwrap_or_default(),
         }
     };
-    let ends = running.into_values().map(|proxy| {
-        let _ = proxy.end.send(grace);
+    let tasks = running.into_values().map(|proxy| {
+        let _ = proxy.stop_tx.send(grace);
         proxy.task
     });
-    join_all(ends).await;
+    join_all(tasks).await;
 }
 
 /// Runs a proxy until it is stopped, restarting it if it fails.
@@ -273,7 +284,7 @@ async fn run_proxy(
     agent: Weak<Inner>,
     id: String,
     paths: watch::Receiver<PathPolicy>,
-    mut ended: oneshot::Receiver<Duration>,
+    mut stop_rx: oneshot::Receiver<Duration>,
 ) {
     loop {
         let cache = CachedSource::start(&agent, &id);
@@ -287,7 +298,7 @@ async fn run_proxy(
                 tracing::error!(target: "agent.proxy", proxy = id, "proxy failed, restarting it");
                 None
             }
-            grace = &mut ended => Some(grace.unwrap_or_default()),
+            grace = &mut stop_rx => Some(grace.unwrap_or_default()),
         };
         if let Some(grace) = grace {
             if let Some(inner) = agent.upgrade() {
@@ -334,20 +345,20 @@ async fn report_violations(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
 }
 
 async fn report_listening(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
-    if !sidecar.listens().await {
+    if !sidecar.wait_listening().await {
         return;
     }
     let Some(agent) = agent.upgrade().map(|inner| Agent { inner }) else { return };
     let Some(service) = agent.local().service(id) else { return };
     tracing::info!(target: "agent.proxy", proxy = id, port = service.port, "proxy is listening");
-    let noting = async {
+    let mark_on_change = async {
         let mut changes = agent.local().subscribe();
         while changes.changed().await.is_ok() {
             agent.mark_listening(&service);
         }
     };
     agent.mark_listening(&service);
-    let _ = timeout(LATE_RESULT_WINDOW, noting).await;
+    let _ = timeout(LATE_RESULT_WINDOW, mark_on_change).await;
 }
 
 /// A proxy in another process that gets its configuration from this agent.
@@ -384,9 +395,9 @@ impl Source for AgentSource {
     fn fetch<'a>(
         &'a self,
         query: &'a DataQuery,
-        seen: &'a Cursor,
+        cursor: &'a Cursor,
     ) -> BoxFuture<'a, std::result::Result<(DataResult, Cursor), QueryError>> {
-        Box::pin(async move { self.execute(query, seen).await.map_err(QueryError::from) })
+        Box::pin(async move { self.execute(query, cursor).await.map_err(QueryError::from) })
     }
 
     fn fetch_uncached<'a>(
@@ -394,8 +405,8 @@ impl Source for AgentSource {
         query: &'a DataQuery,
     ) -> BoxFuture<'a, std::result::Result<DataResult, QueryError>> {
         Box::pin(async move {
-            let DataQuery::Chain(of) = query else { return Ok(self.execute(query, &Cursor::new()).await?.0) };
-            let (agent, mut args) = (crate::cache::upgrade(&self.agent)?, chain(of));
+            let DataQuery::Chain(key) = query else { return Ok(self.execute(query, &Cursor::new()).await?.0) };
+            let (agent, mut args) = (crate::cache::upgrade(&self.agent)?, chain_request(key));
             *args.options_mut() = QueryOptions { allow_stale: true, ..self.options(&agent, &Cursor::new()) };
             // `call` also bypasses a server's cache of shared reads.
             let reply = agent.call::<DiscoveryChainGet>(args).await?;
@@ -407,8 +418,8 @@ impl Source for AgentSource {
 
 /// Waits for the polling interval, unless this is the first read. For data without blocking
 /// queries.
-async fn poll_delay(seen: &Cursor) {
-    if !seen.is_empty() {
+async fn poll_delay(cursor: &Cursor) {
+    if !cursor.is_empty() {
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -423,25 +434,25 @@ impl AgentSource {
     pub(crate) async fn read<M: ReadEndpoint>(
         &self,
         mut args: M::Args,
-        seen: &Cursor,
+        cursor: &Cursor,
     ) -> Result<(Arc<M::Reply>, Cursor)> {
         let agent = crate::cache::upgrade(&self.agent)?;
         let options = args.options_mut();
         let filter = std::mem::take(&mut options.filter);
-        *options = QueryOptions { filter, ..self.options(&agent, seen) };
+        *options = QueryOptions { filter, ..self.options(&agent, cursor) };
         let (cached, _) = agent.cached::<M>(args).await?;
         let response = cached.shared();
         Ok((response.body, response.meta.index.to_string()))
     }
 
     fn token(&self, agent: &Agent) -> String {
-        self.token.clone().unwrap_or_else(|| agent.token_of_proxy(&self.proxy))
+        self.token.clone().unwrap_or_else(|| agent.proxy_token(&self.proxy))
     }
 
-    fn options(&self, agent: &Agent, seen: &Cursor) -> QueryOptions {
+    fn options(&self, agent: &Agent, cursor: &Cursor) -> QueryOptions {
         QueryOptions {
             token: self.token(agent),
-            min_query_index: seen.parse().unwrap_or(0),
+            min_query_index: cursor.parse().unwrap_or(0),
             max_query_time: MAX_QUERY_TIME,
             ..QueryOptions::default()
         }
@@ -452,55 +463,55 @@ impl AgentSource {
         &self,
         kind: Kind,
         name: &str,
-        seen: &Cursor,
+        cursor: &Cursor,
         typed: fn(&tribune_mesh::ConfigEntry) -> Option<&T>,
     ) -> Result<(Arc<T>, Cursor)> {
         let args = ConfigEntryQuery { kind: kind.name().to_owned(), name: name.to_owned(), ..Default::default() };
-        let (reply, seen) = match self.read::<ConfigEntryGet>(args, seen).await {
+        let (reply, cursor) = match self.read::<ConfigEntryGet>(args, cursor).await {
             Err(error) if error.is(ErrorKind::UnknownEntryKind) => {
-                poll_delay(seen).await;
+                poll_delay(cursor).await;
                 return Ok((Arc::default(), "polled".to_owned()));
             }
-            found => found?,
+            result => result?,
         };
         let entry = reply.entry.as_deref().and_then(typed).cloned();
-        Ok((Arc::new(entry.unwrap_or_default()), seen))
+        Ok((Arc::new(entry.unwrap_or_default()), cursor))
     }
 
-    async fn intentions(&self, side: &str, name: &str, seen: &Cursor) -> Result<(Arc<Vec<Intention>>, Cursor)> {
+    async fn intentions(&self, side: &str, name: &str, cursor: &Cursor) -> Result<(Arc<Vec<Intention>>, Cursor)> {
         let matching = Some(IntentionQueryMatch::new(side, [name.to_owned()]));
         let args = IntentionQueryRequest { matching, ..Default::default() };
-        let (reply, seen) = self.read::<IntentionMatch>(args, seen).await?;
-        Ok((Arc::new(reply.matches.first().cloned().unwrap_or_default()), seen))
+        let (reply, cursor) = self.read::<IntentionMatch>(args, cursor).await?;
+        Ok((Arc::new(reply.matches.first().cloned().unwrap_or_default()), cursor))
     }
 
     async fn instances(
         &self,
-        of: &InstancesKey,
+        key: &InstancesKey,
         connect: bool,
         filter: String,
-        seen: &Cursor,
+        cursor: &Cursor,
     ) -> Result<(Arc<Vec<CheckServiceNode>>, Cursor)> {
         let args = ServiceRequest {
-            service_name: of.service.clone(),
-            datacenter: of.datacenter.clone(),
-            peer_name: of.peer.clone(),
+            service_name: key.service.clone(),
+            datacenter: key.datacenter.clone(),
+            peer_name: key.peer.clone(),
             connect,
             query: QueryOptions { filter, ..Default::default() },
             ..Default::default()
         };
-        let (reply, seen) = self.read::<HealthServiceNodes>(args, seen).await?;
-        Ok((Arc::new(reply.nodes.clone()), seen))
+        let (reply, cursor) = self.read::<HealthServiceNodes>(args, cursor).await?;
+        Ok((Arc::new(reply.nodes.clone()), cursor))
     }
 
     /// Returns the registration once its content hash differs from `cursor`.
-    pub(crate) async fn registration(&self, id: &str, seen: &Cursor) -> Result<(Arc<NodeService>, Cursor)> {
+    pub(crate) async fn registration(&self, id: &str, cursor: &Cursor) -> Result<(Arc<NodeService>, Cursor)> {
         let missing = || Error::new("the proxy is not registered");
         if let Some(node) = &self.node {
             let args = NodeRequest { node: node.clone(), ..Default::default() };
-            let (reply, seen) = self.read::<CatalogNodeServices>(args, seen).await?;
+            let (reply, cursor) = self.read::<CatalogNodeServices>(args, cursor).await?;
             let services = reply.node_services.as_ref().and_then(|found| found.services.as_ref());
-            return Ok((services.and_then(|found| found.get(id)).cloned().ok_or_else(missing)?, seen));
+            return Ok((services.and_then(|found| found.get(id)).cloned().ok_or_else(missing)?, cursor));
         }
         let mut changes = crate::cache::upgrade(&self.agent)?.local().subscribe();
         loop {
@@ -508,7 +519,7 @@ impl AgentSource {
             let agent = crate::cache::upgrade(&self.agent)?;
             let service = agent.registration(id).ok_or_else(missing)?;
             let hash = content_hash(&service);
-            if hash != *seen {
+            if hash != *cursor {
                 return Ok((service, hash));
             }
             drop((agent, service));
@@ -516,7 +527,7 @@ impl AgentSource {
         }
     }
 
-    pub(crate) async fn execute(&self, query: &DataQuery, seen: &Cursor) -> Result<(DataResult, Cursor)> {
+    pub(crate) async fn execute(&self, query: &DataQuery, cursor: &Cursor) -> Result<(DataResult, Cursor)> {
         macro_rules! result_of {
             ($name:ident, $future:expr) => {{
                 let (reply, seen) = $future.await?;
@@ -525,28 +536,28 @@ impl AgentSource {
         }
         Ok(match query {
             DataQuery::Registration(id) => {
-                if seen.is_empty() && self.node.is_none() {
+                if cursor.is_empty() && self.node.is_none() {
                     crate::cache::upgrade(&self.agent)?.wait_for_exposed_checks(id).await;
                 }
-                result_of!(Registration, self.registration(id, seen))
+                result_of!(Registration, self.registration(id, cursor))
             }
-            DataQuery::Roots(()) => result_of!(Roots, self.read::<ConnectCaRoots>(DcRequest::default(), seen)),
+            DataQuery::Roots(()) => result_of!(Roots, self.read::<ConnectCaRoots>(DcRequest::default(), cursor)),
             DataQuery::Leaf(service) => {
                 let agent = crate::cache::upgrade(&self.agent)?;
-                let (cached, _) = agent.leaf(service, None, self.options(&agent, seen)).await?;
+                let (cached, _) = agent.leaf(service, None, self.options(&agent, cursor)).await?;
                 let response = cached.shared();
                 (DataResult::Leaf(response.body), response.meta.index.to_string())
             }
             DataQuery::IngressLeaf(IngressLeafKey { service, hosts }) => {
                 let agent = crate::cache::upgrade(&self.agent)?;
-                let (cached, _) = agent.leaf(service, Some(hosts), self.options(&agent, seen)).await?;
+                let (cached, _) = agent.leaf(service, Some(hosts), self.options(&agent, cursor)).await?;
                 let response = cached.shared();
                 (DataResult::IngressLeaf(response.body), response.meta.index.to_string())
             }
-            DataQuery::Intentions(service) => result_of!(Intentions, self.intentions("destination", service, seen)),
-            DataQuery::IntentionsOf(service) => result_of!(IntentionsOf, self.intentions("source", service, seen)),
+            DataQuery::Intentions(service) => result_of!(Intentions, self.intentions("destination", service, cursor)),
+            DataQuery::IntentionsOf(service) => result_of!(IntentionsOf, self.intentions("source", service, cursor)),
             DataQuery::OpenByDefault(_) => {
-                if !seen.is_empty() {
+                if !cursor.is_empty() {
                     // This cannot change without a restart.
                     std::future::pending::<()>().await;
                 }
@@ -554,60 +565,60 @@ impl AgentSource {
                 (DataResult::OpenByDefault(Arc::new(open)), "static".to_owned())
             }
             DataQuery::ProxyDefaults(()) => {
-                result_of!(ProxyDefaults, self.entry(Kind::ProxyDefaults, "global", seen, ProxyDefaults::of))
+                result_of!(ProxyDefaults, self.entry(Kind::ProxyDefaults, "global", cursor, ProxyDefaults::of))
             }
             DataQuery::MeshDefaults(()) => {
-                result_of!(MeshDefaults, self.entry(Kind::MeshDefaults, "mesh", seen, MeshDefaults::of))
+                result_of!(MeshDefaults, self.entry(Kind::MeshDefaults, "mesh", cursor, MeshDefaults::of))
             }
             DataQuery::ServiceDefaults(service) => {
-                result_of!(ServiceDefaults, self.entry(Kind::ServiceDefaults, service, seen, ServiceDefaults::of))
+                result_of!(ServiceDefaults, self.entry(Kind::ServiceDefaults, service, cursor, ServiceDefaults::of))
             }
             DataQuery::JwtProvider(name) => {
-                result_of!(JwtProvider, self.entry(Kind::JwtProvider, name, seen, JwtProvider::of))
+                result_of!(JwtProvider, self.entry(Kind::JwtProvider, name, cursor, JwtProvider::of))
             }
             DataQuery::MeshGateways(datacenter) => {
                 let query = QueryOptions { filter: MESH_GATEWAY_FILTER.to_owned(), ..Default::default() };
                 let args = DcRequest { datacenter: datacenter.clone(), query, ..Default::default() };
-                let (reply, seen) = self.read::<CatalogListServices>(args, seen).await?;
-                (DataResult::MeshGateways(Arc::new(reply.services.keys().cloned().collect())), seen)
+                let (reply, cursor) = self.read::<CatalogListServices>(args, cursor).await?;
+                (DataResult::MeshGateways(Arc::new(reply.services.keys().cloned().collect())), cursor)
             }
             DataQuery::Datacenters(()) => {
-                poll_delay(seen).await;
+                poll_delay(cursor).await;
                 let agent = crate::cache::upgrade(&self.agent)?;
                 let names = agent.call::<CatalogListDatacenters>(DcRequest::default()).await?;
                 (DataResult::Datacenters(Arc::new(names)), "polled".to_owned())
             }
             DataQuery::Resolvers(()) => {
                 let args = ConfigEntryQuery { kind: Kind::ServiceResolver.name().to_owned(), ..Default::default() };
-                let (reply, seen) = self.read::<ConfigEntryList>(args, seen).await?;
+                let (reply, cursor) = self.read::<ConfigEntryList>(args, cursor).await?;
                 let resolvers = reply.entries.iter().filter_map(|entry| ServiceResolver::of(entry).cloned());
-                (DataResult::Resolvers(Arc::new(resolvers.collect())), seen)
+                (DataResult::Resolvers(Arc::new(resolvers.collect())), cursor)
             }
             DataQuery::Entry(EntryKey { kind, name }) => {
                 let args = ConfigEntryQuery { kind: kind.name().to_owned(), name: name.clone(), ..Default::default() };
-                let (reply, seen) = self.read::<ConfigEntryGet>(args, seen).await?;
-                (DataResult::Entry(reply.entry.clone().unwrap_or_else(|| Arc::new(kind.empty()))), seen)
+                let (reply, cursor) = self.read::<ConfigEntryGet>(args, cursor).await?;
+                (DataResult::Entry(reply.entry.clone().unwrap_or_else(|| Arc::new(kind.empty()))), cursor)
             }
             DataQuery::GatewayServices(name) => {
                 let args = ServiceRequest { service_name: name.clone(), ..Default::default() };
-                let (reply, seen) = self.read::<CatalogGatewayServices>(args, seen).await?;
-                (DataResult::GatewayServices(Arc::new(reply.services.clone())), seen)
+                let (reply, cursor) = self.read::<CatalogGatewayServices>(args, cursor).await?;
+                (DataResult::GatewayServices(Arc::new(reply.services.clone())), cursor)
             }
-            DataQuery::Chain(of) => {
-                let (reply, seen) = self.read::<DiscoveryChainGet>(chain(of), seen).await?;
+            DataQuery::Chain(key) => {
+                let (reply, cursor) = self.read::<DiscoveryChainGet>(chain_request(key), cursor).await?;
                 let chain = reply.chain.clone().ok_or_else(|| Error::new("the response has no discovery chain"))?;
-                (DataResult::Chain(Arc::new(chain)), seen)
+                (DataResult::Chain(Arc::new(chain)), cursor)
             }
-            DataQuery::Instances(of) => {
-                let (nodes, seen) = self.instances(of, true, of.filter_in_mesh(), seen).await?;
-                (DataResult::Instances(nodes), seen)
+            DataQuery::Instances(key) => {
+                let (nodes, cursor) = self.instances(key, true, key.filter_in_mesh(), cursor).await?;
+                (DataResult::Instances(nodes), cursor)
             }
-            DataQuery::Members(of) => {
-                let (nodes, seen) = self.instances(of, false, of.filter.clone(), seen).await?;
-                (DataResult::Members(nodes), seen)
+            DataQuery::Members(key) => {
+                let (nodes, cursor) = self.instances(key, false, key.filter.clone(), cursor).await?;
+                (DataResult::Members(nodes), cursor)
             }
             DataQuery::Query(PreparedQueryKey { name, datacenter }) => {
-                poll_delay(seen).await;
+                poll_delay(cursor).await;
                 let agent = crate::cache::upgrade(&self.agent)?;
                 let args = PreparedQueryExecuteRequest {
                     query_id_or_name: name.clone(),
@@ -620,18 +631,18 @@ impl AgentSource {
             }
             DataQuery::Peers(()) => {
                 let agent = crate::cache::upgrade(&self.agent)?;
-                match agent.mesh_peers(self.options(&agent, seen)).await? {
-                    Some(found) => {
-                        (DataResult::Peers(Arc::new(found.body.peers.clone())), found.meta.index.to_string())
+                match agent.mesh_peers(self.options(&agent, cursor)).await? {
+                    Some(response) => {
+                        (DataResult::Peers(Arc::new(response.body.peers.clone())), response.meta.index.to_string())
                     }
                     None => {
-                        poll_delay(seen).await;
+                        poll_delay(cursor).await;
                         (DataResult::Peers(Arc::default()), "polled".to_owned())
                     }
                 }
             }
             DataQuery::Domain(()) => {
-                if !seen.is_empty() {
+                if !cursor.is_empty() {
                     // This cannot change without a restart.
                     std::future::pending::<()>().await;
                 }
@@ -639,25 +650,26 @@ impl AgentSource {
                 (DataResult::Domain(Arc::new(domain)), "static".to_owned())
             }
             DataQuery::FederatedGateways(()) => {
-                let (reply, seen) = self.read::<FederationStateListMeshGateways>(DcRequest::default(), seen).await?;
-                (DataResult::FederatedGateways(Arc::new(reply.datacenter_nodes.clone())), seen)
+                let (reply, cursor) =
+                    self.read::<FederationStateListMeshGateways>(DcRequest::default(), cursor).await?;
+                (DataResult::FederatedGateways(Arc::new(reply.datacenter_nodes.clone())), cursor)
             }
             DataQuery::Services(peer) => {
                 let args = DcRequest { peer_name: peer.clone(), ..Default::default() };
-                let (reply, seen) = self.read::<CatalogListServices>(args, seen).await?;
-                (DataResult::Services(Arc::new(reply.services.keys().cloned().collect())), seen)
+                let (reply, cursor) = self.read::<CatalogListServices>(args, cursor).await?;
+                (DataResult::Services(Arc::new(reply.services.keys().cloned().collect())), cursor)
             }
         })
     }
 }
 
-fn chain(of: &ChainKey) -> DiscoveryChainRequest {
+fn chain_request(key: &ChainKey) -> DiscoveryChainRequest {
     DiscoveryChainRequest {
-        name: of.service.clone(),
-        evaluate_in_datacenter: of.datacenter.clone(),
-        override_protocol: of.protocol.clone(),
-        override_mesh_gateway: MeshGateway { mode: of.mesh_gateway.clone() },
-        override_connect_timeout: GoDuration(of.connect_timeout_ms.saturating_mul(1_000_000)),
+        name: key.service.clone(),
+        evaluate_in_datacenter: key.datacenter.clone(),
+        override_protocol: key.protocol.clone(),
+        override_mesh_gateway: MeshGateway { mode: key.mesh_gateway.clone() },
+        override_connect_timeout: GoDuration(key.connect_timeout_ms.saturating_mul(1_000_000)),
         ..Default::default()
     }
 }

@@ -10,7 +10,7 @@ use tribune_types::service::{CONNECT_PROXY, ConnectProxyConfig, PROXY_SUFFIX, Se
 use tribune_types::{CheckType, Error, GoDuration, Locality, NodeService, Result, StringMap, Weights};
 
 /// Name of a sidecar's default TCP check.
-pub const LISTENING: &str = "Connect Sidecar Listening";
+pub const LISTENING_CHECK_NAME: &str = "Connect Sidecar Listening";
 
 /// Returns the ID of a service's sidecar.
 pub fn sidecar_id(service_id: &str) -> String {
@@ -101,7 +101,7 @@ pub fn take(
     if sidecar.port <= 0 && sidecar.socket_path.is_empty() {
         sidecar.port = free_port(ports, used, current)?;
     }
-    let mut checks = CheckType::all_of(definition.check, definition.checks);
+    let mut checks = CheckType::merge(definition.check, definition.checks);
     if checks.is_empty() {
         checks = default_checks(&sidecar, &service.id);
     }
@@ -134,7 +134,12 @@ fn default_checks(sidecar: &NodeService, parent_id: &str) -> Vec<CheckType> {
         format!("{address}:{}", sidecar.port)
     };
     vec![
-        CheckType { name: LISTENING.into(), tcp: target, interval: GoDuration::secs(10), ..CheckType::default() },
+        CheckType {
+            name: LISTENING_CHECK_NAME.into(),
+            tcp: target,
+            interval: GoDuration::secs(10),
+            ..CheckType::default()
+        },
         CheckType {
             name: format!("Connect Sidecar Aliasing {parent_id}"),
             alias_service: parent_id.to_owned(),

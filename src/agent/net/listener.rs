@@ -57,7 +57,7 @@ impl Socket {
         loop {
             let accepted = match self {
                 Socket::Tcp(listener) => listener.accept().await.map(|(stream, client)| {
-                    tune(&stream);
+                    set_socket_options(&stream);
                     Stream::Tcp(stream, sockets::canonical(client))
                 }),
                 Socket::Unix(listener) => listener.accept().await.map(|(stream, _)| Stream::Unix(stream)),
@@ -76,7 +76,7 @@ impl Socket {
 
 /// Sets `TCP_NODELAY`, and keepalive to detect clients that vanish during a blocking query. Errors
 /// are ignored.
-fn tune(stream: &TcpStream) {
+fn set_socket_options(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let _ = nix::sys::socket::setsockopt(stream, nix::sys::socket::sockopt::KeepAlive, &true);
 }
@@ -93,18 +93,18 @@ fn reason(error: &io::Error) -> String {
 }
 
 /// Ownership and mode of a Unix socket.
-struct Access {
+struct SocketPermissions {
     owner: Option<u32>,
     group: Option<u32>,
     mode: Option<u32>,
 }
 
-impl Access {
-    fn of(settings: &UnixSockets) -> io::Result<Access> {
+impl SocketPermissions {
+    fn from_settings(settings: &UnixSockets) -> io::Result<SocketPermissions> {
         let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidInput, what);
-        let id = |what: &str, name: &str, named: fn(&str) -> Option<u32>| match name {
+        let id = |what: &str, name: &str, lookup: fn(&str) -> Option<u32>| match name {
             "" => Ok(None),
-            name => match named(name).or_else(|| name.parse().ok()) {
+            name => match lookup(name).or_else(|| name.parse().ok()) {
                 Some(id) => Ok(Some(id)),
                 None => Err(invalid(format!("unknown {what} {name}"))),
             },
@@ -118,7 +118,11 @@ impl Access {
                 Some(parsed.map_err(|_| invalid(format!("invalid specified mode {mode}")))?)
             }
         };
-        Ok(Access { owner: id("user", &settings.user, user)?, group: id("group", &settings.group, group)?, mode })
+        Ok(SocketPermissions {
+            owner: id("user", &settings.user, user)?,
+            group: id("group", &settings.group, group)?,
+            mode,
+        })
     }
 }
 
@@ -130,14 +134,15 @@ pub fn check(config: &RuntimeConfig) -> Result<()> {
     let all = [&config.http_addrs, &config.https_addrs, &config.grpc_addrs, &config.grpc_tls_addrs];
     let is_unix = |address: &ListenAddr| address.ip().is_none();
     if all.into_iter().flatten().any(is_unix) {
-        Access::of(&config.unix_sockets).map_err(|error| Error::new(format!("unix_sockets: {error}")))?;
+        SocketPermissions::from_settings(&config.unix_sockets)
+            .map_err(|error| Error::new(format!("unix_sockets: {error}")))?;
     }
     Ok(())
 }
 
 fn bind_unix(path: &Path, settings: &UnixSockets) -> io::Result<UnixListener> {
     use std::os::unix::fs::PermissionsExt;
-    let access = Access::of(settings)?;
+    let access = SocketPermissions::from_settings(settings)?;
     if path.exists() {
         tracing::warn!(target: "agent", path = %path.display(), "Replacing socket");
         std::fs::remove_file(path)?;

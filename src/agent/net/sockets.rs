@@ -50,11 +50,11 @@ fn open(address: SocketAddr, all: &[SocketAddr], kind: Type) -> io::Result<Socke
 }
 
 fn has_no_ipv6(error: &io::Error) -> bool {
-    let known = [nix::libc::EAFNOSUPPORT, nix::libc::EADDRNOTAVAIL, nix::libc::EPROTONOSUPPORT];
-    error.raw_os_error().is_some_and(|number| known.contains(&number))
+    let no_ipv6_errors = [nix::libc::EAFNOSUPPORT, nix::libc::EADDRNOTAVAIL, nix::libc::EPROTONOSUPPORT];
+    error.raw_os_error().is_some_and(|number| no_ipv6_errors.contains(&number))
 }
 
-fn bind(address: SocketAddr, kind: Type, one_family: bool) -> io::Result<Socket> {
+fn bind(address: SocketAddr, kind: Type, only_v6: bool) -> io::Result<Socket> {
     let protocol = if kind == Type::STREAM { Protocol::TCP } else { Protocol::UDP };
     let socket = Socket::new(Domain::for_address(address), kind, Some(protocol))?;
     socket.set_nonblocking(true)?;
@@ -63,7 +63,7 @@ fn bind(address: SocketAddr, kind: Type, one_family: bool) -> io::Result<Socket>
         socket.set_reuse_address(true)?;
     }
     if address.is_ipv6() {
-        socket.set_only_v6(one_family)?;
+        socket.set_only_v6(only_v6)?;
     }
     socket.bind(&address.into())?;
     Ok(socket)
@@ -104,11 +104,11 @@ mod tests {
                 .iter()
                 .map(|address| tcp(*address, &all).unwrap_or_else(|error| panic!("{list:?}: {error}")))
                 .collect();
-            let packets: Vec<UdpSocket> = all
+            let udp_sockets: Vec<UdpSocket> = all
                 .iter()
                 .map(|address| udp(*address, &all).unwrap_or_else(|error| panic!("{list:?}: {error}")))
                 .collect();
-            assert_eq!(listeners.len(), packets.len());
+            assert_eq!(listeners.len(), udp_sockets.len());
             for host in ["127.0.0.1", "::1"] {
                 let connected = tokio::net::TcpStream::connect((host, port)).await;
                 assert!(connected.is_ok(), "{host} at {list:?}");

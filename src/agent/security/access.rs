@@ -53,7 +53,7 @@ impl Agent {
         Box::pin(async move {
             match self.delegate() {
                 Delegate::Server(server) => server.resolve(secret).await,
-                Delegate::Client(client) => self.inner.remote.resolve(secret, &Servers(client.clone())).await,
+                Delegate::Client(client) => self.inner.remote_resolver.resolve(secret, &Servers(client.clone())).await,
             }
         })
     }
@@ -63,7 +63,7 @@ impl Agent {
     ///
     /// Polls every few seconds. Client agents cache results for `acl.token_ttl` and
     /// `acl.policy_ttl`.
-    pub async fn wait_until_denied(&self, secret: &str, lost: impl Fn(&Authorizer) -> bool) {
+    pub async fn wait_until_denied(&self, secret: &str, is_denied: impl Fn(&Authorizer) -> bool) {
         if !self.config().acl.enabled {
             // Without ACLs nothing is denied, so spare thousands of waiters the polling.
             std::future::pending::<()>().await;
@@ -71,7 +71,7 @@ impl Agent {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             match self.resolve(secret).await {
-                Ok(authorizer) if lost(&authorizer) => return,
+                Ok(authorizer) if is_denied(&authorizer) => return,
                 Err(error) if error.is_denial() => return,
                 _ => {}
             }
@@ -79,13 +79,13 @@ impl Agent {
     }
 
     /// Returns whether the token can read the check's service, or the node for a node check.
-    pub fn may_see_check(&self, authorizer: &Authorizer, check: &HealthCheck) -> bool {
-        let (resource, name) = self.subject(check);
+    pub fn may_read_check(&self, authorizer: &Authorizer, check: &HealthCheck) -> bool {
+        let (resource, name) = self.acl_resource(check);
         authorizer.allows(resource, Access::Read, &name)
     }
 
     /// Returns the ACL resource that guards a check: its service, or else this node.
-    fn subject(&self, check: &HealthCheck) -> (Resource, String) {
+    fn acl_resource(&self, check: &HealthCheck) -> (Resource, String) {
         match check.service_name.as_str() {
             "" => (Resource::Node, self.config().node_name.clone()),
             service => (Resource::Service, service.to_owned()),
@@ -105,7 +105,7 @@ impl Agent {
             return Some((Resource::Node, self.config().node_name.clone()));
         }
         let checks = self.local().checks();
-        checks.values().find(|check| is_same(&check.check_id, id)).map(|check| self.subject(check))
+        checks.values().find(|check| is_same(&check.check_id, id)).map(|check| self.acl_resource(check))
     }
 
     /// Authorizes a service registration. It needs write access to the service, any service it
@@ -155,7 +155,7 @@ impl Agent {
     /// Returns `Permission denied...` if access is missing.
     pub fn check_check_register(&self, authorizer: &Authorizer, check: &HealthCheck) -> Result<()> {
         self.check_replaced(authorizer, &check.check_id)?;
-        let (resource, name) = self.subject(check);
+        let (resource, name) = self.acl_resource(check);
         authorizer.check(resource, Access::Write, &name)
     }
 
@@ -165,7 +165,7 @@ impl Agent {
     /// Returns `Permission denied...`, or 404 if the ID is unknown.
     pub fn check_check_update(&self, authorizer: &Authorizer, id: &str) -> Result<()> {
         let check = self.local().check(id).ok_or_else(|| unknown_check(id))?;
-        let (resource, name) = self.subject(&check);
+        let (resource, name) = self.acl_resource(&check);
         authorizer.check(resource, Access::Write, &name)
     }
 }

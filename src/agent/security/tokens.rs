@@ -45,7 +45,7 @@ impl PersistedTokens {
         let mut persisted = PersistedTokens::default();
         let text = |name: &str| document.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
         for purpose in TokenUse::ALL {
-            *purpose.of_mut(&mut persisted.secrets) = text(purpose.name());
+            *purpose.token_mut(&mut persisted.secrets) = text(purpose.name());
         }
         if persisted.secrets.agent_recovery.is_empty() {
             persisted.secrets.agent_recovery = text(OLD_RECOVERY);
@@ -54,7 +54,7 @@ impl PersistedTokens {
     }
 
     fn write(&self, path: &Path) -> std::io::Result<()> {
-        let secrets = TokenUse::ALL.iter().map(|purpose| (purpose.name(), purpose.of(&self.secrets)));
+        let secrets = TokenUse::ALL.iter().map(|purpose| (purpose.name(), purpose.token(&self.secrets)));
         let document: Map<String, Value> = secrets
             .filter(|(_, secret)| !secret.is_empty())
             .map(|(name, secret)| (name.into(), secret.as_str().into()))
@@ -66,7 +66,7 @@ impl PersistedTokens {
     fn merge_over(&self, configured: &AclTokens) -> AclTokens {
         let mut tokens = configured.clone();
         for purpose in TokenUse::ALL {
-            let (persisted, slot) = (purpose.of(&self.secrets), purpose.of_mut(&mut tokens));
+            let (persisted, slot) = (purpose.token(&self.secrets), purpose.token_mut(&mut tokens));
             if persisted.is_empty() {
                 continue;
             }
@@ -106,8 +106,8 @@ impl Agent {
     /// Applies the tokens of a reloaded configuration.
     pub(crate) fn reload_tokens(&self, config: &RuntimeConfig) -> Result<()> {
         let mut persisted = self.inner.token_store.lock();
-        let (tokens, known) = load(config)?;
-        *persisted = known;
+        let (tokens, reloaded) = load(config)?;
+        *persisted = reloaded;
         self.inner.tokens.replace(tokens);
         Ok(())
     }
@@ -125,7 +125,7 @@ impl Agent {
                 if changed {
                     self.inner.local.configure(local_settings(&config, &self.inner.tokens.get(), self.node_id()));
                 }
-                secret.clone_into(purpose.of_mut(&mut persisted.secrets));
+                secret.clone_into(purpose.token_mut(&mut persisted.secrets));
                 if let Some(path) = path(&config) {
                     persisted
                         .write(&path)

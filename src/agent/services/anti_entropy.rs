@@ -55,16 +55,16 @@ impl AntiEntropy {
     /// Runs the sync loop, starting with a full sync. After a success, changes are pushed as they
     /// happen. A failed full sync is retried after a delay or when a server becomes available.
     pub async fn run(mut self) {
-        let mut healthy = self.full_sync().await;
-        let mut due = self.next_full(healthy);
+        let mut last_sync_ok = self.full_sync().await;
+        let mut due = self.next_full(last_sync_ok);
         loop {
             let deferred = self.local.release_deferred(Instant::now());
             let wake = deferred.map_or(due, |deferred| deferred.min(due));
             tokio::select! {
                 () = tokio::time::sleep_until(wake.into()) => {
                     if Instant::now() >= due {
-                        healthy = self.full_sync().await;
-                        due = self.next_full(healthy);
+                        last_sync_ok = self.full_sync().await;
+                        due = self.next_full(last_sync_ok);
                     }
                 }
                 changed = self.server_up.changed() => match changed {
@@ -73,7 +73,7 @@ impl AntiEntropy {
                 },
                 () = self.local.wait_for_sync_request() => {
                     self.local.release_deferred(Instant::now());
-                    if healthy {
+                    if last_sync_ok {
                         self.push_changes().await;
                     }
                 }
@@ -81,8 +81,8 @@ impl AntiEntropy {
         }
     }
 
-    fn next_full(&self, healthy: bool) -> Instant {
-        let base = if healthy { self.timings.full } else { self.timings.retry };
+    fn next_full(&self, last_sync_ok: bool) -> Instant {
+        let base = if last_sync_ok { self.timings.full } else { self.timings.retry };
         Instant::now() + base + stagger(base, (self.members)())
     }
 

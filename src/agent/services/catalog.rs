@@ -122,8 +122,8 @@ impl Agent {
     pub(crate) async fn send_coordinates(self) {
         loop {
             let config = self.config();
-            let share = self.lan().members().len() as f64 / config.sync_coordinate_rate_target.max(1.0);
-            let interval = config.sync_coordinate_interval_min.to_std().max(Duration::from_secs_f64(share));
+            let interval_secs = self.lan().members().len() as f64 / config.sync_coordinate_rate_target.max(1.0);
+            let interval = config.sync_coordinate_interval_min.to_std().max(Duration::from_secs_f64(interval_secs));
             let interval = interval.max(Duration::from_secs(1));
             let random = interval.mul_f64(rand::rng().random::<f64>());
             tokio::time::sleep(interval + random).await;

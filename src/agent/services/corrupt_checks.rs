@@ -24,7 +24,7 @@ impl Agent {
         let owner = self.inner.persistence.check_owner(&file).or_else(|| self.guess_owner(&file));
         let CheckOwner { check_id, service_id } =
             owner.unwrap_or_else(|| CheckOwner { check_id: file.fallback_check_id(), service_id: String::new() });
-        let token = if service_id.is_empty() { self.tokens().agent() } else { self.token_of_proxy(&service_id) };
+        let token = if service_id.is_empty() { self.tokens().agent() } else { self.proxy_token(&service_id) };
         let check = HealthCheck {
             check_id: check_id.clone(),
             name: PLACEHOLDER_NAME.to_owned(),
@@ -50,12 +50,12 @@ impl Agent {
 
     /// Finds the owner of a file among the check IDs that the agent generates.
     fn guess_owner(&self, file: &CorruptFile) -> Option<CheckOwner> {
-        let of_services = self.local().services().into_keys().flat_map(|service| {
+        let service_owners = self.local().services().into_keys().flat_map(|service| {
             let mut ids = vec![format!("service:{service}"), format!("{SERVICE_MAINTENANCE}{service}")];
             ids.extend((1..=MAX_GENERATED_IDS).map(|position| format!("service:{service}:{position}")));
             ids.into_iter().map(move |check_id| CheckOwner { check_id, service_id: service.clone() })
         });
-        let of_node = CheckOwner { check_id: NODE_MAINTENANCE.to_owned(), service_id: String::new() };
-        of_services.chain([of_node]).find(|owner| file.belongs_to(&owner.check_id))
+        let node_owner = CheckOwner { check_id: NODE_MAINTENANCE.to_owned(), service_id: String::new() };
+        service_owners.chain([node_owner]).find(|owner| file.belongs_to(&owner.check_id))
     }
 }

@@ -26,16 +26,16 @@ const QUERY_DELAY: Duration = Duration::from_secs(1);
 
 /// The state of checks that are exposed through proxies.
 #[derive(Default)]
-pub(crate) struct Exposed {
+pub(crate) struct ExposedChecks {
     /// Allocated listener ports by check ID.
     ports: Mutex<BTreeMap<String, i64>>,
     /// IDs of the proxies for which config entries enable `expose.checks`.
-    by_entries: Mutex<BTreeSet<String>>,
+    enabled_by_config_entry: Mutex<BTreeSet<String>>,
     /// IDs of the proxies for which the query of those entries has succeeded or been rejected.
     resolved: watch::Sender<BTreeSet<String>>,
 }
 
-impl Exposed {
+impl ExposedChecks {
     /// Returns the check's port, allocating the first free one if it has none.
     fn port(&self, check: &str, first: i64, last: i64) -> Option<i64> {
         let mut ports = self.ports.lock();
@@ -48,7 +48,7 @@ impl Exposed {
     }
 
     /// Releases the port of a check that was removed or is no longer exposed.
-    pub(crate) fn free(&self, check: &str) {
+    pub(crate) fn release_port(&self, check: &str) {
         self.ports.lock().remove(check);
     }
 }
@@ -64,7 +64,7 @@ struct CheckTarget<'a> {
 
 impl CheckTarget<'_> {
     /// Parses the target, or returns `None` if the check cannot be proxied.
-    fn of(definition: &CheckType) -> Option<CheckTarget<'_>> {
+    fn from_definition(definition: &CheckType) -> Option<CheckTarget<'_>> {
         let is_grpc = definition.http.is_empty();
         if is_grpc && definition.grpc_use_tls {
             return None;
@@ -89,15 +89,15 @@ type ProxyKey = (String, String);
 async fn query_expose_setting(
     agent: Weak<Inner>,
     key: ProxyKey,
-    seen: Cursor,
+    cursor: Cursor,
 ) -> (ProxyKey, Cursor, Result<bool, QueryError>) {
-    if !seen.is_empty() {
+    if !cursor.is_empty() {
         sleep(QUERY_DELAY).await;
     }
     let args = ServiceConfigRequest { name: key.1.clone(), ..ServiceConfigRequest::default() };
     let source = AgentSource::new(agent, &key.0);
-    match source.read::<ConfigEntryResolveServiceConfig>(args, &seen).await {
-        Ok((reply, seen)) => (key, seen, Ok(reply.config.expose.checks)),
+    match source.read::<ConfigEntryResolveServiceConfig>(args, &cursor).await {
+        Ok((reply, cursor)) => (key, cursor, Ok(reply.config.expose.checks)),
         Err(error) => {
             tracing::debug!(target: "agent", proxy = key.0, %error, "failed to resolve the expose.checks setting of a proxy");
             sleep(QUERY_DELAY).await;
@@ -108,29 +108,29 @@ async fn query_expose_setting(
 
 /// Watches the config entries of proxies whose services have checks that could be exposed.
 pub(crate) async fn watch_config_entries(agent: Weak<Inner>, mut changes: watch::Receiver<u64>) {
-    let (mut open, mut watched) = (FuturesUnordered::new(), BTreeSet::new());
+    let (mut pending, mut watched) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
         changes.mark_unchanged();
-        let Some(exposable) = agent.upgrade().map(|inner| Agent { inner }.exposable()) else { return };
+        let Some(exposable) = agent.upgrade().map(|inner| Agent { inner }.exposable_proxies()) else { return };
         for key in &exposable {
             if watched.insert(key.clone()) {
-                open.push(query_expose_setting(agent.clone(), key.clone(), Cursor::new()));
+                pending.push(query_expose_setting(agent.clone(), key.clone(), Cursor::new()));
             }
         }
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            Some((key, seen, result)) = open.next() => {
+            Some((key, cursor, result)) = pending.next() => {
                 let Some(agent) = agent.upgrade().map(|inner| Agent { inner }) else { return };
                 if exposable.contains(&key) {
                     if let Ok(exposes) = result {
-                        agent.expose_by_entries(&key.0, exposes).await;
+                        agent.set_exposed_by_config_entry(&key.0, exposes).await;
                     }
                     if result.err().is_none_or(|error| error.is_rejection()) {
                         agent.inner.exposed.resolved.send_if_modified(|ids| ids.insert(key.0.clone()));
                     }
-                    open.push(query_expose_setting(Arc::downgrade(&agent.inner), key, seen));
+                    pending.push(query_expose_setting(Arc::downgrade(&agent.inner), key, cursor));
                 } else {
-                    agent.inner.exposed.by_entries.lock().remove(&key.0);
+                    agent.inner.exposed.enabled_by_config_entry.lock().remove(&key.0);
                     agent.inner.exposed.resolved.send_if_modified(|ids| ids.remove(&key.0));
                     watched.remove(&key);
                 }
@@ -141,14 +141,14 @@ pub(crate) async fn watch_config_entries(agent: Weak<Inner>, mut changes: watch:
 
 impl Agent {
     /// Returns the proxies that would expose checks if a config entry enabled it.
-    fn exposable(&self) -> BTreeSet<ProxyKey> {
-        let running = self.inner.running.lock();
+    fn exposable_proxies(&self) -> BTreeSet<ProxyKey> {
+        let running = self.inner.running_checks.lock();
         let has_checks = |service: &str| {
             let checks = self.local().checks_of(service);
             checks
                 .iter()
                 .filter_map(|check| running.get(&check.check_id))
-                .any(|it| CheckTarget::of(&it.run.definition).is_some())
+                .any(|it| CheckTarget::from_definition(&it.run.definition).is_some())
         };
         let services = self.local().services();
         let proxies = services.values().filter(|row| row.kind == CONNECT_PROXY && !row.proxy.expose.checks);
@@ -162,7 +162,7 @@ impl Agent {
         let (mut resolved, mut changes) = (self.inner.exposed.resolved.subscribe(), self.local().subscribe());
         loop {
             let is_resolved = resolved.borrow_and_update().contains(proxy);
-            if is_resolved || !self.exposable().iter().any(|(id, _)| id == proxy) {
+            if is_resolved || !self.exposable_proxies().iter().any(|(id, _)| id == proxy) {
                 return;
             }
             // Both senders live as long as the agent.
@@ -173,26 +173,30 @@ impl Agent {
         }
     }
 
-    async fn expose_by_entries(&self, proxy: &str, exposes: bool) {
+    async fn set_exposed_by_config_entry(&self, proxy: &str, exposes: bool) {
         let _one_at_a_time = self.inner.registration.lock().await;
-        let is_new = {
-            let mut by_entries = self.inner.exposed.by_entries.lock();
-            if exposes { by_entries.insert(proxy.to_owned()) } else { by_entries.remove(proxy) }
+        let changed = {
+            let mut enabled_by_config_entry = self.inner.exposed.enabled_by_config_entry.lock();
+            if exposes {
+                enabled_by_config_entry.insert(proxy.to_owned())
+            } else {
+                enabled_by_config_entry.remove(proxy)
+            }
         };
-        if let Some(proxy) = self.local().service(proxy).filter(|_| is_new) {
+        if let Some(proxy) = self.local().service(proxy).filter(|_| changed) {
             self.reroute_checks(&proxy.proxy.destination_service_id);
         }
     }
 
     /// Returns whether a proxy exposes the checks of its service.
-    pub(crate) fn exposes(&self, proxy: &NodeService) -> bool {
-        proxy.proxy.expose.checks || self.inner.exposed.by_entries.lock().contains(&proxy.id)
+    pub(crate) fn exposes_checks(&self, proxy: &NodeService) -> bool {
+        proxy.proxy.expose.checks || self.inner.exposed.enabled_by_config_entry.lock().contains(&proxy.id)
     }
 
     /// Returns the proxy that exposes the checks of a service.
-    fn exposing(&self, service: &str) -> Option<Arc<NodeService>> {
+    fn exposing_proxy(&self, service: &str) -> Option<Arc<NodeService>> {
         self.local().find_service(|proxy| {
-            proxy.kind == CONNECT_PROXY && proxy.proxy.destination_service_id == service && self.exposes(proxy)
+            proxy.kind == CONNECT_PROXY && proxy.proxy.destination_service_id == service && self.exposes_checks(proxy)
         })
     }
 
@@ -200,16 +204,16 @@ impl Agent {
     /// 0 if the check is not exposed.
     pub(crate) fn through_proxy(&self, check: &HealthCheck, definition: &CheckType) -> (CheckType, i64) {
         let mut definition = CheckType { proxy_http: String::new(), proxy_grpc: String::new(), ..definition.clone() };
-        let proxy = Some(&check.service_id).filter(|id| !id.is_empty()).and_then(|id| self.exposing(id));
+        let proxy = Some(&check.service_id).filter(|id| !id.is_empty()).and_then(|id| self.exposing_proxy(id));
         let ports = self.config().ports.clone();
-        let exposed = proxy.zip(CheckTarget::of(&definition)).and_then(|(proxy, target)| {
+        let exposed = proxy.zip(CheckTarget::from_definition(&definition)).and_then(|(proxy, target)| {
             let (first, last) = (i64::from(ports.expose_min_port), i64::from(ports.expose_max_port));
             let port = self.inner.exposed.port(&check.check_id, first, last)?;
             let url = std::net::SocketAddr::new(tribune_proxycfg::check_address(&proxy), u16::try_from(port).ok()?);
             Some((port, target.is_grpc, format!("{url}{}", target.rest)))
         });
         let Some((port, is_grpc, url)) = exposed else {
-            self.inner.exposed.free(&check.check_id);
+            self.inner.exposed.release_port(&check.check_id);
             return (definition, 0);
         };
         if is_grpc {
@@ -223,7 +227,7 @@ impl Agent {
     /// Restarts the checks of a service whose route through the proxy has changed.
     pub(crate) fn reroute_checks(&self, service: &str) {
         for check in self.local().checks_of(service) {
-            let old = self.inner.running.lock().get(&check.check_id).map(|running| running.run.clone());
+            let old = self.inner.running_checks.lock().get(&check.check_id).map(|running| running.run.clone());
             let Some(old) = old else { continue };
             let (definition, exposed_port) = self.through_proxy(&check, &old.definition);
             let run = RunParams { definition, ..old.clone() };
@@ -232,7 +236,7 @@ impl Agent {
             }
             let row = HealthCheck { exposed_port, ..HealthCheck::clone(&check) };
             let token = self.local().check_token(&check.check_id).unwrap_or_default();
-            let started = self.prepare(&check.check_id, &run).and_then(|prepared| {
+            let started = self.prepare_check(&check.check_id, &run).and_then(|prepared| {
                 self.local().add_check(row, &token, run.source.is_local())?;
                 self.start_check(&check.check_id, run, prepared, None);
                 Ok(())
@@ -246,12 +250,12 @@ impl Agent {
     /// Returns a service registration. For a proxy, it includes the paths of exposed checks.
     pub fn registration(&self, id: &str) -> Option<Arc<NodeService>> {
         let service = self.local().service(id)?;
-        if !self.exposes(&service) {
+        if !self.exposes_checks(&service) {
             return Some(service);
         }
-        let running = self.inner.running.lock();
+        let running = self.inner.running_checks.lock();
         let exposed = self.local().checks_of(&service.proxy.destination_service_id).into_iter().filter_map(|check| {
-            let target = CheckTarget::of(&running.get(&check.check_id)?.run.definition)?;
+            let target = CheckTarget::from_definition(&running.get(&check.check_id)?.run.definition)?;
             let protocol = if target.is_grpc { "http2" } else { "http" };
             (check.exposed_port > 0).then(|| ExposePath {
                 listener_port: check.exposed_port,
@@ -284,17 +288,18 @@ mod tests {
             (CheckType { tcp: "127.0.0.1:1".into(), ..CheckType::default() }, None),
         ];
         for (definition, expected) in cases {
-            let target = CheckTarget::of(&definition).map(|target| (target.port, target.path, target.rest));
+            let target =
+                CheckTarget::from_definition(&definition).map(|target| (target.port, target.path, target.rest));
             assert_eq!(target, expected, "{definition:?}");
         }
     }
 
     #[test]
     fn check_port_is_stable_until_released() {
-        let exposed = Exposed::default();
+        let exposed = ExposedChecks::default();
         assert_eq!(["a", "b", "a"].map(|check| exposed.port(check, 5, 6)), [Some(5), Some(6), Some(5)]);
         assert_eq!(exposed.port("c", 5, 6), None);
-        exposed.free("a");
+        exposed.release_port("a");
         assert_eq!(exposed.port("c", 5, 6), Some(5));
     }
 }

@@ -12,7 +12,7 @@ use tribune_types::{CheckStatus, CheckType, Error, HealthCheck, Result, bounds};
 
 /// IDs of the services and checks that a configuration defines.
 #[derive(Default)]
-struct Defined {
+struct ConfiguredIds {
     services: BTreeSet<String>,
     checks: BTreeSet<String>,
 }
@@ -25,9 +25,9 @@ impl Agent {
     /// read.
     pub(crate) fn load_definitions(&self, config: &RuntimeConfig) -> Result<()> {
         let _no_partial_sync = self.shared_local().pause();
-        let defined = self.load_configured(config)?;
-        self.restore_services(&defined)?;
-        self.restore_checks(&defined)?;
+        let configured = self.load_configured(config)?;
+        self.restore_services(&configured)?;
+        self.restore_checks(&configured)?;
         Ok(self.inner.persistence.retain_check_states(self.local().checks().keys())?)
     }
 
@@ -39,19 +39,19 @@ impl Agent {
     pub(crate) fn reload_definitions(&self, config: &RuntimeConfig) -> Result<()> {
         let _no_partial_sync = self.shared_local().pause();
         let (services, checks) = self.local().ids_from_files();
-        let defined = self.load_configured(config)?;
-        for id in services.iter().filter(|id| !defined.services.contains(*id)) {
+        let configured = self.load_configured(config)?;
+        for id in services.iter().filter(|id| !configured.services.contains(*id)) {
             self.remove_service(id).or_else(|error| if error.status == Some(404) { Ok(()) } else { Err(error) })?;
         }
-        let by_agent = |id: &&String| *id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
-        for id in checks.iter().filter(|id| !defined.checks.contains(*id) && !by_agent(id)) {
+        let is_maintenance = |id: &&String| *id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
+        for id in checks.iter().filter(|id| !configured.checks.contains(*id) && !is_maintenance(id)) {
             self.remove_check(id).or_else(|error| if error.status == Some(404) { Ok(()) } else { Err(error) })?;
         }
         Ok(())
     }
 
-    fn load_configured(&self, config: &RuntimeConfig) -> Result<Defined> {
-        let mut defined = Defined::default();
+    fn load_configured(&self, config: &RuntimeConfig) -> Result<ConfiguredIds> {
+        let mut configured = ConfiguredIds::default();
         for definition in &config.services {
             let name = definition.service.service.clone();
             let registration = ServiceRegistration {
@@ -69,26 +69,26 @@ impl Agent {
                 let checks = self.local().checks_of(&id);
                 let expected = definition.checks.len();
                 let ids = checks.iter().filter(from_file).map(|check| check.check_id.clone());
-                defined.checks.extend(ids.filter(|check| is_defined(&id, check, &definition.checks, expected)));
+                configured.checks.extend(ids.filter(|check| is_defined(&id, check, &definition.checks, expected)));
                 if self.local().service(&id).is_some() {
-                    defined.services.insert(id);
+                    configured.services.insert(id);
                 }
             }
         }
         for definition in &config.checks {
-            let (check, runner) = row_of(definition);
-            defined.checks.insert(check.check_id.clone());
+            let (check, runner) = to_row_and_runner(definition);
+            configured.checks.insert(check.check_id.clone());
             let id = check.check_id.clone();
             self.add_check(check, Some(runner), &definition.token, Source::Local, Persist::No)
                 .map_err(|error| Error::new(format!("Failed to register check '{id}': {error}")))?;
         }
-        Ok(defined)
+        Ok(configured)
     }
 
     /// Restores persisted services. The file of one that cannot be registered is set aside.
-    fn restore_services(&self, defined: &Defined) -> Result<()> {
+    fn restore_services(&self, configured: &ConfiguredIds) -> Result<()> {
         for (id, stored) in self.inner.persistence.load_services()? {
-            if defined.services.contains(&id) {
+            if configured.services.contains(&id) {
                 tracing::debug!(target: "agent", service = %id, "service exists, not restoring from file");
                 self.inner.persistence.purge_service(&id)?;
                 continue;
@@ -115,10 +115,10 @@ impl Agent {
 
     /// Restores persisted checks. A check that cannot run stays registered as critical, because its
     /// service would otherwise count as healthy. A check whose service is gone is set aside.
-    fn restore_checks(&self, defined: &Defined) -> Result<()> {
+    fn restore_checks(&self, configured: &ConfiguredIds) -> Result<()> {
         let (checks, corrupt) = self.inner.persistence.load_checks()?;
         for (id, stored) in checks {
-            if defined.checks.contains(&id) {
+            if configured.checks.contains(&id) {
                 tracing::debug!(target: "agent", check = %id, "check exists, not restoring from file");
                 self.inner.persistence.purge_check(&id)?;
                 continue;
@@ -166,7 +166,7 @@ fn is_defined(service: &str, id: &str, definitions: &[CheckType], count: usize) 
 
 /// Converts a configured check to a catalog row and a runner definition. The row has no type
 /// (`spec/services-and-checks.md` 3.2).
-fn row_of(definition: &CheckDefinitionFile) -> (HealthCheck, CheckType) {
+fn to_row_and_runner(definition: &CheckDefinitionFile) -> (HealthCheck, CheckType) {
     let mut runner = definition.check.clone();
     let id = if definition.id.is_empty() { definition.name.clone() } else { definition.id.clone() };
     runner.check_id.clone_from(&id);

@@ -142,7 +142,7 @@ const CORRUPT_CHECK: &str = "_corrupt_check:";
 /// Subdirectory that unusable files are moved to.
 const SET_ASIDE: &str = "set-aside";
 /// Length of the file names of old versions (MD5 in hex).
-const OLD_NAME: usize = 32;
+const LEGACY_NAME_LEN: usize = 32;
 
 /// The agent's service and check files. Without a data directory, nothing is stored.
 #[derive(Clone, Debug)]
@@ -248,12 +248,12 @@ impl Persistence {
     }
 
     /// Stores the last result of a check, to expire after `validity`.
-    pub fn store_check_state(&self, id: &str, status: &str, output: &str, time: Duration) -> io::Result<()> {
+    pub fn store_check_state(&self, id: &str, status: &str, output: &str, validity: Duration) -> io::Result<()> {
         let state = PersistedCheckState {
             check_id: id.to_owned(),
             output: output.to_owned(),
             status: status.to_owned(),
-            expires: now_secs() + time.as_secs() as i64,
+            expires: now_secs() + validity.as_secs() as i64,
         };
         self.store(CHECK_STATE, id, &state, false)
     }
@@ -326,7 +326,7 @@ impl Persistence {
         let Ok(entries) = fs::read_dir(&directory) else { return Ok(()) };
         for entry in entries {
             let path = entry?.path();
-            if name_of(&path).len() != OLD_NAME {
+            if name_of(&path).len() != LEGACY_NAME_LEN {
                 continue;
             }
             let Ok(state) = serde_json::from_slice::<PersistedCheckState>(&fs::read(&path)?) else { continue };
@@ -344,17 +344,17 @@ impl Persistence {
     where
         T: for<'de> Deserialize<'de>,
     {
-        let (mut found, mut corrupt) = (BTreeMap::new(), Vec::new());
-        let Some(root) = &self.root else { return Ok((found, corrupt)) };
+        let (mut loaded, mut corrupt) = (BTreeMap::new(), Vec::new());
+        let Some(root) = &self.root else { return Ok((loaded, corrupt)) };
         let entries = match fs::read_dir(root.join(directory)) {
             Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((found, corrupt)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((loaded, corrupt)),
             Err(error) => return Err(error),
         };
         for entry in entries {
             let path = entry?.path();
             let name = name_of(&path);
-            let is_hash = name.len() >= OLD_NAME && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+            let is_hash = name.len() >= LEGACY_NAME_LEN && name.bytes().all(|byte| byte.is_ascii_hexdigit());
             if path.is_dir() && !is_hash {
                 continue;
             }
@@ -382,9 +382,9 @@ impl Persistence {
             if path != expected {
                 fs::rename(&path, &expected)?;
             }
-            found.insert(id, value);
+            loaded.insert(id, value);
         }
-        Ok((found, corrupt))
+        Ok((loaded, corrupt))
     }
 
     /// Moves a service's file to the `set-aside` directory and logs the reason.

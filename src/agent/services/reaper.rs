@@ -30,7 +30,7 @@ impl Agent {
     /// Returns the services with a check that has been critical for too long, with that check and
     /// its limit.
     pub(crate) fn overdue_services(&self, now: Instant) -> Vec<(String, String, GoDuration)> {
-        let running = self.inner.running.lock();
+        let running = self.inner.running_checks.lock();
         let mut overdue: BTreeMap<String, (String, GoDuration)> = BTreeMap::new();
         for (check, critical_for) in self.local().critical_for(now) {
             let Some(definition) = running.get(&check.check_id).map(|running| &running.run.definition) else {

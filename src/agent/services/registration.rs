@@ -55,7 +55,7 @@ impl Agent {
 
     /// Adds a service, its checks and its sidecar to the local state.
     pub(crate) fn add_service(&self, mut registration: ServiceRegistration, persist: Persist) -> Result<()> {
-        complete(&mut registration.service)?;
+        fill_defaults(&mut registration.service)?;
         warn_about_names(&registration.service);
         let config = self.config();
         let services = self.local().services();
@@ -64,8 +64,8 @@ impl Agent {
         let current = services.get(&sidecar_id).map(|service| service.port);
         let ports = i64::from(config.ports.sidecar_min_port)..=i64::from(config.ports.sidecar_max_port);
         let sidecar = sidecar::take(&mut registration, ports, &used, current)?;
-        let wrong = sidecar.as_ref().map(|sidecar| validate::sidecar_errors(&sidecar.service)).unwrap_or_default();
-        if let Some(list) = validate::error_list(&wrong) {
+        let errors = sidecar.as_ref().map(|sidecar| validate::sidecar_errors(&sidecar.service)).unwrap_or_default();
+        if let Some(list) = validate::error_list(&errors) {
             return Err(Error::bad_request(format!("Failed Validation: {list}")));
         }
         // A registration from the data directory skips these checks. Its proxy reports a forbidden
@@ -76,13 +76,13 @@ impl Agent {
             sidecar.iter().try_for_each(|sidecar| self.check_socket_paths(&sidecar.service))?;
         }
         let _no_partial_sync = self.inner.local.pause();
-        let new = !services.contains_key(&registration.service.id);
+        let is_new = !services.contains_key(&registration.service.id);
         let id = registration.service.id.clone();
         self.add_one_service(registration, persist)?;
         if let Some(mut sidecar) = sidecar {
-            complete(&mut sidecar.service)?;
+            fill_defaults(&mut sidecar.service)?;
             let added = self.add_one_service(sidecar, persist);
-            if added.is_err() && new {
+            if added.is_err() && is_new {
                 self.drop_service(&id);
             }
             added?;
@@ -111,13 +111,13 @@ impl Agent {
         let definitions = with_ids(&service, checks);
         for definition in &definitions {
             // Validate before replacing any part of an existing registration.
-            self.prepare(
+            self.prepare_check(
                 &definition.check_id,
-                &self.run_of(&row_of(&service, definition), definition, &token, source).0,
+                &self.run_params(&initial_check_row(&service, definition), definition, &token, source).0,
             )?;
         }
-        let known_service = self.local().service(&service.id).is_some();
-        let known_checks: BTreeSet<String> = self.local().checks().into_keys().collect();
+        let service_existed = self.local().service(&service.id).is_some();
+        let existing_checks: BTreeSet<String> = self.local().checks().into_keys().collect();
         for other in self.local().services().keys().filter(|other| differs_only_in_case(other, &service.id)) {
             tracing::warn!(target: "agent", service = %service.id, replaced = %other, "replacing a service whose ID differs only in case");
             self.drop_service(other);
@@ -126,7 +126,7 @@ impl Agent {
         let mut added = Vec::new();
         let result = definitions.iter().try_for_each(|definition| {
             added.push(definition.check_id.clone());
-            let check = row_of(&service, definition);
+            let check = initial_check_row(&service, definition);
             self.add_check(check, Some(definition.clone()), &token, source, persist)
         });
         let stored = result.and_then(|()| match persist {
@@ -134,8 +134,8 @@ impl Agent {
             Persist::No => Ok(()),
         });
         if let Err(error) = stored {
-            added.iter().filter(|id| !known_checks.contains(*id)).for_each(|id| self.drop_check(id));
-            if !known_service {
+            added.iter().filter(|id| !existing_checks.contains(*id)).for_each(|id| self.drop_check(id));
+            if !service_existed {
                 self.drop_service(&service.id);
             }
             return Err(error);
@@ -207,10 +207,10 @@ impl Agent {
             reject_case_conflict("Check", &id, &self.local().checks())?;
         }
         let definition = definition.map(|definition| with_minimums(&check, definition, &self.config()));
-        let run = definition.as_ref().map(|definition| self.run_of(&check, definition, token, source));
+        let run = definition.as_ref().map(|definition| self.run_params(&check, definition, token, source));
         let (run, exposed_port) = run.unzip();
         check.exposed_port = exposed_port.unwrap_or(0);
-        let prepared = run.as_ref().map(|run| self.prepare(&id, run)).transpose()?;
+        let prepared = run.as_ref().map(|run| self.prepare_check(&id, run)).transpose()?;
         if let Some(placeholder) = self.inner.persistence.placeholder_of(&id) {
             self.drop_check(&placeholder);
         }
@@ -251,23 +251,23 @@ impl Agent {
 
     /// Returns a check's run parameters and its exposed proxy port. The token is the check's, or
     /// else the service's, or else the default token.
-    fn run_of(&self, check: &HealthCheck, definition: &CheckType, token: &str, source: Source) -> (RunParams, i64) {
+    fn run_params(&self, check: &HealthCheck, definition: &CheckType, token: &str, source: Source) -> (RunParams, i64) {
         let service_token = self.local().service_token(&check.service_id);
-        let own = [token, service_token.as_deref().unwrap_or_default()];
+        let candidates = [token, service_token.as_deref().unwrap_or_default()];
         let default = self.tokens().default();
-        let token = own.into_iter().find(|token| !token.is_empty()).unwrap_or(&default).to_owned();
+        let token = candidates.into_iter().find(|token| !token.is_empty()).unwrap_or(&default).to_owned();
         let (definition, exposed_port) = self.through_proxy(check, definition);
         (RunParams { definition, token, source }, exposed_port)
     }
 
-    pub(crate) fn prepare(&self, id: &str, run: &RunParams) -> Result<Prepared> {
+    pub(crate) fn prepare_check(&self, id: &str, run: &RunParams) -> Result<Prepared> {
         let spec = CheckSpec { check_id: id, def: &run.definition, source: run.source.into(), token: &run.token };
         checks::prepare(spec, &self.check_env())
     }
 
     /// Returns whether the running check with this ID probes the same target.
     fn has_same_target(&self, id: &str, run: &RunParams) -> bool {
-        let running = self.inner.running.lock();
+        let running = self.inner.running_checks.lock();
         running.get(id).is_some_and(|running| probe_target(&running.run.definition) == probe_target(&run.definition))
     }
 
@@ -278,7 +278,7 @@ impl Agent {
         prepared: Prepared,
         restored: Option<PersistedCheckState>,
     ) {
-        let mut running = self.inner.running.lock();
+        let mut running = self.inner.running_checks.lock();
         // Clients re-register often, which must not reset the check's timer or threshold counts.
         if running.get(id).is_some_and(|running| running.run == run && running.handle.kind() != CheckKind::Ttl) {
             return;
@@ -340,7 +340,7 @@ impl Agent {
 
     /// Removes a service and its checks from memory and disk.
     fn drop_service(&self, id: &str) {
-        let exposing_proxy = self.local().service(id).filter(|service| self.exposes(service));
+        let exposing_proxy = self.local().service(id).filter(|service| self.exposes_checks(service));
         self.local().checks_of(id).iter().for_each(|check| self.drop_check(&check.check_id));
         let _ = self.inner.local.remove_service(id);
         if let Err(error) = self.inner.persistence.purge_service(id) {
@@ -352,8 +352,8 @@ impl Agent {
 
     /// Stops a check and removes it from memory and disk.
     fn drop_check(&self, id: &str) {
-        self.inner.running.lock().remove(id);
-        self.inner.exposed.free(id);
+        self.inner.running_checks.lock().remove(id);
+        self.inner.exposed.release_port(id);
         self.untrack_result(id);
         let _ = self.inner.local.remove_check(id);
         if let Err(error) = self.inner.persistence.purge_check(id) {
@@ -390,7 +390,7 @@ impl Agent {
     /// type of check.
     pub fn update_ttl_check(&self, id: &str, status: CheckStatus, output: &str) -> Result<()> {
         self.local().check(id).ok_or_else(|| unknown_check(id))?;
-        let running = self.inner.running.lock();
+        let running = self.inner.running_checks.lock();
         let ttl = running.get(id).filter(|running| running.handle.kind() == CheckKind::Ttl);
         let ttl = ttl.ok_or_else(|| Error::new(format!("CheckID {id:?} does not have associated TTL")))?;
         let stored = ttl.handle.ttl_set(status, output)?;
@@ -403,27 +403,27 @@ impl Agent {
 
 /// Rejects a new ID that differs from a registered one only in case. The catalog is
 /// case-insensitive, so the two would overwrite each other on every sync.
-fn reject_case_conflict<T>(what: &str, id: &str, known: &BTreeMap<String, T>) -> Result<()> {
-    if known.contains_key(id) {
+fn reject_case_conflict<T>(what: &str, id: &str, registered: &BTreeMap<String, T>) -> Result<()> {
+    if registered.contains_key(id) {
         return Ok(());
     }
-    match known.keys().find(|other| is_same(other, id)) {
+    match registered.keys().find(|other| is_same(other, id)) {
         Some(other) => {
-            let why = "only in case, but catalog IDs are case-insensitive";
-            Err(Error::bad_request(format!("{what} ID {id:?} differs from {other:?} {why}")))
+            let reason = "only in case, but catalog IDs are case-insensitive";
+            Err(Error::bad_request(format!("{what} ID {id:?} differs from {other:?} {reason}")))
         }
         None => Ok(()),
     }
 }
 
 /// Fills in what the agent generates for a service (`spec/services-and-checks.md` 1.2 and 1.3).
-pub(crate) fn complete(service: &mut NodeService) -> Result<()> {
+pub(crate) fn fill_defaults(service: &mut NodeService) -> Result<()> {
     if service.id.is_empty() {
         service.id.clone_from(&service.service);
     }
     service.weights.get_or_insert_default();
-    let given = service.tagged_addresses.iter().flatten();
-    for (name, address) in given {
+    let tagged_addresses = service.tagged_addresses.iter().flatten();
+    for (name, address) in tagged_addresses {
         let family = match name.as_str() {
             "lan_ipv4" | "wan_ipv4" => "ipv4",
             "lan_ipv6" => "ipv6",
@@ -437,8 +437,8 @@ pub(crate) fn complete(service: &mut NodeService) -> Result<()> {
     let Ok(ip) = service.address.parse::<IpAddr>() else { return Ok(()) };
     let names = if ip.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] };
     for name in names {
-        let own = ServiceAddress { address: service.address.clone(), port: service.port };
-        service.tagged_addresses.get_or_insert_default().entry(name.to_owned()).or_insert(own);
+        let service_address = ServiceAddress { address: service.address.clone(), port: service.port };
+        service.tagged_addresses.get_or_insert_default().entry(name.to_owned()).or_insert(service_address);
     }
     Ok(())
 }
@@ -494,7 +494,7 @@ fn format_nonzero(duration: GoDuration) -> String {
 }
 
 /// Returns the initial catalog row of a service's check.
-fn row_of(service: &NodeService, definition: &CheckType) -> HealthCheck {
+fn initial_check_row(service: &NodeService, definition: &CheckType) -> HealthCheck {
     HealthCheck {
         check_id: definition.check_id.clone(),
         name: definition.name.clone(),

@@ -68,7 +68,7 @@ pub(crate) fn validate(
         if sync_bytes > MAX_SYNC_BYTES {
             return too_long("Definition of the service is");
         }
-        for alias in checks.iter().filter(|check| CheckKind::of(check) == Some(CheckKind::Alias)) {
+        for alias in checks.iter().filter(|check| CheckKind::from_definition(check) == Some(CheckKind::Alias)) {
             aliases += 1;
             if !alias.alias_node.is_empty() {
                 alias_nodes.insert((folded(&alias.alias_node), token));

@@ -19,14 +19,14 @@ const BATCH_WINDOW: Duration = Duration::from_secs(1);
 const MIN_VALIDITY: Duration = Duration::from_secs(60);
 
 /// The last persisted status of a check.
-pub(crate) struct Stored {
+pub(crate) struct StoredResult {
     status: String,
     /// When to write the result again.
     due: Instant,
 }
 
 /// Persisted statuses by check ID.
-pub(crate) type Results = BTreeMap<String, Stored>;
+pub(crate) type Results = BTreeMap<String, StoredResult>;
 
 impl Agent {
     /// Persists results as they change. Never returns.
@@ -44,19 +44,20 @@ impl Agent {
     /// Writes the results that have changed or will soon expire on disk.
     pub(crate) fn store_results(&self) {
         let now = Instant::now();
-        for (check, time) in self.results() {
+        for (check, validity) in self.results() {
             let id = &check.check_id;
             let mut results = self.inner.results.lock();
             let is_stored = results.get(id).is_some_and(|stored| stored.status == check.status && now < stored.due);
             // Do not recreate the file of a check that was just removed.
-            if is_stored || !self.inner.running.lock().contains_key(id) {
+            if is_stored || !self.inner.running_checks.lock().contains_key(id) {
                 continue;
             }
-            if let Err(error) = self.inner.persistence.store_check_state(id, &check.status, &check.output, time * 2) {
+            if let Err(error) = self.inner.persistence.store_check_state(id, &check.status, &check.output, validity * 2)
+            {
                 tracing::warn!(target: "agent", check = %id, error = %error, "failed to store a check result");
                 return;
             }
-            results.insert(id.clone(), Stored { status: check.status.clone(), due: now + time });
+            results.insert(id.clone(), StoredResult { status: check.status.clone(), due: now + validity });
         }
     }
 
@@ -67,10 +68,13 @@ impl Agent {
 
     /// Returns all non-TTL checks and how long their results stay valid.
     fn results(&self) -> Vec<(Arc<HealthCheck>, Duration)> {
-        let running = self.inner.running.lock();
-        let own = running.iter().filter(|(_, running)| running.handle.kind() != CheckKind::Ttl);
-        let time = |interval: Duration| interval.max(MIN_VALIDITY);
-        own.filter_map(|(id, running)| Some((self.local().check(id)?, time(running.run.definition.interval.to_std()))))
+        let running = self.inner.running_checks.lock();
+        let non_ttl = running.iter().filter(|(_, running)| running.handle.kind() != CheckKind::Ttl);
+        let validity = |interval: Duration| interval.max(MIN_VALIDITY);
+        non_ttl
+            .filter_map(|(id, running)| {
+                Some((self.local().check(id)?, validity(running.run.definition.interval.to_std())))
+            })
             .collect()
     }
 }

@@ -166,13 +166,13 @@ fn check_form(body: &str, forms: &[Form]) -> Result<(), FormError> {
         Some((decode_form_part(key)?, decode_form_part(value)?))
     };
     let pairs: Vec<(String, String)> = body.split('&').map(pair).collect::<Option<_>>().ok_or(FormError::Encoding)?;
-    let is = |form: &Form| {
+    let matches_form = |form: &Form| {
         form.len() == pairs.len()
             && form.iter().all(|(key, expected)| {
                 pairs.iter().any(|(name, value)| name == key && (value == expected || expected.is_empty()))
             })
     };
-    if forms.iter().any(is) { Ok(()) } else { Err(FormError::UnexpectedAction) }
+    if forms.iter().any(matches_form) { Ok(()) } else { Err(FormError::UnexpectedAction) }
 }
 
 /// Parses JSON headers whose values are lists (as Go encodes them) or single strings.
@@ -234,7 +234,7 @@ fn entity(headers: &HeaderMap, config: &Config) -> Result<SignedRequest, BearerE
     let signed: Vec<String> = signed_headers(headers).collect();
     let part = |name: &'static str| {
         let value = header(headers, name).ok_or(HeaderError::Missing(name))?;
-        if signed.iter().any(|one| one == name) { Ok(value) } else { Err(HeaderError::Unsigned(name)) }
+        if signed.iter().any(|signed_name| signed_name == name) { Ok(value) } else { Err(HeaderError::Unsigned(name)) }
     };
     if part(ENTITY_METHOD)? != "POST" {
         return Err(BearerError::EntityMethod);

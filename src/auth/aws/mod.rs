@@ -35,7 +35,7 @@ struct Config {
 impl Config {
     fn read(config: &BTreeMap<String, Value>) -> Result<Config, ConfigError> {
         let mut settings = Settings::new(config);
-        let read = Config {
+        let parsed = Config {
             bound_principals: settings.strings("BoundIAMPrincipalARNs")?,
             entity_details: settings.flag("EnableIAMEntityDetails")?,
             entity_tags: settings.strings("IAMEntityTags")?,
@@ -46,8 +46,8 @@ impl Config {
             allowed_headers: settings.strings("AllowedSTSHeaderValues")?,
         };
         settings.finish()?;
-        read.check()?;
-        Ok(read)
+        parsed.check()?;
+        Ok(parsed)
     }
 
     fn check(&self) -> Result<(), ConfigError> {
@@ -121,7 +121,7 @@ impl Validator {
             let request = bearer.entity.as_ref().ok_or(TokenError::NoEntityRequest)?;
             let body = self.send(request, &self.config.iam_endpoint, "IAM").await?;
             let entity = Entity::parse(&body).map_err(TokenError::EntityResponse)?;
-            self.with_entity(&arn, &caller, entity)?
+            self.verified_entity_fields(&arn, &caller, entity)?
         } else {
             if !self.config.trusts(&canonical) {
                 return Err(TokenError::Untrusted(canonical));
@@ -138,9 +138,14 @@ impl Validator {
 
     /// Checks that the entity is the signer and that its full ARN is trusted, then returns its
     /// fields.
-    fn with_entity(&self, arn: &Arn, caller: &CallerIdentity, entity: Entity) -> Result<AwsFields, TokenError> {
-        let described = Arn::parse(&entity.arn)?;
-        if described.canonical() != arn.canonical() || entity.id != caller.entity_id() {
+    fn verified_entity_fields(
+        &self,
+        arn: &Arn,
+        caller: &CallerIdentity,
+        entity: Entity,
+    ) -> Result<AwsFields, TokenError> {
+        let entity_arn = Arn::parse(&entity.arn)?;
+        if entity_arn.canonical() != arn.canonical() || entity.id != caller.entity_id() {
             return Err(TokenError::EntityMismatch { entity: entity.arn, caller: caller.arn.clone() });
         }
         if !self.config.trusts(&entity.arn) {

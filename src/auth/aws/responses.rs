@@ -47,14 +47,14 @@ impl CallerIdentity {
         let result = Some(root)
             .filter(|root| root.tag_name().name() == "GetCallerIdentityResponse")
             .and_then(|root| child(root, "GetCallerIdentityResult"));
-        let found = result.and_then(|result| {
+        let identity = result.and_then(|result| {
             Some(CallerIdentity {
                 arn: text(result, "Arn")?,
                 user_id: text(result, "UserId")?,
                 account: text(result, "Account")?,
             })
         });
-        found.ok_or(ResponseError::NotCallerIdentity)
+        identity.ok_or(ResponseError::NotCallerIdentity)
     }
 
     /// Returns the unique ID of the role or user, without any session name suffix.
@@ -71,7 +71,7 @@ impl Entity {
     pub(super) fn parse(bytes: &[u8]) -> Result<Entity, ResponseError> {
         let document = document(bytes)?;
         let root = document.root_element();
-        let found = ["Role", "User"].into_iter().find_map(|kind| {
+        let parsed = ["Role", "User"].into_iter().find_map(|kind| {
             let root_matches = root.tag_name().name() == format!("Get{kind}Response");
             let entity = child(child(Some(root).filter(|_| root_matches)?, &format!("Get{kind}Result"))?, kind)?;
             let tags = child(entity, "Tags").into_iter().flat_map(|tags| tags.children());
@@ -84,7 +84,7 @@ impl Entity {
                 tags: tags.collect(),
             })
         });
-        found.ok_or(ResponseError::NotEntity)
+        parsed.ok_or(ResponseError::NotEntity)
     }
 }
 

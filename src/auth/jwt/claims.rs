@@ -65,7 +65,7 @@ impl Times {
         if self == Times::default() {
             return Err(ClaimError::NoTimes);
         }
-        let seconds = |given: GoDuration, default: i64| match given.0 {
+        let seconds = |configured: GoDuration, default: i64| match configured.0 {
             0 => default,
             negative if negative < 0 => 0,
             nanos => nanos / 1_000_000_000,
@@ -97,12 +97,12 @@ pub(super) fn check_audience(claims: &Map<String, Value>, bound: &[String]) -> R
         return Ok(());
     }
     let is_bound = |value: &Value| value.as_str().is_some_and(|name| bound.iter().any(|audience| audience == name));
-    let found = match claims.get("aud") {
+    let has_bound_audience = match claims.get("aud") {
         Some(Value::Array(names)) => names.iter().any(is_bound),
         Some(value) => is_bound(value),
         None => false,
     };
-    if found { Ok(()) } else { Err(ClaimError::AudienceMismatch) }
+    if has_bound_audience { Ok(()) } else { Err(ClaimError::AudienceMismatch) }
 }
 
 /// Looks up a claim by name, or by JSON pointer if `path` starts with a slash.
@@ -135,7 +135,7 @@ fn claim_to_string(path: &str, value: &Value) -> Result<String, ClaimError> {
 }
 
 /// Returns the path, mapped name and value of each mapped claim that is present and not null.
-fn present<'a>(
+fn mapped_claims<'a>(
     claims: &'a Map<String, Value>,
     mappings: &'a BTreeMap<String, String>,
 ) -> impl Iterator<Item = (&'a str, &'a String, &'a Value)> {
@@ -152,7 +152,9 @@ pub(super) fn values(
     claims: &Map<String, Value>,
     mappings: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, String>, ClaimError> {
-    present(claims, mappings).map(|(path, name, value)| Ok((name.clone(), claim_to_string(path, value)?))).collect()
+    mapped_claims(claims, mappings)
+        .map(|(path, name, value)| Ok((name.clone(), claim_to_string(path, value)?)))
+        .collect()
 }
 
 /// Returns the list claims under their mapped names. Absent and null claims are omitted, and a
@@ -169,7 +171,7 @@ pub(super) fn lists(
         Value::String(text) => Ok(vec![text.clone()]),
         _ => Err(ClaimError::NotList(path.to_owned())),
     };
-    present(claims, mappings).map(|(path, name, value)| Ok((name.clone(), list(path, value)?))).collect()
+    mapped_claims(claims, mappings).map(|(path, name, value)| Ok((name.clone(), list(path, value)?))).collect()
 }
 
 #[cfg(test)]

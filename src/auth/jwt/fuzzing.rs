@@ -6,9 +6,9 @@ use super::token::Token;
 use super::{JwtConfig, Leeways, sources};
 
 /// Parses `data` as a token, a JWKS, a PEM key or an OIDC discovery document.
-pub fn read(what: &str, data: &[u8]) {
+pub fn read(input_kind: &str, data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
-    match what {
+    match input_kind {
         "token" => {
             let Ok(token) = Token::parse(text) else { return };
             let _ = Times::from_claims(&token.claims).map(|times| times.check(Leeways::default(), 1_700_000_000));
@@ -22,7 +22,7 @@ pub fn read(what: &str, data: &[u8]) {
             let _ = claims::lists(&token.claims, &config.list_claim_mappings);
         }
         "keys" => {
-            for key in keys::from_set(data).unwrap_or_default() {
+            for key in keys::parse_jwks(data).unwrap_or_default() {
                 for algorithm in ["RS256", "ES256", "ES384", "none"] {
                     assert!(
                         !key.verifies(algorithm, b"signed", b"not a signature"),

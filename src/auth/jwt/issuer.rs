@@ -55,15 +55,23 @@ impl Issuer {
         cache_size: usize,
     ) -> Result<Issuer, JwksError> {
         let keys = match keys {
-            KeySource::Inline(text) => match keys::from_set(text)? {
+            KeySource::Inline(text) => match keys::parse_jwks(text)? {
                 keys if keys.is_empty() => return Err(JwksError::NoUsableKey),
                 keys => Keys::Fixed(KeySet::new(keys, cache_size)),
             },
             KeySource::Url { url, ca, connect, timeout, cache_ttl, retries } => {
-                let or = |given: Duration, default: Duration| if given.is_zero() { default } else { given };
-                let timeout = or(*timeout, fetch::REQUEST_TIMEOUT);
-                let http = fetch::client_with_timeouts(ca, or(*connect, timeout), timeout)?;
-                Keys::Remote(RemoteJwks::new(http, url, false, or(*cache_ttl, DEFAULT_CACHE_TTL), *retries, cache_size))
+                let or_default =
+                    |configured: Duration, default: Duration| if configured.is_zero() { default } else { configured };
+                let timeout = or_default(*timeout, fetch::REQUEST_TIMEOUT);
+                let http = fetch::client_with_timeouts(ca, or_default(*connect, timeout), timeout)?;
+                Keys::Remote(RemoteJwks::new(
+                    http,
+                    url,
+                    false,
+                    or_default(*cache_ttl, DEFAULT_CACHE_TTL),
+                    *retries,
+                    cache_size,
+                ))
             }
         };
         let skew = i64::try_from(skew.as_secs()).unwrap_or(i64::MAX / 4);
@@ -89,10 +97,10 @@ impl Issuer {
 
     pub(super) async fn claims_at(&self, token: &str, now: i64) -> Result<Map<String, Value>, TokenError> {
         let token = Token::parse(token)?;
-        let found = token.claims.get("iss").and_then(Value::as_str).unwrap_or_default();
+        let token_issuer = token.claims.get("iss").and_then(Value::as_str).unwrap_or_default();
         // Check the issuer first, so that another issuer's token does not trigger a JWKS fetch.
-        if !self.name.is_empty() && self.name != found {
-            return Err(ClaimError::Issuer(found.to_owned()).into());
+        if !self.name.is_empty() && self.name != token_issuer {
+            return Err(ClaimError::Issuer(token_issuer.to_owned()).into());
         }
         self.keys.verify(&token).await?;
         Times::from_claims(&token.claims)?.check_present(self.skew, now)?;

@@ -43,12 +43,12 @@ const ALGORITHMS: [(&str, Option<Verification>); 9] = [
 
 /// Returns whether the algorithm is allowed in a configuration.
 pub(super) fn is_algorithm(name: &str) -> bool {
-    ALGORITHMS.iter().any(|(known, _)| *known == name)
+    ALGORITHMS.iter().any(|(listed_name, _)| *listed_name == name)
 }
 
 /// Returns whether signatures with this algorithm can be verified.
 pub(super) fn can_verify(name: &str) -> bool {
-    ALGORITHMS.iter().any(|(known, how)| *known == name && how.is_some())
+    ALGORITHMS.iter().any(|(listed_name, verification)| *listed_name == name && verification.is_some())
 }
 
 /// The components of a public key, in big-endian order.
@@ -73,9 +73,9 @@ impl KeyMaterial {
         match info.parsed().ok().filter(|_| info.subject_public_key.unused_bits == 0)? {
             PublicKey::RSA(key) => KeyMaterial::rsa(key.modulus, key.exponent),
             PublicKey::EC(point) => {
-                let named = info.algorithm.parameters.as_ref()?.as_oid().ok()?;
+                let curve_oid = info.algorithm.parameters.as_ref()?.as_oid().ok()?;
                 let curves = [(OID_EC_P256, Curve::P256), (OID_NIST_EC_P384, Curve::P384)];
-                let (_, curve) = curves.into_iter().find(|(oid, _)| *oid == named)?;
+                let (_, curve) = curves.into_iter().find(|(oid, _)| *oid == curve_oid)?;
                 Some(KeyMaterial::Ecdsa { curve, point: point.data().to_vec() })
             }
             _ => None,
@@ -114,13 +114,14 @@ impl Key {
 
     /// Returns whether `signature` is valid for `signed` under this key.
     pub(super) fn verifies(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
-        let found = ALGORITHMS.iter().find(|(name, _)| *name == algorithm).and_then(|(_, how)| *how);
-        match (found, &self.material) {
+        let verification =
+            ALGORITHMS.iter().find(|(name, _)| *name == algorithm).and_then(|(_, verification)| *verification);
+        match (verification, &self.material) {
             (Some(Verification::Rsa(parameters)), KeyMaterial::Rsa { modulus, exponent }) => {
                 sig::RsaPublicKeyComponents { n: modulus, e: exponent }.verify(parameters, signed, signature).is_ok()
             }
-            (Some(Verification::Ecdsa(required, how)), KeyMaterial::Ecdsa { curve, point }) => {
-                required == *curve && sig::UnparsedPublicKey::new(how, point).verify(signed, signature).is_ok()
+            (Some(Verification::Ecdsa(required, ecdsa)), KeyMaterial::Ecdsa { curve, point }) => {
+                required == *curve && sig::UnparsedPublicKey::new(ecdsa, point).verify(signed, signature).is_ok()
             }
             _ => false,
         }
@@ -177,7 +178,7 @@ impl Jwk {
 ///
 /// # Errors
 /// Returns an error if the input is not a JWKS.
-pub(super) fn from_set(text: &[u8]) -> Result<Vec<Key>, JwksError> {
+pub(super) fn parse_jwks(text: &[u8]) -> Result<Vec<Key>, JwksError> {
     let set: JwkSet = serde_json::from_slice(text).map_err(JwksError::Decode)?;
     let keys = set.keys.into_iter().take(MAX_KEYS).filter_map(|key| serde_json::from_value::<Jwk>(key).ok()?.key());
     Ok(keys.collect())

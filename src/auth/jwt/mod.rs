@@ -15,7 +15,7 @@ pub use claims::Times;
 pub use error::{ClaimError, ConfigError, JwksError, ParseError, SignatureError, SourceError, TokenError};
 pub use issuer::{Issuer, KeySource};
 pub use sources::Retries;
-pub use token::is_token;
+pub use token::check_token_format;
 
 use super::identity::JwtFields;
 use super::settings::Settings;
@@ -77,7 +77,7 @@ impl JwtConfig {
     /// Returns an error for an unknown key or a value of the wrong type.
     fn read(config: &BTreeMap<String, Value>) -> Result<JwtConfig, ConfigError> {
         let mut settings = Settings::new(config);
-        let read = JwtConfig {
+        let parsed = JwtConfig {
             validation_pub_keys: settings.strings("JWTValidationPubKeys")?,
             jwks_url: settings.string("JWKSURL")?,
             jwks_ca_cert: settings.string("JWKSCACert")?,
@@ -94,11 +94,11 @@ impl JwtConfig {
                 clock_skew: settings.duration("ClockSkewLeeway")?,
             },
         };
-        let oidc_key = OIDC_ONLY.into_iter().find(|key| settings.is_set(key));
+        let oidc_key = OIDC_ONLY.into_iter().find(|key| settings.take_is_set(key));
         settings.finish()?;
         match oidc_key {
             Some(key) => Err(ConfigError::OidcOnly(key)),
-            None => Ok(read),
+            None => Ok(parsed),
         }
     }
 
@@ -176,10 +176,10 @@ impl Validator {
 
     /// Returns an identity with every mapped name set to an empty value.
     pub fn empty_identity(&self) -> Identity {
-        let empty = |mappings: &BTreeMap<String, String>| mappings.values().cloned().collect::<Vec<_>>();
+        let mapped_names = |mappings: &BTreeMap<String, String>| mappings.values().cloned().collect::<Vec<_>>();
         let value: BTreeMap<_, _> =
-            empty(&self.config.claim_mappings).into_iter().map(|name| (name, String::new())).collect();
-        let list = empty(&self.config.list_claim_mappings).into_iter().map(|name| (name, Vec::new())).collect();
+            mapped_names(&self.config.claim_mappings).into_iter().map(|name| (name, String::new())).collect();
+        let list = mapped_names(&self.config.list_claim_mappings).into_iter().map(|name| (name, Vec::new())).collect();
         self.identity(value, list)
     }
 
@@ -201,10 +201,10 @@ impl Validator {
         let issuer = self.keys.verify(&token).await?;
         let claims = token.claims;
         Times::from_claims(&claims)?.check(self.config.leeways, now)?;
-        let found = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
+        let token_issuer = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
         let bound = [Some(self.config.bound_issuer.as_str()).filter(|issuer| !issuer.is_empty()), issuer.as_deref()];
-        if bound.into_iter().flatten().any(|expected| expected != found) {
-            return Err(ClaimError::Issuer(found.to_owned()).into());
+        if bound.into_iter().flatten().any(|expected| expected != token_issuer) {
+            return Err(ClaimError::Issuer(token_issuer.to_owned()).into());
         }
         // A token with an audience was issued for another application unless that audience is
         // bound. Consul makes an exception for OIDC discovery, since every ID token has one.

@@ -57,15 +57,15 @@ impl KeySet {
     /// Returns whether one of the keys signed the token. A token with a `kid` is not checked
     /// against keys with a different ID.
     pub(super) fn verifies_token(&self, token: &Token<'_>) -> bool {
-        let named = |key: &&Key| token.key_id.is_empty() || key.id.is_empty() || key.id == token.key_id;
+        let matches_key_id = |key: &&Key| token.key_id.is_empty() || key.id.is_empty() || key.id == token.key_id;
         let verifies = |key: &Key| key.verifies(&token.algorithm, token.signed.as_bytes(), &token.signature);
-        let signed = || self.keys.iter().filter(named).any(verifies);
-        let Some(verified) = &self.verified else { return signed() };
+        let check_signature = || self.keys.iter().filter(matches_key_id).any(verifies);
+        let Some(verified) = &self.verified else { return check_signature() };
         let id = token.id();
         if verified.lock().promote(&id) {
             return true;
         }
-        let is_valid = signed();
+        let is_valid = check_signature();
         if is_valid {
             verified.lock().put(id, ());
         }
@@ -126,11 +126,11 @@ struct Discovery {
 impl Discovery {
     /// Parses a discovery document and checks that its issuer matches `url`.
     fn parse(body: &[u8], url: &str) -> Result<Discovery, JwksError> {
-        let found: Discovery = serde_json::from_slice(body).map_err(JwksError::Discovery)?;
-        if found.issuer.trim_end_matches('/') != url.trim_end_matches('/') {
-            return Err(JwksError::IssuerMismatch { expected: fetch::redact_url(url), found: found.issuer });
+        let discovery: Discovery = serde_json::from_slice(body).map_err(JwksError::Discovery)?;
+        if discovery.issuer.trim_end_matches('/') != url.trim_end_matches('/') {
+            return Err(JwksError::IssuerMismatch { expected: fetch::redact_url(url), found: discovery.issuer });
         }
-        Ok(found)
+        Ok(discovery)
     }
 }
 
@@ -167,7 +167,7 @@ impl Keys {
         match self {
             Keys::Fixed(_) => Ok(()),
             Keys::Remote(remote) => {
-                let _turn = remote.fetch_lock.lock().await;
+                let _guard = remote.fetch_lock.lock().await;
                 remote.reload().await
             }
         }
@@ -201,9 +201,9 @@ impl RemoteJwks {
     }
 
     async fn verify(&self, token: &Token<'_>) -> Result<Option<String>, SignatureError> {
-        let old = |at: Option<Instant>, age: Duration| at.is_none_or(|at| at.elapsed() >= age);
+        let is_older_than = |at: Option<Instant>, age: Duration| at.is_none_or(|at| at.elapsed() >= age);
         let is_due = |cached: &CachedJwks| {
-            old(cached.fetched_at, self.cache_ttl) && old(cached.attempted_at, MIN_REFETCH_INTERVAL)
+            is_older_than(cached.fetched_at, self.cache_ttl) && is_older_than(cached.attempted_at, MIN_REFETCH_INTERVAL)
         };
         let is_verified = |cached: &CachedJwks| cached.keys.verifies_token(token);
         let cached = self.cached.load_full();
@@ -213,16 +213,16 @@ impl RemoteJwks {
         // Allow one fetch at a time. A caller whose token already verifies does not wait for it.
         let fetch_lock =
             if is_verified(&cached) { self.fetch_lock.try_lock().ok() } else { Some(self.fetch_lock.lock().await) };
-        let mut read = Ok(());
+        let mut reload_result = Ok(());
         if fetch_lock.is_some() {
             let cached = self.cached.load_full();
-            if is_due(&cached) || !is_verified(&cached) && old(cached.attempted_at, MIN_REFETCH_INTERVAL) {
-                read = self.reload().await;
+            if is_due(&cached) || !is_verified(&cached) && is_older_than(cached.attempted_at, MIN_REFETCH_INTERVAL) {
+                reload_result = self.reload().await;
             }
         }
         // If the fetch failed, fall back to the stale keys.
         let cached = self.cached.load_full();
-        match (is_verified(&cached), read) {
+        match (is_verified(&cached), reload_result) {
             (true, _) => Ok(cached.issuer.clone()),
             (false, Err(error)) => Err(SignatureError::Jwks(error)),
             (false, Ok(())) => Err(SignatureError::NoRemoteKey),
@@ -243,26 +243,26 @@ impl RemoteJwks {
     async fn fetch(&self) -> Result<(Vec<Key>, Option<String>), JwksError> {
         let Retries { initial_backoff, max_backoff, attempts } = self.retries;
         let mut backoff = Backoff::exponential(initial_backoff, max_backoff);
-        let mut left = attempts.min(MAX_RETRIES_AND_CACHE_SIZE.0);
+        let mut retries_left = attempts.min(MAX_RETRIES_AND_CACHE_SIZE.0);
         loop {
             match self.fetch_once().await {
-                Err(_) if left > 0 => backoff.wait().await,
+                Err(_) if retries_left > 0 => backoff.wait().await,
                 fetched => return fetched,
             }
-            left -= 1;
+            retries_left -= 1;
         }
     }
 
     async fn fetch_once(&self) -> Result<(Vec<Key>, Option<String>), JwksError> {
-        let (url, issuer) = if self.discover { self.discovered().await? } else { (self.url.clone(), None) };
-        Ok((keys::from_set(&self.get(&url).await?)?, issuer))
+        let (url, issuer) = if self.discover { self.discover_jwks().await? } else { (self.url.clone(), None) };
+        Ok((keys::parse_jwks(&self.get(&url).await?)?, issuer))
     }
 
     /// Returns the JWKS URL and issuer from the provider's discovery document.
-    async fn discovered(&self) -> Result<(String, Option<String>), JwksError> {
+    async fn discover_jwks(&self) -> Result<(String, Option<String>), JwksError> {
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
-        let found = Discovery::parse(&self.get(&url).await?, &self.url)?;
-        Ok((found.jwks_uri, Some(found.issuer)))
+        let discovery = Discovery::parse(&self.get(&url).await?, &self.url)?;
+        Ok((discovery.jwks_uri, Some(discovery.issuer)))
     }
 
     async fn get(&self, url: &str) -> Result<Vec<u8>, JwksError> {

@@ -19,9 +19,9 @@ struct Signer(EcdsaKeyPair);
 
 impl Signer {
     fn new() -> Signer {
-        let (how, random) = (&sig::ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
-        let document = EcdsaKeyPair::generate_pkcs8(how, &random).expect("a key");
-        Signer(EcdsaKeyPair::from_pkcs8(how, document.as_ref(), &random).expect("a key"))
+        let (algorithm, random) = (&sig::ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).expect("a key");
+        Signer(EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).expect("a key"))
     }
 
     fn pem(&self) -> String {
@@ -56,7 +56,7 @@ fn validator(config: Value) -> Result<Validator, ConfigError> {
     Validator::new(&serde_json::from_value(config).expect("an object"))
 }
 
-fn fixed(signer: &Signer) -> Validator {
+fn static_key_validator(signer: &Signer) -> Validator {
     validator(json!({
         "JWTValidationPubKeys": [signer.pem()],
         "JWTSupportedAlgs": ["ES256"],
@@ -85,7 +85,7 @@ async fn token_with_audience_requires_bound_audiences() {
 #[tokio::test]
 async fn token_signed_by_known_key_yields_identity() {
     let signer = Signer::new();
-    let validator = fixed(&signer);
+    let validator = static_key_validator(&signer);
     let claims = json!({"iss": "me", "aud": ["a", "b"], "exp": NOW + 60, "sub": "Bob", "groups": ["x", "y"],
         "nested": {"name": "n"}});
     let identity = validator.validate_at(&signer.token(&claims), NOW).await.expect("accepted");
@@ -118,7 +118,7 @@ async fn selectors_do_not_see_absent_or_null_claims() {
         ("value is empty", true, false),
     ];
     let signer = Signer::new();
-    let validator = fixed(&signer);
+    let validator = static_key_validator(&signer);
     for (mut claims, is_present) in
         [(json!({}), false), (json!({"sub": null, "groups": null}), false), (json!({"sub": "", "groups": []}), true)]
     {
@@ -135,7 +135,7 @@ async fn selectors_do_not_see_absent_or_null_claims() {
 #[tokio::test]
 async fn invalid_tokens_are_rejected_with_reason() {
     let (signer, other) = (Signer::new(), Signer::new());
-    let validator = fixed(&signer);
+    let validator = static_key_validator(&signer);
     let good = json!({"iss": "me", "aud": "a", "exp": NOW + 60});
     let with = |key: &str, value: Value| {
         let mut claims = good.clone();
@@ -217,10 +217,10 @@ async fn serve(handler: impl Fn(&str, &str) -> Option<String> + Send + Sync + 's
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let base = format!("http://{}", listener.local_addr().expect("an address"));
     let count = Arc::new(AtomicUsize::new(0));
-    let (base_url, seen) = (base.clone(), Arc::clone(&count));
+    let (base_url, server_count) = (base.clone(), Arc::clone(&count));
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            seen.fetch_add(1, Ordering::SeqCst);
+            server_count.fetch_add(1, Ordering::SeqCst);
             let mut request = vec![0; 4096];
             let length = stream.read(&mut request).await.unwrap_or(0);
             let line = String::from_utf8_lossy(&request[..length]).into_owned();
@@ -321,8 +321,8 @@ async fn jwks_fetch_is_retried_as_configured() {
     let set = json!({"keys": [signer.jwk("k1")]}).to_string();
     for (attempts, expected) in [(0, false), (1, false), (2, true)] {
         let (base, request_count) = serve({
-            let (set, before) = (set.clone(), AtomicUsize::new(0));
-            move |_, _| (before.fetch_add(1, Ordering::SeqCst) >= 2).then(|| set.clone())
+            let (set, requests_so_far) = (set.clone(), AtomicUsize::new(0));
+            move |_, _| (requests_so_far.fetch_add(1, Ordering::SeqCst) >= 2).then(|| set.clone())
         })
         .await;
         let backoff = Duration::from_millis(1);

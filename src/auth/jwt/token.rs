@@ -38,18 +38,18 @@ impl Token<'_> {
         if payload.contains('.') {
             return Err(ParseError::PartCount);
         }
-        let object = |part: &str, what: &'static str| -> Result<Map<String, Value>, ParseError> {
-            let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| ParseError::Base64(what))?;
-            serde_json::from_slice(&bytes).map_err(|_| ParseError::Json(what))
+        let object = |part: &str, part_name: &'static str| -> Result<Map<String, Value>, ParseError> {
+            let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| ParseError::Base64(part_name))?;
+            serde_json::from_slice(&bytes).map_err(|_| ParseError::Json(part_name))
         };
         let header = object(header, "header")?;
         let claims = object(payload, "payload")?;
         let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| ParseError::Base64("signature"))?;
-        let text_of = |name: &str| header.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let header_string = |name: &str| header.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
         if header.contains_key("crit") {
             return Err(ParseError::CriticalHeader);
         }
-        Ok(Token { algorithm: text_of("alg"), key_id: text_of("kid"), claims, signed, signature })
+        Ok(Token { algorithm: header_string("alg"), key_id: header_string("kid"), claims, signed, signature })
     }
 }
 
@@ -57,6 +57,6 @@ impl Token<'_> {
 ///
 /// # Errors
 /// Returns an error if the token is malformed.
-pub fn is_token(text: &str) -> Result<(), ParseError> {
+pub fn check_token_format(text: &str) -> Result<(), ParseError> {
     Token::parse(text).map(drop)
 }

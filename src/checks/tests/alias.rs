@@ -16,7 +16,7 @@ fn view(status: &str) -> AliasView {
 
 #[tokio::test]
 async fn local_changes_are_followed() {
-    let (source, _remote) = views();
+    let (source, _remote) = fake_alias_source();
     let env = CheckEnv { alias: source.clone(), ..env() };
     for node in ["", "here"] {
         *source.local.lock() = AliasView::default();
@@ -36,7 +36,7 @@ async fn local_changes_are_followed() {
 
 #[tokio::test]
 async fn remote_nodes_are_queried() {
-    let (source, remote) = views();
+    let (source, remote) = fake_alias_source();
     let mut check = run_in(&CheckEnv { alias: source, ..env() }, json!({"AliasService": "web", "AliasNode": "there"}));
     remote.send(Ok(view("passing"))).expect("the check is querying");
     assert_eq!(check.next().await, result(Passing, "All checks passing."));

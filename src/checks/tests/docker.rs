@@ -50,7 +50,7 @@ async fn the_exit_code_of_the_command_is_the_status() {
 
 #[tokio::test]
 async fn docker_api_errors_are_reported() {
-    for (step, with, output) in [
+    for (step, status_line, output) in [
         (CREATE, "404 Not Found", "create exec failed for unknown container abc"),
         (CREATE, "409 Conflict", "create exec failed since container abc is paused or stopped"),
         (CREATE, "500 Internal Server Error", "create exec failed for container abc with status 500: why"),
@@ -58,7 +58,7 @@ async fn docker_api_errors_are_reported() {
         (INSPECT, "404 Not Found", "inspect exec failed for container abc: invalid exec id id1"),
     ] {
         let mut responses = exited(0);
-        responses.insert(step, http_response(with, "", "why"));
+        responses.insert(step, http_response(status_line, "", "why"));
         let (_dir, env) = engine(responses);
         assert_eq!(run_in(&env, def()).next().await, result(Critical, output));
     }

@@ -24,7 +24,7 @@ async fn the_status_code_is_the_status() {
         ("/500", Critical, "500 Internal Server Error Output: ouch"),
     ] {
         let url = format!("http://{server}{path}");
-        assert_eq!(first(json!({"HTTP": url})).await, result(status, format!("HTTP GET {url}: {rest}")));
+        assert_eq!(first_result(json!({"HTTP": url})).await, result(status, format!("HTTP GET {url}: {rest}")));
     }
 }
 
@@ -32,7 +32,7 @@ async fn the_status_code_is_the_status() {
 async fn request_uses_method_headers_and_body_of_the_definition() {
     let server = http_server(|head| http_response("200 OK", "", &head.to_ascii_lowercase())).await;
     let url = format!("http://{server}/hdr");
-    let (_, plain) = first(json!({"HTTP": url})).await;
+    let (_, plain) = first_result(json!({"HTTP": url})).await;
     for line in [
         "get /hdr http/1.1\r\n",
         &format!("host: {server}\r\n"),
@@ -43,19 +43,19 @@ async fn request_uses_method_headers_and_body_of_the_definition() {
         assert!(plain.contains(line), "{line} in {plain}");
     }
     let header = json!({"X-A": ["1", "2"], "Host": ["foo.test"], "User-Agent": ["mine"]});
-    let (_, own) = first(json!({"HTTP": url, "Method": "PUT", "Body": "a body", "Header": header})).await;
-    assert!(own.starts_with(&format!("HTTP PUT {url}: 200 OK Output: put /hdr http/1.1\r\n")), "{own}");
+    let (_, custom) = first_result(json!({"HTTP": url, "Method": "PUT", "Body": "a body", "Header": header})).await;
+    assert!(custom.starts_with(&format!("HTTP PUT {url}: 200 OK Output: put /hdr http/1.1\r\n")), "{custom}");
     for line in ["x-a: 1\r\n", "x-a: 2\r\n", "host: foo.test\r\n", "user-agent: mine\r\n", "content-length: 6\r\n"] {
-        assert!(own.contains(line), "{line} in {own}");
+        assert!(custom.contains(line), "{line} in {custom}");
     }
-    assert!(own.ends_with("\r\n\r\na body") && !own.contains("consul health check"), "{own}");
+    assert!(custom.ends_with("\r\n\r\na body") && !custom.contains("consul health check"), "{custom}");
 }
 
 #[tokio::test]
 async fn long_body_is_truncated_to_its_tail() {
     let server = http_server(|_| http_response("200 OK", "", &format!("{}end", "x".repeat(10_000)))).await;
     let url = format!("http://{server}/");
-    let (status, output) = first(json!({"HTTP": url, "OutputMaxSize": 5})).await;
+    let (status, output) = first_result(json!({"HTTP": url, "OutputMaxSize": 5})).await;
     assert_eq!((status, output), result(Passing, format!("HTTP GET {url}: 200 OK Output: xxend")));
 }
 
@@ -76,14 +76,14 @@ async fn redirects_are_followed_ten_times_or_not_at_all() {
     let url = |path: &str| format!("http://{server}{path}");
     let post = |path: &str| json!({"HTTP": url(path), "Method": "POST", "Body": "data"});
     let ok = |path: &str, body: &str| result(Passing, format!("HTTP POST {}: 200 OK Output: {body}", url(path)));
-    assert_eq!(first(post("/a")).await, ok("/a", "GET  "));
-    assert_eq!(first(post("/keep")).await, ok("/keep", "POST data"));
+    assert_eq!(first_result(post("/a")).await, ok("/a", "GET  "));
+    assert_eq!(first_result(post("/keep")).await, ok("/keep", "POST data"));
     assert_eq!(
-        first(json!({"HTTP": url("/loop")})).await,
+        first_result(json!({"HTTP": url("/loop")})).await,
         result(Critical, "Get \"/loop\": stopped after 10 redirects")
     );
     assert_eq!(
-        first(json!({"HTTP": url("/loop"), "DisableRedirects": true})).await,
+        first_result(json!({"HTTP": url("/loop"), "DisableRedirects": true})).await,
         result(Critical, format!("HTTP GET {}: 302 Found Output: ", url("/loop")))
     );
 }
@@ -135,6 +135,6 @@ async fn error_messages_match_go() {
         (json!({"HTTP": "http://[::1/x"}), "parse \"http://[::1/x\": missing ']' in host".to_owned()),
         (json!({"HTTP": "http://x/", "Method": "A B"}), "net/http: invalid method \"A B\"".to_owned()),
     ] {
-        assert_eq!(first(def.clone()).await, result(Critical, output), "{def}");
+        assert_eq!(first_result(def.clone()).await, result(Critical, output), "{def}");
     }
 }

@@ -11,9 +11,9 @@ async fn grpc_check_calls_the_health_service() {
         ("/down", Critical, "gRPC {} serving status: NOT_SERVING"),
     ] {
         let target = format!("{server}{service}");
-        assert_eq!(first(json!({"GRPC": target})).await, result(status, rest.replace("{}", &target)));
+        assert_eq!(first_result(json!({"GRPC": target})).await, result(status, rest.replace("{}", &target)));
     }
-    let (status, output) = first(json!({"GRPC": format!("{server}/nope")})).await;
+    let (status, output) = first_result(json!({"GRPC": format!("{server}/nope")})).await;
     assert_eq!(status, Critical);
     assert!(output.starts_with("rpc error: code = NotFound desc = "), "{output}");
 }
@@ -22,7 +22,7 @@ async fn grpc_check_calls_the_health_service() {
 async fn grpc_check_reports_connection_errors() {
     let (_socket, closed) = silent_socket();
     assert_eq!(
-        first(json!({"GRPC": closed})).await,
+        first_result(json!({"GRPC": closed})).await,
         result(
             Critical,
             format!(
@@ -32,13 +32,13 @@ async fn grpc_check_reports_connection_errors() {
         )
     );
     let plain = http_server(|_| "HTTP/1.1 400 Bad Request\r\n\r\n".to_owned()).await;
-    let (status, output) = first(json!({"GRPC": plain})).await;
+    let (status, output) = first_result(json!({"GRPC": plain})).await;
     assert_eq!(status, Critical);
     let prefix = "rpc error: code = Unavailable desc = connection error: desc = \"error reading server preface: ";
     assert!(output.starts_with(prefix), "{output}");
     let silent = http_server(|_| "never".to_owned()).await;
     assert_eq!(
-        first(json!({"GRPC": silent, "Timeout": "100ms"})).await,
+        first_result(json!({"GRPC": silent, "Timeout": "100ms"})).await,
         result(Critical, "rpc error: code = DeadlineExceeded desc = context deadline exceeded")
     );
 }
@@ -47,12 +47,12 @@ async fn grpc_check_reports_connection_errors() {
 async fn h2ping_is_acknowledged_or_not() {
     let server = health_server().await;
     let ping = |address: &str| json!({"H2PING": address, "H2PingUseTLS": false, "Timeout": "5s"});
-    assert_eq!(first(ping(&server)).await, result(Passing, "HTTP2 ping was successful"));
+    assert_eq!(first_result(ping(&server)).await, result(Passing, "HTTP2 ping was successful"));
     let (_socket, closed) = silent_socket();
     let output = format!("Failed to dial to {closed}: dial tcp {closed}: connect: connection refused");
-    assert_eq!(first(ping(&closed)).await, result(Critical, output));
+    assert_eq!(first_result(ping(&closed)).await, result(Critical, output));
     let plain = http_server(|_| "HTTP/1.1 400 Bad Request\r\n\r\n".to_owned()).await;
-    let (status, output) = first(ping(&plain)).await;
+    let (status, output) = first_result(ping(&plain)).await;
     assert_eq!(status, Critical);
     assert!(output.starts_with("HTTP2 ping failed: "), "{output}");
 }
@@ -76,9 +76,9 @@ async fn tls_is_verified_unless_skip_verify_is_set() {
         assert_eq!(status, Critical, "{def}");
         let reason = "tls: failed to verify certificate: x509: certificate signed by unknown authority";
         assert!(error.contains(reason), "{error}");
-        let mut careless = def.clone();
-        careless["TLSSkipVerify"] = json!(true);
-        assert_eq!(run_in(&distrusting, careless).next().await, passing);
+        let mut skip_verify = def.clone();
+        skip_verify["TLSSkipVerify"] = json!(true);
+        assert_eq!(run_in(&distrusting, skip_verify).next().await, passing);
     }
 }
 

@@ -14,7 +14,7 @@ async fn the_exit_code_is_the_status() {
         ("echo c; exit 2", Critical, "c\n"),
         ("echo s; kill -9 $$", Critical, "s\n"),
     ] {
-        assert_eq!(first(shell(command)).await, result(status, output), "{command}");
+        assert_eq!(first_result(shell(command)).await, result(status, output), "{command}");
     }
 }
 
@@ -26,20 +26,20 @@ async fn start_failures_are_reported() {
         ("no-such-program", "exec: \"no-such-program\": executable file not found in $PATH"),
         ("", "exec: no command"),
     ] {
-        assert_eq!(first(json!({"ScriptArgs": [program]})).await, result(Critical, output));
+        assert_eq!(first_result(json!({"ScriptArgs": [program]})).await, result(Critical, output));
     }
 }
 
 #[tokio::test]
 async fn long_output_is_truncated_to_its_tail() {
-    let (status, output) = first(shell("seq 1 3000")).await;
+    let (status, output) = first_result(shell("seq 1 3000")).await;
     assert_eq!(status, Passing);
     let rest = output.strip_prefix("Captured 4096 of 13893 bytes\n...\n").expect("a prefix");
     assert_eq!(rest.len(), 4096);
     assert!(rest.ends_with("2999\n3000\n"));
     let mut short = shell("seq 1 9");
     short["OutputMaxSize"] = json!(4);
-    assert_eq!(first(short).await.1, "Captured 4 of 18 bytes\n...\n8\n9\n");
+    assert_eq!(first_result(short).await.1, "Captured 4 of 18 bytes\n...\n8\n9\n");
 }
 
 /// Waits until a process is gone or a zombie.
@@ -71,7 +71,7 @@ async fn a_timeout_kills_the_whole_group_even_if_it_ignores_sigterm() {
 }
 
 /// Kills the background process whose PID is in `output`, and asserts that it had survived.
-fn end(output: &str) {
+fn kill_background_process(output: &str) {
     use nix::sys::signal::{Signal, kill};
     let pid = output.trim().parse().expect("the id of a process");
     kill(nix::unistd::Pid::from_raw(pid), Signal::SIGKILL).expect("process is still running");
@@ -84,7 +84,7 @@ async fn background_processes_do_not_block_the_check() {
         for _ in 0..2 {
             let (status, output) = check.next().await;
             assert_eq!(status, Warning, "{start}: {output}");
-            end(&output);
+            kill_background_process(&output);
         }
     }
 }
@@ -105,14 +105,14 @@ async fn an_exit_in_time_counts_when_only_its_output_is_late() {
         }
     };
     let output = tokio::time::timeout(TEST_TIMEOUT, in_time).await.expect("it passes");
-    end(&output);
+    kill_background_process(&output);
 }
 
 #[tokio::test]
 async fn a_timeout_without_output_is_one_line() {
     let mut def = shell("exec sleep 1000");
     def["Timeout"] = json!("50ms");
-    assert_eq!(first(def).await, result(Critical, "Timed out (50ms) running check"));
+    assert_eq!(first_result(def).await, result(Critical, "Timed out (50ms) running check"));
 }
 
 #[tokio::test]

@@ -313,7 +313,7 @@ fn colon_pair(text: &str) -> Result<Pair, String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-fn object<S: Serializer>(pairs: &[Pair], to: S) -> Result<S::Ok, S::Error> {
+fn serialize_as_map<S: Serializer>(pairs: &[Pair], to: S) -> Result<S::Ok, S::Error> {
     to.collect_map(pairs.iter().map(|(key, value)| (key, value)))
 }
 
@@ -347,11 +347,11 @@ impl Flags {
             files: self.files.0.clone(),
             ..Load::default()
         };
-        let Ok(Value::Object(given)) = serde_json::to_value(self) else { return Ok(load) };
-        for (key, value) in given {
+        let Ok(Value::Object(flag_values)) = serde_json::to_value(self) else { return Ok(load) };
+        for (key, value) in flag_values {
             let absent = value.is_null() || value == Value::Array(Vec::new()) || value == Value::Object(Map::new());
             if !absent {
-                put(&mut load.flags, &key, value);
+                set_path(&mut load.flags, &key, value);
             }
         }
         for (name, old, key, new) in [
@@ -368,12 +368,12 @@ impl Flags {
 }
 
 /// Sets a dotted path.
-fn put(tree: &mut Map<String, Value>, path: &str, value: Value) {
+fn set_path(tree: &mut Map<String, Value>, path: &str, value: Value) {
     match path.split_once('.') {
         Some((first, rest)) => {
             let inner = tree.entry(first).or_insert_with(|| Value::Object(Map::new()));
             if let Value::Object(inner) = inner {
-                put(inner, rest, value);
+                set_path(inner, rest, value);
             }
         }
         None => {

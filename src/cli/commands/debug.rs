@@ -77,7 +77,7 @@ const GRACE: Duration = Duration::from_secs(2);
 struct Recording<'a> {
     cx: &'a Context,
     client: Client,
-    own: Value,
+    agent_self: Value,
     interval: Duration,
     duration: Duration,
     targets: Vec<String>,
@@ -88,13 +88,13 @@ struct Recording<'a> {
 }
 
 /// Returns whether the agent serves pprof profiles, which requires `enable_debug` or ACLs.
-async fn has_profiles(client: &Client, own: &Value) -> bool {
-    let on = |name: &str| own["DebugConfig"][name].as_bool() == Some(true);
+async fn has_profiles(client: &Client, agent_self: &Value) -> bool {
+    let on = |name: &str| agent_self["DebugConfig"][name].as_bool() == Some(true);
     (on("EnableDebug") || on("ACLsEnabled"))
         && client.send(Method::GET, "/debug/pprof/cmdline", Params::new(), None).await.is_ok_and(|a| a.status == 200)
 }
 
-type Step = Result<(), String>;
+type CaptureResult = Result<(), String>;
 
 impl<'a> Recording<'a> {
     fn prepare(cx: &'a Context, flags: &Flags, client: Client) -> Result<Recording<'a>, String> {
@@ -108,7 +108,7 @@ impl<'a> Recording<'a> {
         if duration < interval {
             return Err(format!("duration ({duration}) must be longer than interval ({interval})"));
         }
-        let own = cx
+        let agent_self = cx
             .block_on(client.get("/v1/agent/self", Params::new()))
             .map_err(|error| format!("error querying target agent: {error}. verify connectivity and agent address"))?;
         let mut targets: Vec<String> = flags.capture.clone();
@@ -132,11 +132,11 @@ impl<'a> Recording<'a> {
                 return Err(format!("output {what} already exists: {}", path.display()));
             }
         }
-        let make = |error: std::io::Error| format!("could not create output directory: {}", os_text(&error));
-        create_private_dir(&dir).map_err(make)?;
+        let create_error = |error: std::io::Error| format!("could not create output directory: {}", os_text(&error));
+        create_private_dir(&dir).map_err(create_error)?;
         let pprof = targets.iter().any(|target| target == "pprof");
-        let profiles = pprof && cx.block_on(has_profiles(&client, &own));
-        Ok(Recording { cx, client, own, interval, duration, targets, dir, archive, profiles })
+        let profiles = pprof && cx.block_on(has_profiles(&client, &agent_self));
+        Ok(Recording { cx, client, agent_self, interval, duration, targets, dir, archive, profiles })
     }
 
     fn wants(&self, target: &str) -> bool {
@@ -144,7 +144,7 @@ impl<'a> Recording<'a> {
     }
 
     fn version(&self) -> &str {
-        self.own["Config"]["Version"].as_str().unwrap_or_default()
+        self.agent_self["Config"]["Version"].as_str().unwrap_or_default()
     }
 
     /// Returns the path of the final archive or directory.
@@ -167,7 +167,7 @@ impl<'a> Recording<'a> {
         }
     }
 
-    fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Step {
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) -> CaptureResult {
         let path = self.dir.join(name);
         if let Some(dir) = path.parent() {
             create_private_dir(dir).map_err(|error| os_text(&error))?;
@@ -177,12 +177,12 @@ impl<'a> Recording<'a> {
             .map_err(|error| os_text(&error))
     }
 
-    fn write_json(&self, name: &str, value: &Value) -> Step {
+    fn write_json(&self, name: &str, value: &Value) -> CaptureResult {
         self.write(name, json(value, "\t"))
     }
 
     /// Captures the data that is collected only once.
-    async fn capture_static(&self) -> Step {
+    async fn capture_static(&self) -> CaptureResult {
         let mut errors = Vec::new();
         for (target, name, path) in
             [("host", "host.json", "/v1/agent/host"), ("members", "members.json", "/v1/agent/members")]
@@ -197,7 +197,7 @@ impl<'a> Recording<'a> {
             }
         }
         if self.wants("agent") {
-            self.write_json("agent.json", &self.own)?;
+            self.write_json("agent.json", &self.agent_self)?;
         }
         if self.wants("members") {
             // The Raft configuration is optional; the request may be denied.
@@ -211,8 +211,8 @@ impl<'a> Recording<'a> {
     }
 
     /// Captures the streaming targets concurrently for the whole duration.
-    async fn capture_dynamic(&self) -> Step {
-        let mut streams: Vec<std::pin::Pin<Box<dyn Future<Output = Step> + '_>>> = Vec::new();
+    async fn capture_dynamic(&self) -> CaptureResult {
+        let mut streams: Vec<std::pin::Pin<Box<dyn Future<Output = CaptureResult> + '_>>> = Vec::new();
         if self.wants("metrics") {
             streams.push(Box::pin(self.stream("metrics.json", "/v1/agent/metrics/stream", Params::new())));
         }
@@ -229,12 +229,12 @@ impl<'a> Recording<'a> {
         }
         streams.push(Box::pin(self.report_progress()));
         let results = futures::future::join_all(streams).await;
-        let errors: Vec<String> = results.into_iter().filter_map(Step::err).collect();
+        let errors: Vec<String> = results.into_iter().filter_map(CaptureResult::err).collect();
         if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
     }
 
     /// Copies a stream into a file until the time is over or the stream ends.
-    async fn stream(&self, name: &str, path: &'static str, params: Params) -> Step {
+    async fn stream(&self, name: &str, path: &'static str, params: Params) -> CaptureResult {
         let mut file = create_private_file(&self.dir.join(name)).map_err(|error| os_text(&error))?;
         let copy = async {
             let mut response = self.client.open(Method::GET, path, params, None).await.map_err(|e| e.to_string())?;
@@ -251,14 +251,14 @@ impl<'a> Recording<'a> {
         tokio::time::timeout(self.duration + GRACE, copy).await.unwrap_or(Ok(()))
     }
 
-    async fn profile(&self, name: String, path: &'static str, params: Params) -> Step {
+    async fn profile(&self, name: String, path: &'static str, params: Params) -> CaptureResult {
         let response = self.client.send(Method::GET, path, params, None).await.and_then(|response| response.success());
         let response = response.map_err(|error| format!("error collecting {name}: {error}"))?;
         self.write(&name, response.body)
     }
 
     /// Captures heap and goroutine profiles at every interval.
-    async fn profiles(&self) -> Step {
+    async fn profiles(&self) -> CaptureResult {
         for number in 0.. {
             if self.interval * number > self.duration {
                 break;
@@ -275,7 +275,7 @@ impl<'a> Recording<'a> {
     }
 
     /// Prints progress at every interval.
-    async fn report_progress(&self) -> Step {
+    async fn report_progress(&self) -> CaptureResult {
         let end = tokio::time::Instant::now() + self.duration + GRACE;
         for number in 0u32.. {
             let started = tokio::time::Instant::now();
@@ -290,7 +290,7 @@ impl<'a> Recording<'a> {
         Ok(())
     }
 
-    fn write_index(&self) -> Step {
+    fn write_index(&self) -> CaptureResult {
         let index = json!({
             "Version": 1,
             "AgentVersion": self.version(),

@@ -155,30 +155,30 @@ impl Run for Flags {
             return Err(Exit::error("Cannot provide tag filter without service filter."));
         }
         let client = connect(cx, &self.api)?;
-        let own: Value =
+        let agent_self: Value =
             cx.block_on(client.get("/v1/agent/self", Params::new())).or_exit("Error querying Consul agent")?;
-        let run = Running { cx, flags: self, client, own };
-        cx.block_on(run.all(&job))
+        let run = Execution { cx, flags: self, client, agent_self };
+        cx.block_on(run.execute(&job))
     }
 }
 
 /// One run of the command.
-struct Running<'a> {
+struct Execution<'a> {
     cx: &'a Context,
     flags: &'a Flags,
     client: Client,
     /// `/v1/agent/self`.
-    own: Value,
+    agent_self: Value,
 }
 
-impl Running<'_> {
+impl Execution<'_> {
     fn print_verbose(&self, text: impl AsRef<str>) {
         if self.flags.verbose {
             self.cx.output(text.as_ref());
         }
     }
 
-    async fn all(&self, job: &Job) -> Result<(), Exit> {
+    async fn execute(&self, job: &Job) -> Result<(), Exit> {
         let session = self.session().await?;
         self.print_verbose(format!("Created remote execution session: {}", session.id()));
         let job_prefix = format!("{}/{}", self.flags.prefix.trim_end_matches('/'), session.id());
@@ -194,18 +194,19 @@ impl Running<'_> {
 
     /// Creates a session on the local node, or on a server if the target datacenter is remote.
     async fn session(&self) -> Result<Session, Exit> {
-        let field = |name: &str| self.own["Config"][name].as_str().unwrap_or_default();
+        let field = |name: &str| self.agent_self["Config"][name].as_str().unwrap_or_default();
         let (datacenter, local) =
             (self.flags.api.server.datacenter.as_deref().unwrap_or_default(), field("Datacenter"));
         let mut options =
             SessionOptions { name: "Remote Exec".into(), ttl: TTL, delete: true, ..SessionOptions::default() };
         if !datacenter.is_empty() && datacenter != local {
             self.print_verbose("Remote exec in foreign datacenter, using Session TTL");
-            let none = "Failed to create session: Failed to find Consul server in remote datacenter";
+            let no_server_message = "Failed to create session: Failed to find Consul server in remote datacenter";
             let params = Params::new().with("passing", 1);
-            let found: Vec<Value> = self.client.get("/v1/health/service/consul", params).await.or_exit(none)?;
-            let server = found.first().and_then(|row| row["Node"]["Node"].as_str());
-            options.node = Some(server.ok_or_else(|| Exit::error(none))?.to_owned());
+            let servers: Vec<Value> =
+                self.client.get("/v1/health/service/consul", params).await.or_exit(no_server_message)?;
+            let server = servers.first().and_then(|row| row["Node"]["Node"].as_str());
+            options.node = Some(server.ok_or_else(|| Exit::error(no_server_message))?.to_owned());
             options.name = format!("Remote Exec via {}@{local}", field("NodeName"));
         }
         Session::create(&self.client, &options, Some(RENEWAL)).await.or_exit("Failed to create session")
@@ -241,13 +242,13 @@ impl Running<'_> {
         tokio::pin!(reading);
         let (mut acknowledged, mut exited, mut failed) = (0, 0, false);
         loop {
-            let working = if acknowledged > exited { 2 } else { 1 };
-            let silence = self.flags.wait.to_std() * working;
+            let wait_factor = if acknowledged > exited { 2 } else { 1 };
+            let idle_timeout = self.flags.wait.to_std() * wait_factor;
             let update = tokio::select! {
                 biased;
                 Some(update) = updates.recv() => update,
                 error = &mut reading => return Err(Exit::error(format!("Failed to read results: {error}"))),
-                () = tokio::time::sleep(silence) => break,
+                () = tokio::time::sleep(idle_timeout) => break,
             };
             match update {
                 NodeUpdate::Acknowledged(node) => {
@@ -304,11 +305,11 @@ impl Running<'_> {
     }
 
     /// Reads a key and converts it to an update.
-    async fn read_update(&self, job_prefix: &str, full: &str) -> Option<NodeUpdate> {
-        let key = full.strip_prefix(job_prefix).unwrap_or(full);
-        let value = async || match self.client.kv_get(full, Params::new()).await {
+    async fn read_update(&self, job_prefix: &str, full_key: &str) -> Option<NodeUpdate> {
+        let key = full_key.strip_prefix(job_prefix).unwrap_or(full_key);
+        let value = async || match self.client.kv_get(full_key, Params::new()).await {
             Ok(pair) => Ok(pair.map(|pair| String::from_utf8_lossy(&pair.value.0).into_owned()).unwrap_or_default()),
-            Err(error) => Err(NodeUpdate::Failure(format!("Failed to read key '{full}': {error}"))),
+            Err(error) => Err(NodeUpdate::Failure(format!("Failed to read key '{full_key}': {error}"))),
         };
         Some(match Key::parse(key) {
             Key::Job => return None,

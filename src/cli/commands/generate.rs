@@ -63,7 +63,7 @@ impl Run for Flags {
 /// after a tab. The arguments exclude the program name.
 fn candidates(cx: &Context, args: &[String]) {
     let args = args.strip_prefix(&["--".to_owned()][..]).unwrap_or(args);
-    for (candidate, about) in complete::candidates(args) {
-        cx.output(if about.is_empty() { candidate } else { format!("{candidate}\t{about}") });
+    for (candidate, description) in complete::candidates(args) {
+        cx.output(if description.is_empty() { candidate } else { format!("{candidate}\t{description}") });
     }
 }

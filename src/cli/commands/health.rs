@@ -64,7 +64,7 @@ impl Run for Flags {
         if has_leader && is_empty(&overview) {
             return Err(Exit::error(NOTHING_VISIBLE));
         }
-        if !self.format.json(cx, &overview)? {
+        if !self.format.print_if_json(cx, &overview)? {
             cx.output(render(&overview, has_leader, Timestamp::now()));
         }
         let is_degraded = |servers: &ServerSummary| servers.healthy < servers.total;
@@ -90,8 +90,8 @@ async fn read(client: &Client, params: Params) -> Result<(Overview, bool), Error
 /// Filters the overview down to one service.
 fn filter_to_service(overview: &mut Overview, name: &str) -> Result<(), Exit> {
     overview.services.retain(|service| is_same(&service.name, name));
-    let blames = |fault: &Fault| fault.services.iter().any(|service| is_same(service, name));
-    overview.servers.iter_mut().for_each(|servers| servers.faults.retain(blames));
+    let involves_service = |fault: &Fault| fault.services.iter().any(|service| is_same(service, name));
+    overview.servers.iter_mut().for_each(|servers| servers.faults.retain(involves_service));
     // A missing service can still be the subject of a fault, for example as an upstream.
     let has_faults = overview.servers.as_ref().is_some_and(|servers| !servers.faults.is_empty());
     if overview.services.is_empty() && !has_faults {
@@ -162,12 +162,13 @@ impl Page {
     }
 
     fn servers(&mut self, datacenter: &str, servers: Option<&ServerSummary>, has_leader: bool) {
-        let known = servers.map(|ServerSummary { total, healthy, leader, leader_since, .. }| {
+        let summary = servers.map(|ServerSummary { total, healthy, leader, leader_since, .. }| {
             let leads = format!(", led by {leader}{}", self.duration_since(" ", *leader_since));
             format!("{healthy} of {} healthy{}", count(*total, "server"), if has_leader { &leads } else { LAST_KNOWN })
         });
-        let known = known.unwrap_or_else(|| "server health is unavailable, or your token cannot read it".to_owned());
-        self.line(&format!("{datacenter}: {known}"));
+        let summary =
+            summary.unwrap_or_else(|| "server health is unavailable, or your token cannot read it".to_owned());
+        self.line(&format!("{datacenter}: {summary}"));
         let is_at_risk = |servers: &ServerSummary| servers.failure_tolerance < 1 && servers.healthy < servers.total;
         if !has_leader {
             self.line("No cluster leader: writes will fail, and this report may be stale.");
@@ -178,12 +179,12 @@ impl Page {
 
     fn services(&mut self, services: &[ServiceHealth]) {
         let all =
-            services.iter().fold(StateCounts::default(), |all, ServiceHealth { instances: own, .. }| StateCounts {
-                total: all.total + own.total,
-                passing: all.passing + own.passing,
-                warning: all.warning + own.warning,
-                critical: all.critical + own.critical,
-                maintenance: all.maintenance + own.maintenance,
+            services.iter().fold(StateCounts::default(), |all, ServiceHealth { instances: counts, .. }| StateCounts {
+                total: all.total + counts.total,
+                passing: all.passing + counts.passing,
+                warning: all.warning + counts.warning,
+                critical: all.critical + counts.critical,
+                maintenance: all.maintenance + counts.maintenance,
             });
         let states = [(all.warning, "with warnings"), (all.critical, "critical"), (all.maintenance, "in maintenance")];
         let mut text = format!("{} of {} healthy", all.passing + all.warning, count(all.total, "instance"));
@@ -241,7 +242,7 @@ mod tests {
     fn report_lists_problems_and_strips_control_characters() {
         let now = Timestamp::from_unix(1_800_000_000);
         let before = |minutes: i64| Timestamp::from_unix(1_800_000_000 - 60 * minutes);
-        let place = |node: &str, output: &str| FailingCheck {
+        let failing_check = |node: &str, output: &str| FailingCheck {
             node: node.into(),
             output: output.into(),
             ..FailingCheck::default()
@@ -252,7 +253,7 @@ mod tests {
             name: "Disk usage".into(),
             since: before(14),
             count: 1,
-            places: vec![place("db-1", "\u{1b}[2Jfull")],
+            places: vec![failing_check("db-1", "\u{1b}[2Jfull")],
             affects: vec![affected("db", 1, 1), affected("web", 1, 3)],
             ..Problem::default()
         };
@@ -261,7 +262,7 @@ mod tests {
             name: "latency".into(),
             service: "web".into(),
             count: 2,
-            places: vec![place("web-1", "")],
+            places: vec![failing_check("web-1", "")],
             affects: vec![affected("web", 2, 3)],
             ..Problem::default()
         };
@@ -318,9 +319,9 @@ warning   web, 2 of 3 instances: latency
         assert!(old.starts_with("dc1: 2 of 3 servers healthy (last known state)\nNo cluster leader"), "{old}");
         overview.servers = None;
         for has_leader in [true, false] {
-            let calm = render(&overview, has_leader, now);
-            assert_eq!(calm.contains("No cluster leader"), !has_leader, "{calm}");
-            assert_eq!(calm.ends_with("No problems are visible to your token."), has_leader, "{calm}");
+            let report = render(&overview, has_leader, now);
+            assert_eq!(report.contains("No cluster leader"), !has_leader, "{report}");
+            assert_eq!(report.ends_with("No problems are visible to your token."), has_leader, "{report}");
         }
     }
 

@@ -27,12 +27,13 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let client = connect(cx, &self.api)?;
-        let found: serde_json::Value =
+        let agent_self: serde_json::Value =
             cx.block_on(client.get("/v1/agent/self", Params::new())).or_exit("Error querying agent")?;
         let stats: Option<BTreeMap<String, BTreeMap<String, String>>> =
-            found.get("Stats").and_then(|stats| serde_json::from_value(stats.clone()).ok());
-        let stats = stats.ok_or_else(|| Exit::error(format!("Agent response did not contain 'Stats' key: {found}")))?;
-        if self.format.json(cx, &stats)? {
+            agent_self.get("Stats").and_then(|stats| serde_json::from_value(stats.clone()).ok());
+        let stats =
+            stats.ok_or_else(|| Exit::error(format!("Agent response did not contain 'Stats' key: {agent_self}")))?;
+        if self.format.print_if_json(cx, &stats)? {
             return Ok(());
         }
         for (section, values) in stats {

@@ -156,18 +156,18 @@ impl Run for Flags {
             let key = format!("{key_prefix}/.lock");
             plan.print_verbose(format!("Setting up lock at path: {key}"));
             let mutex = Mutex::new(client, key, plan.options.clone());
-            return cx.block_on(guard(&plan, &mutex));
+            return cx.block_on(run_with_lock(&plan, &mutex));
         }
         plan.print_verbose(format!("Setting up semaphore (limit {}) at prefix: {}", plan.limit, plan.prefix));
         let semaphore = Semaphore::new(client, plan.prefix.clone(), plan.limit, plan.options.clone());
-        cx.block_on(guard(&plan, &semaphore))
+        cx.block_on(run_with_lock(&plan, &semaphore))
     }
 }
 
 /// Acquires the lock, runs the child and releases the lock.
-async fn guard(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
-    let stopped = |_| Exit::error("Lock setup failed: signals cannot be received");
-    let mut signals = Signals::new(plan).map_err(stopped)?;
+async fn run_with_lock(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
+    let signal_setup_error = |_| Exit::error("Lock setup failed: signals cannot be received");
+    let mut signals = Signals::new(plan).map_err(signal_setup_error)?;
     plan.print_verbose("Attempting lock acquisition");
     let acquired = tokio::select! {
         acquired = lock.acquire() => acquired.or_exit("Lock acquisition failed")?,
@@ -195,13 +195,13 @@ async fn guard(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
 /// could not be started or exited with an error, and false if it succeeded or was terminated by
 /// this command.
 async fn run_child(plan: &Plan<'_>, lock: &impl Exclusion, held: &Held, signals: &mut Signals) -> bool {
-    if held.left() <= GRACE {
+    if held.time_remaining() <= GRACE {
         plan.cx.error("The lock was confirmed too late to start the child");
         return true;
     }
     plan.print_verbose("Starting handler");
     let watchdog = Watchdog::start();
-    let child = match start(plan) {
+    let child = match spawn_child(plan) {
         Ok(child) => child,
         Err(error) => {
             plan.cx.error(format!("Error starting handler: {error}"));
@@ -233,23 +233,23 @@ async fn supervise(
 ) -> bool {
     let reason = tokio::select! {
         status = child.wait() => {
-            let failed = report(plan, status);
+            let failed = report_failure(plan, status);
             plan.print_verbose("Child terminated, releasing lock");
             return failed;
         }
         () = lock.lost(held) => "Lock lost, killing child",
         signal = signals.next() => {
             // Forward the signal to the child before terminating it.
-            let _ = child.id().map(|pid| send(plan, pid, signal));
+            let _ = child.id().map(|pid| signal_child(plan, pid, signal));
             "Shutdown triggered, killing child"
         }
     };
     plan.print_verbose(reason);
-    terminate(plan, &mut child, GRACE.min(held.left())).await;
+    terminate(plan, &mut child, GRACE.min(held.time_remaining())).await;
     false
 }
 
-fn start(plan: &Plan<'_>) -> Result<Child, String> {
+fn spawn_child(plan: &Plan<'_>) -> Result<Child, String> {
     let mut command = match plan.child.split_first() {
         Some((program, arguments)) if !plan.shell => {
             let mut command = tokio::process::Command::new(program);
@@ -270,7 +270,7 @@ fn start(plan: &Plan<'_>) -> Result<Child, String> {
 }
 
 /// Prints an error if the child failed, and returns whether it did.
-fn report(plan: &Plan<'_>, status: std::io::Result<ExitStatus>) -> bool {
+fn report_failure(plan: &Plan<'_>, status: std::io::Result<ExitStatus>) -> bool {
     let error = match status {
         Ok(status) if status.success() => return false,
         Ok(status) => describe(status),
@@ -281,7 +281,7 @@ fn report(plan: &Plan<'_>, status: std::io::Result<ExitStatus>) -> bool {
 }
 
 /// Signals the child's process group, or only the child with `-pass-stdin`.
-fn send(plan: &Plan<'_>, pid: u32, signal: impl Into<Option<Signal>>) -> Result<(), String> {
+fn signal_child(plan: &Plan<'_>, pid: u32, signal: impl Into<Option<Signal>>) -> Result<(), String> {
     let pid = Pid::from_raw(pid.cast_signed());
     let sent = if plan.pass_stdin { kill(pid, signal) } else { killpg(pid, signal) };
     sent.map_err(|error| error.desc().to_lowercase())
@@ -291,26 +291,26 @@ fn send(plan: &Plan<'_>, pid: u32, signal: impl Into<Option<Signal>>) -> Result<
 async fn terminate(plan: &Plan<'_>, child: &mut Child, grace: Duration) {
     let Some(pid) = child.id() else { return };
     plan.print_verbose(format!("Terminating child pid {pid}"));
-    if let Err(error) = send(plan, pid, Signal::SIGTERM) {
+    if let Err(error) = signal_child(plan, pid, Signal::SIGTERM) {
         return plan.cx.error(format!("Failed to terminate {pid}: {error}"));
     }
-    let gone = async {
-        report(plan, child.wait().await);
+    let all_exited = async {
+        report_failure(plan, child.wait().await);
         // A process group ID is not reused while the group has members.
-        while !plan.pass_stdin && send(plan, pid, None).is_ok() {
+        while !plan.pass_stdin && signal_child(plan, pid, None).is_ok() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    if tokio::time::timeout(grace, gone).await.is_ok() {
+    if tokio::time::timeout(grace, all_exited).await.is_ok() {
         return plan.print_verbose("Child terminated");
     }
     plan.print_verbose(format!("Child did not exit after grace period of {}", tribune_types::GoDuration::from(grace)));
     plan.print_verbose(format!("Killing child pid {pid}"));
-    if let Err(error) = send(plan, pid, Signal::SIGKILL) {
+    if let Err(error) = signal_child(plan, pid, Signal::SIGKILL) {
         return plan.cx.error(format!("Failed to kill {pid}: {error}"));
     }
     if child.id().is_some() {
-        report(plan, child.wait().await);
+        report_failure(plan, child.wait().await);
     }
 }
 

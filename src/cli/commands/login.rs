@@ -89,10 +89,10 @@ impl Run for Flags {
         }
         let bearer = if self.aws_auto_bearer_token { aws(cx, self)? } else { from_file(self)? };
         // Do not send an existing token with a login request.
-        let connecting = "Error connecting to Consul agent";
+        let error_prefix = "Error connecting to Consul agent";
         let settings =
-            tribune_client::Settings { token: String::new(), ..settings(cx, &self.api).or_exit(connecting)? };
-        let client = Client::new(settings).or_exit(connecting)?;
+            tribune_client::Settings { token: String::new(), ..settings(cx, &self.api).or_exit(error_prefix)? };
+        let client = Client::new(settings).or_exit(error_prefix)?;
         let token = cx
             .block_on(client.acl_login(self.method.as_str(), &bearer, &map(&self.meta)))
             .or_exit("Error logging in")?;

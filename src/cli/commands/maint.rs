@@ -97,7 +97,7 @@ impl Flags {
                 || !check.service_id.is_empty() && check.check_id.starts_with("_service_maintenance:")
         };
         let checks: Vec<&Check> = checks.values().filter(is_maintenance).collect();
-        if self.format.json(cx, &checks)? {
+        if self.format.print_if_json(cx, &checks)? {
             return Ok(());
         }
         for check in checks {

@@ -76,7 +76,7 @@ impl Member {
     }
 
     /// Fills in the partition and segment tags, which community edition members do not carry.
-    fn complete(&mut self, all_segments: bool) {
+    fn fill_default_tags(&mut self, all_segments: bool) {
         if self.tag("ap").is_empty() {
             self.tags.insert("ap".into(), "default".into());
         }
@@ -104,12 +104,12 @@ impl Run for Flags {
         if members.is_empty() {
             return Err(Exit::code(2));
         }
-        members.iter_mut().for_each(|member| member.complete(segment == "_all"));
+        members.iter_mut().for_each(|member| member.fill_default_tags(segment == "_all"));
         members.sort_by_cached_key(|member| {
             let order = (member.tag("role") != "consul", member.tag("ap") != "default");
             (order, member.tag("segment").to_string(), member.tag("ap").to_string(), member.name.clone())
         });
-        if self.format.json(cx, &members)? {
+        if self.format.print_if_json(cx, &members)? {
             return Ok(());
         }
         let rows = if self.detailed { detailed(&members) } else { standard(&members) };
@@ -160,9 +160,9 @@ mod tests {
     #[test]
     fn server_spans_all_segments_and_roleless_member_is_unknown() {
         let mut server = member("s", &[("role", "consul"), ("build", "1.21.4:abc"), ("vsn", "2"), ("dc", "dc1")]);
-        server.complete(true);
+        server.fill_default_tags(true);
         let mut other = member("x", &[]);
-        other.complete(true);
+        other.fill_default_tags(true);
         let rows = standard(&[server, other]);
         assert_eq!(rows[1], ["s", "[::1]:8301", "alive", "server", "1.21.4", "2", "dc1", "default", "<all>"]);
         assert_eq!(rows[2], ["x", "[::1]:8301", "alive", "unknown", "", "", "", "", ""]);

@@ -186,13 +186,14 @@ pub const ABSENT: &[(&str, &str)] =
 /// Builds the clap command at `path` with its direct subcommands. An empty path gives the root
 /// command.
 pub fn tree(program: &str, path: &[&str]) -> clap::Command {
-    let own = ALL.iter().find(|command| command.path == path);
-    let own = own.map_or_else(
+    let command_entry = ALL.iter().find(|command| command.path == path);
+    let parent = command_entry.map_or_else(
         || clap::Command::new(program.to_owned()),
         |command| command.clap(program).mut_args(go_flags::for_help),
     );
-    let below = ALL.iter().filter(|command| command.path.len() == path.len() + 1 && command.path.starts_with(path));
-    own.subcommands(below.map(|command| clap::Command::new(command.path[path.len()]).about(command.synopsis)))
+    let children = ALL.iter().filter(|command| command.path.len() == path.len() + 1 && command.path.starts_with(path));
+    parent
+        .subcommands(children.map(|command| clap::Command::new(command.path[path.len()]).about(command.synopsis)))
         .subcommand_help_heading("Subcommands")
         .disable_help_flag(true)
         .disable_help_subcommand(true)
@@ -209,6 +210,6 @@ fn filters(node: &Option<String>, service: &Option<String>, tag: &Option<String>
 
 /// Fetches the agent's node name.
 async fn node_name(client: &Client) -> Result<String, tribune_client::Error> {
-    let own: serde_json::Value = client.get("/v1/agent/self", Params::new()).await?;
-    Ok(own["Config"]["NodeName"].as_str().unwrap_or_default().to_string())
+    let agent_self: serde_json::Value = client.get("/v1/agent/self", Params::new()).await?;
+    Ok(agent_self["Config"]["NodeName"].as_str().unwrap_or_default().to_string())
 }

@@ -33,7 +33,7 @@ pub struct Flags {
     api: Api<(), ()>,
 }
 
-type Found = Option<Arc<Coordinate>>;
+type MaybeCoordinate = Option<Arc<Coordinate>>;
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
@@ -45,14 +45,14 @@ impl Run for Flags {
         let first = self.args[0].clone();
         let second = match self.args.get(1) {
             Some(node) => node.clone(),
-            None => cx.block_on(own_name(&client, wan)).or_exit("Unable to look up agent info")?,
+            None => cx.block_on(local_node_name(&client, wan)).or_exit("Unable to look up agent info")?,
         };
         let (coordinates, source) = if wan {
-            (across_datacenters(cx, &client, &first, &second)?, "WAN")
+            (wan_coordinates(cx, &client, &first, &second)?, "WAN")
         } else {
             let rows: Vec<NodeCoordinate> =
                 cx.block_on(client.get("/v1/coordinate/nodes", Params::new())).or_exit("Error getting coordinates")?;
-            (pair(&rows, &first, &second), "LAN")
+            (lan_coordinates(&rows, &first, &second), "LAN")
         };
         let missing = |node: &str| Exit::error(format!("Could not find a coordinate for node {node:?}"));
         let (a, b) = (coordinates.0.ok_or_else(|| missing(&first))?, coordinates.1.ok_or_else(|| missing(&second))?);
@@ -62,13 +62,18 @@ impl Run for Flags {
     }
 }
 
-async fn own_name(client: &Client, wan: bool) -> Result<String, tribune_client::Error> {
-    let own: serde_json::Value = client.get("/v1/agent/self", Params::new()).await?;
-    let field = |name: &str| own["Config"][name].as_str().unwrap_or_default().to_string();
+async fn local_node_name(client: &Client, wan: bool) -> Result<String, tribune_client::Error> {
+    let agent_self: serde_json::Value = client.get("/v1/agent/self", Params::new()).await?;
+    let field = |name: &str| agent_self["Config"][name].as_str().unwrap_or_default().to_string();
     Ok(if wan { format!("{}.{}", field("NodeName"), field("Datacenter")) } else { field("NodeName") })
 }
 
-fn across_datacenters(cx: &Context, client: &Client, first: &str, second: &str) -> Result<(Found, Found), Exit> {
+fn wan_coordinates(
+    cx: &Context,
+    client: &Client,
+    first: &str,
+    second: &str,
+) -> Result<(MaybeCoordinate, MaybeCoordinate), Exit> {
     let split = |name: &str| match name.split('.').collect::<Vec<_>>()[..] {
         [node, datacenter] => Ok((node.to_string(), datacenter.to_string())),
         _ => Err(Exit::error("Node names must be specified as <node name>.<datacenter> with -wan")),
@@ -77,8 +82,8 @@ fn across_datacenters(cx: &Context, client: &Client, first: &str, second: &str) 
     let maps: Vec<DatacenterMap> =
         cx.block_on(client.get("/v1/coordinate/datacenters", Params::new())).or_exit("Error getting coordinates")?;
     let find = |(node, datacenter): &(String, String)| {
-        let of_datacenter = maps.iter().filter(|map| map.datacenter == *datacenter);
-        of_datacenter
+        let datacenter_maps = maps.iter().filter(|map| map.datacenter == *datacenter);
+        datacenter_maps
             .flat_map(|map| &map.coordinates)
             .find(|row| row.node.eq_ignore_ascii_case(node))
             .and_then(|row| row.coord.clone())
@@ -88,9 +93,9 @@ fn across_datacenters(cx: &Context, client: &Client, first: &str, second: &str) 
 
 /// Finds the coordinates of both nodes. Only coordinates in the same network segment are
 /// comparable.
-fn pair(rows: &[NodeCoordinate], first: &str, second: &str) -> (Found, Found) {
-    let of = |node: &str| rows.iter().filter(move |row| row.node.eq_ignore_ascii_case(node)).collect::<Vec<_>>();
-    let (firsts, seconds) = (of(first), of(second));
+fn lan_coordinates(rows: &[NodeCoordinate], first: &str, second: &str) -> (MaybeCoordinate, MaybeCoordinate) {
+    let rows_for = |node: &str| rows.iter().filter(move |row| row.node.eq_ignore_ascii_case(node)).collect::<Vec<_>>();
+    let (firsts, seconds) = (rows_for(first), rows_for(second));
     let both = firsts.iter().find_map(|a| seconds.iter().find(|b| a.segment == b.segment).map(|b| (*a, *b)));
     match both {
         Some((a, b)) => (a.coord.clone(), b.coord.clone()),

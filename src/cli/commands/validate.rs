@@ -45,14 +45,14 @@ impl Run for Flags {
         let files = self.args.iter().map(PathBuf::from).collect();
         let load = Load { config_format, files, ..Load::default() };
         let loaded = config::load(&load).or_exit("Config validation failed")?;
-        let shown = |found: ConfigProblem| match config::locate_value(&load, found.key, &found.value) {
-            Some(location) => format!("{location}: {}", found.message),
-            None => found.message,
+        let format_problem = |problem: ConfigProblem| match config::locate_value(&load, problem.key, &problem.value) {
+            Some(location) => format!("{location}: {}", problem.message),
+            None => problem.message,
         };
         let sockets = tribune_agent::net::listener::check(&loaded.config)
             .err()
             .map(|error| ConfigProblem::new(error, "unix_sockets", ""));
-        let errors: Vec<String> = errors(&loaded.config).into_iter().chain(sockets).map(shown).collect();
+        let errors: Vec<String> = errors(&loaded.config).into_iter().chain(sockets).map(format_problem).collect();
         if !errors.is_empty() {
             return Err(Exit::error(format!("Config validation failed: {}", errors.join("\n"))));
         }
@@ -60,7 +60,7 @@ impl Run for Flags {
             for warning in &loaded.warnings {
                 cx.error(warning);
             }
-            warnings(&loaded.config).into_iter().map(shown).for_each(|warning| cx.error(warning));
+            warnings(&loaded.config).into_iter().map(format_problem).for_each(|warning| cx.error(warning));
             cx.output("Configuration is valid!");
         }
         Ok(())

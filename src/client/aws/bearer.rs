@@ -38,7 +38,7 @@ impl Login {
         let now = Utc::now();
         let mut request = self.request(self.sts.url().clone(), CALLER_IDENTITY.to_owned());
         if self.include_entity {
-            let arn = self.sts.caller(&self.credentials).await;
+            let arn = self.sts.caller_arn(&self.credentials).await;
             let arn = arn.map_err(|error| format!("failed to get the caller identity: {error}"))?;
             self.add_entity(&mut request.headers, &arn, now)?;
         }
@@ -47,7 +47,7 @@ impl Login {
         let token = json!({
             "iam_http_request_method": "POST",
             "iam_request_url": base64(request.url.as_str()),
-            "iam_request_headers": base64(&lists(&headers).to_string()),
+            "iam_request_headers": base64(&to_go_headers(&headers).to_string()),
             "iam_request_body": base64(&request.body),
         });
         Ok(token.to_string())
@@ -69,14 +69,14 @@ impl Login {
         let signed = request.sign(&self.credentials, region, "iam", now);
         headers.insert(format!("{ENTITY}-Method"), "POST".to_owned());
         headers.insert(format!("{ENTITY}-URL"), request.url.into());
-        headers.insert(format!("{ENTITY}-Headers"), lists(&signed).to_string());
+        headers.insert(format!("{ENTITY}-Headers"), to_go_headers(&signed).to_string());
         headers.insert(format!("{ENTITY}-Body"), request.body);
         Ok(())
     }
 }
 
 /// Encodes headers like Go's `http.Header`, with a list of values per name.
-fn lists(headers: &BTreeMap<String, String>) -> Value {
+fn to_go_headers(headers: &BTreeMap<String, String>) -> Value {
     headers.iter().map(|(name, value)| (name.clone(), json!([value]))).collect::<serde_json::Map<_, _>>().into()
 }
 

@@ -20,24 +20,24 @@ pub struct Chain<'a> {
     files: Files,
 }
 
-type Found<T> = Result<Option<T>, String>;
+type ProviderResult<T> = Result<Option<T>, String>;
 
 impl<'a> Chain<'a> {
     /// Creates the chain for the given environment.
     pub fn new(env: &'a dyn Fn(&str) -> Option<String>) -> Chain<'a> {
-        Chain { env, files: Files::read(&|name| set(env, name)) }
+        Chain { env, files: Files::read(&|name| non_empty_variable(env, name)) }
     }
 
     fn variable(&self, name: &str) -> Option<String> {
-        set(self.env, name)
+        non_empty_variable(self.env, name)
     }
 
-    fn first(&self, names: [&str; 2]) -> Option<String> {
+    fn first_variable(&self, names: [&str; 2]) -> Option<String> {
         names.iter().find_map(|name| self.variable(name))
     }
 
     fn profile_name(&self) -> String {
-        self.first(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]).unwrap_or_else(|| "default".to_owned())
+        self.first_variable(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]).unwrap_or_else(|| "default".to_owned())
     }
 
     fn profile(&self) -> Profile {
@@ -46,7 +46,7 @@ impl<'a> Chain<'a> {
 
     /// Returns the region from the environment or the profile.
     pub fn region(&self) -> Option<String> {
-        self.first(["AWS_REGION", "AWS_DEFAULT_REGION"]).or_else(|| self.profile().get("region"))
+        self.first_variable(["AWS_REGION", "AWS_DEFAULT_REGION"]).or_else(|| self.profile().get("region"))
     }
 
     /// Resolves the credentials.
@@ -62,10 +62,10 @@ impl<'a> Chain<'a> {
             let arn =
                 self.variable("AWS_ROLE_ARN").ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set and AWS_ROLE_ARN is not")?;
             let role = role(arn, self.variable("AWS_ROLE_SESSION_NAME"), None);
-            return by_token(sts, &role, &file).await;
+            return web_identity_credentials(sts, &role, &file).await;
         }
         let name = self.profile_name();
-        if let Some(found) = self.by_profile(sts, &name, 0).await? {
+        if let Some(found) = self.named_profile_credentials(sts, &name, 0).await? {
             return Ok(found);
         }
         if let Some(found) = self.container_credentials().await? {
@@ -83,19 +83,19 @@ impl<'a> Chain<'a> {
              shared files: no credentials for profile {name:?} in {}\n  \
              container: neither AWS_CONTAINER_CREDENTIALS_RELATIVE_URI nor AWS_CONTAINER_CREDENTIALS_FULL_URI is set\n  \
              instance metadata: {instance}",
-            self.files.described()
+            self.files.describe_paths()
         ))
     }
 
     fn environment_credentials(&self) -> Option<Credentials> {
-        Credentials::of(
-            self.first(["AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY"]),
-            self.first(["AWS_SECRET_ACCESS_KEY", "AWS_SECRET_KEY"]),
+        Credentials::from_parts(
+            self.first_variable(["AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY"]),
+            self.first_variable(["AWS_SECRET_ACCESS_KEY", "AWS_SECRET_KEY"]),
             self.variable("AWS_SESSION_TOKEN"),
         )
     }
 
-    async fn container_credentials(&self) -> Found<Credentials> {
+    async fn container_credentials(&self) -> ProviderResult<Credentials> {
         let found = async {
             match Container::find(&|name| self.variable(name)).await? {
                 Some(service) => service.credentials().await.map(Some),
@@ -105,7 +105,7 @@ impl<'a> Chain<'a> {
         found.await.map_err(|error| format!("AWS credentials of the container: {error}"))
     }
 
-    async fn instance_credentials(&self, profile: &Profile) -> Found<Credentials> {
+    async fn instance_credentials(&self, profile: &Profile) -> ProviderResult<Credentials> {
         match Instance::find(&|name, key| self.variable(name).or_else(|| profile.get(key)))? {
             Some(service) => service.credentials().await.map(Some),
             None => Ok(None),
@@ -113,27 +113,33 @@ impl<'a> Chain<'a> {
     }
 
     /// Resolves a profile's credentials by name. Returns `None` if it configures none.
-    fn by_profile<'f>(
+    fn named_profile_credentials<'f>(
         &'f self,
         sts: &'f Sts,
         name: &'f str,
         depth: usize,
-    ) -> Pin<Box<dyn Future<Output = Found<Credentials>> + 'f>> {
+    ) -> Pin<Box<dyn Future<Output = ProviderResult<Credentials>> + 'f>> {
         Box::pin(async move {
             let with_context = |error: String| format!("AWS credentials of profile {name:?}: {error}");
             match self.files.profile(name) {
                 Some(profile) => self.profile_credentials(sts, name, &profile, depth).await.map_err(with_context),
                 // An explicitly named profile must exist; falling back would use the wrong
                 // identity.
-                None if depth > 0 || self.first(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]).is_some() => {
-                    Err(with_context(format!("not found in {}", self.files.described())))
+                None if depth > 0 || self.first_variable(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]).is_some() => {
+                    Err(with_context(format!("not found in {}", self.files.describe_paths())))
                 }
                 None => Ok(None),
             }
         })
     }
 
-    async fn profile_credentials(&self, sts: &Sts, name: &str, profile: &Profile, depth: usize) -> Found<Credentials> {
+    async fn profile_credentials(
+        &self,
+        sts: &Sts,
+        name: &str,
+        profile: &Profile,
+        depth: usize,
+    ) -> ProviderResult<Credentials> {
         let missing = |what: &str| format!("missing {what}");
         let arn = profile.get("role_arn");
         let named_source = profile.get("source_profile").filter(|_| arn.is_some());
@@ -143,7 +149,7 @@ impl<'a> Chain<'a> {
                 return Err(format!("source_profile chain is longer than {MAX_PROFILE_DEPTH}"));
             }
             (Some(source), ..) if source == name => return Err(missing("keys")),
-            (Some(source), ..) => match self.by_profile(sts, &source, depth + 1).await? {
+            (Some(source), ..) => match self.named_profile_credentials(sts, &source, depth + 1).await? {
                 Some(found) => found,
                 None => return Err(format!("profile {source:?} has no credentials")),
             },
@@ -165,7 +171,7 @@ impl<'a> Chain<'a> {
             (None, None, None) => {
                 if let Some(file) = profile.get("web_identity_token_file") {
                     let role = role(arn.ok_or_else(|| missing("role_arn"))?, profile.get("role_session_name"), None);
-                    return by_token(sts, &role, &file).await.map(Some);
+                    return web_identity_credentials(sts, &role, &file).await.map(Some);
                 }
                 if ["sso_session", "sso_account_id", "sso_start_url"].iter().any(|key| profile.get(key).is_some()) {
                     return Err(
@@ -191,11 +197,11 @@ impl<'a> Chain<'a> {
             seconds: profile.get("duration_seconds"),
             ..role(arn, profile.get("role_session_name"), profile.get("external_id"))
         };
-        sts.role(&role, &source).await.map(Some)
+        sts.assume_role(&role, &source).await.map(Some)
     }
 }
 
-fn set(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> {
+fn non_empty_variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> {
     env(name).filter(|value| !value.is_empty())
 }
 
@@ -206,10 +212,10 @@ fn role(arn: String, session: Option<String>, external_id: Option<String>) -> Ro
 }
 
 /// Assumes a role with the web identity token in `file`.
-async fn by_token(sts: &Sts, role: &Role, file: &str) -> Result<Credentials, String> {
+async fn web_identity_credentials(sts: &Sts, role: &Role, file: &str) -> Result<Credentials, String> {
     let failed = |error: String| format!("AWS credentials of the web identity: {error}");
     let token = std::fs::read_to_string(file).map_err(|error| failed(format!("open {file}: {}", os_text(&error))))?;
-    sts.role_by_token(role, token.trim()).await.map_err(failed)
+    sts.assume_role_with_web_identity(role, token.trim()).await.map_err(failed)
 }
 
 #[cfg(test)]
@@ -281,10 +287,10 @@ credential_process = exit 7
             let role = form.iter().find_map(|pair| pair.strip_prefix("RoleArn=arn%3Aaws%3Aiam%3A%3A1%3Arole%2F"));
             let signer = request.header("authorization");
             let signer = signer.strip_prefix("AWS4-HMAC-SHA256 Credential=").and_then(|rest| rest.split('/').next());
-            let of_token = form.contains(&"WebIdentityToken=t0ken").then_some("token");
+            let token_signer = form.contains(&"WebIdentityToken=t0ken").then_some("token");
             let document =
                 |id: &str| format!(r#"{{"Code":"Success","AccessKeyId":"{id}","SecretAccessKey":"b","Token":"c"}}"#);
-            match (request.line.as_str(), role, signer.or(of_token)) {
+            match (request.line.as_str(), role, signer.or(token_signer)) {
                 ("POST / HTTP/1.1", Some(role), Some(by)) => {
                     let text = format!(
                         "<R><Credentials><AccessKeyId>{role}-by-{by}</AccessKeyId><SecretAccessKey>b</SecretAccessKey>\
@@ -325,7 +331,7 @@ credential_process = exit 7
                 .flat_map(|provider| provider.iter().map(|(name, value)| (*name, value.to_string())))
                 .collect::<Vec<_>>()
         };
-        let of = |name: &str| format!("AWS credentials of profile {name:?}: ");
+        let profile_error = |name: &str| format!("AWS credentials of profile {name:?}: ");
         let cases: Vec<(Environment, Result<&str, String>)> = vec![
             (providers(&[&keys, &web, &file, &containers, &instance]), Ok("ENV")),
             (providers(&[&old_keys, &web]), Ok("OLD")),
@@ -347,21 +353,21 @@ credential_process = exit 7
             (providers(&[&profile("web"), &containers]), Ok("web-by-token")),
             (providers(&[&profile("instance"), &instance]), Ok("r-by-INSTANCE")),
             (providers(&[&profile("process"), &containers]), Ok("PROC")),
-            (providers(&[&profile("fails"), &containers]), Err(of("fails") + "credential_process: exit status 7")),
-            (providers(&[&profile("hollow")]), Err(of("hollow") + "missing keys")),
-            (providers(&[&profile("mfa")]), Err(of("mfa") + "the role requires MFA, which is not supported")),
-            (providers(&[&profile("environment")]), Err(of("environment") + "there are no keys in the environment")),
+            (providers(&[&profile("fails"), &containers]), Err(profile_error("fails") + "credential_process: exit status 7")),
+            (providers(&[&profile("hollow")]), Err(profile_error("hollow") + "missing keys")),
+            (providers(&[&profile("mfa")]), Err(profile_error("mfa") + "the role requires MFA, which is not supported")),
+            (providers(&[&profile("environment")]), Err(profile_error("environment") + "there are no keys in the environment")),
             (
                 providers(&[&profile("elsewhere")]),
-                Err(of("elsewhere") + "credential_source must be one of Environment, EcsContainer, Ec2InstanceMetadata"),
+                Err(profile_error("elsewhere") + "credential_source must be one of Environment, EcsContainer, Ec2InstanceMetadata"),
             ),
             (
                 providers(&[&profile("gone"), &containers]),
-                Err(of("gone") + &format!("not found in {config}, {none}")),
+                Err(profile_error("gone") + &format!("not found in {config}, {none}")),
             ),
             (
                 providers(&[&profile("lost")]),
-                Err(of("lost") + &of("nowhere") + &format!("not found in {config}, {none}")),
+                Err(profile_error("lost") + &profile_error("nowhere") + &format!("not found in {config}, {none}")),
             ),
             (
                 providers(&[&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://192.0.2.1/")], &instance]),

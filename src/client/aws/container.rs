@@ -114,7 +114,7 @@ mod tests {
 
     #[tokio::test]
     async fn plain_http_is_limited_to_known_addresses() {
-        let far = |host: &str| {
+        let disallowed = |host: &str| {
             format!(
                 "{FULL} must be an https URL, or name this machine, 169.254.170.2, 169.254.170.23 or [fd00:ec2::23]: {host} is none \
                  of these"
@@ -133,10 +133,10 @@ mod tests {
             (FULL, "http://169.254.170.23/v1/credentials", Ok("http://169.254.170.23/v1/credentials")),
             (FULL, "http://[fd00:ec2::23]/v1/credentials", Ok("http://[fd00:ec2::23]/v1/credentials")),
             (FULL, "https://192.0.2.1/x", Ok("https://192.0.2.1/x")),
-            (FULL, "http://192.0.2.1/x", Err(far("192.0.2.1"))),
-            (FULL, "http://169.254.169.254/x", Err(far("169.254.169.254"))),
-            (FULL, "http://169.254.170.2@192.0.2.1/x", Err(far("192.0.2.1"))),
-            (FULL, "http://[::2]/x", Err(far("[::2]"))),
+            (FULL, "http://192.0.2.1/x", Err(disallowed("192.0.2.1"))),
+            (FULL, "http://169.254.169.254/x", Err(disallowed("169.254.169.254"))),
+            (FULL, "http://169.254.170.2@192.0.2.1/x", Err(disallowed("192.0.2.1"))),
+            (FULL, "http://[::2]/x", Err(disallowed("[::2]"))),
             (FULL, "/x", Err(format!("{FULL} is not a URL: relative URL without a base"))),
             (FULL, "ftp://127.0.0.1/x", Err(format!("{FULL} is not an http or https URL"))),
         ];

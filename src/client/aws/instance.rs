@@ -15,7 +15,7 @@ const ROLES: &str = "latest/meta-data/iam/security-credentials/";
 pub(super) struct Instance {
     base: Url,
     /// Do not fall back to IMDSv1.
-    sessions_only: bool,
+    v1_disabled: bool,
 }
 
 impl Instance {
@@ -27,13 +27,13 @@ impl Instance {
             return Ok(None);
         }
         let mode = setting("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", "ec2_metadata_service_endpoint_mode");
-        let usual = match mode.as_deref().map(str::to_ascii_lowercase).as_deref() {
+        let default_endpoint = match mode.as_deref().map(str::to_ascii_lowercase).as_deref() {
             None | Some("ipv4") => "http://169.254.169.254/",
             Some("ipv6") => "http://[fd00:ec2::254]/",
             Some(_) => return Err("the endpoint mode is neither IPv4 nor IPv6".to_owned()),
         };
-        let given = setting("AWS_EC2_METADATA_SERVICE_ENDPOINT", "ec2_metadata_service_endpoint");
-        let text = given.as_deref().unwrap_or(usual);
+        let configured_endpoint = setting("AWS_EC2_METADATA_SERVICE_ENDPOINT", "ec2_metadata_service_endpoint");
+        let text = configured_endpoint.as_deref().unwrap_or(default_endpoint);
         let mut base = Url::parse(text).map_err(|error| format!("endpoint {text:?} is not a URL: {error}"))?;
         if !matches!(base.scheme(), "http" | "https") || base.host_str().is_none() {
             return Err(format!("endpoint {text:?} is not an http or https URL"));
@@ -41,7 +41,7 @@ impl Instance {
         if !base.path().ends_with('/') {
             base.set_path(&format!("{}/", base.path()));
         }
-        Ok(Some(Instance { base, sessions_only: is_set("AWS_EC2_METADATA_V1_DISABLED", "ec2_metadata_v1_disabled") }))
+        Ok(Some(Instance { base, v1_disabled: is_set("AWS_EC2_METADATA_V1_DISABLED", "ec2_metadata_v1_disabled") }))
     }
 
     /// Fetches the credentials of the instance's role.
@@ -59,8 +59,8 @@ impl Instance {
             }
             // Fall back to IMDSv1 if IMDSv2 is unsupported, or if its hop limit excludes the
             // container.
-            Ok((403..=405, _)) if !self.sessions_only => None,
-            Err(failure) if failure.reached && !self.sessions_only => None,
+            Ok((403..=405, _)) if !self.v1_disabled => None,
+            Err(failure) if failure.reached && !self.v1_disabled => None,
             Err(failure) => return Err(failure.into()),
             Ok((status, _)) => return Err(format!("the request for a session returned status {status}")),
         };
@@ -162,19 +162,21 @@ mod tests {
                 Err("AssumeRoleUnauthorizedAccess: noway"),
             ),
         ];
-        for (token, role, document, only, expected) in cases {
+        for (token, role, document, v1_disabled, expected) in cases {
             let url = serve(move |request| {
                 let with_session = request.header("x-aws-ec2-metadata-token") == "s3ssion";
-                let own = |(status, text): (u16, &str)| (status, text.to_owned());
+                let respond = |(status, text): (u16, &str)| (status, text.to_owned());
                 match request.line.as_str() {
-                    "PUT /latest/api/token HTTP/1.1" if request.header(LIFETIME.0) == "300" => own((token, "s3ssion")),
-                    _ if with_session != (token == 200) => own((401, "")),
-                    "GET /latest/meta-data/iam/security-credentials/ HTTP/1.1" => own(role),
-                    "GET /latest/meta-data/iam/security-credentials/my-role HTTP/1.1" => own(document),
-                    _ => own((500, "")),
+                    "PUT /latest/api/token HTTP/1.1" if request.header(LIFETIME.0) == "300" => {
+                        respond((token, "s3ssion"))
+                    }
+                    _ if with_session != (token == 200) => respond((401, "")),
+                    "GET /latest/meta-data/iam/security-credentials/ HTTP/1.1" => respond(role),
+                    "GET /latest/meta-data/iam/security-credentials/my-role HTTP/1.1" => respond(document),
+                    _ => respond((500, "")),
                 }
             });
-            let environment = [(ENDPOINT, url.as_str()), ("AWS_EC2_METADATA_V1_DISABLED", only)];
+            let environment = [(ENDPOINT, url.as_str()), ("AWS_EC2_METADATA_V1_DISABLED", v1_disabled)];
             let found = find(&environment).expect("a URL").expect("a service").credentials().await;
             assert_eq!(found.map(|found| found.access_key_id), expected.map(str::to_owned).map_err(str::to_owned));
         }

@@ -34,11 +34,11 @@ pub struct Credentials {
 
 impl Credentials {
     /// Returns credentials if both the key ID and the secret are set.
-    fn of(id: Option<String>, secret: Option<String>, token: Option<String>) -> Option<Credentials> {
-        let given = |text: Option<String>| text.filter(|text| !text.is_empty());
+    fn from_parts(id: Option<String>, secret: Option<String>, token: Option<String>) -> Option<Credentials> {
+        let non_empty = |text: Option<String>| text.filter(|text| !text.is_empty());
         Some(Credentials {
-            access_key_id: given(id)?,
-            secret_access_key: given(secret)?,
+            access_key_id: non_empty(id)?,
+            secret_access_key: non_empty(secret)?,
             session_token: token.unwrap_or_default(),
         })
     }
@@ -70,15 +70,15 @@ impl Document {
         if let Some(code) = self.code.filter(|code| !code.eq_ignore_ascii_case("success")) {
             return Err(format_aws_error(&code, self.message.as_deref().unwrap_or_default()));
         }
-        let found = Credentials::of(self.access_key_id, self.secret_access_key, self.token);
+        let found = Credentials::from_parts(self.access_key_id, self.secret_access_key, self.token);
         found.ok_or_else(|| "the response has no access key and secret".to_owned())
     }
 }
 
 /// Formats an AWS error code and message, truncated and without control characters.
 fn format_aws_error(code: &str, message: &str) -> String {
-    let shown = |text: &str| text.chars().filter(|ch| !ch.is_control()).take(300).collect::<String>();
-    if message.is_empty() { shown(code) } else { format!("{}: {}", shown(code), shown(message)) }
+    let sanitize = |text: &str| text.chars().filter(|ch| !ch.is_control()).take(300).collect::<String>();
+    if message.is_empty() { sanitize(code) } else { format!("{}: {}", sanitize(code), sanitize(message)) }
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ impl Files {
     }
 
     /// Describes the files that were searched, for error messages.
-    pub(super) fn described(&self) -> String {
+    pub(super) fn describe_paths(&self) -> String {
         let list = |items: Vec<String>| items.join(", ");
         let mut text = match self.paths.as_slice() {
             [] => "no file, since HOME is not set".to_owned(),
@@ -57,17 +57,17 @@ impl Files {
 
     /// Returns the named profile. The credentials file takes precedence over the config file.
     pub(super) fn profile(&self, name: &str) -> Option<Profile> {
-        let mut found = None;
+        let mut profile = None;
         for text in &self.texts {
             let Some(mut section) = section(text, name) else { continue };
-            let merged: &mut BTreeMap<_, _> = found.get_or_insert_default();
-            let whole = KEYS[..2].iter().all(|key| section.contains_key(*key));
+            let merged: &mut BTreeMap<_, _> = profile.get_or_insert_default();
+            let has_key_pair = KEYS[..2].iter().all(|key| section.contains_key(*key));
             // Ignore a partial key pair; a complete one replaces any earlier keys.
-            let dropped = if whole { &mut *merged } else { &mut section };
+            let dropped = if has_key_pair { &mut *merged } else { &mut section };
             dropped.retain(|key, _| !KEYS.contains(&key.as_str()));
             merged.extend(section);
         }
-        found.map(Profile)
+        profile.map(Profile)
     }
 }
 
@@ -80,7 +80,7 @@ impl Profile {
     /// Returns the profile's static credentials.
     pub(super) fn keys(&self) -> Option<Credentials> {
         let [id, secret, token] = KEYS.map(|key| self.get(key));
-        Credentials::of(id, secret, token)
+        Credentials::from_parts(id, secret, token)
     }
 }
 
@@ -105,17 +105,17 @@ fn section(text: &str, profile: &str) -> Option<BTreeMap<String, String>> {
             sections.entry(name.clone()).or_default().insert(key, value);
         }
     }
-    let of_config = sections.remove(&format!("profile {profile}"));
-    of_config.or_else(|| sections.remove(profile))
+    let prefixed = sections.remove(&format!("profile {profile}"));
+    prefixed.or_else(|| sections.remove(profile))
 }
 
 /// Strips a comment, which starts with `#` or `;` at the start of a line or after whitespace.
 fn uncommented(line: &str) -> &str {
     let line = line.trim();
-    let begins = line
+    let comment_start = line
         .char_indices()
         .find(|(at, ch)| matches!(ch, '#' | ';') && (*at == 0 || line[..*at].ends_with([' ', '\t'])));
-    begins.map_or(line, |(at, _)| &line[..at]).trim_end()
+    comment_start.map_or(line, |(at, _)| &line[..at]).trim_end()
 }
 
 #[cfg(test)]
@@ -180,8 +180,8 @@ mod tests {
                 _ => None,
             });
             assert_eq!(files.profile("default").and_then(|profile| profile.get("region")).as_deref(), region);
-            assert!(files.described().ends_with(&described), "{}", files.described());
+            assert!(files.describe_paths().ends_with(&described), "{}", files.describe_paths());
         }
-        assert_eq!(Files::read(&|_| None).described(), "no file, since HOME is not set");
+        assert_eq!(Files::read(&|_| None).describe_paths(), "no file, since HOME is not set");
     }
 }

@@ -78,14 +78,15 @@ fn authorization(
         hex(&Sha256::digest(body))
     );
     let date = lower.get("x-amz-date").copied().unwrap_or_default();
-    let range = format!("{}/{}/{}/aws4_request", scope.day, scope.region, scope.service);
-    let to_sign = format!("AWS4-HMAC-SHA256\n{date}\n{range}\n{}", hex(&Sha256::digest(canonical.as_bytes())));
+    let credential_scope = format!("{}/{}/{}/aws4_request", scope.day, scope.region, scope.service);
+    let to_sign =
+        format!("AWS4-HMAC-SHA256\n{date}\n{credential_scope}\n{}", hex(&Sha256::digest(canonical.as_bytes())));
     let mac = |key: &[u8], data: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), data.as_bytes());
     let key = mac(format!("AWS4{}", credentials.secret_access_key).as_bytes(), &scope.day);
     let key = [scope.region, scope.service, "aws4_request"].iter().fold(key, |key, part| mac(key.as_ref(), part));
     let signature = hex(mac(key.as_ref(), &to_sign).as_ref());
     format!(
-        "AWS4-HMAC-SHA256 Credential={}/{range}, SignedHeaders={names}, Signature={signature}",
+        "AWS4-HMAC-SHA256 Credential={}/{credential_scope}, SignedHeaders={names}, Signature={signature}",
         credentials.access_key_id
     )
 }

@@ -13,7 +13,7 @@ const VERSION: &str = "2011-06-15";
 
 /// An AWS partition, identified by its region prefix.
 struct Partition {
-    regions: &'static str,
+    region_prefix: &'static str,
     domain: &'static str,
     iam: &'static str,
     iam_region: &'static str,
@@ -22,18 +22,23 @@ struct Partition {
 /// All partitions. The last one is the default.
 const PARTITIONS: [Partition; 3] = [
     Partition {
-        regions: "cn-",
+        region_prefix: "cn-",
         domain: "amazonaws.com.cn",
         iam: "https://iam.cn-north-1.amazonaws.com.cn/",
         iam_region: "cn-north-1",
     },
     Partition {
-        regions: "us-gov-",
+        region_prefix: "us-gov-",
         domain: "amazonaws.com",
         iam: "https://iam.us-gov.amazonaws.com/",
         iam_region: "us-gov-west-1",
     },
-    Partition { regions: "", domain: "amazonaws.com", iam: "https://iam.amazonaws.com/", iam_region: "us-east-1" },
+    Partition {
+        region_prefix: "",
+        domain: "amazonaws.com",
+        iam: "https://iam.amazonaws.com/",
+        iam_region: "us-east-1",
+    },
 ];
 
 /// An STS endpoint.
@@ -90,20 +95,24 @@ impl Sts {
     }
 
     /// Returns the ARN of the credentials' owner (`GetCallerIdentity`).
-    pub(super) async fn caller(&self, credentials: &Credentials) -> Result<String, String> {
+    pub(super) async fn caller_arn(&self, credentials: &Credentials) -> Result<String, String> {
         let response = self.call(super::bearer::CALLER_IDENTITY.to_owned(), Some(credentials)).await?;
-        within(&response, "GetCallerIdentityResult", "Arn").ok_or_else(|| "the response has no ARN".to_owned())
+        child_text(&response, "GetCallerIdentityResult", "Arn").ok_or_else(|| "the response has no ARN".to_owned())
     }
 
     /// Assumes a role with a web identity token (`AssumeRoleWithWebIdentity`).
-    pub(super) async fn role_by_token(&self, role: &Role, token: &str) -> Result<Credentials, String> {
+    pub(super) async fn assume_role_with_web_identity(&self, role: &Role, token: &str) -> Result<Credentials, String> {
         let form = role.form("AssumeRoleWithWebIdentity").with("WebIdentityToken", token);
         parse_credentials(&self.call(form.encode(), None).await?)
     }
 
     /// Assumes a role with existing credentials (`AssumeRole`).
-    pub(super) async fn role(&self, role: &Role, credentials: &Credentials) -> Result<Credentials, String> {
-        parse_credentials(&self.call(role.form("AssumeRole").encode(), Some(credentials)).await?)
+    pub(super) async fn assume_role(
+        &self,
+        assume_role: &Role,
+        credentials: &Credentials,
+    ) -> Result<Credentials, String> {
+        parse_credentials(&self.call(assume_role.form("AssumeRole").encode(), Some(credentials)).await?)
     }
 
     /// Sends a query, signed if there are credentials, and returns the response body.
@@ -120,7 +129,7 @@ impl Sts {
         match fetch::send(call.body(request.body)).await? {
             (200, text) => Ok(text),
             (status, text) => {
-                let field = |name: &str| within(&text, "Error", name);
+                let field = |name: &str| child_text(&text, "Error", name);
                 let detail = field("Code").map(|code| format_aws_error(&code, &field("Message").unwrap_or_default()));
                 Err(format!("STS returned {status}{}", detail.map_or(String::new(), |detail| format!(" ({detail})"))))
             }
@@ -129,8 +138,8 @@ impl Sts {
 }
 
 fn partition(region: &str) -> &'static Partition {
-    let [named @ .., usual] = &PARTITIONS;
-    named.iter().find(|partition| region.starts_with(partition.regions)).unwrap_or(usual)
+    let [named @ .., default_partition] = &PARTITIONS;
+    named.iter().find(|partition| region.starts_with(partition.region_prefix)).unwrap_or(default_partition)
 }
 
 impl Role {
@@ -146,7 +155,7 @@ impl Role {
 }
 
 /// Returns the text of the child `name` of the first `outer` element.
-fn within(xml: &str, outer: &str, name: &str) -> Option<String> {
+fn child_text(xml: &str, outer: &str, name: &str) -> Option<String> {
     let document = Document::parse(xml).ok()?;
     let outer = document.descendants().find(|node| node.tag_name().name() == outer)?;
     let inner = outer.children().find(|node| node.tag_name().name() == name)?;
@@ -155,8 +164,8 @@ fn within(xml: &str, outer: &str, name: &str) -> Option<String> {
 
 fn parse_credentials(xml: &str) -> Result<Credentials, String> {
     let [id, secret, token] =
-        ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| within(xml, "Credentials", name));
-    Credentials::of(id, secret, token).ok_or_else(|| "the STS response has no credentials".to_owned())
+        ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| child_text(xml, "Credentials", name));
+    Credentials::from_parts(id, secret, token).ok_or_else(|| "the STS response has no credentials".to_owned())
 }
 
 #[cfg(test)]
@@ -231,12 +240,12 @@ mod tests {
             external_id: external_id.map(str::to_owned),
             seconds: seconds.map(str::to_owned),
         };
-        let good = sts.role_by_token(&role(None, None), "a.b+c").await.expect("a role");
+        let good = sts.assume_role_with_web_identity(&role(None, None), "a.b+c").await.expect("a role");
         assert_eq!((good.access_key_id.as_str(), good.secret_access_key.as_str()), ("ASIA", "s&"));
-        assert_eq!(sts.role(&role(Some("a b"), Some("900")), &example()).await, Ok(good));
-        let rejected = sts.role_by_token(&role(None, None), "x").await;
+        assert_eq!(sts.assume_role(&role(Some("a b"), Some("900")), &example()).await, Ok(good));
+        let rejected = sts.assume_role_with_web_identity(&role(None, None), "x").await;
         assert_eq!(rejected, Err("STS returned 400 (InvalidIdentityToken: no)".to_owned()));
-        let empty = sts.role(&role(None, None), &example()).await;
+        let empty = sts.assume_role(&role(None, None), &example()).await;
         assert_eq!(empty, Err("the STS response has no credentials".to_owned()));
     }
 }

@@ -73,8 +73,8 @@ pub struct Held {
 
 impl Held {
     /// Returns how long the lock is guaranteed to be held, even if the agent fails.
-    pub fn left(&self) -> Duration {
-        self.session.left()
+    pub fn time_remaining(&self) -> Duration {
+        self.session.time_remaining()
     }
 }
 
@@ -153,7 +153,7 @@ async fn monitor<T>(
     still_held: impl Fn(T) -> bool,
 ) {
     tokio::select! {
-        () = held.session.ending(options.grace) => {}
+        () = held.session.wait_until_expiring(options.grace) => {}
         () = watch_lock(options, read, still_held) => {}
     }
 }
@@ -167,11 +167,11 @@ async fn watch_lock<T>(
     let (mut index, mut retries) = (0, options.monitor_retries);
     loop {
         match read(blocking(index, None).with("consistent", "")).await {
-            Ok((next, found)) => {
-                if !still_held(found) {
+            Ok((next_index, state)) => {
+                if !still_held(state) {
                     return;
                 }
-                (index, retries) = (next, options.monitor_retries);
+                (index, retries) = (next_index, options.monitor_retries);
             }
             Err(error) => {
                 let retryable = error.status().is_none_or(|status| status >= 500);

@@ -37,7 +37,7 @@ impl Mutex {
         let mut deadline = Deadline::new(self.options.wait_timeout);
         let mut index = 0;
         while let Some(wait) = deadline.next() {
-            let (seen, pair) = self.read(blocking(index, Some(wait))).await?;
+            let (response_index, pair) = self.read(blocking(index, Some(wait))).await?;
             if pair.as_ref().is_some_and(|pair| pair.flags != FLAGS) {
                 return Err(conflict());
             }
@@ -46,7 +46,7 @@ impl Mutex {
                 return Ok(true);
             }
             if !holder.is_empty() {
-                index = seen;
+                index = response_index;
                 continue;
             }
             let params = Params::new().with("acquire", session).with("flags", FLAGS);
@@ -54,9 +54,9 @@ impl Mutex {
             if taken.map_err(failed("failed to acquire lock"))? {
                 return Ok(true);
             }
-            let (seen, pair) = self.read(Params::new()).await?;
+            let (response_index, pair) = self.read(Params::new()).await?;
             let held = pair.is_some_and(|pair| !pair.session.is_empty());
-            index = if held { seen } else { 0 };
+            index = if held { response_index } else { 0 };
             if !held {
                 deadline.sleep(LOCK_DELAY_RETRY).await;
             }
@@ -74,8 +74,8 @@ impl Exclusion for Mutex {
 
     async fn lost(&self, held: &Held) {
         let read = async |params| self.client.kv_get_indexed(&self.key, params).await;
-        let own = |pair: Option<KvPair>| pair.is_some_and(|pair| pair.session == held.session.id());
-        monitor(&self.options, held, read, own).await;
+        let is_holder = |pair: Option<KvPair>| pair.is_some_and(|pair| pair.session == held.session.id());
+        monitor(&self.options, held, read, is_holder).await;
     }
 
     async fn release(&self, held: Held) -> Result<()> {

@@ -30,7 +30,7 @@ struct Coordination {
 }
 
 /// The coordination key as read. The index is 0 if it does not exist.
-struct Found {
+struct CoordinationEntry {
     coordination: Coordination,
     modify_index: u64,
 }
@@ -47,27 +47,27 @@ impl Semaphore {
 
     /// Finds the coordination key in `pairs` and prunes holders whose contender key is missing or
     /// released.
-    fn find(&self, pairs: &[KvPair]) -> Result<Found> {
+    fn find(&self, pairs: &[KvPair]) -> Result<CoordinationEntry> {
         let key = self.key(".lock");
         let pair = pairs.iter().find(|pair| pair.key == key);
         if pair.is_some_and(|pair| pair.flags != FLAGS) {
             return Err(Failure::Other("Existing key does not match semaphore use".into()));
         }
-        let mut found = self.decode(pair)?;
+        let mut entry = self.decode(pair)?;
         let alive = |session: &String| pairs.iter().any(|pair| pair.session == *session);
-        found.coordination.holders.retain(|session, _| alive(session));
-        Ok(found)
+        entry.coordination.holders.retain(|session, _| alive(session));
+        Ok(entry)
     }
 
-    fn decode(&self, pair: Option<&KvPair>) -> Result<Found> {
+    fn decode(&self, pair: Option<&KvPair>) -> Result<CoordinationEntry> {
         let empty = Coordination { limit: self.limit, holders: BTreeMap::new() };
-        let Some(pair) = pair else { return Ok(Found { coordination: empty, modify_index: 0 }) };
+        let Some(pair) = pair else { return Ok(CoordinationEntry { coordination: empty, modify_index: 0 }) };
         let coordination = match pair.value.is_empty() {
             true => empty,
             false => serde_json::from_slice(&pair.value.0)
                 .map_err(|error| Failure::Other(format!("lock decoding failed: {error}")))?,
         };
-        Ok(Found { coordination, modify_index: pair.modify_index })
+        Ok(CoordinationEntry { coordination, modify_index: pair.modify_index })
     }
 
     async fn list(&self, params: Params) -> Result<(u64, Vec<KvPair>)> {
@@ -75,9 +75,9 @@ impl Semaphore {
     }
 
     /// Writes the coordination key with check-and-set.
-    async fn swap(&self, found: &Found) -> Result<bool> {
-        let value = serde_json::to_vec(&found.coordination).expect("a map of flags is JSON");
-        let params = Params::new().with("cas", found.modify_index).with("flags", FLAGS);
+    async fn write_coordination(&self, entry: &CoordinationEntry) -> Result<bool> {
+        let value = serde_json::to_vec(&entry.coordination).expect("a map of flags is JSON");
+        let params = Params::new().with("cas", entry.modify_index).with("flags", FLAGS);
         self.client.kv_put(&self.key(".lock"), value, params).await.map_err(failed("failed to update lock"))
     }
 
@@ -91,20 +91,20 @@ impl Semaphore {
         let mut deadline = Deadline::new(self.options.wait_timeout);
         let mut index = 0;
         while let Some(wait) = deadline.next() {
-            let (seen, pairs) = self.list(blocking(index, Some(wait))).await?;
-            let mut found = self.find(&pairs)?;
-            let (stored_limit, local_limit) = (found.coordination.limit, self.limit);
+            let (response_index, pairs) = self.list(blocking(index, Some(wait))).await?;
+            let mut entry = self.find(&pairs)?;
+            let (stored_limit, local_limit) = (entry.coordination.limit, self.limit);
             if stored_limit != local_limit {
                 return Err(Failure::Other(format!(
                     "semaphore limit conflict (lock: {stored_limit}, local: {local_limit})"
                 )));
             }
-            if found.coordination.holders.len() as i64 >= local_limit {
-                index = seen;
+            if entry.coordination.holders.len() as i64 >= local_limit {
+                index = response_index;
                 continue;
             }
-            found.coordination.holders.insert(session.to_owned(), true);
-            if self.swap(&found).await? {
+            entry.coordination.holders.insert(session.to_owned(), true);
+            if self.write_coordination(&entry).await? {
                 return Ok(true);
             }
         }
@@ -116,8 +116,8 @@ impl Semaphore {
         let other = |error: Error| Failure::Other(error.to_string());
         loop {
             let pair = self.client.kv_get(&self.key(".lock"), Params::new()).await.map_err(other)?;
-            let mut found = self.decode(pair.as_ref())?;
-            if found.coordination.holders.remove(session).is_none() || self.swap(&found).await? {
+            let mut entry = self.decode(pair.as_ref())?;
+            if entry.coordination.holders.remove(session).is_none() || self.write_coordination(&entry).await? {
                 break;
             }
         }
@@ -134,29 +134,29 @@ impl Exclusion for Semaphore {
 
     async fn lost(&self, held: &Held) {
         let read = async |params| self.client.kv_list_indexed(&self.prefix, params).await;
-        let own = |pairs: Vec<KvPair>| {
-            self.find(&pairs).is_ok_and(|found| found.coordination.holders.contains_key(held.session.id()))
+        let is_holder = |pairs: Vec<KvPair>| {
+            self.find(&pairs).is_ok_and(|entry| entry.coordination.holders.contains_key(held.session.id()))
         };
-        monitor(&self.options, held, read, own).await;
+        monitor(&self.options, held, read, is_holder).await;
     }
 
     async fn release(&self, held: Held) -> Result<()> {
-        let left = self.exit(held.session.id()).await;
+        let result = self.exit(held.session.id()).await;
         // If this fails, the session expires with its TTL.
         let _ = held.session.end().await;
-        left
+        result
     }
 
     async fn destroy(&self) -> Result<()> {
         let (_, pairs) = self.list(Params::new()).await?;
-        let found = self.find(&pairs)?;
-        if found.modify_index == 0 {
+        let entry = self.find(&pairs)?;
+        if entry.modify_index == 0 {
             return Ok(());
         }
-        if !found.coordination.holders.is_empty() {
+        if !entry.coordination.holders.is_empty() {
             return Err(Failure::InUse);
         }
-        let params = Params::new().with("cas", found.modify_index);
+        let params = Params::new().with("cas", entry.modify_index);
         let removed = self.client.kv_delete(&self.key(".lock"), params).await;
         if removed.map_err(failed("failed to remove semaphore"))? { Ok(()) } else { Err(Failure::InUse) }
     }
@@ -190,9 +190,9 @@ mod tests {
     fn holders_without_a_live_contender_key_are_pruned() {
         let lock = r#"{"Limit":2,"Holders":{"alive":true,"freed":true,"gone":true}}"#;
         let pairs = [pair("p/.lock", lock, ""), pair("p/alive", "", "alive"), pair("p/freed", "", "")];
-        let found = semaphore().find(&pairs).expect("decodes");
-        assert_eq!(found.coordination.holders.keys().collect::<Vec<_>>(), ["alive"]);
-        assert_eq!(found.modify_index, 9);
+        let entry = semaphore().find(&pairs).expect("decodes");
+        assert_eq!(entry.coordination.holders.keys().collect::<Vec<_>>(), ["alive"]);
+        assert_eq!(entry.modify_index, 9);
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!((none.coordination.limit, none.modify_index), (2, 0));
         let null = semaphore().find(&[pair("p/.lock", r#"{"Limit":2,"Holders":null}"#, "")]).expect("decodes");
         assert!(null.coordination.holders.is_empty());
-        let bad = semaphore().find(&[pair("p/.lock", "x", "")]).map(|found| found.modify_index);
+        let bad = semaphore().find(&[pair("p/.lock", "x", "")]).map(|entry| entry.modify_index);
         assert!(matches!(bad, Err(Failure::Other(text)) if text.starts_with("lock decoding failed: ")));
     }
 

@@ -213,8 +213,8 @@ mod tests {
         let handler = Handler::Args(argv);
         let ended = handler.run(1, &large, Output::Inherit);
         let ended = tokio::time::timeout(std::time::Duration::from_secs(60), ended).await;
-        let left = std::fs::read_to_string(file.path()).expect("its id");
-        std::process::Command::new("kill").arg(left.trim()).status().expect("kill");
+        let background_pid = std::fs::read_to_string(file.path()).expect("its id");
+        std::process::Command::new("kill").arg(background_pid.trim()).status().expect("kill");
         assert_eq!(ended, Ok(Err("exit status 4".into())));
     }
 

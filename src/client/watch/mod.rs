@@ -146,17 +146,17 @@ impl Plan {
     }
 
     fn view(kind: &str, reader: &mut Reader<'_>) -> Result<View, String> {
-        let needed = |text: String, what: &str| match text.is_empty() {
+        let required = |text: String, what: &str| match text.is_empty() {
             true => Err(format!("Must specify a single {what} to watch")),
             false => Ok(text),
         };
         Ok(match kind {
-            "key" => View::Key(needed(reader.text("key")?, "key")?),
-            "keyprefix" => View::KeyPrefix(needed(reader.text("prefix")?, "prefix")?),
+            "key" => View::Key(required(reader.text("key")?, "key")?),
+            "keyprefix" => View::KeyPrefix(required(reader.text("prefix")?, "prefix")?),
             "services" => View::Services,
             "nodes" => View::Nodes,
             "service" => View::Service {
-                service: needed(reader.text("service")?, "service")?,
+                service: required(reader.text("service")?, "service")?,
                 tags: reader.texts("tag")?,
                 passing_only: reader.flag("passingonly")?,
             },
@@ -169,8 +169,8 @@ impl Plan {
             }
             "event" => View::Event(reader.text("name")?),
             "connect_roots" => View::ConnectRoots,
-            "connect_leaf" => View::ConnectLeaf(needed(reader.text("service")?, "service")?),
-            "agent_service" => View::AgentService(needed(reader.text("service_id")?, "service_id")?),
+            "connect_leaf" => View::ConnectLeaf(required(reader.text("service")?, "service")?),
+            "agent_service" => View::AgentService(required(reader.text("service_id")?, "service_id")?),
             other => return Err(format!("Unsupported watch type: {other}")),
         })
     }
@@ -260,8 +260,14 @@ impl Plan {
             View::Event(_) => {
                 let events: Vec<Value> = response.json()?;
                 next.index = events.last().map_or(next.index, event_index);
-                let seen = events.iter().position(|event| cursor.index > 0 && event_index(event) == cursor.index);
-                json!(events[seen.map_or(0, |position| position + 1)..].iter().map(shape::event).collect::<Vec<_>>())
+                let last_delivered =
+                    events.iter().position(|event| cursor.index > 0 && event_index(event) == cursor.index);
+                json!(
+                    events[last_delivered.map_or(0, |position| position + 1)..]
+                        .iter()
+                        .map(shape::event)
+                        .collect::<Vec<_>>()
+                )
             }
             View::Nodes => shape::list(response.json()?, shape::node),
             View::Service { .. } => shape::list(response.json()?, shape::service_entry),

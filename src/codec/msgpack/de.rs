@@ -92,7 +92,7 @@ impl<'de> Decoder<'de> {
             0xa0..=0xbf => return Ok(Token::Raw(self.bytes((marker & 0x1f).into())?)),
             _ => {}
         }
-        let shape = Shape::of(marker);
+        let shape = Shape::for_marker(marker);
         let count = match shape.length_bytes {
             0 => shape.fixed,
             bytes => self.number(bytes.into())?,
@@ -156,7 +156,7 @@ impl<'de> Decoder<'de> {
 
     fn seq<V: Visitor<'de>>(&mut self, len: usize, visitor: V) -> Result<V::Value> {
         self.nested(|decoder| {
-            let mut items = Items { decoder, left: len };
+            let mut items = Items { decoder, remaining: len };
             let value = visitor.visit_seq(&mut items)?;
             items.drain()?;
             Ok(value)
@@ -172,9 +172,9 @@ impl<'de> Decoder<'de> {
 
     fn fields<V: Visitor<'de>>(&mut self, len: usize, visitor: V) -> Result<V::Value> {
         self.nested(|decoder| {
-            let mut items = Items { decoder, left: len };
+            let mut items = Items { decoder, remaining: len };
             let value = visitor.visit_map(&mut items)?;
-            items.left *= 2;
+            items.remaining *= 2;
             items.drain()?;
             Ok(value)
         })
@@ -364,13 +364,13 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
 /// The elements of an array or the entries of a map.
 struct Items<'a, 'de> {
     decoder: &'a mut Decoder<'de>,
-    left: usize,
+    remaining: usize,
 }
 
 impl Items<'_, '_> {
     /// Skips the elements that the visitor did not consume.
     fn drain(self) -> Result<()> {
-        (0..self.left).try_for_each(|_| self.decoder.skip())
+        (0..self.remaining).try_for_each(|_| self.decoder.skip())
     }
 }
 
@@ -378,16 +378,16 @@ impl<'de> de::SeqAccess<'de> for &mut Items<'_, 'de> {
     type Error = Error;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
-        if self.left == 0 {
+        if self.remaining == 0 {
             return Ok(None);
         }
-        self.left -= 1;
+        self.remaining -= 1;
         charge(size_of::<T::Value>())?;
         seed.deserialize(&mut *self.decoder).map(Some)
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        Some(self.remaining)
     }
 }
 
@@ -395,10 +395,10 @@ impl<'de> de::MapAccess<'de> for &mut Items<'_, 'de> {
     type Error = Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
-        if self.left == 0 {
+        if self.remaining == 0 {
             return Ok(None);
         }
-        self.left -= 1;
+        self.remaining -= 1;
         seed.deserialize(&mut *self.decoder).map(Some)
     }
 
@@ -408,7 +408,7 @@ impl<'de> de::MapAccess<'de> for &mut Items<'_, 'de> {
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        Some(self.remaining)
     }
 }
 

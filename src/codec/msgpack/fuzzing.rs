@@ -8,11 +8,11 @@ use serde_json::Value;
 pub fn value(data: &[u8]) {
     let length = value_len(data).ok();
     let (mut stream, mut read) = (data, Vec::new());
-    let found = read_value(&mut stream, &mut read).ok().map(|()| read.len());
+    let streamed_length = read_value(&mut stream, &mut read).ok().map(|()| read.len());
     // Only the streaming reader accepts any depth, because it builds no values.
-    assert!(length.is_none() || found == length, "value lengths differ");
-    if let Ok((value, taken)) = from_prefix::<Value>(data) {
-        assert_eq!(Some(taken), length, "value lengths differ");
+    assert!(length.is_none() || streamed_length == length, "value lengths differ");
+    if let Ok((value, consumed)) = from_prefix::<Value>(data) {
+        assert_eq!(Some(consumed), length, "value lengths differ");
         let bytes = to_vec(&value).expect("a decoded value encodes");
         let again: Value = from_slice(&bytes).expect("an encoded value decodes");
         assert_eq!(to_vec(&again), Ok(bytes), "a value does not round-trip");

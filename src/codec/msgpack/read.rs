@@ -12,26 +12,26 @@ pub const RECORD_LIMIT: usize = 128 << 20;
 /// declared lengths.
 pub fn read_value(reader: &mut dyn BufRead, out: &mut Vec<u8>) -> io::Result<()> {
     // Fast path: the whole value is usually buffered.
-    if let Ok(arrived) = reader.fill_buf()
-        && let Ok(len) = value_len(arrived)
+    if let Ok(buffered) = reader.fill_buf()
+        && let Ok(len) = value_len(buffered)
     {
-        out.extend_from_slice(&arrived[..len]);
+        out.extend_from_slice(&buffered[..len]);
         reader.consume(len);
         return Ok(());
     }
     let mut pending: u64 = 1;
     while pending > 0 {
         pending -= 1;
-        let marker = take(reader, 1, out)?;
-        let shape = Shape::of(marker as u8);
+        let marker = copy_bytes(reader, 1, out)?;
+        let shape = Shape::for_marker(marker as u8);
         let count = match shape.length_bytes {
             0 => shape.fixed,
-            bytes => take(reader, bytes.into(), out)?,
+            bytes => copy_bytes(reader, bytes.into(), out)?,
         };
         if shape.container {
             pending = pending.checked_add(count * shape.per_element).ok_or(ErrorKind::InvalidData)?;
         } else {
-            take(reader, count + shape.extra, out)?;
+            copy_bytes(reader, count + shape.extra, out)?;
         }
     }
     Ok(())
@@ -53,7 +53,7 @@ pub struct Shape {
 
 impl Shape {
     /// Returns the layout for a marker byte.
-    pub fn of(marker: u8) -> Shape {
+    pub fn for_marker(marker: u8) -> Shape {
         let payload =
             |length_bytes, fixed, extra| Shape { length_bytes, fixed, extra, container: false, per_element: 0 };
         let container =
@@ -83,7 +83,7 @@ impl Shape {
 }
 
 /// Copies `len` bytes to `out`. If `len` is at most 8, also returns them as a big-endian number.
-fn take(reader: &mut dyn BufRead, len: u64, out: &mut Vec<u8>) -> io::Result<u64> {
+fn copy_bytes(reader: &mut dyn BufRead, len: u64, out: &mut Vec<u8>) -> io::Result<u64> {
     let start = out.len();
     if len.saturating_add(start as u64) > RECORD_LIMIT as u64 {
         return Err(io::Error::new(ErrorKind::FileTooLarge, format!("record exceeds {RECORD_LIMIT} bytes")));

@@ -59,14 +59,14 @@ impl<'a> Encoder<'a> {
         let len = u32::try_from(bytes.len()).map_err(|_| Error("string over 4 GiB".into()))?;
         match len {
             0..32 => self.out.push(0xa0 | len as u8),
-            32..=0xffff => self.sized(0xda, &(len as u16).to_be_bytes()),
-            _ => self.sized(0xdb, &len.to_be_bytes()),
+            32..=0xffff => self.write_marked(0xda, &(len as u16).to_be_bytes()),
+            _ => self.write_marked(0xdb, &len.to_be_bytes()),
         }
         self.out.extend_from_slice(bytes);
         Ok(())
     }
 
-    fn sized(&mut self, marker: u8, bytes: &[u8]) {
+    fn write_marked(&mut self, marker: u8, bytes: &[u8]) {
         self.out.push(marker);
         self.out.extend_from_slice(bytes);
     }
@@ -120,10 +120,10 @@ impl<'a, 'b> ser::Serializer for &'a mut Encoder<'b> {
         match v {
             0.. => return self.serialize_u64(v as u64),
             -32..0 => self.out.push(v as u8),
-            -0x80..-32 => self.sized(0xd0, &(v as i8).to_be_bytes()),
-            -0x8000..-0x80 => self.sized(0xd1, &(v as i16).to_be_bytes()),
-            -0x8000_0000..-0x8000 => self.sized(0xd2, &(v as i32).to_be_bytes()),
-            _ => self.sized(0xd3, &v.to_be_bytes()),
+            -0x80..-32 => self.write_marked(0xd0, &(v as i8).to_be_bytes()),
+            -0x8000..-0x80 => self.write_marked(0xd1, &(v as i16).to_be_bytes()),
+            -0x8000_0000..-0x8000 => self.write_marked(0xd2, &(v as i32).to_be_bytes()),
+            _ => self.write_marked(0xd3, &v.to_be_bytes()),
         }
         Ok(())
     }
@@ -139,10 +139,10 @@ impl<'a, 'b> ser::Serializer for &'a mut Encoder<'b> {
     fn serialize_u64(self, v: u64) -> Result<()> {
         match v {
             0..0x80 => self.out.push(v as u8),
-            0x80..0x100 => self.sized(0xcc, &(v as u8).to_be_bytes()),
-            0x100..0x1_0000 => self.sized(0xcd, &(v as u16).to_be_bytes()),
-            0x1_0000..0x1_0000_0000 => self.sized(0xce, &(v as u32).to_be_bytes()),
-            _ => self.sized(0xcf, &v.to_be_bytes()),
+            0x80..0x100 => self.write_marked(0xcc, &(v as u8).to_be_bytes()),
+            0x100..0x1_0000 => self.write_marked(0xcd, &(v as u16).to_be_bytes()),
+            0x1_0000..0x1_0000_0000 => self.write_marked(0xce, &(v as u32).to_be_bytes()),
+            _ => self.write_marked(0xcf, &v.to_be_bytes()),
         }
         Ok(())
     }
@@ -150,7 +150,7 @@ impl<'a, 'b> ser::Serializer for &'a mut Encoder<'b> {
         self.serialize_f64(v.into())
     }
     fn serialize_f64(self, v: f64) -> Result<()> {
-        self.sized(0xcb, &v.to_be_bytes());
+        self.write_marked(0xcb, &v.to_be_bytes());
         Ok(())
     }
     fn serialize_char(self, v: char) -> Result<()> {
@@ -293,10 +293,10 @@ const INITIAL_FIELD_CAPACITY: usize = 16;
 /// A field in the buffer.
 struct Field {
     /// The first 8 bytes of the name as a number, for fast comparison.
-    first: u64,
+    name_prefix: u64,
     name: Range<usize>,
     /// Name and value.
-    all: Range<usize>,
+    entry: Range<usize>,
 }
 
 /// A map whose entries are sorted by name once all have been written.
@@ -306,7 +306,7 @@ struct Sorter {
     /// Offset of the first entry.
     body: usize,
     /// Index of the first entry in [`Encoder::fields`].
-    first: usize,
+    first_field: usize,
     /// The entry count written in the header.
     expected: usize,
 }
@@ -317,46 +317,47 @@ impl Encoder<'_> {
         let start = self.out.len();
         header(self.out, 0x80, expected)?;
         self.fields.reserve(if self.fields.is_empty() { INITIAL_FIELD_CAPACITY } else { expected });
-        Ok(Sorter { start, body: self.out.len(), first: self.fields.len(), expected })
+        Ok(Sorter { start, body: self.out.len(), first_field: self.fields.len(), expected })
     }
 
     /// Marks the start of an entry.
     fn begin_field(&mut self) {
         let here = self.out.len();
-        self.fields.push(Field { first: 0, name: here..here, all: here..here });
+        self.fields.push(Field { name_prefix: 0, name: here..here, entry: here..here });
     }
 
     /// Marks the end of the entry's name.
     fn end_name(&mut self) {
         let field = self.fields.last_mut().expect("begun");
-        let marker = match self.out[field.all.start] {
+        let marker = match self.out[field.entry.start] {
             0xda => 3,
             0xdb => 5,
             _ => 1,
         };
-        field.name = field.all.start + marker..self.out.len();
+        field.name = field.entry.start + marker..self.out.len();
         let name = &self.out[field.name.clone()];
         let mut first = [0; 8];
         let len = name.len().min(first.len());
         first[..len].copy_from_slice(&name[..len]);
-        field.first = u64::from_be_bytes(first);
+        field.name_prefix = u64::from_be_bytes(first);
     }
 
     /// Marks the end of the entry.
     fn end_field(&mut self) {
-        self.fields.last_mut().expect("begun").all.end = self.out.len();
+        self.fields.last_mut().expect("begun").entry.end = self.out.len();
     }
 
     /// Sorts the map's entries and corrects its header.
-    fn sort(&mut self, Sorter { start, body, first, expected }: Sorter) -> Result<()> {
+    fn sort(&mut self, Sorter { start, body, first_field: first, expected }: Sorter) -> Result<()> {
         let (out, fields) = (&mut *self.out, &mut self.fields[first..]);
-        let order =
-            |a: &Field, b: &Field| a.first.cmp(&b.first).then_with(|| out[a.name.clone()].cmp(&out[b.name.clone()]));
+        let order = |a: &Field, b: &Field| {
+            a.name_prefix.cmp(&b.name_prefix).then_with(|| out[a.name.clone()].cmp(&out[b.name.clone()]))
+        };
         if !fields.is_sorted_by(|a, b| order(a, b).is_le()) {
             fields.sort_by(order);
             self.sorted.clear();
             self.sorted.reserve(out.len() - body);
-            fields.iter().for_each(|field| self.sorted.extend_from_slice(&out[field.all.clone()]));
+            fields.iter().for_each(|field| self.sorted.extend_from_slice(&out[field.entry.clone()]));
             out[body..].copy_from_slice(&self.sorted);
         }
         if fields.len() != expected {

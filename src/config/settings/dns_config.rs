@@ -105,7 +105,7 @@ settings! {
 impl DnsConfig {
     /// Returns a service's TTL in seconds, from an exact match or else the longest prefix. Defaults
     /// to 0 (`spec/dns.md` 4.5).
-    pub fn ttl_of(&self, service: &str) -> u32 {
+    pub fn ttl_for_service(&self, service: &str) -> u32 {
         let seconds = |ttl: &GoDuration| u32::try_from(ttl.0 / 1_000_000_000).unwrap_or(0);
         if let Some(ttl) = self.service_ttl.get(service) {
             return seconds(ttl);

@@ -114,7 +114,7 @@ impl Interface {
     /// Formats an attribute. Returns an error if it does not exist for this IP family.
     pub fn attribute(&self, attribute: Attribute) -> Result<String, String> {
         let (number, host) = (self.number(), self.host_mask());
-        let small = self.prefix + 1 >= self.width() || self.ip.is_ipv6();
+        let all_usable = self.prefix + 1 >= self.width() || self.ip.is_ipv6();
         Ok(match attribute {
             Attribute::Address | Attribute::Host => self.ip.to_string(),
             Attribute::Name => self.name.clone(),
@@ -136,8 +136,8 @@ impl Interface {
                 return Err("unsupported attribute name \"broadcast\"".to_string());
             }
             Attribute::Broadcast => self.with_number(number | host).to_string(),
-            Attribute::FirstUsable => self.with_number((number & !host) + u128::from(!small)).to_string(),
-            Attribute::LastUsable => self.with_number((number | host) - u128::from(!small)).to_string(),
+            Attribute::FirstUsable => self.with_number((number & !host) + u128::from(!all_usable)).to_string(),
+            Attribute::LastUsable => self.with_number((number | host) - u128::from(!all_usable)).to_string(),
             Attribute::Netmask => self.with_number(self.full_mask() & !host).to_string(),
             Attribute::MaskBits => self.prefix.to_string(),
             Attribute::Octets => {

@@ -21,7 +21,7 @@ enum PipelineValue {
 /// One step of a pipeline, with its offset in the template, source text, function name and
 /// arguments.
 struct Step<'a> {
-    at: usize,
+    offset: usize,
     text: &'a str,
     name: &'a str,
     args: Vec<String>,
@@ -135,7 +135,7 @@ fn step(at: usize, text: &str) -> Result<Step<'_>, String> {
             rest = rest[end..].trim_start();
         }
     }
-    Ok(Step { at, text, name, args })
+    Ok(Step { offset: at, text, name, args })
 }
 
 /// A failed step: its offset, its source text and the error message.
@@ -148,12 +148,12 @@ fn addresses(list: &[Interface]) -> String {
 }
 
 fn run<'a>(steps: &[Step<'a>], interfaces: &[Interface]) -> Result<PipelineValue, StepError<'a>> {
-    let mut flow: Option<PipelineValue> = None;
+    let mut piped_value: Option<PipelineValue> = None;
     for step in steps {
-        let piped = usize::from(flow.is_some());
-        let (expected, given) = (arity(step.name), step.args.len() + piped);
-        let result = if expected == given {
-            match flow.take() {
+        let piped = usize::from(piped_value.is_some());
+        let (expected, actual) = (arity(step.name), step.args.len() + piped);
+        let result = if expected == actual {
+            match piped_value.take() {
                 None => source(step, interfaces),
                 Some(PipelineValue::List(list)) => filter(step, list),
                 Some(PipelineValue::Text(_)) => {
@@ -162,11 +162,11 @@ fn run<'a>(steps: &[Step<'a>], interfaces: &[Interface]) -> Result<PipelineValue
             }
             .map_err(|reason| format!("error calling {}: {reason}", step.name))
         } else {
-            Err(format!("wrong number of args for {}: want {expected} got {given}", step.name))
+            Err(format!("wrong number of args for {}: want {expected} got {actual}", step.name))
         };
-        flow = Some(result.map_err(|reason| (step.at, step.text, reason))?);
+        piped_value = Some(result.map_err(|reason| (step.offset, step.text, reason))?);
     }
-    Ok(flow.unwrap_or(PipelineValue::Text(String::new())))
+    Ok(piped_value.unwrap_or(PipelineValue::Text(String::new())))
 }
 
 /// Returns the number of arguments a function takes, including the piped one.

@@ -75,7 +75,7 @@ impl Client {
 
     /// Replaces the local coordinate.
     pub fn set_coordinate(&mut self, coordinate: Coordinate) -> Result<(), CoordinateError> {
-        check(&coordinate)?;
+        validate(&coordinate)?;
         self.coordinate = coordinate;
         Ok(())
     }
@@ -83,11 +83,11 @@ impl Client {
     /// Updates the local coordinate from an RTT to `node`, whose coordinate is `other`, and returns
     /// it. Invalid input returns an error and changes nothing.
     pub fn update(&mut self, node: &str, other: &Coordinate, rtt: Duration) -> Result<&Coordinate, CoordinateError> {
-        check(other)?;
+        validate(other)?;
         if rtt > MAX_RTT {
             return Err(CoordinateError::RttTooLong(rtt));
         }
-        let rtt = self.median(node, rtt.as_secs_f64());
+        let rtt = self.median_rtt(node, rtt.as_secs_f64());
         self.vivaldi(other, rtt);
         self.adjust(other, rtt);
         self.apply_gravity();
@@ -117,7 +117,7 @@ impl Client {
     }
 
     /// Records `rtt` and returns the median of the node's recent samples.
-    fn median(&mut self, node: &str, rtt: f64) -> f64 {
+    fn median_rtt(&mut self, node: &str, rtt: f64) -> f64 {
         if !self.peers.contains_key(node) {
             if self.peers.len() >= MAX_NODES {
                 return rtt;
@@ -138,10 +138,10 @@ impl Client {
     fn vivaldi(&mut self, other: &Coordinate, rtt: f64) {
         let distance = seconds(distance(&self.coordinate, other));
         let rtt = rtt.max(ZERO);
-        let wrongness = (distance - rtt).abs() / rtt;
+        let relative_error = (distance - rtt).abs() / rtt;
         let total_error = (self.coordinate.error + other.error).max(ZERO);
         let weight = self.coordinate.error / total_error;
-        let error = CE * weight * wrongness + self.coordinate.error * (1.0 - CE * weight);
+        let error = CE * weight * relative_error + self.coordinate.error * (1.0 - CE * weight);
         self.coordinate.error = error.min(ERROR_MAX);
         let force = CC * weight * (rtt - distance);
         apply_force(&mut self.coordinate, force, other, &mut self.rng);
@@ -155,8 +155,8 @@ impl Client {
     }
 
     fn apply_gravity(&mut self) {
-        let far = seconds(distance(&self.origin, &self.coordinate));
-        let force = -(far / GRAVITY_RHO).powi(2);
+        let distance_from_origin = seconds(distance(&self.origin, &self.coordinate));
+        let force = -(distance_from_origin / GRAVITY_RHO).powi(2);
         apply_force(&mut self.coordinate, force, &self.origin, &mut self.rng);
     }
 }
@@ -231,7 +231,7 @@ pub enum CoordinateError {
     RttTooLong(Duration),
 }
 
-fn check(coordinate: &Coordinate) -> Result<(), CoordinateError> {
+fn validate(coordinate: &Coordinate) -> Result<(), CoordinateError> {
     if coordinate.vec.len() != DIMENSIONS {
         return Err(CoordinateError::Dimensions);
     }

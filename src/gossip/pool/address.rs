@@ -37,13 +37,13 @@ impl JoinAddress {
             Some((name, rest)) => (Some(name.to_owned()), rest),
             None => (None, text),
         };
-        let of = |host: &str, port: u16| Ok(JoinAddress { name: name.clone(), host: host.to_owned(), port });
+        let join_address = |host: &str, port: u16| Ok(JoinAddress { name: name.clone(), host: host.to_owned(), port });
         if let Ok(address) = rest.parse::<SocketAddr>() {
-            return of(&address.ip().to_string(), address.port());
+            return join_address(&address.ip().to_string(), address.port());
         }
         let bare = rest.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(rest);
         if bare.parse::<IpAddr>().is_ok() {
-            return of(bare, default_port);
+            return join_address(bare, default_port);
         }
         if bare.matches(':').count() > 1 {
             return Err(AddressError::TooManyColons(rest.to_owned()));
@@ -51,9 +51,9 @@ impl JoinAddress {
         match rest.split_once(':') {
             Some((host, port)) => {
                 let port = port.parse().map_err(|_| AddressError::InvalidPort(port.to_owned()))?;
-                of(host, port)
+                join_address(host, port)
             }
-            None => of(rest, default_port),
+            None => join_address(rest, default_port),
         }
     }
 
@@ -66,19 +66,19 @@ impl JoinAddress {
             return Ok(vec![SocketAddr::new(ip.to_canonical(), self.port)]);
         }
         if self.host.contains('.')
-            && let Some(found) = lookup_over_tcp(&self.host).await
+            && let Some(resolved) = lookup_over_tcp(&self.host).await
         {
-            return Ok(found.into_iter().map(|ip| SocketAddr::new(ip, self.port)).collect());
+            return Ok(resolved.into_iter().map(|ip| SocketAddr::new(ip, self.port)).collect());
         }
-        let unknown = || AddressError::NoSuchHost(self.host.clone());
-        let found = lookup_host(&format!("{}:{}", self.host, self.port)).await.map_err(|_| unknown())?;
+        let no_such_host = || AddressError::NoSuchHost(self.host.clone());
+        let resolved = lookup_host(&format!("{}:{}", self.host, self.port)).await.map_err(|_| no_such_host())?;
         let mut addresses: Vec<SocketAddr> = Vec::new();
-        for address in found {
+        for address in resolved {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
         }
-        if addresses.is_empty() { Err(unknown()) } else { Ok(addresses) }
+        if addresses.is_empty() { Err(no_such_host()) } else { Ok(addresses) }
     }
 }
 
@@ -138,20 +138,20 @@ mod tests {
 
     #[test]
     fn addresses_are_read_with_and_without_name_and_port() {
-        let of = |name: Option<&str>, host: &str, port| {
+        let join_address = |name: Option<&str>, host: &str, port| {
             Ok(JoinAddress { name: name.map(str::to_owned), host: host.to_owned(), port })
         };
         for (text, expected) in [
-            ("10.0.0.1", of(None, "10.0.0.1", 8301)),
-            ("10.0.0.1:9000", of(None, "10.0.0.1", 9000)),
-            ("srv1/10.0.0.1:9000", of(Some("srv1"), "10.0.0.1", 9000)),
-            ("srv1.dc1/10.0.0.1", of(Some("srv1.dc1"), "10.0.0.1", 8301)),
-            ("::1", of(None, "::1", 8301)),
-            ("[::1]", of(None, "::1", 8301)),
-            ("[::1]:9000", of(None, "::1", 9000)),
-            ("srv1/[fe80::1]:9000", of(Some("srv1"), "fe80::1", 9000)),
-            ("consul.example.com", of(None, "consul.example.com", 8301)),
-            ("consul.example.com:9000", of(None, "consul.example.com", 9000)),
+            ("10.0.0.1", join_address(None, "10.0.0.1", 8301)),
+            ("10.0.0.1:9000", join_address(None, "10.0.0.1", 9000)),
+            ("srv1/10.0.0.1:9000", join_address(Some("srv1"), "10.0.0.1", 9000)),
+            ("srv1.dc1/10.0.0.1", join_address(Some("srv1.dc1"), "10.0.0.1", 8301)),
+            ("::1", join_address(None, "::1", 8301)),
+            ("[::1]", join_address(None, "::1", 8301)),
+            ("[::1]:9000", join_address(None, "::1", 9000)),
+            ("srv1/[fe80::1]:9000", join_address(Some("srv1"), "fe80::1", 9000)),
+            ("consul.example.com", join_address(None, "consul.example.com", 8301)),
+            ("consul.example.com:9000", join_address(None, "consul.example.com", 9000)),
             ("/10.0.0.1", Err("empty node name provided".to_owned())),
             ("host:port", Err("strconv.ParseUint: parsing \"port\": invalid syntax".to_owned())),
             ("a:b:c", Err("address a:b:c: too many colons in address".to_owned())),
@@ -194,8 +194,8 @@ mod tests {
             stream.write_u16(u16::try_from(bytes.len()).unwrap()).await.unwrap();
             stream.write_all(&bytes).await.unwrap();
         };
-        let (found, ()) = tokio::join!(query_name_server(server, "servers.example"), responder);
-        assert_eq!(found, Some(expected));
+        let (resolved, ()) = tokio::join!(query_name_server(server, "servers.example"), responder);
+        assert_eq!(resolved, Some(expected));
     }
 
     fn record(ip: IpAddr) -> hickory_proto::rr::Record {

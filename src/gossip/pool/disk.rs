@@ -33,7 +33,7 @@ pub(super) struct DiskWorker {
     pub snapshot: Option<Snapshot>,
     pub keyring: Option<Arc<Keyring>>,
     pub keyring_file: Option<PathBuf>,
-    pub link: DriverHandle,
+    pub driver_handle: DriverHandle,
     pub log: Logger,
 }
 
@@ -97,7 +97,7 @@ impl DiskWorker {
         }
         match encode_response(&query, response) {
             // No response is sent if the pool is shutting down.
-            Ok(encoded) => drop(self.link.run(move |driver| driver.respond(&query, encoded)).await),
+            Ok(encoded) => drop(self.driver_handle.run(move |driver| driver.respond(&query, encoded)).await),
             Err(error) => self.log.error(Layer::Serf, format_args!("Failed to respond to key query: {error}")),
         }
     }

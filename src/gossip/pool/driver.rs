@@ -48,9 +48,9 @@ impl DriverHandle {
             // The caller may have been cancelled.
             let _ = done.send(job(driver));
         });
-        let gone = || Error::new("gossip pool is shut down");
-        self.0.send(command).await.map_err(|_| gone())?;
-        result.await.map_err(|_| gone())
+        let shut_down_error = || Error::new("gossip pool is shut down");
+        self.0.send(command).await.map_err(|_| shut_down_error())?;
+        result.await.map_err(|_| shut_down_error())
     }
 }
 
@@ -65,12 +65,12 @@ pub(super) struct Driver {
     pub jobs: mpsc::Sender<Job>,
     pub replies: HashMap<QueryKey, mpsc::Sender<QueryReply>>,
     pub tickets: HashMap<Ticket, oneshot::Sender<()>>,
-    pub updates: Vec<(BroadcastId, oneshot::Sender<()>)>,
-    pub leaving: Option<oneshot::Sender<()>>,
+    pub tag_update_waiters: Vec<(BroadcastId, oneshot::Sender<()>)>,
+    pub leave_waiter: Option<oneshot::Sender<()>>,
     pub unsent: VecDeque<(SocketAddr, Bytes)>,
     pub packet_connections: Option<PacketConnections>,
     pub recorded_clock: u64,
-    pub lagging: bool,
+    pub subscriber_lagging: bool,
     pub listener: tokio::task::AbortHandle,
 }
 
@@ -160,7 +160,7 @@ impl Driver {
             serf_outputs.into_iter().for_each(|output| self.handle_serf_output(output));
             swim_outputs.into_iter().for_each(|output| self.handle_swim_output(output));
         }
-        self.notify();
+        self.wake_broadcast_waiters();
         self.publish_stats();
     }
 
@@ -169,7 +169,7 @@ impl Driver {
             serf::Output::Send { to, message } => self.swim.send_user(&to, &message),
             serf::Output::Event(event) => self.publish_event(event),
             serf::Output::Query(query) => {
-                let query = self.incoming(query);
+                let query = self.incoming_query(query);
                 self.publish_event(Event::Query(query));
             }
             serf::Output::Keys(operation, query) => {
@@ -188,7 +188,9 @@ impl Driver {
                     let _ = waiting.send(());
                 }
             }
-            serf::Output::Position { node, coordinate, own } => self.shared.store_coordinates(node, coordinate, own),
+            serf::Output::Coordinates { node, coordinate, local_coordinate } => {
+                self.shared.store_coordinates(node, coordinate, local_coordinate)
+            }
             serf::Output::Reconnect(address) => {
                 let streams = self.streams.clone();
                 let default_port = self.shared.address.port();
@@ -230,7 +232,7 @@ impl Driver {
                 tokio::spawn(async move {
                     if streams.is_vacant(at).await {
                         // This only fails when the pool is shutting down.
-                        let _ = streams.link.run(move |driver| driver.address_vacant(&name, at)).await;
+                        let _ = streams.driver_handle.run(move |driver| driver.address_vacant(&name, at)).await;
                     }
                 });
             }
@@ -297,17 +299,17 @@ impl Driver {
             }
             Err(mpsc::error::TrySendError::Closed(_)) => false,
         });
-        if lost && !self.lagging {
+        if lost && !self.subscriber_lagging {
             let message = format_args!("dropping events because a subscriber is too slow");
             self.shared.config.log.warn(Layer::Serf, message);
         }
-        self.lagging = lost;
+        self.subscriber_lagging = lost;
     }
 
     /// Wraps a query for subscribers. Its response is sent through the driver task.
-    fn incoming(&self, query: ReceivedQuery) -> IncomingQuery {
+    fn incoming_query(&self, query: ReceivedQuery) -> IncomingQuery {
         let deadline = Instant::now() + query.timeout;
-        let (responded, link) = (AtomicBool::new(false), self.streams.link.clone());
+        let (responded, driver_handle) = (AtomicBool::new(false), self.streams.driver_handle.clone());
         let ReceivedQuery { key: (ltime, id), name, payload, source, to, timeout, .. } = query.clone();
         let responder = move |payload: Bytes| {
             let encoded = query.encode(payload)?;
@@ -319,7 +321,8 @@ impl Driver {
             }
             let query = query.clone();
             let command: Command = Box::new(move |driver| driver.respond(&query, encoded));
-            link.0
+            driver_handle
+                .0
                 .try_send(command)
                 .map_err(|_| Error::new("failed to send response: gossip pool is busy or shut down"))
         };
@@ -328,8 +331,8 @@ impl Driver {
 
     /// Queues a job for the disk task. If the queue is full the job is dropped; later records
     /// compensate.
-    pub fn queue_disk_job(&mut self, queue_disk_job: Job) {
-        if self.jobs.try_send(queue_disk_job).is_err() {
+    pub fn queue_disk_job(&mut self, job: Job) {
+        if self.jobs.try_send(job).is_err() {
             self.shared
                 .config
                 .log
@@ -351,12 +354,12 @@ impl Driver {
     }
 
     /// Wakes callers whose broadcast has been sent.
-    fn notify(&mut self) {
-        if self.leaving.is_some() && self.swim.is_leave_done() {
-            self.leaving.take();
+    fn wake_broadcast_waiters(&mut self) {
+        if self.leave_waiter.is_some() && self.swim.is_leave_done() {
+            self.leave_waiter.take();
         }
         let swim = &self.swim;
-        self.updates.retain(|(broadcast, _)| swim.is_queued(*broadcast));
+        self.tag_update_waiters.retain(|(broadcast, _)| swim.is_queued(*broadcast));
     }
 
     fn publish_stats(&mut self) {
@@ -364,10 +367,10 @@ impl Driver {
         let stats = &self.shared.stats;
         let resets = self.serf.coordinates().map_or(0, |client| client.resets());
         stats.store(clocks, self.serf.queue_lengths(), self.swim.health_score(), resets);
-        let seen = clocks.member.saturating_sub(1);
-        if seen > self.recorded_clock {
-            self.recorded_clock = seen;
-            self.queue_disk_job(Job::Record(Record::Clock(seen)));
+        let member_time = clocks.member.saturating_sub(1);
+        if member_time > self.recorded_clock {
+            self.recorded_clock = member_time;
+            self.queue_disk_job(Job::Record(Record::Clock(member_time)));
         }
     }
 

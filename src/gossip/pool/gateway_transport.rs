@@ -46,7 +46,7 @@ pub enum TrafficKind {
 /// Connects to members through gateways instead of at their advertised address.
 pub trait GatewayTransport: Send + Sync + 'static {
     /// Returns whether `member` must be reached through this transport.
-    fn leads_to(&self, member: &str) -> bool;
+    fn routes_to(&self, member: &str) -> bool;
 
     /// Opens a connection to `member` for the given kind of traffic.
     fn connect<'a>(&'a self, member: &'a str, traffic: TrafficKind) -> BoxFuture<'a, io::Result<AnyStream>>;
@@ -65,7 +65,7 @@ impl PacketConnections {
     }
 
     pub fn routes_to(&self, member: &str) -> bool {
-        self.transport.leads_to(member)
+        self.transport.routes_to(member)
     }
 
     /// Sends a packet, over a new connection if there is none.
@@ -128,7 +128,11 @@ async fn forward_packets(
 }
 
 /// Receives packets from a connection until it closes. A clean close is not an error.
-pub(super) async fn receive_packets(link: &DriverHandle, mut stream: AnyStream, from: SocketAddr) -> io::Result<()> {
+pub(super) async fn receive_packets(
+    driver_handle: &DriverHandle,
+    mut stream: AnyStream,
+    from: SocketAddr,
+) -> io::Result<()> {
     loop {
         let read = async {
             let len = match stream.read_u32().await {
@@ -146,7 +150,7 @@ pub(super) async fn receive_packets(link: &DriverHandle, mut stream: AnyStream, 
         };
         let packet = timeout(READ_TIMEOUT, read).await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))?;
         let Some(packet) = packet else { return Ok(()) };
-        let delivered = link.run(move |driver| driver.authenticated_packet(from, &packet)).await;
+        let delivered = driver_handle.run(move |driver| driver.authenticated_packet(from, &packet)).await;
         delivered.map_err(|_| ErrorKind::NotConnected)?;
     }
 }

@@ -19,15 +19,16 @@ pub(super) async fn join_one(streams: &Streams, target: &str, default_port: u16)
         Ok(address) => address,
         Err(error) => return unresolved(error),
     };
-    let found = match address.resolve().await {
-        Ok(found) => found,
+    let resolved = match address.resolve().await {
+        Ok(resolved) => resolved,
         Err(error) => return unresolved(error),
     };
     let (mut joined, mut errors) = (0, Vec::new());
-    for to in found {
+    for to in resolved {
         let name = address.name.clone();
-        let planned =
-            streams.link.run(move |driver| (driver.join_dial(to, name.as_deref()), driver.serf.knows_cluster()));
+        let planned = streams
+            .driver_handle
+            .run(move |driver| (driver.join_dial(to, name.as_deref()), driver.serf.knows_cluster()));
         let (dial, needs_preflight) = match planned.await {
             Ok(planned) => planned,
             Err(error) => return (joined, vec![error.message]),

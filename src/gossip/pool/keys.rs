@@ -41,7 +41,7 @@ impl Pool {
 
     async fn run_key_query(&self, operation: KeyOperation, relay_factor: u8) -> KeyReply {
         let mut reply = KeyReply::default();
-        let outcome = self.collect(&operation, relay_factor, &mut reply).await;
+        let outcome = self.collect_key_responses(&operation, relay_factor, &mut reply).await;
         let (total, responded, failed) = (reply.num_nodes, reply.num_responses, reply.num_errors);
         reply.error = match outcome {
             Err(error) => Some(error.message),
@@ -53,7 +53,12 @@ impl Pool {
     }
 
     /// Sends the query and collects responses until all members have responded or it times out.
-    async fn collect(&self, operation: &KeyOperation, relay_factor: u8, reply: &mut KeyReply) -> Result<()> {
+    async fn collect_key_responses(
+        &self,
+        operation: &KeyOperation,
+        relay_factor: u8,
+        reply: &mut KeyReply,
+    ) -> Result<()> {
         let (name, payload) = operation.query();
         let request = QueryRequest { name, payload, relay_factor, ..QueryRequest::default() };
         let mut responses = self.query(request).await?;

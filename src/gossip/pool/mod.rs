@@ -78,7 +78,7 @@ struct Shared {
     changes: watch::Sender<u64>,
     state: watch::Sender<PoolState>,
     listeners: Mutex<Vec<mpsc::Sender<Event>>>,
-    positions: RwLock<HashMap<String, Coordinate>>,
+    coordinates: RwLock<HashMap<String, Coordinate>>,
     stats: Stats,
     /// Serializes keyring changes.
     key_operations: tokio::sync::RwLock<()>,
@@ -96,18 +96,18 @@ impl Shared {
     /// Publishes the member list.
     fn publish(&self, members: Vec<Arc<Member>>) {
         if !self.config.disable_coordinates {
-            let known = |name: &String| members.binary_search_by(|member| member.name.as_str().cmp(name)).is_ok();
-            self.positions.write().retain(|name, _| known(name));
+            let is_member = |name: &String| members.binary_search_by(|member| member.name.as_str().cmp(name)).is_ok();
+            self.coordinates.write().retain(|name, _| is_member(name));
         }
         self.members.store(Arc::new(members));
         self.changes.send_modify(|count| *count += 1);
     }
 
     /// Stores the network coordinates of a member and of the local node.
-    fn store_coordinates(&self, node: String, coordinate: Coordinate, own: Coordinate) {
-        let mut positions = self.positions.write();
-        positions.insert(node, coordinate);
-        positions.insert(self.config.name.clone(), own);
+    fn store_coordinates(&self, node: String, coordinate: Coordinate, local_coordinate: Coordinate) {
+        let mut coordinates = self.coordinates.write();
+        coordinates.insert(node, coordinate);
+        coordinates.insert(self.config.name.clone(), local_coordinate);
     }
 }
 
@@ -130,7 +130,7 @@ impl Pool {
     /// Returns the member called `name`.
     pub fn member(&self, name: &str) -> Option<Arc<Member>> {
         let members = self.shared.members.load();
-        members.binary_search_by(|member| member.name.as_str().cmp(name)).ok().map(|found| Arc::clone(&members[found]))
+        members.binary_search_by(|member| member.name.as_str().cmp(name)).ok().map(|index| Arc::clone(&members[index]))
     }
 
     /// Returns the local member.
@@ -207,7 +207,7 @@ impl Pool {
             match traffic {
                 TrafficKind::Stream => streams.serve_stream(stream, from, true).await,
                 TrafficKind::Packets => {
-                    if let Err(error) = gateway_transport::receive_packets(&streams.link, stream, from).await {
+                    if let Err(error) = gateway_transport::receive_packets(&streams.driver_handle, stream, from).await {
                         let message = format_args!("packets from={from} ended: {}", os_message(&error));
                         self.shared.config.log.debug(Layer::Memberlist, message);
                     }
@@ -335,7 +335,7 @@ impl Pool {
 
     /// Runs `job` on the driver task.
     async fn with_driver<T: Send + 'static>(&self, job: impl FnOnce(&mut Driver) -> T + Send + 'static) -> Result<T> {
-        self.shared.streams.link.run(job).await
+        self.shared.streams.driver_handle.run(job).await
     }
 
     /// Returns the local keyring, primary key first. Empty if encryption is disabled.
@@ -353,7 +353,7 @@ impl Pool {
     pub fn coordinate_of(&self, node: &str) -> Option<Coordinate> {
         let config = &self.shared.config;
         let at_origin = || (node == config.name && !config.disable_coordinates).then(Coordinate::default);
-        self.shared.positions.read().get(node).cloned().or_else(at_origin)
+        self.shared.coordinates.read().get(node).cloned().or_else(at_origin)
     }
 
     /// Returns whether gossip is encrypted.
@@ -401,7 +401,7 @@ impl Driver {
         let (done, waiting) = oneshot::channel();
         let now = self.now();
         self.swim.leave(now, &mut self.serf);
-        self.leaving = Some(done);
+        self.leave_waiter = Some(done);
         waiting
     }
 
@@ -419,16 +419,16 @@ impl Driver {
             return Ok(None);
         }
         let (done, waiting) = oneshot::channel();
-        self.updates.push((broadcast, done));
+        self.tag_update_waiters.push((broadcast, done));
         Ok(Some(waiting))
     }
 
     fn query(&mut self, request: QueryRequest) -> Result<QueryResponses> {
         let now = self.now();
-        let (key, time) = self.serf.query(now, request)?;
+        let (key, query_timeout) = self.serf.query(now, request)?;
         let capacity = MIN_REPLIES.max(REPLIES_PER_MEMBER * self.swim.member_count());
         let (sender, replies) = mpsc::channel(capacity);
         self.replies.insert(key, sender);
-        Ok(QueryResponses { replies, deadline: self.start + now + time, members: self.swim.live_count() })
+        Ok(QueryResponses { replies, deadline: self.start + now + query_timeout, members: self.swim.live_count() })
     }
 }

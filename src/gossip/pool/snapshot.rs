@@ -46,14 +46,14 @@ pub enum Record {
 impl Record {
     /// Returns the records to append for an event.
     pub fn from_event(event: &Event) -> Vec<Record> {
-        let gone = |members: &[_]| {
+        let not_alive = |members: &[_]| {
             members.iter().map(|member: &std::sync::Arc<Member>| Record::NotAlive(member.name.clone())).collect()
         };
         match event {
             Event::Join(members) => {
                 members.iter().map(|member| Record::Alive(member.name.clone(), member.socket().to_string())).collect()
             }
-            Event::Leave(members) | Event::Failed(members) => gone(members),
+            Event::Leave(members) | Event::Failed(members) => not_alive(members),
             Event::User(event) => vec![Record::EventClock(event.ltime)],
             Event::Query(query) => vec![Record::QueryClock(query.ltime)],
             Event::Update(_) | Event::Reap(_) => Vec::new(),
@@ -83,14 +83,14 @@ impl State {
         let mut unrecognized = Vec::new();
         let complete = text.rfind('\n').map_or("", |end| &text[..end]);
         for line in complete.lines() {
-            if !state.read(line, rejoin_after_leave) {
+            if !state.replay_line(line, rejoin_after_leave) {
                 unrecognized.push(line.to_owned());
             }
         }
         (state, unrecognized)
     }
 
-    fn read(&mut self, line: &str, rejoin_after_leave: bool) -> bool {
+    fn replay_line(&mut self, line: &str, rejoin_after_leave: bool) -> bool {
         if line == "leave" {
             if !rejoin_after_leave {
                 *self = State::default();
@@ -127,7 +127,7 @@ impl State {
         {
             return;
         }
-        let newer = |seen: &mut u64, time: u64| time > *seen && std::mem::replace(seen, time) != time;
+        let advance = |clock: &mut u64, time: u64| time > *clock && std::mem::replace(clock, time) != time;
         let written = match record {
             Record::Alive(name, address) => {
                 self.alive.insert(name.clone(), address.clone());
@@ -137,9 +137,13 @@ impl State {
                 self.alive.remove(name);
                 writeln!(lines, "not-alive: {name}")
             }
-            Record::Clock(time) if newer(&mut self.clocks.member, *time) => writeln!(lines, "clock: {time}"),
-            Record::EventClock(time) if newer(&mut self.clocks.event, *time) => writeln!(lines, "event-clock: {time}"),
-            Record::QueryClock(time) if newer(&mut self.clocks.query, *time) => writeln!(lines, "query-clock: {time}"),
+            Record::Clock(time) if advance(&mut self.clocks.member, *time) => writeln!(lines, "clock: {time}"),
+            Record::EventClock(time) if advance(&mut self.clocks.event, *time) => {
+                writeln!(lines, "event-clock: {time}")
+            }
+            Record::QueryClock(time) if advance(&mut self.clocks.query, *time) => {
+                writeln!(lines, "query-clock: {time}")
+            }
             Record::Leave => writeln!(lines, "leave"),
             Record::Clock(_) | Record::EventClock(_) | Record::QueryClock(_) => Ok(()),
         };
@@ -263,13 +267,13 @@ impl Snapshot {
     /// Rewrites the file with only the current state.
     fn compact(&mut self) -> io::Result<()> {
         let started = Instant::now();
-        let mut other = self.path.clone().into_os_string();
-        other.push(".compact");
+        let mut temporary_path = self.path.clone().into_os_string();
+        temporary_path.push(".compact");
         let text = self.state.compact();
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&other)?;
+        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary_path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        std::fs::rename(&other, &self.path)?;
+        std::fs::rename(&temporary_path, &self.path)?;
         self.file = OpenOptions::new().append(true).open(&self.path)?;
         self.size = text.len() as u64;
         metrics::measure_since("serf.snapshot.compact", started);

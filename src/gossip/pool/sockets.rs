@@ -59,7 +59,7 @@ fn open_once(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), S
 ///
 /// # Errors
 /// Returns an error if both IPs are unspecified.
-pub(super) fn advertised(advertise: SocketAddr, bound: SocketAddr) -> Result<SocketAddr, SocketError> {
+pub(super) fn advertise_address(advertise: SocketAddr, bound: SocketAddr) -> Result<SocketAddr, SocketError> {
     let port = if advertise.port() == 0 { bound.port() } else { advertise.port() };
     let ip = if advertise.ip().is_unspecified() { bound.ip() } else { advertise.ip() };
     if ip.is_unspecified() {

@@ -42,25 +42,32 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
         keys => Some(Arc::new(Keyring::new(keys).map_err(|error| Error::new(error.to_string()))?)),
     };
     let snapshot = open_snapshot(&config).await?;
-    let last = snapshot.as_ref().map(|snapshot| snapshot.state().clone()).unwrap_or_default();
+    let saved_state = snapshot.as_ref().map(|snapshot| snapshot.state().clone()).unwrap_or_default();
 
     let (listener, socket, bound) = sockets::open(config.bind)?;
-    let address = sockets::advertised(config.advertise, bound)?;
+    let address = sockets::advertise_address(config.advertise, bound)?;
     let start = Instant::now();
     let settings = serf_settings(&config, address);
-    let mut serf = Serf::new(settings, last.clocks, Duration::ZERO, tribune_env::rng().random())?;
+    let mut serf = Serf::new(settings, saved_state.clocks, Duration::ZERO, tribune_env::rng().random())?;
     let swim_config = swim_config(&config, address, keyring.clone());
     let swim = Swim::new(swim_config, Duration::ZERO, tribune_env::rng().random(), &mut serf);
 
     let (commands_in, commands) = mpsc::channel(MAX_COMMANDS);
     let (jobs_in, jobs) = mpsc::channel(MAX_JOBS);
-    let link = DriverHandle(commands_in);
+    let driver_handle = DriverHandle(commands_in);
     let log = config.log;
-    let (deadline, layers) = (config.timing.stream_timeout, swim.layers().clone());
+    let (stream_timeout, layers) = (config.timing.stream_timeout, swim.layers().clone());
     let gateway_transport = config.gateway_transport.clone();
     let packet_connections = gateway_transport.clone().map(|transport| PacketConnections::new(transport, log));
-    let streams =
-        Streams { link: link.clone(), layers, deadline, bound, log, gateway_transport, budget: Arc::default() };
+    let streams = Streams {
+        driver_handle: driver_handle.clone(),
+        layers,
+        stream_timeout,
+        bound,
+        log,
+        gateway_transport,
+        budget: Arc::default(),
+    };
     let keyring_file = config.keyring_file.clone();
     let shared = Arc::new(Shared {
         address,
@@ -71,7 +78,7 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
         changes: watch::Sender::new(0),
         state: watch::Sender::new(PoolState::Alive),
         listeners: parking_lot::Mutex::default(),
-        positions: parking_lot::RwLock::default(),
+        coordinates: parking_lot::RwLock::default(),
         stats: Stats::default(),
         key_operations: tokio::sync::RwLock::default(),
         tried_joining: false.into(),
@@ -89,20 +96,20 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
         jobs: jobs_in,
         replies: HashMap::new(),
         tickets: HashMap::new(),
-        updates: Vec::new(),
-        leaving: None,
+        tag_update_waiters: Vec::new(),
+        leave_waiter: None,
         unsent: VecDeque::new(),
         packet_connections,
-        recorded_clock: last.clocks.member,
-        lagging: false,
+        recorded_clock: saved_state.clocks.member,
+        subscriber_lagging: false,
         listener: accepting.abort_handle(),
     };
     // Record the local node's join in the snapshot. There are no subscribers yet.
     driver.flush();
-    let disk = DiskWorker { jobs, snapshot, keyring, keyring_file, link, log };
+    let disk = DiskWorker { jobs, snapshot, keyring, keyring_file, driver_handle, log };
     *shared.tasks.lock() =
         Tasks { running: vec![tokio::spawn(driver.run(commands)), tokio::spawn(disk.run()), accepting] };
-    rejoin(&shared, &last);
+    rejoin(&shared, &saved_state);
     Ok(Pool { shared })
 }
 
@@ -155,37 +162,37 @@ fn swim_config(config: &PoolConfig, address: SocketAddr, keyring: Option<Arc<Key
 
 /// Tries to join the members in the snapshot in random order until one responds. Repeats while the
 /// local node is alone, because they may all be down at the same time.
-fn rejoin(shared: &Arc<Shared>, last: &State) {
-    let own = shared.config.name.as_str();
-    let mut known: Vec<String> = last
+fn rejoin(shared: &Arc<Shared>, saved_state: &State) {
+    let local_name = shared.config.name.as_str();
+    let mut targets: Vec<String> = saved_state
         .alive
         .iter()
-        .filter(|(name, _)| name.as_str() != own)
+        .filter(|(name, _)| name.as_str() != local_name)
         .filter_map(|(name, at)| Some(address::display(Some(name), at.parse().ok()?)))
         .collect();
-    if known.is_empty() {
+    if targets.is_empty() {
         return;
     }
-    known.shuffle(&mut tribune_env::rng());
+    targets.shuffle(&mut tribune_env::rng());
     let (shared, mut state) = (Arc::clone(shared), shared.state.subscribe());
-    let names: Vec<String> = last.alive.keys().cloned().collect();
+    let names: Vec<String> = saved_state.alive.keys().cloned().collect();
     let interval = shared.config.timing.probe_interval * REJOIN_PROBES;
     let search = async move {
         let (streams, port) = (&shared.streams, shared.address.port());
-        let alone = || shared.members.load().iter().filter(|member| member.is_alive()).count() < 2;
+        let is_alone = || shared.members.load().iter().filter(|member| member.is_alive()).count() < 2;
         if !shared.config.rejoin_delay.is_zero() {
             let mut changes = shared.changes.subscribe();
-            if timeout(shared.config.rejoin_delay, changes.wait_for(|_| !alone())).await.is_ok() {
+            if timeout(shared.config.rejoin_delay, changes.wait_for(|_| !is_alone())).await.is_ok() {
                 // This only fails when the pool is shutting down.
-                let _ = streams.link.run(move |driver| driver.prune_snapshot(names)).await;
+                let _ = streams.driver_handle.run(move |driver| driver.prune_snapshot(names)).await;
             }
         }
         // The first round runs even if this node has already joined a pool. It heals a split pool,
         // and reports a conflict if the members in the snapshot now belong to another cluster.
         let mut first = true;
-        while first || alone() {
-            for (attempt, target) in known.iter().enumerate() {
-                if attempt >= REJOIN_ATTEMPTS_WHEN_JOINED && !alone() {
+        while first || is_alone() {
+            for (attempt, target) in targets.iter().enumerate() {
+                if attempt >= REJOIN_ATTEMPTS_WHEN_JOINED && !is_alone() {
                     return;
                 }
                 let log_attempt = if first { Logger::info } else { Logger::debug };
@@ -199,7 +206,7 @@ fn rejoin(shared: &Arc<Shared>, last: &State) {
                     return;
                 }
             }
-            if std::mem::take(&mut first) && alone() {
+            if std::mem::take(&mut first) && is_alone() {
                 let message =
                     format_args!("Failed to re-join any previously known node, trying again every {interval:?}");
                 streams.log.warn(Layer::Serf, message);

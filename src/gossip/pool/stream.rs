@@ -35,9 +35,9 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Accepts and dials gossip streams.
 #[derive(Clone)]
 pub(super) struct Streams {
-    pub link: DriverHandle,
+    pub driver_handle: DriverHandle,
     pub layers: Layers,
-    pub deadline: Duration,
+    pub stream_timeout: Duration,
     pub bound: SocketAddr,
     pub log: Logger,
     pub gateway_transport: Option<Arc<dyn GatewayTransport>>,
@@ -92,7 +92,10 @@ impl Streams {
         };
         let mut reservation = ByteReservation { total: self.budget.bytes.clone(), bytes: 0 };
         // The SWIM layer has already logged any protocol error.
-        if timeout(self.deadline, self.handle_stream(stream, from, authenticated, &mut reservation)).await.is_err() {
+        if timeout(self.stream_timeout, self.handle_stream(stream, from, authenticated, &mut reservation))
+            .await
+            .is_err()
+        {
             limits::GOSSIP_STREAM_TIME.exceeded();
         }
     }
@@ -114,7 +117,7 @@ impl Streams {
         };
         let _guard = match &message {
             Ok(StreamMessage::PushPull(_)) => match self.budget.exchanges.try_acquire() {
-                Ok(turn) => Some(turn),
+                Ok(permit) => Some(permit),
                 Err(_) => {
                     let message = format_args!("Too many pending push/pull requests from={from}");
                     return self.log.error(Layer::Memberlist, message);
@@ -122,20 +125,22 @@ impl Streams {
             },
             _ => None,
         };
-        let Ok(outcome) = self.link.run(move |driver| driver.accept_stream(from, message, authenticated)).await else {
+        let Ok(outcome) =
+            self.driver_handle.run(move |driver| driver.accept_stream(from, message, authenticated)).await
+        else {
             return;
         };
         let replied = outcome.reply.is_some();
         if let Some(reply) = outcome.reply {
             let sealed = self.layers.seal_stream(&reply, false);
-            if let Err(error) = write_last(&mut stream, &sealed).await {
+            if let Err(error) = write_and_shutdown(&mut stream, &sealed).await {
                 let message = format_args!("Failed to send local state: {} from={from}", os_message(&error));
                 return self.log.error(Layer::Memberlist, message);
             }
         }
         if let Some(state) = outcome.merge {
             // The SWIM layer logs a rejection. Nothing is merged if the pool is shutting down.
-            let _ = self.link.run(move |driver| driver.merge(from, *state)).await;
+            let _ = self.driver_handle.run(move |driver| driver.merge(from, *state)).await;
         }
         if replied {
             linger(&mut stream).await;
@@ -146,7 +151,7 @@ impl Streams {
     /// suitable for users.
     pub async fn dial(&self, dial: Dial) -> Result<(), ExchangeError> {
         let Dial { to, name, exchange, .. } = dial;
-        let deadline = Instant::now() + self.deadline;
+        let deadline = Instant::now() + self.stream_timeout;
         let reply = match timeout_at(deadline, self.connect_to_member(to, name.as_deref())).await {
             Ok(Ok(stream)) => match timeout_at(deadline, self.exchange(stream, to, &exchange)).await {
                 Ok(reply) => reply,
@@ -161,20 +166,23 @@ impl Streams {
             Err(error) if exchange.has_reply() => Err(error),
             Err(error) => return Err(error),
         };
-        self.link.run(move |driver| driver.stream_reply(to, &exchange, reply)).await.map_err(ExchangeError::Stopped)?
+        self.driver_handle
+            .run(move |driver| driver.stream_reply(to, &exchange, reply))
+            .await
+            .map_err(ExchangeError::Stopped)?
     }
 
     /// Returns whether the host at `at` refuses connections, which proves that no member listens
     /// there.
     pub async fn is_vacant(&self, at: SocketAddr) -> bool {
-        let connected = timeout(self.deadline, self.connect(at)).await;
+        let connected = timeout(self.stream_timeout, self.connect(at)).await;
         matches!(connected, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
     /// Connects to a member, directly or through the gateway transport.
     async fn connect_to_member(&self, to: SocketAddr, name: Option<&str>) -> Result<AnyStream, ExchangeError> {
         if let (Some(transport), Some(name)) = (&self.gateway_transport, name)
-            && transport.leads_to(name)
+            && transport.routes_to(name)
         {
             return transport.connect(name, TrafficKind::Stream).await.map_err(ExchangeError::Gateway);
         }
@@ -200,7 +208,10 @@ impl Streams {
     ) -> Result<Option<StreamMessage>, ExchangeError> {
         let request = {
             let exchange = exchange.clone();
-            self.link.run(move |driver| driver.stream_request(&exchange)).await.map_err(ExchangeError::Stopped)?
+            self.driver_handle
+                .run(move |driver| driver.stream_request(&exchange))
+                .await
+                .map_err(ExchangeError::Stopped)?
         };
         let sealed = self.layers.seal_stream(&request, true);
         let written = async {
@@ -243,20 +254,20 @@ impl Drop for ByteReservation {
 async fn read(
     stream: &mut AnyStream,
     layers: &Layers,
-    mut accepted: Option<&mut ByteReservation>,
+    mut incoming_reservation: Option<&mut ByteReservation>,
 ) -> Result<StreamMessage, ReadError> {
-    let mut reader = layers.stream_reader(accepted.is_none());
+    let mut reader = layers.stream_reader(incoming_reservation.is_none());
     let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         let len = stream.read(&mut chunk).await?;
         if len == 0 {
             return Err(ReadError::Closed);
         }
-        if let Some(reservation) = &mut accepted {
+        if let Some(reservation) = &mut incoming_reservation {
             reservation.reserve(len)?;
         }
         if let Some(message) = reader.read(&chunk[..len])? {
-            if let (Some(reservation), StreamMessage::PushPull(state)) = (accepted, &message) {
+            if let (Some(reservation), StreamMessage::PushPull(state)) = (incoming_reservation, &message) {
                 // A compressed message takes more memory than the bytes received.
                 reservation.reserve((state.rows_len() + state.user.len()).saturating_sub(reservation.bytes))?;
             }
@@ -265,7 +276,7 @@ async fn read(
     }
 }
 
-async fn write_last(stream: &mut AnyStream, bytes: &[u8]) -> io::Result<()> {
+async fn write_and_shutdown(stream: &mut AnyStream, bytes: &[u8]) -> io::Result<()> {
     stream.write_all(bytes).await?;
     stream.shutdown().await
 }

@@ -50,11 +50,11 @@ impl EventBuffer {
             self.slots.resize(SIZE, None);
         }
         let size = |event: &SlotEvent| event.name.len() + event.payload.len();
-        let same = self.slots[index].as_ref().filter(|slot| slot.ltime == ltime);
-        if same.is_some_and(|slot| slot.events.contains(&event)) {
+        let current_slot = self.slots[index].as_ref().filter(|slot| slot.ltime == ltime);
+        if current_slot.is_some_and(|slot| slot.events.contains(&event)) {
             return false;
         }
-        let full = same.is_some_and(|slot| slot.events.len() >= MAX_PER_SLOT);
+        let full = current_slot.is_some_and(|slot| slot.events.len() >= MAX_PER_SLOT);
         if full || self.bytes + size(&event) > MAX_BYTES {
             limits::GOSSIP_QUEUE.exceeded();
             return false;

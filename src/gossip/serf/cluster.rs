@@ -53,8 +53,8 @@ pub(super) struct Clusters {
 
 #[derive(Clone, Copy, Debug)]
 struct ConflictTimes {
-    seen: Time,
-    reported: Time,
+    last_seen: Time,
+    last_reported: Time,
 }
 
 impl Member {
@@ -89,7 +89,7 @@ fn parse_conflict(tag: &str) -> Option<(&str, SocketAddr)> {
     Some((id, address.parse().ok()?))
 }
 
-fn cluster_id_of_ack(payload: &[u8]) -> Option<&str> {
+fn cluster_id_from_ack(payload: &[u8]) -> Option<&str> {
     let (_, [ACK_MARKER, id @ ..]) = payload.split_last_chunk::<{ ID_LEN + 1 }>()? else { return None };
     std::str::from_utf8(id).ok().filter(|id| is_valid_id(id))
 }
@@ -100,7 +100,8 @@ impl Serf {
     pub fn set_cluster_id(&mut self, id: &str) {
         self.clusters.pinned = Some(id.to_owned());
         self.announce_cluster(id);
-        let foreign = self.clusters.servers.values().filter(|server| self.foreign_cluster(server).is_some());
+        let foreign =
+            self.clusters.servers.values().filter(|server| self.accepted_cluster_if_foreign(server).is_some());
         for server in foreign.cloned().collect::<Vec<_>>() {
             self.evict(&server.name, server.socket());
         }
@@ -111,26 +112,26 @@ impl Serf {
         self.clusters.pinned.is_some() || !self.clusters.servers.is_empty()
     }
 
-    fn own_tag(&self, name: &str) -> &str {
+    fn local_tag(&self, name: &str) -> &str {
         self.settings.tags.get(name).map_or("", String::as_str)
     }
 
     /// Returns the only cluster that is accepted for a datacenter, or `None` if any is.
-    fn cluster_of(&self, datacenter: &str) -> Option<&str> {
-        let pinned = self.clusters.pinned.as_deref().filter(|_| datacenter == self.own_tag("dc"));
+    fn accepted_cluster(&self, datacenter: &str) -> Option<&str> {
+        let pinned = self.clusters.pinned.as_deref().filter(|_| datacenter == self.local_tag("dc"));
         pinned.or_else(|| self.clusters.servers.values().find(|server| server.tag("dc") == datacenter)?.cluster_id())
     }
 
     /// Returns the accepted cluster ID for the member's datacenter if the member announces a
     /// different one.
-    fn foreign_cluster(&self, member: &Member) -> Option<&str> {
+    fn accepted_cluster_if_foreign(&self, member: &Member) -> Option<&str> {
         let id = member.cluster_id()?;
-        self.cluster_of(member.tag("dc")).filter(|accepted| *accepted != id)
+        self.accepted_cluster(member.tag("dc")).filter(|accepted| *accepted != id)
     }
 
     /// Rejects a member of another cluster.
     pub(super) fn check_cluster(&self, member: &Member) -> Result<(), Rejection> {
-        self.foreign_cluster(member).map_or(Ok(()), |accepted| Err(rejection(member, accepted)))
+        self.accepted_cluster_if_foreign(member).map_or(Ok(()), |accepted| Err(rejection(member, accepted)))
     }
 
     /// Returns whether a live member has the same address but not the same cluster.
@@ -156,7 +157,7 @@ impl Serf {
             let Some(id) = member.server_cluster_id() else { continue };
             let datacenter = member.tag("dc");
             let first = listed.entry(datacenter.to_owned()).or_insert_with(|| id.to_owned());
-            let accepted = self.cluster_of(datacenter).unwrap_or(first);
+            let accepted = self.accepted_cluster(datacenter).unwrap_or(first);
             if accepted != id && !self.is_rebuilt(&member) {
                 let rejection = rejection(&member, accepted);
                 self.report_conflict(now, id, &rejection);
@@ -185,7 +186,7 @@ impl Serf {
 
     /// Appends this node's cluster ID to an ack payload.
     pub(super) fn append_cluster_id(&self, payload: &mut Vec<u8>) {
-        let id = self.own_tag(ID_TAG);
+        let id = self.local_tag(ID_TAG);
         if !id.is_empty() {
             payload.push(ACK_MARKER);
             payload.extend_from_slice(id.as_bytes());
@@ -194,8 +195,8 @@ impl Serf {
 
     /// Evicts a member whose ack shows that it now belongs to another cluster.
     pub(super) fn check_ack(&mut self, node: &Node, payload: &[u8]) {
-        let accepted = self.member(&node.name).and_then(|member| self.cluster_of(member.tag("dc")));
-        if cluster_id_of_ack(payload).zip(accepted).is_some_and(|(id, accepted)| id != accepted) {
+        let accepted = self.member(&node.name).and_then(|member| self.accepted_cluster(member.tag("dc")));
+        if cluster_id_from_ack(payload).zip(accepted).is_some_and(|(id, accepted)| id != accepted) {
             self.evict(&node.name, node.address);
         }
     }
@@ -217,10 +218,10 @@ impl Serf {
             return self.untrack_cluster(&member.name);
         };
         self.clusters.servers.insert(member.name.clone(), Arc::clone(member));
-        if self.own_tag("role") != "node" || member.tag("dc") != self.own_tag("dc") {
+        if self.local_tag("role") != "node" || member.tag("dc") != self.local_tag("dc") {
             return;
         }
-        let previous = self.own_tag(ID_TAG);
+        let previous = self.local_tag(ID_TAG);
         if !previous.is_empty() && previous != id {
             let message = format_args!("No server of cluster {previous} is alive, following cluster {id} from now on");
             self.settings.log.warn(Layer::Serf, message);
@@ -234,7 +235,7 @@ impl Serf {
     }
 
     fn announce_cluster(&mut self, id: &str) {
-        if parse_conflict(self.own_tag(CONFLICT_TAG)).is_some_and(|(foreign, _)| foreign == id) {
+        if parse_conflict(self.local_tag(CONFLICT_TAG)).is_some_and(|(foreign, _)| foreign == id) {
             self.clusters.conflict = None;
             self.update_tag(CONFLICT_TAG, None);
         }
@@ -244,12 +245,12 @@ impl Serf {
     /// Logs a conflict and announces it in a tag, unless some member already does.
     fn report_conflict(&mut self, now: Time, id: &str, rejection: &Rejection) {
         if let Some(times) = &mut self.clusters.conflict
-            && now < times.reported + REPORT_INTERVAL
+            && now < times.last_reported + REPORT_INTERVAL
         {
-            times.seen = now;
+            times.last_seen = now;
             return;
         }
-        self.clusters.conflict = Some(ConflictTimes { seen: now, reported: now });
+        self.clusters.conflict = Some(ConflictTimes { last_seen: now, last_reported: now });
         self.settings.log.error(Layer::Serf, format_args!("{rejection}. To resolve this, {CLUSTER_CONFLICT_REMEDY}"));
         let announces = |member: &Member| member.cluster_conflict().is_some_and(|(foreign, _)| foreign == id);
         if !self.members().any(|member| member.is_alive() && announces(member)) {
@@ -259,7 +260,7 @@ impl Serf {
 
     /// Withdraws a conflict that has not been seen for [`CONFLICT_TTL`].
     pub(super) fn expire_conflict(&mut self, now: Time) {
-        if self.clusters.conflict.take_if(|times| now >= times.seen + CONFLICT_TTL).is_some() {
+        if self.clusters.conflict.take_if(|times| now >= times.last_seen + CONFLICT_TTL).is_some() {
             self.update_tag(CONFLICT_TAG, None);
         }
     }

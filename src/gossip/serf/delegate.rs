@@ -13,10 +13,10 @@ use tribune_telemetry::limits;
 
 impl Serf {
     /// Decodes a message. Logs an error and returns `None` if it is malformed.
-    fn read<'a, T: Deserialize<'a>>(&self, what: &str, body: &'a [u8]) -> Option<T> {
+    fn decode_message<'a, T: Deserialize<'a>>(&self, kind_name: &str, body: &'a [u8]) -> Option<T> {
         message::decode(body)
             .inspect_err(|error| {
-                self.settings.log.error(Layer::Serf, format_args!("Error decoding {what} message: {error}"));
+                self.settings.log.error(Layer::Serf, format_args!("Error decoding {kind_name} message: {error}"));
             })
             .ok()
     }
@@ -27,7 +27,7 @@ impl Serf {
             self.settings.log.error(Layer::Serf, format_args!("Error decoding relay header"));
             return;
         };
-        let to = message::ip_from(&header.dest_addr.ip).map(|ip| SocketAddr::new(ip, header.dest_addr.port));
+        let to = message::ip_from_bytes(&header.dest_addr.ip).map(|ip| SocketAddr::new(ip, header.dest_addr.port));
         let inner = &body[len..];
         match to {
             Some(to) if !inner.is_empty() => {
@@ -54,31 +54,31 @@ impl Delegate for Serf {
             self.settings.log.warn(Layer::Serf, log_line);
             return;
         }
-        self.sample("serf.msgs.received", message.len() as f64);
-        let depth = self.queue_depth();
+        self.record_sample("serf.msgs.received", message.len() as f64);
+        let depth = self.max_queue_depth();
         let (queue, rebroadcast) = match kind {
             kind if kind == MessageKind::Leave as u8 => {
-                let Some(intent) = self.read("leave", body) else { return };
+                let Some(intent) = self.decode_message("leave", body) else { return };
                 let rebroadcast = self.leave_intent(now, &intent);
                 (&mut self.intent_queue, rebroadcast)
             }
             kind if kind == MessageKind::Join as u8 => {
-                let Some(intent) = self.read("join", body) else { return };
+                let Some(intent) = self.decode_message("join", body) else { return };
                 let rebroadcast = self.join_intent(now, &intent);
                 (&mut self.intent_queue, rebroadcast)
             }
             kind if kind == MessageKind::UserEvent as u8 => {
-                let Some(event) = self.read("user event", body) else { return };
+                let Some(event) = self.decode_message("user event", body) else { return };
                 let rebroadcast = self.handle_user_event(event);
                 (&mut self.event_queue, rebroadcast)
             }
             kind if kind == MessageKind::Query as u8 => {
-                let Some(query) = self.read("query", body) else { return };
+                let Some(query) = self.decode_message("query", body) else { return };
                 let rebroadcast = self.handle_query(now, query);
                 (&mut self.query_queue, rebroadcast)
             }
             kind if kind == MessageKind::QueryResponse as u8 => {
-                if let Some(response) = self.read::<QueryResponse>("query response", body) {
+                if let Some(response) = self.decode_message::<QueryResponse>("query response", body) {
                     self.handle_response(now, response);
                 }
                 return;
@@ -100,14 +100,14 @@ impl Delegate for Serf {
     }
 
     fn broadcasts(&mut self, _: Time, overhead: usize, limit: usize) -> Vec<Bytes> {
-        let times = swim::retransmit_limit(self.settings.retransmit_mult, self.members.len());
+        let retransmit_limit = swim::retransmit_limit(self.settings.retransmit_mult, self.members.len());
         let mut out = Vec::new();
         let mut used = 0;
         for queue in [&mut self.intent_queue, &mut self.query_queue, &mut self.event_queue] {
-            used += queue.pull_into(overhead, limit.saturating_sub(used), times, &mut out);
+            used += queue.pull_into(overhead, limit.saturating_sub(used), retransmit_limit, &mut out);
         }
         for message in &out {
-            self.sample("serf.msgs.sent", message.len() as f64);
+            self.record_sample("serf.msgs.sent", message.len() as f64);
         }
         if !out.is_empty() {
             self.report_sent();
@@ -144,7 +144,7 @@ impl Delegate for Serf {
     }
 
     fn same_identity(&self, existing: &Node, other: &Node) -> bool {
-        identity::is_same(existing, other)
+        identity::has_same_id(existing, other)
     }
 
     fn admit(&self, node: &Node) -> Result<(), AdmissionError> {
@@ -196,12 +196,16 @@ impl Delegate for Serf {
         let before = client.coordinate().clone();
         match client.update(&node.name, &other, rtt) {
             Ok(after) => {
-                let (moved, own) = (coordinate::distance(&before, after), after.clone());
-                self.sample("serf.coordinate.adjustment-ms", moved.as_secs_f64() * 1e3);
-                self.outputs.push_back(Output::Position { node: node.name.to_string(), coordinate: other, own });
+                let (moved, local_coordinate) = (coordinate::distance(&before, after), after.clone());
+                self.record_sample("serf.coordinate.adjustment-ms", moved.as_secs_f64() * 1e3);
+                self.outputs.push_back(Output::Coordinates {
+                    node: node.name.to_string(),
+                    coordinate: other,
+                    local_coordinate,
+                });
             }
             Err(error) => {
-                self.count("serf.coordinate.rejected");
+                self.increment_counter("serf.coordinate.rejected");
                 let log_line = format_args!("Rejected coordinate from {}: {error}", node.name);
                 self.settings.log.debug(Layer::Serf, log_line);
             }

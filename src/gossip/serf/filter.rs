@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn all_filters_must_match() {
-        let own = Tags::from([("role".into(), "consul".into())]);
+        let local_tags = Tags::from([("role".into(), "consul".into())]);
         let tags = |tag: &str, expr: &str| BTreeMap::from([(tag.to_owned(), expr.to_owned())]);
         for (nodes, tags, expected) in [
             (vec![], BTreeMap::new(), Ok(true)),
@@ -115,7 +115,7 @@ mod tests {
         ] {
             let nodes: Vec<String> = nodes.into_iter().map(str::to_owned).collect();
             let filters = encode(&nodes, &tags).unwrap_or_default();
-            assert_eq!(matches(&filters, "srv1", &own).map_err(|_| ()), expected, "{nodes:?} {tags:?}");
+            assert_eq!(matches(&filters, "srv1", &local_tags).map_err(|_| ()), expected, "{nodes:?} {tags:?}");
         }
     }
 

@@ -18,7 +18,7 @@ fn identity(member: &Member) -> Option<(&str, &str)> {
 }
 
 /// Returns whether two nodes announce the same node ID.
-pub(super) fn is_same(one: &Node, other: &Node) -> bool {
+pub(super) fn has_same_id(one: &Node, other: &Node) -> bool {
     let (one, other) = (members::candidate(one), members::candidate(other));
     identity(&one).is_some() && identity(&one) == identity(&other)
 }
@@ -32,9 +32,10 @@ fn is_renamed(one: &Member, other: &Member) -> bool {
 impl Serf {
     /// Rejects a member that announces the local node's ID.
     pub(super) fn reject_local_id(&self, member: &Member) -> Result<(), AdmissionError> {
-        let Some(own) = self.member(&self.settings.name) else { return Ok(()) };
-        let copy = identity(own).is_some() && identity(own) == identity(member) && !is_renamed(own, member);
-        if copy {
+        let Some(local) = self.member(&self.settings.name) else { return Ok(()) };
+        let is_duplicate =
+            identity(local).is_some() && identity(local) == identity(member) && !is_renamed(local, member);
+        if is_duplicate {
             return Err(AdmissionError::LocalId { member: member.name.clone(), id: member.tag(ID_TAG).to_owned() });
         }
         Ok(())
@@ -44,10 +45,10 @@ impl Serf {
     /// larger member list a duplicate ID is only logged, so that the other members can still be
     /// merged.
     pub(super) fn reject_duplicate_ids(&self, candidates: &[Member]) -> Result<(), AdmissionError> {
-        let gone = |member: &&Member| matches!(member.status, MemberStatus::Left | MemberStatus::Failed);
-        let living: Vec<&Member> = candidates.iter().filter(|member| !gone(member)).collect();
+        let is_gone = |member: &&Member| matches!(member.status, MemberStatus::Left | MemberStatus::Failed);
+        let living: Vec<&Member> = candidates.iter().filter(|member| !is_gone(member)).collect();
         living.iter().try_for_each(|member| self.reject_local_id(member))?;
-        let known = self.members().map(|member| &**member).filter(|member| !gone(member));
+        let known = self.members().map(|member| &**member).filter(|member| !is_gone(member));
         let mut owners: HashMap<_, &Member> =
             known.filter_map(|member| identity(member).map(|identity| (identity, member))).collect();
         for &member in &living {

@@ -68,7 +68,7 @@ impl KeyOperation {
                 "No keyring to modify (encryption not enabled)".into()
             });
         };
-        let changed = match self {
+        let result = match self {
             KeyOperation::Install(key) => keyring.install(key),
             KeyOperation::Use(key) => keyring.use_key(key),
             KeyOperation::Remove(key) => keyring.remove(key),
@@ -78,7 +78,7 @@ impl KeyOperation {
                 return KeyResponse { result: true, keys: Some(keys), primary_key, ..KeyResponse::default() };
             }
         };
-        match changed.and_then(|()| file.map_or(Ok(()), |file| keyring.save(file))) {
+        match result.and_then(|()| file.map_or(Ok(()), |file| keyring.save(file))) {
             Ok(()) => KeyResponse { result: true, ..KeyResponse::default() },
             Err(error) => failed(error.to_string()),
         }

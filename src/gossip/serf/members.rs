@@ -35,7 +35,7 @@ pub(super) struct Intent {
 }
 
 /// Converts a SWIM node to a member.
-pub(super) fn member_of(node: &Node, status: MemberStatus) -> Member {
+pub(super) fn member_from_node(node: &Node, status: MemberStatus) -> Member {
     Member {
         name: node.name.to_string(),
         address: node.address.ip().to_canonical(),
@@ -54,18 +54,18 @@ pub(super) fn candidate(node: &Node) -> Member {
         State::Dead => MemberStatus::Failed,
         State::Alive | State::Suspect => MemberStatus::None,
     };
-    member_of(node, status)
+    member_from_node(node, status)
 }
 
 impl Serf {
     pub(super) fn node_joined(&mut self, now: Time, node: &Node) {
-        let mut member = member_of(node, MemberStatus::Alive);
+        let mut member = member_from_node(node, MemberStatus::Alive);
         let flap_timeout = self.settings.flap_timeout;
         let (status_ltime, flapped) = match self.members.get(&member.name) {
             Some(record) => {
-                let away = record.left_at.map(|at| now.saturating_sub(at));
+                let downtime = record.left_at.map(|at| now.saturating_sub(at));
                 let failed = record.member.status == MemberStatus::Failed;
-                (record.status_ltime, failed && away.is_some_and(|away| away < flap_timeout))
+                (record.status_ltime, failed && downtime.is_some_and(|away| away < flap_timeout))
             }
             None => match self.intents.remove(&member.name) {
                 Some(intent) => {
@@ -78,17 +78,17 @@ impl Serf {
             },
         };
         if flapped {
-            self.count("serf.member.flap");
+            self.increment_counter("serf.member.flap");
         }
-        self.count("serf.member.join");
+        self.increment_counter("serf.member.join");
         let message = format_args!("EventMemberJoin: {} {}", member.name, member.address);
         self.settings.log.info(Layer::Serf, message);
         let member = Arc::new(member);
         let record = Record { member: Arc::clone(&member), status_ltime, left_at: None };
         self.members.insert(member.name.clone(), record);
-        self.changed = true;
+        self.members_changed = true;
         self.track_cluster(&member);
-        self.event(Event::Join(vec![member]));
+        self.emit_event(Event::Join(vec![member]));
     }
 
     pub(super) fn node_left(&mut self, now: Time, node: &Node) {
@@ -107,27 +107,27 @@ impl Serf {
         };
         record.left_at = Some(now);
         let member = record.set_status(status);
-        self.changed = true;
+        self.members_changed = true;
         let (name, metric, event) = if status == MemberStatus::Left {
             ("EventMemberLeave", "serf.member.left", Event::Leave(vec![Arc::clone(&member)]))
         } else {
             ("EventMemberFailed", "serf.member.failed", Event::Failed(vec![Arc::clone(&member)]))
         };
         self.settings.log.info(Layer::Serf, format_args!("{name}: {} {}", member.name, member.address));
-        self.count(metric);
+        self.increment_counter(metric);
         self.track_cluster(&member);
-        self.event(event);
+        self.emit_event(event);
     }
 
     pub(super) fn node_updated(&mut self, node: &Node) {
         let Some(record) = self.members.get_mut(&*node.name) else { return };
-        record.member = Arc::new(member_of(node, record.member.status));
+        record.member = Arc::new(member_from_node(node, record.member.status));
         let member = Arc::clone(&record.member);
-        self.changed = true;
-        self.count("serf.member.update");
+        self.members_changed = true;
+        self.increment_counter("serf.member.update");
         self.settings.log.info(Layer::Serf, format_args!("EventMemberUpdate: {}", member.name));
         self.track_cluster(&member);
-        self.event(Event::Update(vec![member]));
+        self.emit_event(Event::Update(vec![member]));
     }
 
     /// Handles a leave intent, from the node itself or from a force-leave. Returns whether to
@@ -149,14 +149,14 @@ impl Serf {
         match record.member.status {
             MemberStatus::Alive => {
                 record.set_status(MemberStatus::Leaving);
-                self.changed = true;
+                self.members_changed = true;
             }
             MemberStatus::Failed => {
                 let member = record.set_status(MemberStatus::Left);
-                self.changed = true;
+                self.members_changed = true;
                 let message = format_args!("EventMemberLeave (forced): {} {}", member.name, member.address);
                 self.settings.log.info(Layer::Serf, message);
-                self.event(Event::Leave(vec![member]));
+                self.emit_event(Event::Leave(vec![member]));
             }
             MemberStatus::Leaving | MemberStatus::Left => {}
             MemberStatus::None => return false,
@@ -179,7 +179,7 @@ impl Serf {
         record.status_ltime = intent.ltime;
         if record.member.status == MemberStatus::Leaving {
             record.set_status(MemberStatus::Alive);
-            self.changed = true;
+            self.members_changed = true;
         }
         true
     }
@@ -240,8 +240,8 @@ impl Serf {
         let (due, later): (Vec<_>, Vec<_>) = self.prunes.drain(..).partition(|(at, _)| *at <= now);
         self.prunes = later;
         for (_, name) in due {
-            let back = self.members.get(&name).is_none_or(|record| record.member.is_alive());
-            if !back {
+            let is_alive_or_reaped = self.members.get(&name).is_none_or(|record| record.member.is_alive());
+            if !is_alive_or_reaped {
                 self.erase(&name, "EventMemberReap (forced)");
             }
         }
@@ -256,9 +256,9 @@ impl Serf {
         if let Some(coordinates) = &mut self.coordinates {
             coordinates.remove_node(name);
         }
-        self.changed = true;
+        self.members_changed = true;
         self.untrack_cluster(name);
-        self.event(Event::Reap(vec![record.member]));
+        self.emit_event(Event::Reap(vec![record.member]));
     }
 
     /// Removes members that have been gone for too long, and expired intents of unknown nodes.
@@ -284,12 +284,12 @@ impl Serf {
     /// Tries to reconnect to a random failed member, with a probability that grows with the share
     /// of failed members.
     pub(super) fn reconnect(&mut self) {
-        let with = |status| self.members().filter(move |member| member.status == status);
-        let failed: Vec<Arc<Member>> = with(MemberStatus::Failed).cloned().collect();
+        let with_status = |status| self.members().filter(move |member| member.status == status);
+        let failed: Vec<Arc<Member>> = with_status(MemberStatus::Failed).cloned().collect();
         if failed.is_empty() || self.stage != Stage::Alive {
             return;
         }
-        let alive = (self.members.len() - failed.len() - with(MemberStatus::Left).count()).max(1);
+        let alive = (self.members.len() - failed.len() - with_status(MemberStatus::Left).count()).max(1);
         let chance = failed.len() as f64 / alive as f64;
         let member = &failed[self.rng.random_range(0..failed.len())];
         if self.rng.random::<f64>() > chance {

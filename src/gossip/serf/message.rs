@@ -308,7 +308,7 @@ impl From<&Member> for MemberRecord {
 impl MemberRecord {
     /// Returns whether the member has this address.
     pub fn is_at(&self, address: SocketAddr) -> bool {
-        self.port == address.port() && ip_from(&self.addr) == Some(address.ip())
+        self.port == address.port() && ip_from_bytes(&self.addr) == Some(address.ip())
     }
 
     /// Returns the status, or [`MemberStatus::None`] for an unknown number.
@@ -348,7 +348,7 @@ pub fn ip_bytes(ip: IpAddr) -> Bytes {
 }
 
 /// Decodes a 4-byte or 16-byte IP address.
-pub fn ip_from(bytes: &[u8]) -> Option<IpAddr> {
+pub fn ip_from_bytes(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => <[u8; 4]>::try_from(bytes).ok().map(IpAddr::from),
         16 => <[u8; 16]>::try_from(bytes).ok().map(|octets| IpAddr::from(octets).to_canonical()),

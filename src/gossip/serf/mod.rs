@@ -78,13 +78,13 @@ pub enum Output {
     /// The broadcast of this ticket has been sent.
     Sent(Ticket),
     /// A probe updated the network coordinates of a member and of the local node.
-    Position {
+    Coordinates {
         /// Name of the probed member.
         node: String,
         /// The member's coordinate.
         coordinate: Coordinate,
         /// The local node's new coordinate.
-        own: Coordinate,
+        local_coordinate: Coordinate,
     },
     /// Push/pull with this member (`name/address`) to check whether it is back.
     Reconnect(String),
@@ -128,7 +128,7 @@ pub struct Serf {
     members: BTreeMap<String, Record>,
     intents: HashMap<String, Intent>,
     prunes: Vec<(Time, String)>,
-    changed: bool,
+    members_changed: bool,
     clusters: Clusters,
 
     events: EventBuffer,
@@ -160,8 +160,8 @@ impl Serf {
     pub fn new(settings: Settings, clocks: Clocks, now: Time, seed: u64) -> Result<Serf, EncodeError> {
         let mut rng = SmallRng::seed_from_u64(seed);
         let meta = tags::encode(&settings.tags)?;
-        let start = |newest: u64| if newest > 0 { newest.saturating_add(1) } else { 0 };
-        let started = |seen: u64| {
+        let min_time = |newest: u64| if newest > 0 { newest.saturating_add(1) } else { 0 };
+        let restore_clock = |seen: u64| {
             let mut clock = LamportClock::started();
             clock.witness(seen);
             clock
@@ -169,16 +169,16 @@ impl Serf {
         Ok(Serf {
             stage: Stage::Alive,
             meta,
-            member_clock: started(clocks.member),
-            event_clock: started(clocks.event),
-            query_clock: started(clocks.query),
+            member_clock: restore_clock(clocks.member),
+            event_clock: restore_clock(clocks.event),
+            query_clock: restore_clock(clocks.query),
             members: BTreeMap::new(),
             intents: HashMap::new(),
             prunes: Vec::new(),
-            changed: true,
+            members_changed: true,
             clusters: Clusters::default(),
-            events: EventBuffer::starting_at(start(clocks.event)),
-            queries: QueryBuffer::starting_at(start(clocks.query)),
+            events: EventBuffer::starting_at(min_time(clocks.event)),
+            queries: QueryBuffer::starting_at(min_time(clocks.query)),
             pending_queries: BTreeMap::new(),
             ignore_old_events: 0,
             conflicts: HashMap::new(),
@@ -219,7 +219,7 @@ impl Serf {
 
     /// Returns whether the member list has changed since the last call.
     pub fn take_changed(&mut self) -> bool {
-        std::mem::take(&mut self.changed)
+        std::mem::take(&mut self.members_changed)
     }
 
     /// Returns the current Lamport clocks.
@@ -286,15 +286,15 @@ impl Serf {
         [self.intent_queue.len(), self.query_queue.len(), self.event_queue.len()]
     }
 
-    fn event(&mut self, event: Event) {
-        self.outputs.push_back(Output::Event(event));
+    fn emit_event(&mut self, emit_event: Event) {
+        self.outputs.push_back(Output::Event(emit_event));
     }
 
-    fn count(&self, name: &str) {
+    fn increment_counter(&self, name: &str) {
         metrics::counter_labels(name, 1, &[("network", self.settings.network)]);
     }
 
-    fn sample(&self, name: &str, value: f64) {
+    fn record_sample(&self, name: &str, value: f64) {
         metrics::sample_labels(name, value, &[("network", self.settings.network)]);
     }
 
@@ -308,7 +308,7 @@ impl Serf {
 
     /// Records the queue depths, and prunes queues that are too long with a warning.
     fn check_queues(&mut self) {
-        let max = self.queue_depth();
+        let max = self.max_queue_depth();
         let queues =
             [("Intent", &mut self.intent_queue), ("Query", &mut self.query_queue), ("Event", &mut self.event_queue)];
         for (name, queue) in queues {
@@ -326,7 +326,7 @@ impl Serf {
     }
 
     /// Returns the maximum depth of a broadcast queue, enforced at each periodic check.
-    fn queue_depth(&self) -> usize {
+    fn max_queue_depth(&self) -> usize {
         self.settings.min_queue_depth.max(2 * self.members.len())
     }
 

@@ -177,7 +177,7 @@ impl Serf {
         if !self.queries.insert(self.query_clock.time(), query.ltime, query.id) {
             return false;
         }
-        self.count("serf.queries");
+        self.increment_counter("serf.queries");
         let rebroadcast = query.flags & flags::NO_BROADCAST == 0;
         let filters = query.filters.as_deref().unwrap_or_default();
         match filter::matches(filters, &self.settings.name, &self.settings.tags) {
@@ -188,7 +188,7 @@ impl Serf {
                 return rebroadcast;
             }
         }
-        let Some(ip) = message::ip_from(&query.addr) else { return rebroadcast };
+        let Some(ip) = message::ip_from_bytes(&query.addr) else { return rebroadcast };
         let received = ReceivedQuery {
             key: (query.ltime, query.id),
             name: query.name,
@@ -270,7 +270,7 @@ impl Serf {
         let senders = if ack { &mut pending.acked } else { &mut pending.responded };
         if ack && !pending.wants_acks || !senders.insert(response.from.clone()) {
             let duplicate = if ack { "serf.query_duplicate_acks" } else { "serf.query_duplicate_responses" };
-            self.count(duplicate);
+            self.increment_counter(duplicate);
             return;
         }
         if let Some((responses, for_us)) = pending.conflict.as_mut().filter(|_| !ack) {
@@ -281,7 +281,7 @@ impl Serf {
             *for_us += usize::from(record.is_some_and(|record| record.is_at(self.settings.address)));
             return;
         }
-        self.count(if ack { "serf.query_acks" } else { "serf.query_responses" });
+        self.increment_counter(if ack { "serf.query_acks" } else { "serf.query_responses" });
         let from = response.from;
         let reply =
             if ack { QueryReply::Ack { from } } else { QueryReply::Response { from, payload: response.payload } };
@@ -289,9 +289,9 @@ impl Serf {
     }
 
     pub(super) fn end_queries(&mut self, now: Time) {
-        let over: Vec<QueryKey> =
+        let expired: Vec<QueryKey> =
             self.pending_queries.iter().filter(|(_, pending)| pending.deadline <= now).map(|(key, _)| *key).collect();
-        for key in over {
+        for key in expired {
             let pending = self.pending_queries.remove(&key).expect("the key was just listed");
             match pending.conflict {
                 Some((responses, for_us)) => self.resolve_conflict(responses, for_us),

@@ -42,13 +42,13 @@ impl Serf {
         if event.name.len() + event.payload.len() > MAX_SIZE {
             return false;
         }
-        let seen = SlotEvent { name: event.name.clone(), payload: event.payload.clone() };
-        if !self.events.insert(self.event_clock.time(), event.ltime, seen) {
+        let slot_event = SlotEvent { name: event.name.clone(), payload: event.payload.clone() };
+        if !self.events.insert(self.event_clock.time(), event.ltime, slot_event) {
             return false;
         }
-        self.count("serf.events");
+        self.increment_counter("serf.events");
         let UserEventMessage { ltime, name, payload, coalesce } = event;
-        self.event(Event::User(UserEvent { ltime, name, payload, coalesce }));
+        self.emit_event(Event::User(UserEvent { ltime, name, payload, coalesce }));
         true
     }
 }

@@ -15,9 +15,10 @@ use tribune_telemetry::limits;
 impl Swim {
     /// Starts a push/pull with a random alive member.
     pub(super) fn dial_push_pull(&mut self, now: Time) {
-        let own = self.name.clone();
-        let drawn = self.members.sample(1, &mut self.rng, |node| node.state == State::Alive && *node.name != *own);
-        let Some(node) = drawn.first() else { return };
+        let local_name = self.name.clone();
+        let sampled =
+            self.members.sample(1, &mut self.rng, |node| node.state == State::Alive && *node.name != *local_name);
+        let Some(node) = sampled.first() else { return };
         let exchange = Exchange::PushPull { join: false };
         let deadline = now + self.config.timing.stream_timeout;
         self.outputs.push(Output::Dial(Dial { to: node.address, name: Some(node.name.clone()), exchange, deadline }));
@@ -168,7 +169,7 @@ impl Swim {
     }
 
     fn review(&self, now: Time, state: &PushPull, d: &mut dyn Delegate) -> Result<(), Rejection> {
-        let nodes = state.members().filter_map(|row| node_of(&row, &self.config, now).ok());
+        let nodes = state.members().filter_map(|row| node_from_row(&row, &self.config, now).ok());
         d.review(now, &mut nodes.filter(|node| !node.state.is_gone()))
     }
 
@@ -210,7 +211,8 @@ impl Swim {
         let start = tokio::time::Instant::now();
         self.check_versions(state)?;
         if join {
-            let nodes = state.members().map(|row| node_of(&row, &self.config, now)).collect::<Result<Vec<_>, _>>()?;
+            let nodes =
+                state.members().map(|row| node_from_row(&row, &self.config, now)).collect::<Result<Vec<_>, _>>()?;
             d.admit_merge(&nodes)?;
         }
         for row in state.members() {
@@ -235,8 +237,8 @@ impl Swim {
             }
             Some(State::Left) => self.dead(now, &Dead { incarnation, node: name, from: name }, d),
             Some(State::Dead | State::Suspect) => {
-                let own = self.name.clone();
-                self.suspect(now, &Suspect { incarnation, node: name, from: &own });
+                let local_name = self.name.clone();
+                self.suspect(now, &Suspect { incarnation, node: name, from: &local_name });
             }
             None => {}
         }
@@ -245,7 +247,7 @@ impl Swim {
     /// Checks that every node uses a protocol version that all alive nodes support.
     fn check_versions(&self, state: &PushPull) -> Result<(), MergeError> {
         let alive = |row: &Member| row.state == State::Alive as i64 && !row.versions.is_empty();
-        let remote = state.members().filter(alive).map(|row| versions_of(row.versions));
+        let remote = state.members().filter(alive).map(|row| parse_versions(row.versions));
         let local = self.members.iter().filter(|node| node.state == State::Alive).map(|node| node.versions);
         let ([mut pmin, mut dmin], [mut pmax, mut dmax]) = ([0; 2], [u8::MAX; 2]);
         for [node_pmin, node_pmax, _, node_dmin, node_dmax, _] in remote.chain(local) {
@@ -261,13 +263,13 @@ impl Swim {
             }
             Ok(())
         };
-        state.members().try_for_each(|row| check(row.name, versions_of(row.versions)))?;
+        state.members().try_for_each(|row| check(row.name, parse_versions(row.versions)))?;
         self.members.iter().try_for_each(|node| check(node.name.as_bytes(), node.versions))
     }
 }
 
 /// Parses a row's versions, padding missing ones with 0.
-fn versions_of(bytes: &[u8]) -> Versions {
+fn parse_versions(bytes: &[u8]) -> Versions {
     let mut versions = Versions::default();
     let len = bytes.len().min(versions.len());
     versions[..len].copy_from_slice(&bytes[..len]);
@@ -275,14 +277,14 @@ fn versions_of(bytes: &[u8]) -> Versions {
 }
 
 /// Converts a push/pull row to a node.
-fn node_of(row: &Member, config: &Config, now: Time) -> Result<Node, MergeError> {
-    let ip = wire::ip_of(row.address).ok_or(MergeError::AddressLength(row.address.len()))?;
+fn node_from_row(row: &Member, config: &Config, now: Time) -> Result<Node, MergeError> {
+    let ip = wire::ip_from_bytes(row.address).ok_or(MergeError::AddressLength(row.address.len()))?;
     let port = if row.port == 0 { config.advertise.port() } else { row.port };
     Ok(Node {
         name: Arc::from(&*String::from_utf8_lossy(row.name)),
         address: SocketAddr::new(ip, port),
         meta: Bytes::copy_from_slice(row.meta),
-        versions: versions_of(row.versions),
+        versions: parse_versions(row.versions),
         incarnation: row.incarnation,
         state: State::from_code(row.state).unwrap_or(State::Dead),
         since: now,

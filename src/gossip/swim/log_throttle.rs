@@ -24,7 +24,7 @@ pub(super) enum Problem {
     /// A source or member outside of the allowed networks.
     Network,
     /// A member that the delegate rejected.
-    Unwanted,
+    Rejected,
     /// A name used twice.
     Conflict,
     /// An invalid incoming stream.

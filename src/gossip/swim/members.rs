@@ -12,7 +12,7 @@ pub(super) struct Members {
     nodes: IndexMap<Arc<str>, Node>,
     live: usize,
     /// Position of the next probe.
-    turn: usize,
+    probe_index: usize,
 }
 
 impl Members {
@@ -57,64 +57,65 @@ impl Members {
     /// Returns the next alive or suspect member other than `local_name` to probe. At the end of a
     /// round, removes members that have been dead or left for longer than `retention` and
     /// reshuffles the order.
-    pub fn next_probe(&mut self, own: &str, now: Time, keep: Time, rng: &mut StdRng) -> Option<&Node> {
+    pub fn next_probe(&mut self, local_name: &str, now: Time, retention: Time, rng: &mut StdRng) -> Option<&Node> {
         // The rest of this round and the whole next one.
         let mut checked = 0;
         while checked < 2 * self.nodes.len() {
-            let Some((name, node)) = self.nodes.get_index(self.turn) else {
-                self.end_round(own, now, keep, rng);
+            let Some((name, node)) = self.nodes.get_index(self.probe_index) else {
+                self.end_round(local_name, now, retention, rng);
                 continue;
             };
-            self.turn += 1;
+            self.probe_index += 1;
             checked += 1;
-            if !node.state.is_gone() && **name != *own {
-                return self.nodes.get_index(self.turn - 1).map(|(_, node)| node);
+            if !node.state.is_gone() && **name != *local_name {
+                return self.nodes.get_index(self.probe_index - 1).map(|(_, node)| node);
             }
         }
         None
     }
 
-    fn end_round(&mut self, own: &str, now: Time, keep: Time, rng: &mut StdRng) {
-        self.turn = 0;
-        self.nodes
-            .retain(|name, node| !node.state.is_gone() || **name == *own || now.saturating_sub(node.since) <= keep);
+    fn end_round(&mut self, local_name: &str, now: Time, retention: Time, rng: &mut StdRng) {
+        self.probe_index = 0;
+        self.nodes.retain(|name, node| {
+            !node.state.is_gone() || **name == *local_name || now.saturating_sub(node.since) <= retention
+        });
         for position in (1..self.nodes.len()).rev() {
             self.nodes.swap_indices(position, rng.random_range(0..=position));
         }
     }
 
     /// Samples up to `count` distinct members that satisfy `predicate`.
-    pub fn sample(&self, count: usize, rng: &mut StdRng, fits: impl Fn(&Node) -> bool) -> Vec<&Node> {
+    pub fn sample(&self, count: usize, rng: &mut StdRng, predicate: impl Fn(&Node) -> bool) -> Vec<&Node> {
         let n = self.nodes.len();
-        let mut drawn: Vec<&Node> = Vec::with_capacity(count.min(n));
+        let mut sampled: Vec<&Node> = Vec::with_capacity(count.min(n));
         if n <= 3 * count {
             // Sample a small pool exhaustively, so that no matching member is missed.
             let mut positions: Vec<usize> = (0..n).collect();
-            while drawn.len() < count && !positions.is_empty() {
+            while sampled.len() < count && !positions.is_empty() {
                 let (_, node) =
                     self.nodes.get_index(positions.swap_remove(rng.random_range(0..positions.len()))).expect("below n");
-                if fits(node) {
-                    drawn.push(node);
+                if predicate(node) {
+                    sampled.push(node);
                 }
             }
-            return drawn;
+            return sampled;
         }
         for _ in 0..3 * n {
-            if drawn.len() == count {
+            if sampled.len() == count {
                 break;
             }
             let (_, node) = self.nodes.get_index(rng.random_range(0..n)).expect("below n");
-            if fits(node) && drawn.iter().all(|other| !Arc::ptr_eq(&other.name, &node.name)) {
-                drawn.push(node);
+            if predicate(node) && sampled.iter().all(|other| !Arc::ptr_eq(&other.name, &node.name)) {
+                sampled.push(node);
             }
         }
-        drawn
+        sampled
     }
 
     /// Returns whether any member other than `local_name` is alive.
-    pub fn has_peers(&self, own: &str) -> bool {
-        let own_live = self.get(own).is_some_and(|node| !node.state.is_gone());
-        self.live > usize::from(own_live)
+    pub fn has_peers(&self, local_name: &str) -> bool {
+        let is_local_live = self.get(local_name).is_some_and(|node| !node.state.is_gone());
+        self.live > usize::from(is_local_live)
     }
 }
 

@@ -263,9 +263,9 @@ impl Swim {
                     self.reschedule(due, now, self.push_pull_interval(), Timer::PushPull);
                     self.dial_push_pull(now);
                 }
-                Timer::ProbeLate(seq) => self.probe_late(now, seq, d),
-                Timer::ProbeOver(seq) => self.probe_over(now, seq, d),
-                Timer::Relay(seq) => self.relay_over(now, seq, d),
+                Timer::ProbeTimeout(seq) => self.probe_timed_out(now, seq, d),
+                Timer::ProbeDeadline(seq) => self.probe_deadline_reached(now, seq, d),
+                Timer::Relay(seq) => self.relay_timed_out(now, seq, d),
                 Timer::Suspicion(name) => self.suspicion_due(now, &name, d),
             }
         }

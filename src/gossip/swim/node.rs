@@ -78,7 +78,7 @@ impl Node {
     }
 
     /// Returns whether the node supports packet checksums (`spec/gossip.md` 2.5).
-    pub(super) fn takes_checksum(&self) -> bool {
+    pub(super) fn supports_checksum(&self) -> bool {
         self.protocol_max() >= 5
     }
 }

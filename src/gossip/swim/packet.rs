@@ -149,10 +149,11 @@ impl Swim {
     /// Runs a gossip round: sends pending broadcasts to a few random members.
     pub(super) fn gossip(&mut self, now: Time, d: &mut dyn Delegate) {
         let start = tokio::time::Instant::now();
-        let (own, dead) = (self.name.clone(), self.config.timing.gossip_to_the_dead);
-        let fits = |node: &super::Node| *node.name != *own && is_gossip_target(node, now, dead);
-        let drawn = self.members.sample(self.config.timing.gossip_nodes, &mut self.rng, fits);
-        let targets: Vec<_> = drawn.into_iter().map(|node| (node.destination(), node.takes_checksum())).collect();
+        let (local_name, gossip_to_the_dead) = (self.name.clone(), self.config.timing.gossip_to_the_dead);
+        let is_target =
+            |node: &super::Node| *node.name != *local_name && is_gossip_target(node, now, gossip_to_the_dead);
+        let sampled = self.members.sample(self.config.timing.gossip_nodes, &mut self.rng, is_target);
+        let targets: Vec<_> = sampled.into_iter().map(|node| (node.destination(), node.supports_checksum())).collect();
         for (to, checksum) in targets {
             let mut parts = Vec::new();
             self.pull_gossip(now, self.packet_capacity(), &mut parts, d);

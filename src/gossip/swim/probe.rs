@@ -11,8 +11,8 @@ use tracing::Level;
 /// Maximum number of in-flight indirect pings for other members. Further requests are dropped.
 const MAX_RELAYS: usize = 4096;
 /// First protocol versions that support TCP pings and nacks.
-const STREAM_PING: u8 = 3;
-const NACK: u8 = 4;
+const STREAM_PING_PROTOCOL: u8 = 3;
+const NACK_PROTOCOL: u8 = 4;
 
 /// The probe in progress.
 #[derive(Debug)]
@@ -46,8 +46,8 @@ impl Swim {
             self.probe_waiting = true;
             return;
         }
-        let keep = self.config.timing.gossip_to_the_dead;
-        let Some(node) = self.members.next_probe(&self.name, now, keep, &mut self.rng).cloned() else { return };
+        let retention = self.config.timing.gossip_to_the_dead;
+        let Some(node) = self.members.next_probe(&self.name, now, retention, &mut self.rng).cloned() else { return };
         self.start_probe(now, node, d);
     }
 
@@ -58,8 +58,8 @@ impl Swim {
             metrics::DEGRADED_PROBE.add(1);
         }
         let end = now + self.config.timing.probe_interval * scale;
-        self.timers.set(now + self.config.timing.probe_timeout, Timer::ProbeLate(seq));
-        self.timers.set(end, Timer::ProbeOver(seq));
+        self.timers.set(now + self.config.timing.probe_timeout, Timer::ProbeTimeout(seq));
+        self.timers.set(end, Timer::ProbeDeadline(seq));
         self.probe = Some(Probe {
             seq,
             name: node.name.clone(),
@@ -86,22 +86,22 @@ impl Swim {
             // Notify the suspect immediately so that it can refute.
             let (incarnation, name) = (node.incarnation, &node.name);
             let suspect = Message::Suspect(Suspect { incarnation, node: name, from: &self.name }).encode();
-            self.send_parts(&node.destination(), &[ping, suspect], node.takes_checksum());
+            self.send_parts(&node.destination(), &[ping, suspect], node.supports_checksum());
         }
     }
 
     /// Handles a direct probe timeout by sending indirect pings and a TCP fallback ping.
-    pub(super) fn probe_late(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
+    pub(super) fn probe_timed_out(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
         let Some(probe) = self.probe.as_mut().filter(|probe| probe.seq == seq) else { return };
         probe.direct = false;
         let (name, end) = (probe.name.clone(), probe.end);
         let Some(target) = self.members.get(&name) else { return };
         let (address, protocol_max) = (target.address, target.protocol_max());
-        let own = self.name.clone();
-        let fits = |node: &Node| node.state == State::Alive && *node.name != *name && *node.name != *own;
-        let helpers: Vec<_> = self.members.sample(self.config.timing.indirect_checks, &mut self.rng, fits);
+        let local_name = self.name.clone();
+        let is_helper = |node: &Node| node.state == State::Alive && *node.name != *name && *node.name != *local_name;
+        let helpers: Vec<_> = self.members.sample(self.config.timing.indirect_checks, &mut self.rng, is_helper);
         let helpers: Vec<_> =
-            helpers.into_iter().map(|node| (node.destination(), node.protocol_max() >= NACK)).collect();
+            helpers.into_iter().map(|node| (node.destination(), node.protocol_max() >= NACK_PROTOCOL)).collect();
         let expected = helpers.iter().filter(|(_, nack)| *nack).count() as u32;
         if let Some(probe) = &mut self.probe {
             probe.expected_nacks = expected;
@@ -116,18 +116,18 @@ impl Swim {
                 nack,
                 source_address: source.as_slice(),
                 source_port: self.config.advertise.port(),
-                source_node: &own,
+                source_node: &local_name,
             });
             self.send(now, helper, ping.encode(), d);
         }
-        if self.config.stream_pings && protocol_max >= STREAM_PING {
+        if self.config.stream_pings && protocol_max >= STREAM_PING_PROTOCOL {
             let exchange = Exchange::Ping { seq, node: name.clone() };
             self.outputs.push(Output::Dial(Dial { to: address, name: Some(name), exchange, deadline: end }));
         }
     }
 
     /// Handles a probe's deadline.
-    pub(super) fn probe_over(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
+    pub(super) fn probe_deadline_reached(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
         let Some(probe) = self.probe.take_if(|probe| probe.seq == seq) else { return };
         if probe.stream_acked {
             let problem = (Problem::Exchange, &probe.name);
@@ -204,8 +204,8 @@ impl Swim {
         match self.members.get(ping.source_node).filter(|node| node.state == State::Dead) {
             // Dead members are not probed, so its return would go unnoticed. Notify it that it is
             // considered dead so that it refutes.
-            Some(back) => {
-                let (incarnation, node) = (back.incarnation, &*back.name);
+            Some(sender) => {
+                let (incarnation, node) = (sender.incarnation, &*sender.name);
                 let dead = Message::Dead(Dead { incarnation, node, from: &self.name }).encode();
                 self.send_parts(&to, &[reply, dead], false);
             }
@@ -215,7 +215,7 @@ impl Swim {
 
     /// Handles a request to ping another member.
     pub(super) fn indirect_ping(&mut self, now: Time, from: SocketAddr, request: &IndirectPing, d: &mut dyn Delegate) {
-        let Some(target) = wire::ip_of(request.target) else { return };
+        let Some(target) = wire::ip_from_bytes(request.target) else { return };
         if self.relays.len() >= MAX_RELAYS {
             return;
         }
@@ -236,7 +236,7 @@ impl Swim {
     }
 
     /// Handles the timeout of a relayed ping, sending a nack if one was requested.
-    pub(super) fn relay_over(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
+    pub(super) fn relay_timed_out(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
         if let Some(relay) = self.relays.remove(&seq).filter(|relay| relay.nack) {
             let reply = Message::Nack(Nack { seq: relay.seq }).encode();
             self.send(now, relay.to, reply, d);
@@ -252,7 +252,7 @@ impl Swim {
 /// Returns where to send an ack: the source address in the ping if it has one, otherwise the
 /// packet's sender.
 fn reply_destination(from: SocketAddr, address: &[u8], port: u16, name: &str) -> Destination {
-    let address = match wire::ip_of(address) {
+    let address = match wire::ip_from_bytes(address) {
         Some(ip) if port != 0 => SocketAddr::new(ip, port),
         _ => from,
     };

@@ -93,7 +93,7 @@ impl Broadcasts {
     }
 
     /// Returns whether a message is queued under `name`.
-    pub fn is_named(&self, name: &str) -> bool {
+    pub fn contains_name(&self, name: &str) -> bool {
         self.names.contains_key(name)
     }
 

@@ -25,8 +25,10 @@ enum Verdict {
 impl Swim {
     /// Handles an alive message.
     pub(super) fn alive(&mut self, now: Time, alive: &Alive, d: &mut dyn Delegate) {
-        let own = alive.node == &*self.name;
-        if (own && self.left) || !(1..=wire::MAX_NAME).contains(&alive.node.len()) || alive.meta.len() > wire::MAX_META
+        let is_local = alive.node == &*self.name;
+        if (is_local && self.left)
+            || !(1..=wire::MAX_NAME).contains(&alive.node.len())
+            || alive.meta.len() > wire::MAX_META
         {
             return;
         }
@@ -35,12 +37,12 @@ impl Swim {
         {
             return;
         }
-        let (Some(ip), Some(versions)) = (wire::ip_of(alive.address), alive.versions.first_chunk::<6>()) else {
+        let (Some(ip), Some(versions)) = (wire::ip_from_bytes(alive.address), alive.versions.first_chunk::<6>()) else {
             return;
         };
         let port = if alive.port == 0 { self.config.advertise.port() } else { alive.port };
         let claimed = Node {
-            name: if own { self.name.clone() } else { alive.node.into() },
+            name: if is_local { self.name.clone() } else { alive.node.into() },
             address: SocketAddr::new(ip, port),
             meta: Bytes::copy_from_slice(alive.meta),
             versions: *versions,
@@ -48,8 +50,8 @@ impl Swim {
             state: State::Alive,
             since: now,
         };
-        if !own && let Err(reason) = d.admit(&claimed) {
-            self.log_throttled(now, Level::WARN, (Problem::Unwanted, alive.node), || {
+        if !is_local && let Err(reason) = d.admit(&claimed) {
+            self.log_throttled(now, Level::WARN, (Problem::Rejected, alive.node), || {
                 format!("ignoring alive message for '{}': {reason}", alive.node)
             });
             let known = self.members.get(alive.node);
@@ -62,7 +64,7 @@ impl Swim {
             }
             return;
         }
-        match self.classify_alive(now, own, &claimed, d) {
+        match self.classify_alive(now, is_local, &claimed, d) {
             Verdict::Ignore => {}
             Verdict::Refute => {
                 self.log(
@@ -77,10 +79,10 @@ impl Swim {
         }
     }
 
-    fn classify_alive(&mut self, now: Time, own: bool, claimed: &Node, d: &mut dyn Delegate) -> Verdict {
+    fn classify_alive(&mut self, now: Time, is_local: bool, claimed: &Node, d: &mut dyn Delegate) -> Verdict {
         let known = self.members.get(&claimed.name);
         let moved = known.is_none_or(|known| known.address != claimed.address);
-        if moved && !own && !self.config.allows(claimed.address.ip()) {
+        if moved && !is_local && !self.config.allows(claimed.address.ip()) {
             self.log_throttled(now, Level::WARN, (Problem::Network, claimed.address.ip()), || {
                 format!(
                     "Rejected node {} ({}): its address is not in an allowed network",
@@ -92,25 +94,25 @@ impl Swim {
         let Some(known) = self.members.get(&claimed.name) else {
             if self.members.len() >= MAX_MEMBERS {
                 limits::GOSSIP_MEMBERS.exceeded();
-                self.log_throttled(now, Level::ERROR, (Problem::Unwanted, MAX_MEMBERS), || {
+                self.log_throttled(now, Level::ERROR, (Problem::Rejected, MAX_MEMBERS), || {
                     format!("Rejected node {}: the pool has {MAX_MEMBERS} members already", claimed.name)
                 });
                 return Verdict::Ignore;
             }
             return if claimed.incarnation == 0 { Verdict::Ignore } else { Verdict::Accept };
         };
-        if !own && known.state.is_gone() && d.supersedes(known, claimed) {
+        if !is_local && known.state.is_gone() && d.supersedes(known, claimed) {
             return Verdict::Accept;
         }
         if moved {
             let reclaim = self.config.timing.dead_node_reclaim;
             let reclaimable = !reclaim.is_zero() && now.saturating_sub(known.since) > reclaim;
-            let free = match known.state {
+            let is_name_free = match known.state {
                 State::Alive | State::Suspect => false,
                 State::Dead => reclaimable || d.same_identity(known, claimed),
                 State::Left => true,
             };
-            if free {
+            if is_name_free {
                 return Verdict::Accept;
             }
             let known = known.clone();
@@ -119,7 +121,7 @@ impl Swim {
                 format!("Conflicting address for {name}. Mine: {ours} Theirs: {theirs} Old state: {:?}", known.state)
             });
             d.conflict(now, &known, claimed);
-            if !own {
+            if !is_local {
                 self.request_address_check(now, &known, claimed);
                 if d.same_identity(&known, claimed) {
                     self.moved.insert(known.name.clone(), Node { name: known.name, ..claimed.clone() });
@@ -127,7 +129,7 @@ impl Swim {
             }
             return Verdict::Ignore;
         }
-        if !own {
+        if !is_local {
             return if claimed.incarnation <= known.incarnation { Verdict::Ignore } else { Verdict::Accept };
         }
         let same = known.meta == claimed.meta && known.versions == claimed.versions;
@@ -264,10 +266,10 @@ impl Swim {
         if suspicion.is_degraded() {
             metrics::DEGRADED_TIMEOUT.add(1);
         }
-        let (incarnation, shared) = (node.incarnation, suspicion.confirmations());
+        let (incarnation, confirmations) = (node.incarnation, suspicion.confirmations());
         self.log(
             Level::INFO,
-            format!("Marking {name} as failed, suspect timeout reached ({shared} peer confirmations)"),
+            format!("Marking {name} as failed, suspect timeout reached ({confirmations} peer confirmations)"),
         );
         self.dead(now, &Dead { incarnation, node: name, from: &self.name.clone() }, d);
     }
@@ -279,9 +281,9 @@ impl Swim {
             self.correct_stale_dead(now, dead);
             return;
         }
-        let (name, gone) = (known.name.clone(), known.state.is_gone());
+        let (name, was_gone) = (known.name.clone(), known.state.is_gone());
         self.suspicions.remove(&name);
-        if gone {
+        if was_gone {
             return;
         }
         if name == self.name && !self.left {
@@ -318,7 +320,7 @@ impl Swim {
         let Some(accused) = self.members.get(dead.node).filter(|node| node.state == State::Alive) else { return };
         let Some(accuser) = self.members.get(dead.from).filter(|node| !node.state.is_gone()) else { return };
         let is_throttled = now < self.last_correction + self.config.timing.gossip_interval;
-        if is_throttled || accuser.name == self.name || self.broadcasts.is_named(dead.node) {
+        if is_throttled || accuser.name == self.name || self.broadcasts.contains_name(dead.node) {
             return;
         }
         let (to, alive) = (accuser.destination(), encode_alive(accused));

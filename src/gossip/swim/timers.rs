@@ -11,9 +11,9 @@ pub(super) enum Timer {
     /// Start the next probe.
     Probe,
     /// A direct probe timed out.
-    ProbeLate(u32),
+    ProbeTimeout(u32),
     /// A probe reached its deadline.
-    ProbeOver(u32),
+    ProbeDeadline(u32),
     /// A ping sent on behalf of another member timed out.
     Relay(u32),
     /// Start the next push/pull.
@@ -57,7 +57,7 @@ impl Timers {
     /// Cancels the timers of an acked probe, so that an idle node does not wake up needlessly.
     pub fn cancel_probe(&mut self, seq: u32) {
         self.heap
-            .retain(|Reverse(entry)| !matches!(entry.timer, Timer::ProbeLate(of) | Timer::ProbeOver(of) if of == seq));
+            .retain(|Reverse(entry)| !matches!(entry.timer, Timer::ProbeTimeout(timer_seq) | Timer::ProbeDeadline(timer_seq) if timer_seq == seq));
     }
 
     /// Returns the earliest deadline.

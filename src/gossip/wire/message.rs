@@ -252,17 +252,17 @@ readable! {
 
 impl Ping<'_> {
     fn source_fields(&self) -> usize {
-        present(self.source_address, self.source_node, self.source_port)
+        count_source_fields(self.source_address, self.source_node, self.source_port)
     }
 }
 
 impl IndirectPing<'_> {
     fn source_fields(&self) -> usize {
-        present(self.source_address, self.source_node, self.source_port)
+        count_source_fields(self.source_address, self.source_node, self.source_port)
     }
 }
 
-fn present(address: &[u8], node: &str, port: u16) -> usize {
+fn count_source_fields(address: &[u8], node: &str, port: u16) -> usize {
     usize::from(!address.is_empty()) + usize::from(!node.is_empty()) + usize::from(port != 0)
 }
 

@@ -131,7 +131,7 @@ impl AddressBytes {
 }
 
 /// Decodes an address of 4 or 16 bytes.
-pub fn ip_of(bytes: &[u8]) -> Option<IpAddr> {
+pub fn ip_from_bytes(bytes: &[u8]) -> Option<IpAddr> {
     if let Ok(v4) = <[u8; 4]>::try_from(bytes) {
         return Some(Ipv4Addr::from(v4).into());
     }

@@ -250,7 +250,7 @@ impl StreamReader {
                     // Only the compressed payload may be large; everything before it must fit the
                     // row limit.
                     self.needed = self.buffer.len() + 1;
-                    return Err(check_row(reader.position()));
+                    return Err(incomplete_error(reader.position()));
                 }
                 self.buffer = unlzw(content?, MAX_STREAM_CONTENT)?;
                 self.finish_buffer();
@@ -264,7 +264,8 @@ impl StreamReader {
 
     fn header(&mut self, kind: u8) -> Result<Option<StreamMessage>, Error> {
         let mut reader = Reader::new(&self.buffer[1..]);
-        let short = |position: usize| move |error| if error == Error::Short { check_row(position) } else { error };
+        let short =
+            |position: usize| move |error| if error == Error::Short { incomplete_error(position) } else { error };
         let (mut join, mut count, mut user_len) = (false, 0i64, 0i64);
         match kind {
             kind::PING => {
@@ -306,7 +307,7 @@ impl StreamReader {
                 Ok(_) => {}
                 Err(Error::Short) => {
                     self.stage = Stage::Body(body);
-                    return Err(check_row(self.buffer.len() - body.at));
+                    return Err(incomplete_error(self.buffer.len() - body.at));
                 }
                 Err(error) => return Err(error),
             }
@@ -335,7 +336,7 @@ impl StreamReader {
 }
 
 /// Returns the error for a value that is still incomplete after `size` bytes.
-fn check_row(size: usize) -> Error {
+fn incomplete_error(size: usize) -> Error {
     if size > MAX_ROW { Error::TooLong { what: "header or member", size, limit: MAX_ROW } } else { Error::Short }
 }
 

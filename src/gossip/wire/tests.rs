@@ -89,18 +89,18 @@ fn check_fields(message: &[u8], decoded: &Value) {
         _ => {
             let body = &decoded["body"];
             let number = |key: &str| body[key].as_u64().unwrap_or_default();
-            let is = |key: &str, found: &str| assert_eq!(found, text(body, key), "{key} of {decoded}");
+            let assert_field = |key: &str, found: &str| assert_eq!(found, text(body, key), "{key} of {decoded}");
             match Message::decode(message).expect("a message") {
                 Message::Ping(ping) => {
-                    is("Node", ping.node);
-                    is("SourceNode", ping.source_node);
+                    assert_field("Node", ping.node);
+                    assert_field("SourceNode", ping.source_node);
                     assert_eq!(
                         (u64::from(ping.seq), u64::from(ping.source_port)),
                         (number("SeqNo"), number("SourcePort"))
                     );
                 }
                 Message::IndirectPing(ping) => {
-                    is("Node", ping.node);
+                    assert_field("Node", ping.node);
                     assert_eq!((u64::from(ping.seq), u64::from(ping.port)), (number("SeqNo"), number("Port")));
                     assert_eq!(Some(ping.nack), body["Nack"].as_bool());
                 }
@@ -109,21 +109,21 @@ fn check_fields(message: &[u8], decoded: &Value) {
                 }
                 Message::Suspect(Suspect { incarnation, node, from })
                 | Message::Dead(Dead { incarnation, node, from }) => {
-                    is("Node", node);
-                    is("From", from);
+                    assert_field("Node", node);
+                    assert_field("From", from);
                     assert_eq!(u64::from(incarnation), number("Incarnation"));
                 }
                 Message::Alive(alive) => {
-                    is("Node", alive.node);
+                    assert_field("Node", alive.node);
                     let hex: String = alive.address.iter().map(|byte| format!("{byte:02x}")).collect();
-                    is("Addr", &format!("hex:{hex}"));
+                    assert_field("Addr", &format!("hex:{hex}"));
                     assert_eq!(
                         (u64::from(alive.incarnation), u64::from(alive.port)),
                         (number("Incarnation"), number("Port"))
                     );
                     assert_eq!(serde_json::json!(alive.versions), body["Vsn"]);
                 }
-                Message::Failure(failure) => is("Error", failure.error),
+                Message::Failure(failure) => assert_field("Error", failure.error),
                 Message::User(_) => {}
             }
         }
@@ -148,10 +148,10 @@ fn read_stream(layers: &Layers, bytes: &[u8], step: usize) -> Result<Option<Stre
     Ok(None)
 }
 
-fn node_of(row: &Member) -> Node {
+fn node_from_row(row: &Member) -> Node {
     Node {
         name: std::str::from_utf8(row.name).expect("UTF-8").into(),
-        address: SocketAddr::new(ip_of(row.address).expect("an address"), row.port),
+        address: SocketAddr::new(ip_from_bytes(row.address).expect("an address"), row.port),
         meta: Bytes::copy_from_slice(row.meta),
         versions: row.versions.try_into().expect("six versions"),
         incarnation: row.incarnation,
@@ -205,7 +205,7 @@ fn check_stream(message: &StreamMessage, decoded: &Value) {
     match message {
         StreamMessage::PushPull(state) => {
             assert_eq!(text(decoded, "name"), "pushPull");
-            let nodes: Vec<Node> = state.members().map(|row| node_of(&row)).collect();
+            let nodes: Vec<Node> = state.members().map(|row| node_from_row(&row)).collect();
             let expected: Vec<&str> =
                 decoded["nodes"].as_array().expect("nodes").iter().map(|node| text(node, "Name")).collect();
             assert_eq!(nodes.iter().map(|node| &*node.name).collect::<Vec<_>>(), expected);
@@ -419,7 +419,7 @@ fn a_big_state_arrives_in_small_pieces() {
         let sealed = layers.seal_stream(&state, true);
         let Ok(Some(StreamMessage::PushPull(found))) = read_stream(&layers, &sealed, 1400) else { panic!("a state") };
         assert_eq!((found.len(), found.user.len(), found.join), (3000, 100_000, true));
-        assert!(found.members().map(|row| node_of(&row)).eq(nodes.iter().cloned()));
+        assert!(found.members().map(|row| node_from_row(&row)).eq(nodes.iter().cloned()));
     }
 }
 

@@ -18,7 +18,7 @@ const LIMITS: Limits = Limits { depth: DOCUMENT_DEPTH, values: DOCUMENT_VALUES, 
 /// Returns Go's error message, to which the caller adds its prefix.
 pub fn decode<T: DeserializeOwned + Default>(body: &[u8], kind: &FieldType) -> Result<T, String> {
     let json = scan_first(body, LIMITS).map_err(|error| error.to_string())?;
-    match shape::fit(json, kind)? {
+    match shape::validate(json, kind)? {
         None => Ok(T::default()),
         Some(value) => serde_json::from_value(value).map_err(|error| error.to_string()),
     }

@@ -128,7 +128,7 @@ impl FieldPath {
 ///
 /// # Errors
 /// Returns Go's error message for the first mismatch.
-pub fn fit(json: Json<'_>, kind: &FieldType) -> Result<Option<Value>, String> {
+pub fn validate(json: Json<'_>, kind: &FieldType) -> Result<Option<Value>, String> {
     walk(json, kind, &mut FieldPath::default())
 }
 
@@ -136,7 +136,7 @@ fn walk(json: Json<'_>, kind: &FieldType, path: &mut FieldPath) -> Result<Option
     if matches!(json, Json::Null) {
         return Ok(None);
     }
-    let found = json.go_kind();
+    let actual_kind = json.go_kind();
     let value = match (kind, json) {
         (FieldType::Ignored, _) => return Ok(None),
         (FieldType::Any, json) => any(json, path)?,
@@ -166,7 +166,7 @@ fn walk(json: Json<'_>, kind: &FieldType, path: &mut FieldPath) -> Result<Option
         (FieldType::List(item, _), Json::List(items)) => return list(items, item, path).map(Some),
         (FieldType::Map(item, _), Json::Object(members)) => return map(members, item, path).map(Some),
         (FieldType::Object(shape), Json::Object(members)) => return object(members, shape, path).map(Some),
-        (kind, _) => return path.mismatch(found, go_type(kind)),
+        (kind, _) => return path.mismatch(actual_kind, go_type(kind)),
     };
     Ok(Some(value))
 }
@@ -239,13 +239,13 @@ fn object(
             }
             return Err(format!("json: unknown field {}", go_quote(&key)));
         };
-        let thawed = !path.frozen;
-        if thawed {
+        let extends_path = !path.frozen;
+        if extends_path {
             path.path.push(field.name);
-            path.frozen = decodes_itself(&field.kind);
+            path.frozen = has_custom_unmarshaler(&field.kind);
         }
         let value = walk(member, &field.kind, path)?;
-        if thawed {
+        if extends_path {
             path.path.pop();
             path.frozen = false;
         }
@@ -274,10 +274,10 @@ fn object(
 }
 
 /// Returns whether the type, or its item type, has a custom Go unmarshaler.
-fn decodes_itself(kind: &FieldType) -> bool {
+fn has_custom_unmarshaler(kind: &FieldType) -> bool {
     match kind {
         FieldType::Object(shape) => shape.custom,
-        FieldType::List(item, _) | FieldType::Map(item, _) => decodes_itself(item),
+        FieldType::List(item, _) | FieldType::Map(item, _) => has_custom_unmarshaler(item),
         _ => false,
     }
 }

@@ -19,7 +19,7 @@ use tribune_telemetry::{logging, metrics};
 use tribune_types::{Error, Result};
 
 routes! {
-    "/v1/agent/self" "GET" own;
+    "/v1/agent/self" "GET" agent_self;
     "/v1/agent/host" "GET" host;
     "/v1/agent/version" "GET" version;
     "/v1/agent/members" "GET" members, READ | FILTER | PARTITION;
@@ -48,7 +48,7 @@ pub static OPERATIONS: &[Operation] = &[
          that the agent is compatible with.",
     ),
     Operation::get("/v1/agent/members", "List gossip members")
-        .about("The list is this agent's view and can differ from the catalog.")
+        .description("The list is this agent's view and can differ from the catalog.")
         .acls("`node:read`; results are filtered")
         .supports(FILTERING)
         .params(&[
@@ -57,10 +57,10 @@ pub static OPERATIONS: &[Operation] = &[
         ])
         .returns("An array of members with `Name`, `Addr`, `Port`, `Tags` and `Status`."),
     Operation::put("/v1/agent/reload", "Reload the configuration")
-        .about("Reads the configuration files again and applies the reloadable settings.")
+        .description("Reads the configuration files again and applies the reloadable settings.")
         .acls("`agent:write` on the agent's node"),
     Operation::put("/v1/agent/maintenance", "Set node maintenance mode")
-        .about(
+        .description(
             "A node in maintenance mode has a critical check, which removes its services from DNS \
              and from queries for passing instances.",
         )
@@ -101,10 +101,10 @@ pub static OPERATIONS: &[Operation] = &[
         Param::string("wan", "Any non-empty value joins the WAN pool. Only servers can do that."),
     ]),
     Operation::put("/v1/agent/leave", "Leave the cluster")
-        .about("The agent leaves gracefully and shuts down.")
+        .description("The agent leaves gracefully and shuts down.")
         .acls("`agent:write` on the agent's node"),
     Operation::put("/v1/agent/force-leave/{node}", "Force a node to leave")
-        .about("Changes the state of a failed member to left.")
+        .description("Changes the state of a failed member to left.")
         .acls("`operator:write`")
         .params(&[
             Param::path("node", "The node name. In the WAN pool, it is `name.datacenter`."),
@@ -112,7 +112,7 @@ pub static OPERATIONS: &[Operation] = &[
             Param::flag("wan", "Acts on the WAN pool."),
         ]),
     Operation::put("/v1/agent/token/{type}", "Set an agent token")
-        .about("The token survives a restart only if `acl.enable_token_persistence` is set.")
+        .description("The token survives a restart only if `acl.enable_token_persistence` is set.")
         .acls("`agent:write` on the agent's node")
         .params(&[Param::path(
             "type",
@@ -130,7 +130,7 @@ const PROMETHEUS: HeaderValue = HeaderValue::from_static("text/plain; version=0.
 const NO_PROMETHEUS: &str = "Prometheus is not enabled since its retention time is not positive";
 
 /// Requires an `agent` permission on this node.
-async fn on_agent(call: &Call<'_>, access: Access) -> Result<()> {
+async fn require_agent_access(call: &Call<'_>, access: Access) -> Result<()> {
     call.require(Resource::Agent, access, &call.settings.node_name).await
 }
 
@@ -139,7 +139,7 @@ async fn stream_while_permitted<S>(call: &Call<'_>, content_type: HeaderValue, c
 where
     S: Stream<Item = Bytes> + Send + 'static,
 {
-    on_agent(call, Access::Read).await?;
+    require_agent_access(call, Access::Read).await?;
     let (agent, token, node) = (call.agent.clone(), call.token(), call.settings.node_name.clone());
     let denied = async move {
         agent.wait_until_denied(&token, |authorizer| !authorizer.allows(Resource::Agent, Access::Read, &node)).await;
@@ -147,8 +147,8 @@ where
     Ok(ApiResponse::stream(content_type, Box::pin(chunks.take_until(Box::pin(denied)))))
 }
 
-async fn own(call: &mut Call<'_>) -> Result<ApiResponse> {
-    on_agent(call, Access::Read).await?;
+async fn agent_self(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_agent_access(call, Access::Read).await?;
     call.json(&call.agent.self_info())
 }
 
@@ -180,25 +180,25 @@ async fn members(call: &mut Call<'_>) -> Result<ApiResponse> {
 }
 
 async fn reload(call: &mut Call<'_>) -> Result<ApiResponse> {
-    on_agent(call, Access::Write).await?;
+    require_agent_access(call, Access::Write).await?;
     call.agent.reload().await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 /// Parses the required `?enable=` parameter.
 ///
 /// # Errors
 /// Returns 400 if it is missing or not a boolean.
-pub fn enable(call: &Call<'_>) -> Result<bool> {
+pub fn enable_param(call: &Call<'_>) -> Result<bool> {
     let text = call.params.get("enable").ok_or_else(|| Error::bad_request("Missing value for enable"))?;
     parse_bool(text).ok_or_else(|| Error::bad_request(format!("Invalid value for enable: {text:?}")))
 }
 
 async fn maintenance(call: &mut Call<'_>) -> Result<ApiResponse> {
-    let enable = enable(call)?;
+    let enable = enable_param(call)?;
     call.require(Resource::Node, Access::Write, &call.settings.node_name).await?;
     call.agent.set_node_maintenance(enable, call.params.text("reason"), &call.token()).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 fn wants_prometheus(call: &Call<'_>) -> bool {
@@ -209,7 +209,7 @@ fn wants_prometheus(call: &Call<'_>) -> bool {
 }
 
 async fn show_metrics(call: &mut Call<'_>) -> Result<ApiResponse> {
-    on_agent(call, Access::Read).await?;
+    require_agent_access(call, Access::Read).await?;
     if !wants_prometheus(call) {
         return call.json(&*metrics::summary());
     }
@@ -233,21 +233,21 @@ async fn stream_metrics(call: &mut Call<'_>) -> Result<ApiResponse> {
 }
 
 async fn monitor(call: &mut Call<'_>) -> Result<ApiResponse> {
-    on_agent(call, Access::Read).await?;
+    require_agent_access(call, Access::Read).await?;
     let level = match call.params.text("loglevel") {
         "" => tracing::Level::INFO,
         text => logging::parse_level(text).ok_or_else(|| Error::bad_request(format!("Unknown log level: {text}")))?,
     };
-    let view = call.agent.monitor(level, call.params.has("logjson"));
-    let chunks = futures::stream::unfold(view, |mut view| async move {
-        let line = view.next().await?;
-        Some((Bytes::from(line), view))
+    let log_lines = call.agent.monitor(level, call.params.has("logjson"));
+    let chunks = futures::stream::unfold(log_lines, |mut log_lines| async move {
+        let line = log_lines.next().await?;
+        Some((Bytes::from(line), log_lines))
     });
     stream_while_permitted(call, TEXT, chunks).await
 }
 
 async fn join(call: &mut Call<'_>) -> Result<ApiResponse> {
-    on_agent(call, Access::Write).await?;
+    require_agent_access(call, Access::Write).await?;
     let addresses = [call.rest.to_owned()];
     match call.params.text("wan") {
         "" => call.agent.join_lan(&addresses).await?,
@@ -256,13 +256,13 @@ async fn join(call: &mut Call<'_>) -> Result<ApiResponse> {
         }
         _ => call.agent.join_wan(&addresses).await?,
     };
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 async fn leave(call: &mut Call<'_>) -> Result<ApiResponse> {
-    on_agent(call, Access::Write).await?;
+    require_agent_access(call, Access::Write).await?;
     call.agent.leave().await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 async fn force_leave(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -272,7 +272,7 @@ async fn force_leave(call: &mut Call<'_>) -> Result<ApiResponse> {
         true => call.agent.force_leave_wan(call.rest, prune).await?,
         false => call.agent.force_leave(call.rest, prune).await?,
     }
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 /// Sets one of the agent's own tokens. Requires ACLs to be enabled.
@@ -280,12 +280,12 @@ async fn token(call: &mut Call<'_>) -> Result<ApiResponse> {
     if !call.settings.acl_enabled {
         return Err(Error { status: Some(401), ..Error::acl_disabled() });
     }
-    on_agent(call, Access::Write).await?;
+    require_agent_access(call, Access::Write).await?;
     let body: AgentToken = call.decode(&FieldType::Object(&AGENT_TOKEN)).await?;
     let purpose = TokenUse::parse(call.rest)
         .ok_or_else(|| Error::not_found(format!("Token {} is unknown", go_quote(call.rest))))?;
     call.agent.set_token(purpose, &body.token).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 /// The body of `/v1/agent/token/`.

@@ -38,7 +38,7 @@ pub static OPERATIONS: &[Operation] = &[
         .supports(FILTERING)
         .returns("An object that maps check IDs to health checks."),
     Operation::put("/v1/agent/check/register", "Register a check")
-        .about("Adds a check to this agent, or replaces the one with the same ID.")
+        .description("Adds a check to this agent, or replaces the one with the same ID.")
         .acls(WRITE_CHECK)
         .json(
             "CheckDefinition",
@@ -53,22 +53,22 @@ pub static OPERATIONS: &[Operation] = &[
         .params(&[CHECK_ID])
         .statuses(&[UNKNOWN_CHECK]),
     Operation::put("/v1/agent/check/pass/{check_id}", "Set a TTL check to passing")
-        .about("Also restarts the TTL.")
+        .description("Also restarts the TTL.")
         .acls(WRITE_CHECK)
         .params(&[CHECK_ID, NOTE])
         .statuses(&[UNKNOWN_CHECK]),
     Operation::put("/v1/agent/check/warn/{check_id}", "Set a TTL check to warning")
-        .about("Also restarts the TTL.")
+        .description("Also restarts the TTL.")
         .acls(WRITE_CHECK)
         .params(&[CHECK_ID, NOTE])
         .statuses(&[UNKNOWN_CHECK]),
     Operation::put("/v1/agent/check/fail/{check_id}", "Set a TTL check to critical")
-        .about("Also restarts the TTL.")
+        .description("Also restarts the TTL.")
         .acls(WRITE_CHECK)
         .params(&[CHECK_ID, NOTE])
         .statuses(&[UNKNOWN_CHECK]),
     Operation::put("/v1/agent/check/update/{check_id}", "Update a TTL check")
-        .about("Sets the status and output, and restarts the TTL.")
+        .description("Sets the status and output, and restarts the TTL.")
         .acls(WRITE_CHECK)
         .params(&[CHECK_ID])
         .json("CheckUpdate", &CHECK_UPDATE, "`Status` is `passing`, `warning` or `critical`.")
@@ -98,9 +98,9 @@ pub(crate) struct Update {
 async fn checks(call: &mut Call<'_>) -> Result<ApiResponse> {
     let authorizer = call.authorizer().await?;
     let mut checks: Vec<Arc<HealthCheck>> = call.agent.local().checks().into_values().collect();
-    checks.retain(|check| call.agent.may_see_check(&authorizer, check));
-    let node = authorizer.allows(Resource::Node, Access::Read, &call.settings.node_name);
-    call.set_filtered(!(node && authorizer.allows_all(Resource::Service, Access::Read)));
+    checks.retain(|check| call.agent.may_read_check(&authorizer, check));
+    let can_read_node = authorizer.allows(Resource::Node, Access::Read, &call.settings.node_name);
+    call.set_filtered(!(can_read_node && authorizer.allows_all(Resource::Service, Access::Read)));
     if checks.is_empty() {
         // Selectors are validated only if there are rows to filter.
         let expression = &call.options.filter;
@@ -108,11 +108,11 @@ async fn checks(call: &mut Call<'_>) -> Result<ApiResponse> {
     } else {
         call.filter::<HealthCheck, _>(&mut checks).await?;
     }
-    let shown: BTreeMap<&str, HealthCheck> = checks
+    let by_id: BTreeMap<&str, HealthCheck> = checks
         .iter()
         .map(|check| (check.check_id.as_str(), HealthCheck { create_index: 0, modify_index: 0, ..(**check).clone() }))
         .collect();
-    call.json(&shown)
+    call.json(&by_id)
 }
 
 async fn register(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -125,7 +125,7 @@ async fn register(call: &mut Call<'_>) -> Result<ApiResponse> {
         return Err(Error::bad_request("Bad check status"));
     }
     definition.check_id = if body.id.is_empty() { definition.name.clone() } else { body.id };
-    complete(&mut definition);
+    normalize_definition(&mut definition);
     validate(&definition).map_err(|reason| Error::bad_request(format!("Invalid check: {reason}")))?;
     let mut check = HealthCheck {
         node: call.settings.node_name.clone(),
@@ -149,30 +149,30 @@ async fn register(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.agent.check_check_register(&call.authorizer().await?, &check)?;
     let token = if body.token.is_empty() { call.token() } else { body.token };
     call.agent.register_check(check, definition, &token, Source::Remote).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 /// Normalizes settings that depend on others.
-pub fn complete(definition: &mut CheckType) {
+pub fn normalize_definition(definition: &mut CheckType) {
     // `h2ping_use_tls` defaults to true but applies only to h2ping checks.
     definition.h2ping_use_tls &= !definition.h2ping.is_empty();
 }
 
 async fn deregister(call: &mut Call<'_>) -> Result<ApiResponse> {
-    may_change(call).await?;
+    require_check_write(call).await?;
     call.agent.deregister_check(call.rest).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 /// Requires permission to modify the check named in the path.
-async fn may_change(call: &Call<'_>) -> Result<()> {
+async fn require_check_write(call: &Call<'_>) -> Result<()> {
     call.agent.check_check_update(&call.authorizer().await?, call.rest)
 }
 
 async fn set(call: &Call<'_>, status: CheckStatus) -> Result<ApiResponse> {
-    may_change(call).await?;
+    require_check_write(call).await?;
     call.agent.update_ttl_check(call.rest, status, call.params.text("note"))?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 async fn pass(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -191,7 +191,7 @@ async fn update(call: &mut Call<'_>) -> Result<ApiResponse> {
     let update: Update = call.decode(&FieldType::Object(&CHECK_UPDATE)).await?;
     let invalid = || Error::bad_request(format!("Invalid check status: '{}'", update.status));
     let status = CheckStatus::parse(&update.status).ok_or_else(invalid)?;
-    may_change(call).await?;
+    require_check_write(call).await?;
     call.agent.update_ttl_check(call.rest, status, &update.output)?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }

@@ -22,7 +22,7 @@ routes! {
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] = &[
     Operation::get("/v1/agent/connect/ca/leaf/{service}", "Get a leaf certificate")
-        .about(
+        .description(
             "The agent generates the key, has the servers sign it, and renews the certificate. A \
              blocking query returns after a renewal.",
         )
@@ -38,7 +38,7 @@ pub static OPERATIONS: &[Operation] = &[
              `ValidAfter` and `ValidBefore`.",
         ),
     Operation::post("/v1/agent/connect/authorize", "Authorize a mesh connection")
-        .about(
+        .description(
             "Evaluates intentions for a connection. The caller must already have verified the \
              client certificate.",
         )
@@ -77,7 +77,7 @@ struct LeafView<'a> {
 }
 
 impl<'a> LeafView<'a> {
-    fn of(cert: &'a IssuedCert) -> LeafView<'a> {
+    fn new(cert: &'a IssuedCert) -> LeafView<'a> {
         LeafView {
             serial_number: &cert.serial_number,
             cert_pem: &cert.cert_pem,
@@ -101,17 +101,17 @@ async fn leaf(call: &mut Call<'_>) -> Result<ApiResponse> {
     }
     let hosts: Option<Vec<String>> =
         call.params.has("ingress").then(|| call.params.all("host").map(str::to_owned).collect());
-    let (found, hit) = call.agent.leaf(service, hosts.as_deref(), call.read_options()).await?;
-    let cert = found.shared();
+    let (cached, hit) = call.agent.leaf(service, hosts.as_deref(), call.read_options()).await?;
+    let cert = cached.shared();
     call.set_cache(hit);
     call.set_meta(&cert.meta);
-    call.json(&LeafView::of(&cert.body))
+    call.json(&LeafView::new(&cert.body))
 }
 
 /// The body of an authorize request.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Connection {
+struct AuthorizeRequest {
     target: String,
     #[serde(rename = "ClientCertURI")]
     client_cert_uri: String,
@@ -120,7 +120,7 @@ struct Connection {
 /// The body of an authorize response.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Decision {
+struct AuthorizeResponse {
     authorized: bool,
     reason: String,
 }
@@ -128,7 +128,7 @@ struct Decision {
 /// Authorizes a connection by the client's SPIFFE ID. The proxy has already verified its
 /// certificate.
 async fn authorize(call: &mut Call<'_>) -> Result<ApiResponse> {
-    let connection: Connection = call.decode(&FieldType::Object(&CONNECT_AUTHORIZE)).await?;
+    let connection: AuthorizeRequest = call.decode(&FieldType::Object(&CONNECT_AUTHORIZE)).await?;
     if connection.target.is_empty() {
         return Err(Error::bad_request("Target service must be specified"));
     }
@@ -143,5 +143,5 @@ async fn authorize(call: &mut Call<'_>) -> Result<ApiResponse> {
     // peered ones.
     let policy = if call.agent.is_open_by_default().0 { "allow" } else { "deny" };
     call.set_header(&DEFAULT_POLICY, policy);
-    call.json(&Decision { authorized, reason })
+    call.json(&AuthorizeResponse { authorized, reason })
 }

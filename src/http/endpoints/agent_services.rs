@@ -6,8 +6,8 @@ use self::view::{HealthView, ServiceView};
 use crate::call::{Call, REASON};
 use crate::decode::bodies::SERVICE_REGISTER;
 use crate::decode::shape::FieldType;
-use crate::endpoints::agent::enable;
-use crate::endpoints::agent_checks::complete;
+use crate::endpoints::agent::enable_param;
+use crate::endpoints::agent_checks::normalize_definition;
 use crate::openapi::operation::{FILTERING, HASH_BLOCKING, Operation, Param, SERVICE};
 use crate::response::{ApiResponse, PLAIN};
 use crate::routes::{FILTER, NS, READ, VERBATIM, routes};
@@ -58,7 +58,7 @@ pub static OPERATIONS: &[Operation] = &[
         )
         .statuses(&[UNKNOWN_SERVICE]),
     Operation::put("/v1/agent/service/register", "Register a service")
-        .about(
+        .description(
             "Adds a service instance to this agent, or replaces the one with the same ID. The \
              agent runs its checks and syncs it to the catalog.",
         )
@@ -77,7 +77,7 @@ pub static OPERATIONS: &[Operation] = &[
              a sidecar proxy.",
         ),
     Operation::put("/v1/agent/service/deregister/{service_id}", "Deregister a service")
-        .about("Also removes its checks and its sidecar.")
+        .description("Also removes its checks and its sidecar.")
         .acls("`service:write` on the service")
         .params(&[SERVICE_ID])
         .statuses(&[UNKNOWN_SERVICE]),
@@ -135,18 +135,18 @@ async fn services(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.set_filtered(!authorizer.allows_all(Resource::Service, Access::Read));
     call.filter::<NodeService, _>(&mut services).await?;
     let datacenter = call.settings.datacenter.as_str();
-    let shown: BTreeMap<&str, ServiceView<'_>> =
+    let by_id: BTreeMap<&str, ServiceView<'_>> =
         services.iter().map(|service| (service.id.as_str(), ServiceView::new(service, datacenter, ""))).collect();
-    call.json(&shown)
+    call.json(&by_id)
 }
 
 async fn service(call: &mut Call<'_>) -> Result<ApiResponse> {
     let (agent, local, token) = (call.agent, call.agent.local(), call.token());
-    let known = call.params.text("hash");
-    let given = call.options.max_query_time;
-    let deadline = (!known.is_empty()).then(|| tokio::time::Instant::now() + wait_of(given));
+    let client_hash = call.params.text("hash");
+    let requested_wait = call.options.max_query_time;
+    let deadline = (!client_hash.is_empty()).then(|| tokio::time::Instant::now() + effective_wait(requested_wait));
     let mut changes = local.subscribe();
-    let mut late = false;
+    let mut timed_out = false;
     loop {
         changes.borrow_and_update();
         let authorizer = call.authorizer().await?;
@@ -154,20 +154,20 @@ async fn service(call: &mut Call<'_>) -> Result<ApiResponse> {
         let service = agent.registration(call.rest).ok_or_else(unknown)?;
         authorizer.check(Resource::Service, Access::Read, &service.service)?;
         let hash = content_hash(&service);
-        let Some(deadline) = deadline.filter(|_| hash == known && !late) else {
+        let Some(deadline) = deadline.filter(|_| hash == client_hash && !timed_out) else {
             call.set_header(&CONTENT_HASH, &hash);
             return call.json(&ServiceView::new(&service, &call.settings.datacenter, &hash));
         };
         tokio::select! {
-            changed = tokio::time::timeout_at(deadline, changes.changed()) => late = changed.is_err(),
+            changed = tokio::time::timeout_at(deadline, changes.changed()) => timed_out = changed.is_err(),
             () = agent.wait_until_denied(&token, |authorizer| !may_read(authorizer, &service.service)) => {}
         }
     }
 }
 
 /// Applies the default, the cap and jitter to a wait time.
-fn wait_of(given: GoDuration) -> Duration {
-    let wait = if given.0 <= 0 { DEFAULT_WAIT } else { given.to_std().min(MAX_WAIT) };
+fn effective_wait(requested_wait: GoDuration) -> Duration {
+    let wait = if requested_wait.0 <= 0 { DEFAULT_WAIT } else { requested_wait.to_std().min(MAX_WAIT) };
     wait + wait.mul_f64(rand::rng().random_range(0.0..1.0) / f64::from(JITTER_FRACTION))
 }
 
@@ -198,7 +198,7 @@ pub(crate) struct Definition {
 impl Definition {
     /// Splits the definition into the service, its checks and its token.
     fn split(self) -> (NodeService, Vec<CheckType>, String) {
-        let checks = CheckType::all_of(self.check, self.checks);
+        let checks = CheckType::merge(self.check, self.checks);
         let mut service = NodeService {
             kind: self.kind,
             id: if self.id.is_empty() { self.name.clone() } else { self.id },
@@ -227,7 +227,7 @@ impl Definition {
 
 async fn register(call: &mut Call<'_>) -> Result<ApiResponse> {
     let definition = call.decode(&FieldType::Object(&SERVICE_REGISTER)).await?;
-    let (service, checks, token) = checked(definition)?;
+    let (service, checks, token) = validate_and_split(definition)?;
     let replace = call.params.get("replace-existing-checks");
     let registration = ServiceRegistration {
         service,
@@ -238,16 +238,16 @@ async fn register(call: &mut Call<'_>) -> Result<ApiResponse> {
     };
     call.agent.check_service_register(&call.authorizer().await?, &registration)?;
     call.agent.register_service(registration).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 /// Validates a definition and splits it into the service, its checks and its token.
-pub(crate) fn checked(definition: Definition) -> Result<(NodeService, Vec<CheckType>, String)> {
+pub(crate) fn validate_and_split(definition: Definition) -> Result<(NodeService, Vec<CheckType>, String)> {
     let (service, mut checks, token) = definition.split();
     validate_service(&service)?;
     validate::checks_length(&service, checks.len())?;
     for check in &mut checks {
-        complete(check);
+        normalize_definition(check);
     }
     validate_checks(&checks, "check")?;
     validate_sidecar(&service)?;
@@ -305,15 +305,15 @@ fn validate_sidecar(service: &NodeService) -> Result<()> {
 async fn deregister(call: &mut Call<'_>) -> Result<ApiResponse> {
     call.agent.check_service_update(&call.authorizer().await?, call.rest)?;
     call.agent.deregister_service(call.rest).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 async fn maintenance(call: &mut Call<'_>) -> Result<ApiResponse> {
     let id = call.argument("Missing service ID")?;
-    let enable = enable(call)?;
+    let enable = enable_param(call)?;
     call.agent.check_service_update(&call.authorizer().await?, id)?;
     call.agent.set_service_maintenance(id, enable, call.params.text("reason"), &call.token()).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 /// Health of a service over all its checks.
@@ -326,14 +326,14 @@ enum Health {
 }
 
 impl Health {
-    fn of(checks: &[std::sync::Arc<HealthCheck>]) -> Health {
-        let each = checks.iter().map(|check| match check.known_status() {
+    fn from_checks(checks: &[std::sync::Arc<HealthCheck>]) -> Health {
+        let statuses = checks.iter().map(|check| match check.known_status() {
             _ if check.is_maintenance() => Health::Maintenance,
             Some(CheckStatus::Passing) => Health::Passing,
             Some(CheckStatus::Warning) => Health::Warning,
             _ => Health::Critical,
         });
-        each.max().unwrap_or(Health::Passing)
+        statuses.max().unwrap_or(Health::Passing)
     }
 
     const fn as_str(self) -> &'static str {
@@ -386,7 +386,7 @@ async fn health_by_id(call: &mut Call<'_>) -> Result<ApiResponse> {
     };
     authorizer.check(Resource::Service, Access::Read, &service.service)?;
     let checks = local.health_of(call.rest);
-    let health = Health::of(&checks);
+    let health = Health::from_checks(&checks);
     let datacenter = &call.settings.datacenter;
     let document = HealthView::new(health.as_str(), ServiceView::new(&service, datacenter, ""), &checks);
     health_response(call, health.status(), health.as_str(), &document)
@@ -404,7 +404,7 @@ async fn health_by_name(call: &mut Call<'_>) -> Result<ApiResponse> {
         .filter(|service| service.service == call.rest)
         .map(|service| (service, local.health_of(&service.id)))
         .collect();
-    let Some(worst) = rows.iter().map(|(_, checks)| Health::of(checks)).max() else {
+    let Some(worst) = rows.iter().map(|(_, checks)| Health::from_checks(checks)).max() else {
         let text = format!("ServiceName {} Not Found", call.rest);
         return health_response(call, StatusCode::NOT_FOUND, &text, &[(); 0]);
     };
@@ -412,7 +412,7 @@ async fn health_by_name(call: &mut Call<'_>) -> Result<ApiResponse> {
     let documents: Vec<HealthView<'_>> = rows
         .iter()
         .map(|(service, checks)| {
-            HealthView::new(Health::of(checks).as_str(), ServiceView::new(service, datacenter, ""), checks)
+            HealthView::new(Health::from_checks(checks).as_str(), ServiceView::new(service, datacenter, ""), checks)
         })
         .collect();
     health_response(call, worst.status(), worst.as_str(), &documents)
@@ -438,7 +438,7 @@ mod tests {
         ];
         for (checks, expected) in cases {
             let checks: Vec<_> = checks.iter().map(|(id, status)| check(id, status)).collect();
-            assert_eq!(Health::of(&checks), expected);
+            assert_eq!(Health::from_checks(&checks), expected);
         }
     }
 

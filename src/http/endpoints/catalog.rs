@@ -43,7 +43,7 @@ routes! {
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] = &[
     Operation::put("/v1/catalog/register", "Register a catalog entry")
-        .about(
+        .description(
             "Writes a node, a service or checks directly to the catalog, usually for an external \
              service. On a node that runs an agent, anti-entropy reverts the change.",
         )
@@ -80,13 +80,13 @@ pub static OPERATIONS: &[Operation] = &[
              `Meta`.",
         ),
     Operation::get("/v1/catalog/services", "List services")
-        .about("A filter selects on the fields that `/v1/catalog/service/{service}` returns.")
+        .description("A filter selects on the fields that `/v1/catalog/service/{service}` returns.")
         .acls("`service:read`; results are filtered")
         .supports(SERVER_READ | CACHED | FILTERING)
         .params(&[NODE_META, PEER])
         .returns("An object that maps service names to their tags."),
     Operation::get("/v1/catalog/service/{service}", "List the instances of a service")
-        .about("Includes unhealthy instances.")
+        .description("Includes unhealthy instances.")
         .acls("`node:read` and `service:read`; results are filtered")
         .supports(SERVER_READ | CACHED | FILTERING)
         .params(&[SERVICE, TAG, NEAR, NODE_META, PEER, MERGE_CENTRAL_CONFIG])
@@ -95,7 +95,7 @@ pub static OPERATIONS: &[Operation] = &[
              `ServiceName`, `ServiceAddress`, `ServicePort`, `ServiceTags` and `ServiceMeta`.",
         ),
     Operation::get("/v1/catalog/connect/{service}", "List the mesh instances of a service")
-        .about(
+        .description(
             "Lists the proxies and mesh-native instances that accept mesh connections for the \
              service.",
         )
@@ -104,7 +104,7 @@ pub static OPERATIONS: &[Operation] = &[
         .params(&[SERVICE, TAG, NEAR, NODE_META, PEER, MERGE_CENTRAL_CONFIG])
         .returns("An array in the format of `/v1/catalog/service/{service}`."),
     Operation::get("/v1/catalog/node/{node}", "Read a node with a map of its services")
-        .about("A filter selects among the services.")
+        .description("A filter selects among the services.")
         .acls("`node:read` and `service:read`; results are filtered")
         .supports(SERVER_READ | FILTERING)
         .params(&[NODE_NAME, PEER])
@@ -113,7 +113,7 @@ pub static OPERATIONS: &[Operation] = &[
              if the node does not exist.",
         ),
     Operation::get("/v1/catalog/node-services/{node}", "Read a node with a list of its services")
-        .about("A filter selects among the services.")
+        .description("A filter selects among the services.")
         .acls("`node:read` and `service:read`; results are filtered")
         .supports(SERVER_READ | FILTERING)
         .params(&[NODE_NAME, PEER, MERGE_CENTRAL_CONFIG])
@@ -146,19 +146,19 @@ struct NodeView<S> {
 }
 
 fn node_view(reply: &IndexedNodeServices) -> impl Serialize {
-    reply.node_services.as_ref().map(|found| NodeView {
-        node: found.node.clone(),
-        services: found.services.as_ref().map(|services| {
-            let shown = services.iter().map(|(id, service)| (id.clone(), with_non_null_tags(service)));
-            shown.collect::<std::collections::BTreeMap<_, _>>()
+    reply.node_services.as_ref().map(|node_services| NodeView {
+        node: node_services.node.clone(),
+        services: node_services.services.as_ref().map(|services| {
+            let entries = services.iter().map(|(id, service)| (id.clone(), with_non_null_tags(service)));
+            entries.collect::<std::collections::BTreeMap<_, _>>()
         }),
     })
 }
 
-fn list_view(found: &NodeServiceList) -> impl Serialize {
+fn list_view(list: &NodeServiceList) -> impl Serialize {
     NodeView {
-        node: found.node.clone(),
-        services: found.services.as_ref().map(|services| services.iter().map(with_non_null_tags).collect::<Vec<_>>()),
+        node: list.node.clone(),
+        services: list.services.as_ref().map(|services| services.iter().map(with_non_null_tags).collect::<Vec<_>>()),
     }
 }
 
@@ -288,15 +288,15 @@ fn node_request(call: &Call<'_>) -> Result<NodeRequest> {
 
 async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = node_request(call)?;
-    let found = call.fetch::<CatalogNodeServices>(request, &NODE_SERVICES).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<CatalogNodeServices>(request, &NODE_SERVICES).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 async fn node_services(call: &mut Call<'_>) -> Result<ApiResponse> {
     let merge_central_config = call.params.has("merge-central-config");
     let request = NodeRequest { merge_central_config, ..node_request(call)? };
-    let found = call.fetch::<CatalogNodeServiceList>(request, &NODE_SERVICE_LIST).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<CatalogNodeServiceList>(request, &NODE_SERVICE_LIST).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 async fn gateway_services(call: &mut Call<'_>) -> Result<ApiResponse> {

@@ -62,7 +62,7 @@ pub static OPERATIONS: &[Operation] = &[
         )
         .returns("`true`, or `false` if `cas` failed."),
     Operation::get("/v1/config/{kind}", "List config entries")
-        .about("Filtering is supported only for `service-defaults`.")
+        .description("Filtering is supported only for `service-defaults`.")
         .acls(READ_ENTRY)
         .supports(SERVER_READ | FILTERING)
         .params(&[KIND])
@@ -79,7 +79,7 @@ pub static OPERATIONS: &[Operation] = &[
         .params(&[KIND, NAME, Param::integer("cas", "Deletes only if this is the entry's `ModifyIndex`.")])
         .returns("An empty object, or with `cas` a boolean that reports whether the entry was deleted."),
     Operation::get("/v1/exported-services", "List exported services")
-        .about("Resolves the wildcards of the `exported-services` config entry.")
+        .description("Resolves the wildcards of the `exported-services` config entry.")
         .acls("`mesh:read`")
         .supports(SERVER_READ)
         .returns("An array of objects with `Service` and `Consumers`."),
@@ -121,7 +121,7 @@ async fn authorize(call: &Call<'_>, entry: &ConfigEntry) -> Result<()> {
 
 async fn write(call: &mut Call<'_>) -> Result<ApiResponse> {
     let body = call.bytes(BODY_LIMIT).await?;
-    let invalid = |why: String| Error::bad_request(format!("Request decoding failed: {why}"));
+    let invalid = |reason: String| Error::bad_request(format!("Request decoding failed: {reason}"));
     let raw: Map<String, Value> = decode(&body, &FieldType::AnyMap).map_err(record_decode_limit).map_err(invalid)?;
     let read = |raw| ConfigEntry::read(Value::Object(raw)).map_err(|error| invalid(error.to_string()));
     let entry = if body.len() > LARGE_BODY_BYTES {
@@ -133,8 +133,8 @@ async fn write(call: &mut Call<'_>) -> Result<ApiResponse> {
         read(raw)?
     };
     let (request, _) = request(call, entry, [ConfigEntryOp::Upsert, ConfigEntryOp::UpsertCas])?;
-    let done = call.agent.call::<ConfigEntryApply>(request).await?;
-    call.json(&done)
+    let applied = call.agent.call::<ConfigEntryApply>(request).await?;
+    call.json(&applied)
 }
 
 async fn entries(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -156,17 +156,17 @@ fn query(call: &Call<'_>, kind: &str, name: &str) -> ConfigEntryQuery {
 }
 
 async fn read(call: &mut Call<'_>, kind: &str, name: &str) -> Result<ApiResponse> {
-    let found = call.fetch::<ConfigEntryGet>(query(call, kind, name), &ENTRY).await?;
-    if found.not_found {
+    let response = call.fetch::<ConfigEntryGet>(query(call, kind, name), &ENTRY).await?;
+    if response.not_found {
         let (kind, name) = (go_quote(kind), go_quote(name));
         return Err(Error::not_found(format!("Config entry not found for {kind} / {name}")));
     }
-    Ok(ApiResponse::encoded(found.body))
+    Ok(ApiResponse::encoded(response.body))
 }
 
 async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
-    let found = call.fetch::<ConfigEntryList>(query(call, call.rest, ""), &ENTRIES).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<ConfigEntryList>(query(call, call.rest, ""), &ENTRIES).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 async fn delete(call: &Call<'_>, kind: &str, name: &str) -> Result<ApiResponse> {
@@ -181,6 +181,6 @@ async fn delete(call: &Call<'_>, kind: &str, name: &str) -> Result<ApiResponse> 
 /// Lists the services exported to other clusters.
 async fn exports(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
-    let found = call.fetch::<ConfigEntryResolvedExports>(request, &EXPORTS).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<ConfigEntryResolvedExports>(request, &EXPORTS).await?;
+    Ok(ApiResponse::encoded(response.body))
 }

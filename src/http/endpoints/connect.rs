@@ -45,12 +45,12 @@ pub static OPERATIONS: &[Operation] = &[
              PEM.",
         ),
     Operation::get("/v1/connect/ca/configuration", "Read the CA configuration")
-        .about("This read needs write access because the configuration can contain a private key.")
+        .description("This read needs write access because the configuration can contain a private key.")
         .acls("`operator:write`")
         .supports(DATACENTER)
         .returns("An object with `Provider`, `Config`, `State` and `ForceWithoutCrossSigning`."),
     Operation::put("/v1/connect/ca/configuration", "Update the CA configuration")
-        .about("A new key or root certificate starts a root rotation.")
+        .description("A new key or root certificate starts a root rotation.")
         .acls("`operator:write`")
         .supports(DATACENTER)
         .json("CAConfiguration", &CA_CONFIGURATION, "The fields of `Config` depend on `Provider`."),
@@ -60,7 +60,7 @@ pub static OPERATIONS: &[Operation] = &[
 const PEM: HeaderValue = HeaderValue::from_static("application/pem-certificate-chain");
 
 encodings! {
-    ROOTS: IndexedCaRoots, reply => RootsView::of(reply);
+    ROOTS: IndexedCaRoots, reply => RootsView::new(reply);
 }
 
 /// The public fields of a CA root.
@@ -86,7 +86,7 @@ struct RootView<'a> {
 }
 
 impl<'a> RootView<'a> {
-    fn of(root: &'a CaRoot) -> RootView<'a> {
+    fn new(root: &'a CaRoot) -> RootView<'a> {
         RootView {
             id: &root.id,
             name: &root.name,
@@ -116,11 +116,11 @@ struct RootsView<'a> {
 }
 
 impl<'a> RootsView<'a> {
-    fn of(reply: &'a IndexedCaRoots) -> RootsView<'a> {
+    fn new(reply: &'a IndexedCaRoots) -> RootsView<'a> {
         RootsView {
             active_root_id: &reply.active_root_id,
             trust_domain: &reply.trust_domain,
-            roots: reply.roots.iter().map(|root| RootView::of(root)).collect(),
+            roots: reply.roots.iter().map(|root| RootView::new(root)).collect(),
         }
     }
 }
@@ -143,8 +143,8 @@ fn request(call: &Call<'_>) -> DcRequest {
 
 /// Concatenates the PEM certificates of all roots and their intermediates.
 fn chain(reply: &IndexedCaRoots) -> String {
-    let below = |root: &CaRoot| root.intermediate_certs.iter().flatten().cloned().collect::<String>();
-    reply.roots.iter().map(|root| root.root_cert.clone() + &below(root)).collect()
+    let intermediates = |root: &CaRoot| root.intermediate_certs.iter().flatten().cloned().collect::<String>();
+    reply.roots.iter().map(|root| root.root_cert.clone() + &intermediates(root)).collect()
 }
 
 async fn roots(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -158,15 +158,15 @@ async fn roots(call: &mut Call<'_>) -> Result<ApiResponse> {
         let reply = call.agent.call::<ConnectCaRoots>(request(call)).await?;
         return Ok(ApiResponse { content_type: Some(PEM), ..ApiResponse::encoded(Bytes::from(chain(&reply))) });
     }
-    let found = call.fetch::<ConnectCaRoots>(request(call), &ROOTS).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<ConnectCaRoots>(request(call), &ROOTS).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 /// Returns the CA roots, always from the agent cache.
 async fn agent_roots(call: &mut Call<'_>) -> Result<ApiResponse> {
     let (value, hit) = call.agent.cached::<ConnectCaRoots>(request(call)).await?;
     call.set_cache(hit);
-    let encoded = value.encoded(ROOTS.form(call.style, call.gzip))?;
+    let encoded = value.encoded(ROOTS.select(call.style, call.gzip))?;
     call.set_meta(&encoded.meta);
     Ok(ApiResponse::encoded(encoded.body))
 }
@@ -192,5 +192,5 @@ async fn configuration(call: &mut Call<'_>) -> Result<ApiResponse> {
         ..CaRequest::default()
     };
     call.agent.call::<ConnectCaConfigurationSet>(request).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }

@@ -44,7 +44,7 @@ pub static OPERATIONS: &[Operation] = &[
         .returns("An array of objects with `Node`, `Segment` and `Coord`.")
         .statuses(&[DISABLED, (404, "The node has no coordinate.")]),
     Operation::put("/v1/coordinate/update", "Update the coordinate of a node")
-        .about("The servers apply updates in batches, so the change is not visible immediately.")
+        .description("The servers apply updates in batches, so the change is not visible immediately.")
         .acls("`node:write` on the node")
         .supports(DATACENTER)
         .json("CoordinateUpdate", &COORDINATE_UPDATE, "`Node` and `Coord` are required.")
@@ -84,8 +84,8 @@ async fn nodes(call: &mut Call<'_>) -> Result<ApiResponse> {
         Some("") => &DEFAULT_SEGMENT,
         Some(_) => &OTHER_SEGMENT,
     };
-    let found = call.fetch::<CoordinateListNodes>(request, encodings).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<CoordinateListNodes>(request, encodings).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -111,5 +111,5 @@ async fn update(call: &mut Call<'_>) -> Result<ApiResponse> {
     }
     request.token = call.token();
     call.agent.call::<CoordinateUpdate>(request).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }

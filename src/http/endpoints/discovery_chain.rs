@@ -36,7 +36,7 @@ const COMPILE_DC: Param = Param::string("compile-dc", "Compiles the chain for a 
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] = &[
     Operation::get("/v1/discovery-chain/{service}", "Read a discovery chain")
-        .about("Compiles the service's router, splitter and resolver into the graph that proxies use.")
+        .description("Compiles the service's router, splitter and resolver into the graph that proxies use.")
         .acls("`service:read` on the service")
         .supports(SERVER_READ)
         .params(&[SERVICE, COMPILE_DC])
@@ -64,7 +64,7 @@ struct View<'a> {
 }
 
 async fn overrides(call: &mut Call<'_>) -> Result<Overrides> {
-    let failed = |why: String| Error::bad_request(format!("Request decoding failed: {why}"));
+    let failed = |reason: String| Error::bad_request(format!("Request decoding failed: {reason}"));
     let body = call.bytes(BODY_LIMIT).await?;
     let raw: Map<String, Value> = decode(&body, &FieldType::AnyMap).map_err(failed)?;
     let overrides = Overrides::read(Value::Object(raw)).map_err(|error| failed(error.to_string()))?;
@@ -90,6 +90,6 @@ async fn chain(call: &mut Call<'_>) -> Result<ApiResponse> {
         query: call.read_options(),
         ..DiscoveryChainRequest::default()
     };
-    let found = call.fetch::<DiscoveryChainGet>(request, &CHAIN).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<DiscoveryChainGet>(request, &CHAIN).await?;
+    Ok(ApiResponse::encoded(response.body))
 }

@@ -22,7 +22,7 @@ routes! {
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] = &[
     Operation::put("/v1/event/fire/{name}", "Fire a user event")
-        .about("Events spread by gossip, without guarantees of delivery or order.")
+        .description("Events spread by gossip, without guarantees of delivery or order.")
         .acls("`event:write` on the name")
         .supports(DATACENTER)
         .params(&[
@@ -35,7 +35,7 @@ pub static OPERATIONS: &[Operation] = &[
         .body_is_optional()
         .returns("The event, with `ID`, `Name`, `Payload` in base64 and its filters."),
     Operation::get("/v1/event/list", "List recent user events")
-        .about(
+        .description(
             "The index is derived from the ID of the latest event, so it does not increase \
              monotonically.",
         )
@@ -79,32 +79,32 @@ async fn fire(call: &mut Call<'_>) -> Result<ApiResponse> {
 
 async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     let name = call.params.text("name");
-    let known = call.options.min_query_index;
-    let given: GoDuration = call.options.max_query_time;
-    let wait = if given.0 <= 0 { MAX_WAIT } else { given.to_std().min(MAX_WAIT) };
+    let min_index = call.options.min_query_index;
+    let requested_wait: GoDuration = call.options.max_query_time;
+    let wait = if requested_wait.0 <= 0 { MAX_WAIT } else { requested_wait.to_std().min(MAX_WAIT) };
     let deadline = tokio::time::Instant::now() + wait;
     let token = call.token();
     let mut changes = call.agent.events().changes();
-    let mut late = known == 0;
+    let mut must_return = min_index == 0;
     let (authorizer, index, events) = loop {
         changes.borrow_and_update();
         let authorizer = call.authorizer().await?;
-        let may_see = |name: &str| authorizer.allows(Resource::Event, Access::Read, name);
-        let (index, events) = call.agent.events().named(name, may_see);
-        if late || index != known {
+        let is_readable = |name: &str| authorizer.allows(Resource::Event, Access::Read, name);
+        let (index, events) = call.agent.events().list_by_name(name, is_readable);
+        if must_return || index != min_index {
             break (authorizer, index, events);
         }
         tokio::select! {
-            changed = tokio::time::timeout_at(deadline, changes.changed()) => late = changed.is_err(),
+            changed = tokio::time::timeout_at(deadline, changes.changed()) => must_return = changed.is_err(),
             () = call.agent.wait_until_denied(&token, |_| false) => {}
         }
     };
-    let all = if name.is_empty() {
+    let can_read_all = if name.is_empty() {
         authorizer.allows_all(Resource::Event, Access::Read)
     } else {
         authorizer.allows(Resource::Event, Access::Read, name)
     };
-    call.set_filtered(!all);
+    call.set_filtered(!can_read_all);
     call.headers.insert(INDEX.clone(), HeaderValue::from(index));
     call.json(&events)
 }

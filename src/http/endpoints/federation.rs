@@ -61,18 +61,18 @@ async fn state(call: &mut Call<'_>) -> Result<ApiResponse> {
         about: call.argument("Missing datacenter name")?.to_owned(),
         query: call.read_options(),
     };
-    let found = match call.agent.call::<FederationStateGet>(request).await {
-        Ok(found) => found,
+    let reply = match call.agent.call::<FederationStateGet>(request).await {
+        Ok(reply) => reply,
         Err(error) => {
             // Send zeroed metadata on errors, as other reads do.
             call.set_meta(&QueryMeta::default());
             return Err(error);
         }
     };
-    if found.state.is_none() {
+    if reply.state.is_none() {
         return Ok(ApiResponse::empty(StatusCode::NOT_FOUND));
     }
-    call.set_meta(&found.meta);
+    call.set_meta(&reply.meta);
     // This is the only response that also has the query metadata in its body.
-    call.json(&found)
+    call.json(&reply)
 }

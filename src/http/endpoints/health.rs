@@ -68,13 +68,13 @@ pub static OPERATIONS: &[Operation] = &[
              `ServiceID` and `ServiceName`.",
         ),
     Operation::get("/v1/health/service/{service}", "List service instances with their health")
-        .about("This is the usual endpoint for service discovery.")
+        .description("This is the usual endpoint for service discovery.")
         .acls("`node:read` and `service:read`; results are filtered")
         .supports(SERVER_READ | CACHED | FILTERING)
         .params(INSTANCE_PARAMS)
         .returns("An array of objects with `Node`, `Service` and `Checks`."),
     Operation::get("/v1/health/connect/{service}", "List mesh instances with their health")
-        .about(
+        .description(
             "Lists the proxies and mesh-native instances that accept mesh connections for the \
              service.",
         )
@@ -83,7 +83,7 @@ pub static OPERATIONS: &[Operation] = &[
         .params(INSTANCE_PARAMS)
         .returns("An array of objects with `Node`, `Service` and `Checks`."),
     Operation::get("/v1/health/ingress/{service}", "List ingress gateways with their health")
-        .about("Lists the instances of the ingress gateways that expose the service.")
+        .description("Lists the instances of the ingress gateways that expose the service.")
         .acls("`node:read`, and `service:read` on the service and the gateway; results are filtered")
         .supports(SERVER_READ | CACHED | FILTERING)
         .params(INSTANCE_PARAMS)

@@ -23,7 +23,7 @@ routes! {
     "/v1/connect/intentions/match" "GET" matching, READ | EFFECTIVE | META | NS;
     "/v1/connect/intentions/check" "GET" check, READ | NS;
     "/v1/connect/intentions/exact" "GET,PUT,DELETE" exact, READ | NS;
-    "/v1/connect/intentions/" "GET,PUT,DELETE" with_id, READ | NS;
+    "/v1/connect/intentions/" "GET,PUT,DELETE" by_id, READ | NS;
 }
 
 const SOURCE: Param = Param::string("source", "The name of the source service.").required();
@@ -50,7 +50,7 @@ pub static OPERATIONS: &[Operation] = &[
         .returns("The intention.")
         .statuses(&[(404, "The intention does not exist.")]),
     Operation::put("/v1/connect/intentions/exact", "Write an intention")
-        .about("Creates or replaces the intention. Either name may be the wildcard `*`.")
+        .description("Creates or replaces the intention. Either name may be the wildcard `*`.")
         .acls("`intention:write` on the destination")
         .supports(DATACENTER)
         .params(&[SOURCE, DESTINATION])
@@ -77,13 +77,13 @@ pub static OPERATIONS: &[Operation] = &[
              precedence first.",
         ),
     Operation::get("/v1/connect/intentions/check", "Check a connection against intentions")
-        .about("An intention with HTTP permissions counts as a denial here.")
+        .description("An intention with HTTP permissions counts as a denial here.")
         .acls("`service:read` on the destination")
         .supports(DATACENTER)
         .params(&[SOURCE, DESTINATION, Param::string("source-type", "The type of the source. Defaults to `consul`.")])
         .returns("An object whose `Allowed` is a boolean."),
     Operation::post("/v1/connect/intentions", "Create an intention with an ID")
-        .about(
+        .description(
             "Intentions with IDs are a legacy API. Prefer `/v1/connect/intentions/exact` or \
              `service-intentions` config entries.",
         )
@@ -112,7 +112,7 @@ pub static OPERATIONS: &[Operation] = &[
 
 encodings! {
     ALL: IndexedIntentions, reply => &reply.intentions;
-    ONE: IndexedIntentions, reply => reply.intentions.first();
+    SINGLE_INTENTION: IndexedIntentions, reply => reply.intentions.first();
 }
 
 async fn intentions(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -121,8 +121,8 @@ async fn intentions(call: &mut Call<'_>) -> Result<ApiResponse> {
     }
     let request =
         IntentionListRequest { datacenter: call.datacenter(), query: call.read_options(), ..Default::default() };
-    let found = call.fetch::<IntentionList>(request, &ALL).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<IntentionList>(request, &ALL).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 /// Decodes the intention in the request body.
@@ -157,7 +157,7 @@ async fn apply(call: &Call<'_>, op: IntentionOp, intention: Intention) -> Result
 
 async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
     let intention = body(call).await?;
-    let intention = intention.map_err(|why| Error::new(format!("Failed to decode request body: {why}")))?;
+    let intention = intention.map_err(|reason| Error::new(format!("Failed to decode request body: {reason}")))?;
     check_edition(&intention)?;
     let id = apply(call, IntentionOp::Create, intention).await?;
     call.json(&json!({ "ID": id }))
@@ -165,15 +165,15 @@ async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
 
 /// Responds with one intention. A malformed ID yields 400.
 async fn get(call: &mut Call<'_>, request: IntentionQueryRequest) -> Result<ApiResponse> {
-    let found = call.fetch::<IntentionGet>(request, &ONE).await.map_err(|error| match error {
+    let response = call.fetch::<IntentionGet>(request, &SINGLE_INTENTION).await.map_err(|error| match error {
         error if error.is(ErrorKind::NotFound) => Error::not_found(error.message),
         error if error.message.contains("UUID") => Error::bad_request(error.message),
         error => error,
     })?;
-    Ok(ApiResponse::encoded(found.body))
+    Ok(ApiResponse::encoded(response.body))
 }
 
-async fn with_id(call: &mut Call<'_>) -> Result<ApiResponse> {
+async fn by_id(call: &mut Call<'_>) -> Result<ApiResponse> {
     let id = call.rest.to_owned();
     match call.method() {
         "GET" => {
@@ -182,7 +182,8 @@ async fn with_id(call: &mut Call<'_>) -> Result<ApiResponse> {
         }
         "PUT" => {
             let intention = body(call).await?;
-            let intention = intention.map_err(|why| Error::bad_request(format!("Request decode failed: {why}")))?;
+            let intention =
+                intention.map_err(|reason| Error::bad_request(format!("Request decode failed: {reason}")))?;
             check_edition(&intention)?;
             let id = apply(call, IntentionOp::Update, Intention { id, ..intention }).await?;
             call.json(&json!({ "ID": id }))
@@ -206,9 +207,9 @@ struct QualifiedName {
 }
 
 impl QualifiedName {
-    fn parse(text: &str, peers: bool) -> Result<QualifiedName, NameError> {
+    fn parse(text: &str, allow_peer: bool) -> Result<QualifiedName, NameError> {
         // A peer takes the position of the partition.
-        let (peer, rest) = match text.strip_prefix("peer:").filter(|_| peers) {
+        let (peer, rest) = match text.strip_prefix("peer:").filter(|_| allow_peer) {
             None => ("", text),
             Some(rest) => rest.split_once('/').ok_or(NameError::MissingService)?,
         };
@@ -217,7 +218,7 @@ impl QualifiedName {
 }
 
 /// Returns the value of a parameter that must occur exactly once.
-fn required<'c>(call: &'c Call<'_>, name: &'c str) -> Result<&'c str> {
+fn required_param<'c>(call: &'c Call<'_>, name: &'c str) -> Result<&'c str> {
     let mut values = call.params.all(name);
     match (values.next(), values.next()) {
         (Some(value), None) => Ok(value),
@@ -226,20 +227,21 @@ fn required<'c>(call: &'c Call<'_>, name: &'c str) -> Result<&'c str> {
 }
 
 /// Parses the service name in a required parameter.
-fn named(call: &Call<'_>, param: &str, peers: bool) -> Result<QualifiedName> {
-    let text = required(call, param)?;
-    QualifiedName::parse(text, peers).map_err(|why| Error::new(format!("{param} {} is invalid: {why}", go_quote(text))))
+fn name_param(call: &Call<'_>, param: &str, allow_peer: bool) -> Result<QualifiedName> {
+    let text = required_param(call, param)?;
+    QualifiedName::parse(text, allow_peer)
+        .map_err(|reason| Error::new(format!("{param} {} is invalid: {reason}", go_quote(text))))
 }
 
 async fn exact(call: &mut Call<'_>) -> Result<ApiResponse> {
-    let reads = call.method() == "GET";
+    let is_get = call.method() == "GET";
     for param in ["source", "destination"] {
-        if required(call, param)?.is_empty() && !reads {
+        if required_param(call, param)?.is_empty() && !is_get {
             return Err(Error::new(format!("required query parameter '{param}' not set")));
         }
     }
-    let (source, destination) = (named(call, "source", reads)?, named(call, "destination", false)?);
-    if reads {
+    let (source, destination) = (name_param(call, "source", is_get)?, name_param(call, "destination", false)?);
+    if is_get {
         let exact = IntentionQueryExact {
             source_name: source.name,
             source_ns: namespace(),
@@ -254,7 +256,8 @@ async fn exact(call: &mut Call<'_>) -> Result<ApiResponse> {
     let (op, intention) = match call.method() {
         "PUT" => {
             let intention = body(call).await?;
-            let intention = intention.map_err(|why| Error::bad_request(format!("Request decode failed: {why}")))?;
+            let intention =
+                intention.map_err(|reason| Error::bad_request(format!("Request decode failed: {reason}")))?;
             check_edition(&intention)?;
             (IntentionOp::Upsert, intention)
         }
@@ -271,7 +274,7 @@ fn namespace() -> String {
 }
 
 async fn matching(call: &mut Call<'_>) -> Result<ApiResponse> {
-    let side = required(call, "by")?;
+    let side = required_param(call, "by")?;
     if !matches!(side, "source" | "destination") {
         return Err(Error::new("'by' parameter must be one of 'source' or 'destination'"));
     }
@@ -281,7 +284,7 @@ async fn matching(call: &mut Call<'_>) -> Result<ApiResponse> {
     }
     let plain = |name: &String| match QualifiedName::parse(name, false) {
         Ok(named) => Ok(named.name),
-        Err(why) => Err(Error::new(format!("name {} is invalid: {why}", go_quote(name)))),
+        Err(reason) => Err(Error::new(format!("name {} is invalid: {reason}", go_quote(name)))),
     };
     let plain = names.iter().map(plain).collect::<Result<Vec<String>>>()?;
     let matching = Some(IntentionQueryMatch::new(side, plain));
@@ -290,9 +293,9 @@ async fn matching(call: &mut Call<'_>) -> Result<ApiResponse> {
     let matches = if options.use_cache {
         let (cached, hit) = call.agent.cached::<IntentionMatch>(request).await?;
         call.set_cache(hit);
-        let found = cached.shared();
-        call.set_meta(&found.meta);
-        found.body.matches.clone()
+        let response = cached.shared();
+        call.set_meta(&response.meta);
+        response.body.matches.clone()
     } else {
         let reply = call.agent.call::<IntentionMatch>(request).await?;
         call.set_meta(&reply.meta);
@@ -306,10 +309,10 @@ async fn check(call: &mut Call<'_>) -> Result<ApiResponse> {
     let source_type = call.params.get("source-type").unwrap_or(CONSUL).to_owned();
     // Sources of other types have their own name formats.
     let source_name = match source_type == CONSUL {
-        true => named(call, "source", false)?.name,
-        false => required(call, "source")?.to_owned(),
+        true => name_param(call, "source", false)?.name,
+        false => required_param(call, "source")?.to_owned(),
     };
-    let destination_name = named(call, "destination", false)?.name;
+    let destination_name = name_param(call, "destination", false)?.name;
     let check = IntentionQueryCheck {
         source_type,
         source_name,

@@ -32,17 +32,17 @@ pub static OPERATIONS: &[Operation] = &[
              and `PrimaryKeys`, which map each key to the number of members that have it.",
         ),
     Operation::post("/v1/operator/keyring", "Install a gossip encryption key")
-        .about("Adds the key to every member of all pools.")
+        .description("Adds the key to every member of all pools.")
         .acls("`keyring:write`")
         .params(&[RELAY_FACTOR])
         .json("KeyringRequest", &KEYRING, "`Key` is the key in base64."),
     Operation::put("/v1/operator/keyring", "Change the primary gossip encryption key")
-        .about("Members encrypt with the primary key. It must already be installed.")
+        .description("Members encrypt with the primary key. It must already be installed.")
         .acls("`keyring:write`")
         .params(&[RELAY_FACTOR])
         .json("KeyringRequest", &KEYRING, "`Key` is the key in base64."),
     Operation::delete("/v1/operator/keyring", "Remove a gossip encryption key")
-        .about("The primary key cannot be removed.")
+        .description("The primary key cannot be removed.")
         .acls("`keyring:write`")
         .params(&[RELAY_FACTOR])
         .json("KeyringRequest", &KEYRING, "`Key` is the key in base64."),
@@ -98,7 +98,7 @@ fn to_view(response: &KeyringResponse) -> KeyringView<'_> {
 }
 
 /// Combines the failures of all pools into one error.
-fn failures(responses: &[KeyringResponse]) -> Result<()> {
+fn check_responses(responses: &[KeyringResponse]) -> Result<()> {
     let mut errors = Vec::new();
     for response in responses.iter().filter(|response| !response.error.is_empty()) {
         let pool = if response.wan { "WAN".to_owned() } else { format!("{} (LAN)", response.datacenter) };
@@ -111,9 +111,9 @@ fn failures(responses: &[KeyringResponse]) -> Result<()> {
 }
 
 /// Parses `?relay-factor=`, falling back to the body's value.
-fn relay_factor(text: &str, given: u8) -> Result<u8> {
+fn relay_factor(text: &str, fallback: u8) -> Result<u8> {
     if text.is_empty() {
-        return Ok(given);
+        return Ok(fallback);
     }
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     let reason = match digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -172,8 +172,12 @@ async fn keyring(call: &mut Call<'_>) -> Result<ApiResponse> {
         ..KeyringRequest::default()
     };
     let reply = call.agent.call::<InternalKeyringOperation>(request).await?;
-    failures(&reply.responses)?;
-    if is_list { call.json(&reply.responses.iter().map(to_view).collect::<Vec<_>>()) } else { Ok(ApiResponse::done()) }
+    check_responses(&reply.responses)?;
+    if is_list {
+        call.json(&reply.responses.iter().map(to_view).collect::<Vec<_>>())
+    } else {
+        Ok(ApiResponse::empty_ok())
+    }
 }
 
 #[cfg(test)]
@@ -212,8 +216,8 @@ mod tests {
             messages: Some(BTreeMap::from([("n1".to_owned(), "no".to_owned())])),
             ..KeyringResponse::default()
         };
-        assert_eq!(failures(&[failing(true, "")]), Ok(()));
+        assert_eq!(check_responses(&[failing(true, "")]), Ok(()));
         let text = "4 errors occurred:\n\t* WAN error: 1/1\n\t* n1: no\n\t* dc1 (LAN) error: 2/2\n\t* n1: no\n\n";
-        assert_eq!(failures(&[failing(true, "1/1"), failing(false, "2/2")]), Err(Error::new(text)));
+        assert_eq!(check_responses(&[failing(true, "1/1"), failing(false, "2/2")]), Err(Error::new(text)));
     }
 }

@@ -54,7 +54,7 @@ pub static OPERATIONS: &[Operation] = &[
         )
         .statuses(&[(404, "No key matches. The response has an index, so a client can block until one exists.")]),
     Operation::put("/v1/kv/{key}", "Write a key")
-        .about("`cas`, `acquire` and `release` are mutually exclusive.")
+        .description("`cas`, `acquire` and `release` are mutually exclusive.")
         .acls("`key:write` on the key")
         .supports(DATACENTER)
         .params(&[
@@ -149,7 +149,7 @@ async fn keys(call: &mut Call<'_>) -> Result<ApiResponse> {
     let separator = call.params.get("separator").or_else(|| call.params.get("seperator"));
     let separator = separator.unwrap_or("").to_owned();
     let (datacenter, prefix, query) = (call.datacenter(), call.rest.to_owned(), call.read_options());
-    let found = match call.params.get("contains") {
+    let response = match call.params.get("contains") {
         Some(contains) => {
             let request = KeySearchRequest { datacenter, prefix, contains: contains.to_owned(), separator, query };
             // Servers validate this too, but their errors carry no HTTP status.
@@ -161,10 +161,10 @@ async fn keys(call: &mut Call<'_>) -> Result<ApiResponse> {
             call.fetch::<KvsListKeys>(request, &KEYS).await?
         }
     };
-    if found.not_found && !call.rest.is_empty() {
+    if response.not_found && !call.rest.is_empty() {
         return Ok(ApiResponse::empty(StatusCode::NOT_FOUND));
     }
-    Ok(ApiResponse::encoded(found.body))
+    Ok(ApiResponse::encoded(response.body))
 }
 
 /// Lists a KV directory for the web UI from key names alone, without lock information.
@@ -182,8 +182,8 @@ pub(crate) async fn list_directory(call: &mut Call<'_>) -> Result<ApiResponse> {
     };
     call.set_meta(&reply.meta);
     let is_directory = |key: &str| key.ends_with('/') && key != call.rest;
-    let known = |key: &String| serde_json::json!({ "Key": key, "Count": usize::from(is_directory(key)) });
-    call.json(&reply.keys.iter().map(known).collect::<Vec<_>>())
+    let describe_key = |key: &String| serde_json::json!({ "Key": key, "Count": usize::from(is_directory(key)) });
+    call.json(&reply.keys.iter().map(describe_key).collect::<Vec<_>>())
 }
 
 /// Rejects a request that has more than one of these parameters.
@@ -243,8 +243,8 @@ async fn put(call: &mut Call<'_>) -> Result<ApiResponse> {
         Some(413) => too_large(None, limit, "kv_max_value_size"),
         _ => error,
     })?);
-    let done = apply(call, op, entry).await?;
-    boolean(call, op == KvOp::Set || done)
+    let applied = apply(call, op, entry).await?;
+    boolean(call, op == KvOp::Set || applied)
 }
 
 async fn delete(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -257,8 +257,8 @@ async fn delete(call: &mut Call<'_>) -> Result<ApiResponse> {
         entry.modify_index = parse_uint(index)?;
         op = KvOp::DeleteCas;
     }
-    let done = apply(call, op, entry).await?;
-    boolean(call, op != KvOp::DeleteCas || done)
+    let applied = apply(call, op, entry).await?;
+    boolean(call, op != KvOp::DeleteCas || applied)
 }
 
 async fn apply(call: &Call<'_>, op: KvOp, dir_ent: DirEntry) -> Result<bool> {

@@ -23,7 +23,7 @@ routes! {
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] =
     &[Operation::get("/v1/internal/ui/metrics-proxy/{path}", "Query the metrics provider")
-        .about("Forwards all query parameters except `token`, `dc`, `ns` and `partition`.")
+        .description("Forwards all query parameters except `token`, `dc`, `ns` and `partition`.")
         .acls("`node:read` on all nodes and `service:read` on all services")
         .params(&[Param::path("path", "The path below `ui_config.metrics_proxy.base_url`, such as `api/v1/query`.")])
         .returns("The provider's response, with the provider's status code.")
@@ -53,8 +53,8 @@ const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.')
 /// Returns the UI's metrics settings, or null if no usable provider is configured.
 pub fn settings(ui: &UiConfig) -> Value {
     let has_proxy = !ui.metrics_proxy.base_url.is_empty();
-    let is_known = if ui.metrics_provider == PROMETHEUS { has_proxy } else { !ui.metrics_provider_files.is_empty() };
-    if ui.metrics_provider.is_empty() || !is_known {
+    let is_usable = if ui.metrics_provider == PROMETHEUS { has_proxy } else { !ui.metrics_provider_files.is_empty() };
+    if ui.metrics_provider.is_empty() || !is_usable {
         return Value::Null;
     }
     let options: Value = serde_json::from_str(&ui.metrics_provider_options_json).unwrap_or_default();

@@ -15,7 +15,7 @@ routes! {
 
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] = &[Operation::get("/v1/openapi.json", "Get the OpenAPI document")
-    .about("Consul does not have this endpoint.")
+    .description("Consul does not have this endpoint.")
     .acls(PUBLIC)
     .returns("The OpenAPI 3.1 description of this API.")];
 

@@ -46,7 +46,7 @@ pub static OPERATIONS: &[Operation] = &[
              `Voter`.",
         ),
     Operation::delete("/v1/operator/raft/peer", "Remove a Raft peer")
-        .about("Exactly one of `id` and `address` is required.")
+        .description("Exactly one of `id` and `address` is required.")
         .acls("`operator:write`")
         .supports(DATACENTER)
         .params(&[
@@ -54,7 +54,7 @@ pub static OPERATIONS: &[Operation] = &[
             Param::string("address", "The server's RPC address as `ip:port`."),
         ]),
     Operation::get("/v1/operator/raft/recovery", "Plan an outage recovery")
-        .about(
+        .description(
             "The request must go directly to a surviving server. It fails if the cluster has a \
              leader or can elect one. Consul does not have this endpoint.",
         )
@@ -66,7 +66,7 @@ pub static OPERATIONS: &[Operation] = &[
         .returns("The recovery plan.")
         .statuses(&[(409, "Recovery is not possible or not needed, for example because the cluster has a leader.")]),
     Operation::put("/v1/operator/raft/recovery", "Prepare an outage recovery")
-        .about(
+        .description(
             "Writes `peers.json` on the server that receives the request. The file takes effect \
              when that server restarts. Consul does not have this endpoint.",
         )
@@ -80,7 +80,7 @@ pub static OPERATIONS: &[Operation] = &[
         .params(&[Param::string("id", "The ID of the server that should lead. By default, the leader chooses one.")])
         .returns("An object whose `Success` is `true`."),
     Operation::post("/v1/operator/raft/verify", "Verify the replicas")
-        .about(
+        .description(
             "Compares the state of all servers at the same Raft index. Consul does not have this \
              endpoint.",
         )
@@ -114,7 +114,7 @@ pub static OPERATIONS: &[Operation] = &[
         .supports(DATACENTER)
         .returns("An object with `Healthy`, `FailureTolerance`, `Leader`, `Voters`, and `Servers` by ID."),
     Operation::post("/v1/operator/replication/resume", "Resume replication")
-        .about(
+        .description(
             "Lets a secondary datacenter replicate again after it paused because the state of the \
              primary datacenter went backwards. Consul does not have this endpoint.",
         )
@@ -156,7 +156,7 @@ async fn raft_peer(call: &mut Call<'_>) -> Result<ApiResponse> {
         token: call.token(),
     };
     call.agent.call::<OperatorRaftRemovePeer>(request).await?;
-    Ok(ApiResponse::done())
+    Ok(ApiResponse::empty_ok())
 }
 
 /// Handles outage recovery. GET returns the plan, and PUT also writes `peers.json`. The request is
@@ -206,8 +206,8 @@ async fn autopilot_configuration(call: &mut Call<'_>) -> Result<ApiResponse> {
         request.cas = true;
     }
     let cas = request.cas;
-    let done = call.agent.call::<OperatorAutopilotSetConfiguration>(request).await?;
-    call.json(&(done || !cas))
+    let applied = call.agent.call::<OperatorAutopilotSetConfiguration>(request).await?;
+    call.json(&(applied || !cas))
 }
 
 async fn autopilot_health(call: &mut Call<'_>) -> Result<ApiResponse> {

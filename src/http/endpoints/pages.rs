@@ -146,9 +146,9 @@ impl Ui {
             self.relative_path(parts.uri.path()).filter(|relative| *relative != "index.html").unwrap_or_default();
         let config = origin.agent.config();
         let scripts = &config.ui_config.metrics_provider_files;
-        let is_configured = relative == tribune_ui::SCRIPTS && !scripts.is_empty();
+        let is_provider_scripts = relative == tribune_ui::SCRIPTS && !scripts.is_empty();
         let found = match self.files.find(&unescape(relative)).await {
-            _ if is_configured => tribune_ui::scripts(scripts).await,
+            _ if is_provider_scripts => tribune_ui::scripts(scripts).await,
             None => self.files.page(relative, &self.settings(&config)).await,
             found => found,
         };
@@ -167,8 +167,8 @@ impl Ui {
             _ => file.body,
         };
         // Embedded files use no heap memory, however slowly the client reads.
-        let is_embedded = self.files == Files::Embedded && !is_configured;
-        let body = if is_embedded { Ok(body) } else { origin.client.unread.count(body, true) };
+        let is_embedded = self.files == Files::Embedded && !is_provider_scripts;
+        let body = if is_embedded { Ok(body) } else { origin.client.response_budget.charge(body, true) };
         match body {
             Ok(body) => {
                 let content_type = Some(HeaderValue::from_static(file.content_type));
@@ -181,10 +181,10 @@ impl Ui {
 
 /// Returns the headers for a UI file. Configured response headers take precedence.
 fn headers(settings: &Settings, file: &File) -> HeaderMap {
-    let own = tribune_ui::HEADERS
+    let defaults = tribune_ui::HEADERS
         .into_iter()
         .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
-    let mut headers: HeaderMap = own.filter(|(name, _)| !settings.response_headers.contains_key(name)).collect();
+    let mut headers: HeaderMap = defaults.filter(|(name, _)| !settings.response_headers.contains_key(name)).collect();
     headers.insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
     if let Ok(etag) = HeaderValue::from_str(&file.etag) {
         headers.insert(header::ETAG, etag);
@@ -194,8 +194,8 @@ fn headers(settings: &Settings, file: &File) -> HeaderMap {
 
 /// Returns whether `If-None-Match` contains this ETag.
 fn matches_etag(headers: &HeaderMap, etag: &str) -> bool {
-    let known = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
-    known.flat_map(|tags| tags.split(',')).any(|tag| tag.trim() == etag)
+    let values = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|tags| tags.split(',')).any(|tag| tag.trim() == etag)
 }
 
 /// Responds to a decoded path that matches neither an endpoint nor the UI.

@@ -34,7 +34,7 @@ const NAME: Param = Param::path("name", "The local name of the peer.");
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] = &[
     Operation::post("/v1/peering/token", "Generate a peering token")
-        .about("The other cluster passes the token to `/v1/peering/establish`.")
+        .description("The other cluster passes the token to `/v1/peering/establish`.")
         .acls("`peering:write`")
         .supports(DATACENTER)
         .json(
@@ -51,12 +51,12 @@ pub static OPERATIONS: &[Operation] = &[
         .returns("An empty object.")
         .statuses(&[(403, "The other cluster rejected the peering token, or the caller lacks permission.")]),
     Operation::get("/v1/peerings", "List peerings")
-        .about("The leader always serves this read.")
+        .description("The leader always serves this read.")
         .acls("`peering:read`")
         .supports(DATACENTER | BLOCKING)
         .returns("An array of peerings."),
     Operation::get("/v1/peering/{name}", "Read a peering")
-        .about("The leader always serves this read.")
+        .description("The leader always serves this read.")
         .acls("`peering:read`")
         .supports(DATACENTER | BLOCKING)
         .params(&[NAME])
@@ -66,20 +66,20 @@ pub static OPERATIONS: &[Operation] = &[
         )
         .statuses(&[(404, "The peering does not exist.")]),
     Operation::delete("/v1/peering/{name}", "Delete a peering")
-        .about("Marks the peering for deletion. The leader then removes the imported data.")
+        .description("Marks the peering for deletion. The leader then removes the imported data.")
         .acls("`peering:write`")
         .supports(DATACENTER)
         .params(&[NAME]),
     Operation::get("/v1/internal/peers", "List the trust bundles of peers")
-        .about("The built-in proxy uses this internal endpoint. Consul does not have it.")
+        .description("The built-in proxy uses this internal endpoint. Consul does not have it.")
         .acls("`service:write` on any service; results are filtered")
         .supports(SERVER_READ)
         .returns("An array of peers with `Name`, `TrustDomain` and their root certificates."),
 ];
 
 encodings! {
-    ALL: IndexedPeerings, reply => reply.peerings.iter().map(PeeringView::of).collect::<Vec<_>>();
-    ONE: IndexedPeerings, reply => reply.peerings.first().map(PeeringView::of);
+    ALL: IndexedPeerings, reply => reply.peerings.iter().map(PeeringView::new).collect::<Vec<_>>();
+    SINGLE_PEERING: IndexedPeerings, reply => reply.peerings.first().map(PeeringView::new);
     PROXIES: IndexedMeshPeers, reply => &reply.peers;
 }
 
@@ -127,9 +127,9 @@ struct RemoteView<'a> {
 }
 
 impl<'a> PeeringView<'a> {
-    fn of(info: &'a PeeringInfo) -> PeeringView<'a> {
+    fn new(info: &'a PeeringInfo) -> PeeringView<'a> {
         let (row, stream) = (&*info.peering, &info.stream);
-        let some = |names: &'a Vec<String>| Some(names.as_slice()).filter(|names| !names.is_empty());
+        let non_empty = |names: &'a Vec<String>| Some(names.as_slice()).filter(|names| !names.is_empty());
         PeeringView {
             id: &row.id,
             name: &row.name,
@@ -141,8 +141,8 @@ impl<'a> PeeringView<'a> {
             peer_server_name: &row.peer_server_name,
             peer_server_addresses: row.addresses(),
             stream_status: StreamView {
-                imported_services: some(&stream.imported_services),
-                exported_services: some(&stream.exported_services),
+                imported_services: non_empty(&stream.imported_services),
+                exported_services: non_empty(&stream.exported_services),
                 last_heartbeat: stream.last_heartbeat,
                 last_receive: stream.last_receive,
                 last_send: stream.last_send,
@@ -159,7 +159,7 @@ impl<'a> PeeringView<'a> {
 async fn body<T: DeserializeOwned + Default>(call: &mut Call<'_>, shape: &'static Shape) -> Result<T> {
     let body = call.bytes(BODY_LIMIT).await?;
     let decoded = decode(&body, &FieldType::Object(shape));
-    decoded.map_err(|why| Error::bad_request(format!("Body decoding failed: {}", record_decode_limit(why))))
+    decoded.map_err(|reason| Error::bad_request(format!("Body decoding failed: {}", record_decode_limit(reason))))
 }
 
 async fn token(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -200,19 +200,19 @@ async fn peering(call: &mut Call<'_>) -> Result<ApiResponse> {
     if call.method() == "DELETE" {
         let request = DeletePeeringRequest { datacenter: call.datacenter(), name, token: call.token() };
         call.agent.call::<PeeringDelete>(request).await?;
-        return Ok(ApiResponse::done());
+        return Ok(ApiResponse::empty_ok());
     }
-    let found = call.fetch::<PeeringList>(query(call, &name), &ONE).await?;
-    if found.not_found {
+    let response = call.fetch::<PeeringList>(query(call, &name), &SINGLE_PEERING).await?;
+    if response.not_found {
         call.clear_meta();
         return Err(Error::not_found(format!("Peering not found for {}", go_quote(&name))));
     }
-    Ok(ApiResponse::encoded(found.body))
+    Ok(ApiResponse::encoded(response.body))
 }
 
 async fn peerings(call: &mut Call<'_>) -> Result<ApiResponse> {
-    let found = call.fetch::<PeeringList>(query(call, ""), &ALL).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<PeeringList>(query(call, ""), &ALL).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 /// Returns the peers that proxies accept traffic from, and their trust roots. Consul has no such

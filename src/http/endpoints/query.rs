@@ -98,20 +98,20 @@ async fn queries(call: &mut Call<'_>) -> Result<ApiResponse> {
         return call.json(&json!({ "ID": id }));
     }
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
-    let found = call.fetch::<PreparedQueryList>(request, &QUERIES).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<PreparedQueryList>(request, &QUERIES).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 /// Dispatches a request about one prepared query by path suffix and method.
 async fn query(call: &mut Call<'_>) -> Result<ApiResponse> {
     const SPECIFIC: &str = "GET,PUT,DELETE";
-    let (name, ending) = match call.rest.rsplit_once('/') {
-        Some((name, ending @ ("execute" | "explain"))) => (name, ending),
+    let (name, action) = match call.rest.rsplit_once('/') {
+        Some((name, action @ ("execute" | "explain"))) => (name, action),
         // Path normalization removed an empty name.
         None if matches!(call.rest, "execute" | "explain") => ("", call.rest),
         _ => (call.rest, ""),
     };
-    let methods = if ending.is_empty() { SPECIFIC } else { "GET" };
+    let methods = if action.is_empty() { SPECIFIC } else { "GET" };
     let method = call.method();
     if method == "OPTIONS" {
         let allow = format!("OPTIONS,{methods}");
@@ -123,19 +123,19 @@ async fn query(call: &mut Call<'_>) -> Result<ApiResponse> {
         call.headers.insert(ALLOW, HeaderValue::from_static(methods));
         return Ok(ApiResponse::text(StatusCode::METHOD_NOT_ALLOWED, text));
     }
-    match (method, ending) {
+    match (method, action) {
         ("GET", "execute") => execute(call, name).await,
         ("GET", "explain") => explain(call, name).await,
         ("GET", _) => get(call).await,
         ("PUT", _) => {
             let query = replacement(call).await?;
             apply(call, PreparedQueryOp::Update, query).await?;
-            Ok(ApiResponse::done())
+            Ok(ApiResponse::empty_ok())
         }
         _ => {
             let query = PreparedQuery { id: call.rest.to_owned(), ..PreparedQuery::default() };
             apply(call, PreparedQueryOp::Delete, query).await?;
-            Ok(ApiResponse::done())
+            Ok(ApiResponse::empty_ok())
         }
     }
 }
@@ -155,7 +155,7 @@ async fn apply(call: &Call<'_>, op: PreparedQueryOp, query: PreparedQuery) -> Re
 }
 
 /// Maps an unknown query to 404 without query metadata. Other errors get zeroed metadata.
-fn failed(call: &mut Call<'_>, error: Error) -> Error {
+fn map_query_error(call: &mut Call<'_>, error: Error) -> Error {
     if error.is(ErrorKind::NotFound) {
         call.clear_meta();
         return Error::not_found(error.message);
@@ -172,13 +172,13 @@ async fn get(call: &mut Call<'_>) -> Result<ApiResponse> {
         query: call.read_options(),
     };
     match call.fetch::<PreparedQueryGet>(request, &QUERIES).await {
-        Ok(found) => Ok(ApiResponse::encoded(found.body)),
-        Err(error) => Err(failed(call, error)),
+        Ok(response) => Ok(ApiResponse::encoded(response.body)),
+        Err(error) => Err(map_query_error(call, error)),
     }
 }
 
 /// Builds the request to execute or explain a query.
-fn execution(call: &mut Call<'_>, name: &str) -> Result<PreparedQueryExecuteRequest> {
+fn execute_request(call: &mut Call<'_>, name: &str) -> Result<PreparedQueryExecuteRequest> {
     let mut options = call.params.options(Default::default())?;
     call.cache_options(&mut options)?;
     call.options = options;
@@ -216,9 +216,9 @@ fn body_meta(meta: &QueryMeta, call: &Call<'_>) -> QueryMeta {
 }
 
 async fn execute(call: &mut Call<'_>, name: &str) -> Result<ApiResponse> {
-    let mut request = execution(call, name)?;
+    let mut request = execute_request(call, name)?;
     if let Some(text) = call.params.get("limit").filter(|text| !text.is_empty()) {
-        request.limit = parse_int(text).map_err(|why| Error::new(format!("Bad limit: {why}")))?;
+        request.limit = parse_int(text).map_err(|reason| Error::new(format!("Bad limit: {reason}")))?;
     }
     if let Some(text) = call.params.get("connect").filter(|text| !text.is_empty()) {
         request.connect = parse_bool(text).ok_or_else(|| {
@@ -228,18 +228,18 @@ async fn execute(call: &mut Call<'_>, name: &str) -> Result<ApiResponse> {
             ))
         })?;
     }
-    let found = if request.query.use_cache {
-        let found = call.agent.cached_call::<PreparedQueryExecute>(request).await;
-        found.map(|(value, hit)| {
+    let result = if request.query.use_cache {
+        let result = call.agent.cached_call::<PreparedQueryExecute>(request).await;
+        result.map(|(value, hit)| {
             call.set_cache(hit);
             (*value.shared().body).clone()
         })
     } else {
         call.agent.call::<PreparedQueryExecute>(request).await
     };
-    let mut reply = match found {
+    let mut reply = match result {
         Ok(reply) => reply,
-        Err(error) => return Err(failed(call, error)),
+        Err(error) => return Err(map_query_error(call, error)),
     };
     if call.settings.translate_wan_addrs && reply.datacenter != call.settings.datacenter {
         translate(&mut reply);
@@ -251,10 +251,10 @@ async fn execute(call: &mut Call<'_>, name: &str) -> Result<ApiResponse> {
 }
 
 async fn explain(call: &mut Call<'_>, name: &str) -> Result<ApiResponse> {
-    let request = execution(call, name)?;
+    let request = execute_request(call, name)?;
     let mut reply = match call.agent.call::<PreparedQueryExplain>(request).await {
         Ok(reply) => reply,
-        Err(error) => return Err(failed(call, error)),
+        Err(error) => return Err(map_query_error(call, error)),
     };
     call.set_meta(&reply.meta);
     call.set_effective_consistency(consistency(&call.options));

@@ -39,13 +39,13 @@ pub static OPERATIONS: &[Operation] = &[
         .body_is_optional()
         .returns("An object with the `ID` of the session."),
     Operation::put("/v1/session/destroy/{id}", "Destroy a session")
-        .about("Releases or deletes the keys that the session has locked, according to its `Behavior`.")
+        .description("Releases or deletes the keys that the session has locked, according to its `Behavior`.")
         .acls("`session:write` on the session's node")
         .supports(DATACENTER)
         .params(&[SESSION_ID])
         .returns("`true`."),
     Operation::put("/v1/session/renew/{id}", "Renew a session")
-        .about("Restarts the TTL.")
+        .description("Restarts the TTL.")
         .acls("`session:write` on the session's node")
         .supports(DATACENTER)
         .params(&[SESSION_ID])
@@ -99,14 +99,14 @@ pub(crate) struct SessionDefinition {
 }
 
 impl SessionDefinition {
-    pub(crate) fn into_session(self, own_node: &str) -> Session {
-        let own_checks = || vec![SERF_HEALTH.to_owned()];
-        let mut node_checks = self.node_checks.unwrap_or_else(own_checks);
-        let mut checks = self.checks.unwrap_or_else(own_checks);
+    pub(crate) fn into_session(self, local_node: &str) -> Session {
+        let default_checks = || vec![SERF_HEALTH.to_owned()];
+        let mut node_checks = self.node_checks.unwrap_or_else(default_checks);
+        let mut checks = self.checks.unwrap_or_else(default_checks);
         if checks.is_empty() || node_checks.is_empty() {
             // Emptying either list means no checks at all.
             (checks, node_checks) = (Vec::new(), Vec::new());
-        } else if checks == own_checks() {
+        } else if checks == default_checks() {
             checks.clear();
         }
         let delay = self.lock_delay.unwrap_or(LOCK_DELAY).0;
@@ -114,7 +114,7 @@ impl SessionDefinition {
         let release = SessionBehavior::Release;
         Session {
             name: self.name,
-            node: self.node.unwrap_or_else(|| own_node.to_owned()),
+            node: self.node.unwrap_or_else(|| local_node.to_owned()),
             lock_delay: GoDuration(delay),
             behavior: self.behavior.unwrap_or_else(|| format!("{release:?}").to_lowercase()),
             ttl: self.ttl,
@@ -175,8 +175,8 @@ async fn info(call: &mut Call<'_>) -> Result<ApiResponse> {
         query: call.read_options(),
         ..SessionSpecificRequest::default()
     };
-    let found = call.fetch::<SessionGet>(request, &SESSIONS).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<SessionGet>(request, &SESSIONS).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -186,8 +186,8 @@ async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
         query: call.read_options(),
         ..NodeRequest::default()
     };
-    let found = call.fetch::<SessionNodeSessions>(request, &SESSIONS).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<SessionNodeSessions>(request, &SESSIONS).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -196,8 +196,8 @@ async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
         query: call.read_options(),
         ..SessionSpecificRequest::default()
     };
-    let found = call.fetch::<SessionList>(request, &SESSIONS).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<SessionList>(request, &SESSIONS).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub static OPERATIONS: &[Operation] = &[
             "A gzip-compressed tar archive of the server state. `X-Consul-Index` is its Raft index.",
         ),
     Operation::put("/v1/snapshot", "Restore a snapshot")
-        .about("Replaces the entire server state of the datacenter, including ACL tokens.")
+        .description("Replaces the entire server state of the datacenter, including ACL tokens.")
         .acls("`acl:write`")
         .supports(DATACENTER)
         .binary("An archive from `GET /v1/snapshot`, saved by Tribune or Consul."),
@@ -42,7 +42,7 @@ const CHUNK: usize = 64 << 10;
 
 fn request(call: &Call<'_>, op: SnapshotOp) -> SnapshotRequest {
     let datacenter = match call.datacenter() {
-        own if own.is_empty() => call.settings.datacenter.clone(),
+        local if local.is_empty() => call.settings.datacenter.clone(),
         other => other,
     };
     SnapshotRequest { datacenter, token: call.token(), allow_stale: call.options.allow_stale, op }
@@ -80,7 +80,7 @@ async fn restore(call: &mut Call<'_>) -> Result<ApiResponse> {
         None => Box::new(tokio::io::empty()),
     };
     call.agent.snapshot(request(call, SnapshotOp::Restore), archive).await?;
-    let mut response = ApiResponse::done();
+    let mut response = ApiResponse::empty_ok();
     response.content_type = Some(HeaderValue::from_static("application/octet-stream"));
     Ok(response)
 }

@@ -54,7 +54,7 @@ pub struct Summary {
 
 impl Summary {
     /// Creates the summary of a service without instances.
-    pub fn named(name: &str, datacenter: &str) -> Summary {
+    pub fn empty(name: &str, datacenter: &str) -> Summary {
         Summary { name: name.to_owned(), datacenter: datacenter.to_owned(), ..Summary::default() }
     }
 
@@ -77,7 +77,7 @@ impl Summary {
         }
     }
 
-    fn count(&mut self, row: &CheckServiceNode) {
+    fn add_instance(&mut self, row: &CheckServiceNode) {
         let service = &row.service;
         if !self.instances.insert((row.node.node.clone(), service.id.clone())) {
             return;
@@ -103,7 +103,7 @@ impl Summary {
 /// Returns a summary per service name. A sidecar's checks also count for its destination.
 pub fn summaries<'a>(rows: impl Iterator<Item = &'a CheckServiceNode> + Clone) -> BTreeMap<&'a str, Summary> {
     let mut by_name: BTreeMap<&str, Summary> = BTreeMap::new();
-    rows.clone().for_each(|row| by_name.entry(&row.service.service).or_default().count(row));
+    rows.clone().for_each(|row| by_name.entry(&row.service.service).or_default().add_instance(row));
     for row in rows.filter(|row| row.service.kind == CONNECT_PROXY) {
         if let Some(summary) = by_name.get_mut(row.service.proxy.destination_service_name.as_str()) {
             summary.has_proxy = true;

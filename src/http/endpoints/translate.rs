@@ -11,26 +11,26 @@ use tribune_types::service::ServiceAddresses;
 use tribune_types::{Node, NodeService, StringMap, wan};
 
 fn address(address: &mut String, tagged: &StringMap) {
-    if let Some(own) = wan::node_address(tagged) {
-        own.clone_into(address);
+    if let Some(wan_address) = wan::node_address(tagged) {
+        wan_address.clone_into(address);
     }
 }
 
 fn endpoint(address: &mut String, port: &mut i64, tagged: &ServiceAddresses) {
-    if let Some(own) = wan::service_address(tagged) {
-        own.clone_into(address);
+    if let Some(wan_address) = wan::service_address(tagged) {
+        wan_address.clone_into(address);
     }
     *port = wan::service_port(tagged).unwrap_or(*port);
 }
 
 fn node(node: &mut Arc<Node>) {
-    let changed = Arc::make_mut(node);
-    address(&mut changed.address, &changed.tagged_addresses);
+    let row = Arc::make_mut(node);
+    address(&mut row.address, &row.tagged_addresses);
 }
 
 fn service(service: &mut Arc<NodeService>) {
-    let changed = Arc::make_mut(service);
-    endpoint(&mut changed.address, &mut changed.port, &changed.tagged_addresses);
+    let row = Arc::make_mut(service);
+    endpoint(&mut row.address, &mut row.port, &row.tagged_addresses);
 }
 
 /// Translates the addresses of a reply; replies without addresses stay as they are.
@@ -53,14 +53,14 @@ pub fn translate(reply: &mut dyn Any) {
             endpoint(&mut row.service_address, &mut row.service_port, &row.service_tagged_addresses);
         }
     } else if let Some(reply) = reply.downcast_mut::<IndexedNodeServices>() {
-        if let Some(found) = &mut reply.node_services {
-            found.node.iter_mut().for_each(node);
-            found.services.iter_mut().flat_map(|services| services.values_mut()).for_each(service);
+        if let Some(node_services) = &mut reply.node_services {
+            node_services.node.iter_mut().for_each(node);
+            node_services.services.iter_mut().flat_map(|services| services.values_mut()).for_each(service);
         }
     } else if let Some(reply) = reply.downcast_mut::<IndexedNodeServiceList>() {
-        let found = &mut reply.node_services;
-        found.node.iter_mut().for_each(node);
-        found.services.iter_mut().flatten().for_each(service);
+        let node_services = &mut reply.node_services;
+        node_services.node.iter_mut().for_each(node);
+        node_services.services.iter_mut().flatten().for_each(service);
     }
 }
 
@@ -101,9 +101,9 @@ mod tests {
         ] {
             let mut reply = IndexedCheckServiceNodes { nodes: vec![row(tagged)], ..Default::default() };
             translate(&mut reply);
-            let shown = &reply.nodes[0];
-            assert_eq!(shown.node.address, "198.51.100.1");
-            assert_eq!((shown.service.address.as_str(), shown.service.port), expected);
+            let translated = &reply.nodes[0];
+            assert_eq!(translated.node.address, "198.51.100.1");
+            assert_eq!((translated.service.address.as_str(), translated.service.port), expected);
         }
     }
 }

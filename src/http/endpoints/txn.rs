@@ -25,7 +25,7 @@ routes! {
 
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] = &[Operation::put("/v1/txn", "Run a transaction")
-    .about(
+    .description(
         "Applies up to 128 operations atomically. Consistency modes apply only if all operations \
          are reads.",
     )
@@ -174,7 +174,7 @@ fn kv_op(writes: &mut bool, kv: Kv, value_limit: u64) -> Result<Result<TxnOp, St
 
 async fn txn(call: &mut Call<'_>) -> Result<ApiResponse> {
     // Check the budget first, because the response cannot be rejected once the writes are applied.
-    call.origin.client.unread.check_capacity()?;
+    call.origin.client.response_budget.check_capacity()?;
     let limits = call.config().limits.clone();
     let limit = limits.txn_max_req_len.max(limits.kv_max_value_size).min(VALUE_BYTES as u64);
     if let Some(length) = call.content_length().filter(|length| *length > limit) {

@@ -54,7 +54,7 @@ pub static OPERATIONS: &[Operation] = &[
         .returns("The node with its `Services` and `Checks`.")
         .statuses(&[(404, "The node does not exist.")]),
     Operation::get("/v1/internal/ui/services", "List service summaries")
-        .about(
+        .description(
             "A filter selects among the instances, with the fields of \
              `/v1/health/service/{service}`.",
         )
@@ -68,7 +68,7 @@ pub static OPERATIONS: &[Operation] = &[
         .params(&[Param::string("peer", "The name of the peer.").required()])
         .returns("An array of service summaries without instances."),
     Operation::get("/v1/internal/ui/keys/{prefix}", "List a KV directory")
-        .about("Values are not included. Consul does not have this endpoint.")
+        .description("Values are not included. Consul does not have this endpoint.")
         .acls(
             "`key:read`; results are filtered, and `key:list` is needed if \
              `acl.enable_key_list_policy` is set",
@@ -83,7 +83,7 @@ pub static OPERATIONS: &[Operation] = &[
              `ModifyIndex`.",
         ),
     Operation::get("/v1/internal/ui/overview", "Read the datacenter overview")
-        .about(
+        .description(
             "Reports what is failing, since when, and what it affects. Consul does not have this \
              endpoint.",
         )
@@ -94,7 +94,7 @@ pub static OPERATIONS: &[Operation] = &[
         .supports(SERVER_READ)
         .returns("An object with `Datacenter`, `Servers`, `Nodes`, `Services` and `Problems`."),
     Operation::get("/v1/internal/ui/since", "List the times of status changes")
-        .about("Exactly one of `node` and `service` is required. Consul does not have this endpoint.")
+        .description("Exactly one of `node` and `service` is required. Consul does not have this endpoint.")
         .acls("`node:read` and `service:read`; results are filtered")
         .supports(SERVER_READ)
         .params(&[
@@ -140,8 +140,8 @@ encodings! {
 
 async fn nodes(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
-    let found = call.fetch::<InternalNodeDump>(request, &NODES).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<InternalNodeDump>(request, &NODES).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 async fn node(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -163,8 +163,8 @@ async fn services(call: &mut Call<'_>) -> Result<ApiResponse> {
         query: call.read_options(),
         ..ServiceDumpRequest::default()
     };
-    let found = call.fetch::<InternalServiceDump>(request, &SERVICES).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<InternalServiceDump>(request, &SERVICES).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 /// Lists the services exported to a peer.
@@ -175,11 +175,11 @@ async fn exported(call: &mut Call<'_>) -> Result<ApiResponse> {
         query: call.read_options(),
         ..ServiceDumpRequest::default()
     };
-    let found = call.agent.call::<InternalExportedServicesForPeer>(request).await?;
-    call.set_meta(&found.meta);
+    let reply = call.agent.call::<InternalExportedServicesForPeer>(request).await?;
+    call.set_meta(&reply.meta);
     let datacenter = target_datacenter(call);
-    let listing = |service: &ServiceName| Listing::of(Summary::named(&service.name, &datacenter), false);
-    call.json(&found.services.iter().map(listing).collect::<Vec<_>>())
+    let listing = |service: &ServiceName| Listing::new(Summary::empty(&service.name, &datacenter), false);
+    call.json(&reply.services.iter().map(listing).collect::<Vec<_>>())
 }
 
 /// Lists a KV directory without values, or with `?session=` the keys that a session holds in it.
@@ -192,7 +192,7 @@ async fn keys(call: &mut Call<'_>) -> Result<ApiResponse> {
         query: call.read_options(),
     };
     match call.fetch::<KvsDescribe>(request, &KEYS).await {
-        Ok(found) => Ok(ApiResponse::encoded(found.body)),
+        Ok(response) => Ok(ApiResponse::encoded(response.body)),
         // Consul servers do not have this RPC.
         Err(error) if error.is(ErrorKind::UnknownMethod) => crate::endpoints::kv::list_directory(call).await,
         Err(error) => Err(error),
@@ -244,7 +244,7 @@ struct Listing {
 }
 
 impl Listing {
-    fn of(summary: Summary, connected_with_gateway: bool) -> Listing {
+    fn new(summary: Summary, connected_with_gateway: bool) -> Listing {
         let connected_with_proxy = summary.has_proxy;
         Listing { summary, connected_with_proxy, connected_with_gateway }
     }
@@ -253,20 +253,21 @@ impl Listing {
 /// Returns one entry per service, sorted by name. A peer's service is separate from a local one
 /// with the same name.
 fn listings(reply: &IndexedNodesWithGateways) -> Vec<Listing> {
-    let mut behind: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    let mut services_by_gateway: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for row in &reply.gateways {
-        behind.entry(&row.gateway.name).or_default().insert(&row.service.name);
+        services_by_gateway.entry(&row.gateway.name).or_default().insert(&row.service.name);
     }
-    let linked: BTreeSet<&str> = behind.values().flatten().copied().collect();
+    let linked: BTreeSet<&str> = services_by_gateway.values().flatten().copied().collect();
     let mut by_peer: BTreeMap<&str, Vec<&CheckServiceNode>> = BTreeMap::new();
     let all = reply.nodes.iter().chain(&reply.imported_nodes);
     all.for_each(|row| by_peer.entry(&row.service.peer_name).or_default().push(row));
     let mut listings = Vec::new();
     for (peer, rows) in &by_peer {
         listings.extend(summaries(rows.iter().copied()).into_iter().map(|(name, mut summary)| {
-            let own = peer.is_empty();
-            summary.gateway_config.associated_service_count = behind.get(name).filter(|_| own).map_or(0, BTreeSet::len);
-            Listing::of(summary, own && linked.contains(name))
+            let is_local = peer.is_empty();
+            summary.gateway_config.associated_service_count =
+                services_by_gateway.get(name).filter(|_| is_local).map_or(0, BTreeSet::len);
+            Listing::new(summary, is_local && linked.contains(name))
         }));
     }
     listings.sort_by(|a, b| a.summary.name.cmp(&b.summary.name));
@@ -294,8 +295,8 @@ fn addresses(row: &GatewayService, domains: &[String]) -> Vec<String> {
 async fn gateway_services(call: &mut Call<'_>) -> Result<ApiResponse> {
     let request = request(call, "Missing gateway name")?;
     let datacenter = target_datacenter(call);
-    let found = call.agent.call::<InternalGatewayServiceDump>(request).await?;
-    call.set_meta(&found.meta);
+    let reply = call.agent.call::<InternalGatewayServiceDump>(request).await?;
+    call.set_meta(&reply.meta);
     let config = call.config();
     let domains = [&config.domain, &config.alt_domain].map(|domain| domain.as_str());
     let domains = domains.into_iter().filter(|domain| !domain.trim_matches('.').is_empty());
@@ -303,11 +304,11 @@ async fn gateway_services(call: &mut Call<'_>) -> Result<ApiResponse> {
     let instance = |row: &ServiceInfo| {
         Some(CheckServiceNode { node: row.node.clone()?, service: row.service.clone()?, checks: row.checks.clone() })
     };
-    let instances: Vec<CheckServiceNode> = found.dump.iter().filter_map(instance).collect();
+    let instances: Vec<CheckServiceNode> = reply.dump.iter().filter_map(instance).collect();
     let mut by_name = summaries(instances.iter());
-    for row in found.dump.iter().filter_map(|row| row.gateway_service.as_ref()) {
+    for row in reply.dump.iter().filter_map(|row| row.gateway_service.as_ref()) {
         let name = row.service.name.as_str();
-        let summary = by_name.entry(name).or_insert_with(|| Summary::named(name, &datacenter));
+        let summary = by_name.entry(name).or_insert_with(|| Summary::empty(name, &datacenter));
         for address in addresses(row, &domains) {
             if !summary.gateway_config.addresses.contains(&address) {
                 summary.gateway_config.addresses.push(address);
@@ -325,8 +326,8 @@ async fn gateway_intentions(call: &mut Call<'_>) -> Result<ApiResponse> {
         query: call.read_options(),
         ..IntentionQueryRequest::default()
     };
-    let found = call.fetch::<InternalGatewayIntentions>(request, &INTENTIONS).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<InternalGatewayIntentions>(request, &INTENTIONS).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 /// An upstream or downstream of a service.
@@ -361,12 +362,12 @@ fn topology_services<'a>(
     let mut by_name = summaries(rows.iter());
     by_name.retain(|_, summary| !summary.is_proxy());
     let to_entry = |(name, source): (&'a String, &'a String)| TopologyService {
-        summary: by_name.remove(name.as_str()).unwrap_or_else(|| Summary::named(name, datacenter)),
+        summary: by_name.remove(name.as_str()).unwrap_or_else(|| Summary::empty(name, datacenter)),
         source,
         intention: &decisions[name],
     };
-    let known = sources.iter().filter(|(name, _)| decisions.contains_key(*name));
-    known.map(to_entry).collect()
+    let with_decision = sources.iter().filter(|(name, _)| decisions.contains_key(*name));
+    with_decision.map(to_entry).collect()
 }
 
 async fn topology(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -379,16 +380,22 @@ async fn topology(call: &mut Call<'_>) -> Result<ApiResponse> {
     let datacenter = target_datacenter(call);
     let reply = call.agent.call::<InternalServiceTopology>(request).await?;
     call.set_meta(&reply.meta);
-    let found = reply.service_topology.unwrap_or_default();
-    let (upstream_sources, downstream_sources) = (&found.upstream_sources, &found.downstream_sources);
+    let service_topology = reply.service_topology.unwrap_or_default();
+    let (upstream_sources, downstream_sources) =
+        (&service_topology.upstream_sources, &service_topology.downstream_sources);
     call.json(&TopologyView {
-        protocol: &found.metrics_protocol,
-        transparent_proxy: found.transparent_proxy,
-        upstreams: topology_services(&found.upstreams, upstream_sources, &found.upstream_decisions, &datacenter),
+        protocol: &service_topology.metrics_protocol,
+        transparent_proxy: service_topology.transparent_proxy,
+        upstreams: topology_services(
+            &service_topology.upstreams,
+            upstream_sources,
+            &service_topology.upstream_decisions,
+            &datacenter,
+        ),
         downstreams: topology_services(
-            &found.downstreams,
+            &service_topology.downstreams,
             downstream_sources,
-            &found.downstream_decisions,
+            &service_topology.downstream_decisions,
             &datacenter,
         ),
         filtered_by_acls: reply.filtered_by_acls,

@@ -2,7 +2,7 @@
 //! requests when they complete.
 
 use crate::call::{Call, without_secrets};
-use crate::middleware::layers::{Inner, Request, Response};
+use crate::middleware::layers::{Request, Response, RouteService};
 use crate::response::{Payload, TEXT};
 use crate::routes::Route;
 use crate::transport::clients::Origin;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tribune_telemetry::audit::{self, AuditedOperation, Auditor, EventType};
 
 /// Middleware that records requests and their outcomes if audit logging is enabled.
-pub fn log_requests(mut inner: impl Inner, route: &'static Route) -> impl Inner {
+pub fn log_requests(mut inner: impl RouteService, route: &'static Route) -> impl RouteService {
     tower::service_fn(move |request: Request| match audit::current() {
         None => Either::Left(inner.call(request)),
         Some(auditor) => Either::Right(Box::pin(call_audited(inner.clone(), route, request, auditor))),
@@ -24,22 +24,22 @@ pub fn log_requests(mut inner: impl Inner, route: &'static Route) -> impl Inner 
 }
 
 async fn call_audited(
-    mut inner: impl Inner,
+    mut inner: impl RouteService,
     route: &'static Route,
     request: Request,
     auditor: Arc<Auditor>,
 ) -> Result<Response, Infallible> {
     let (parts, body) = request.into_parts();
     let write = !matches!(parts.method, Method::GET | Method::HEAD | Method::OPTIONS);
-    let begun = match auditor.logs_start(EventType::Http, write) {
-        true => trail(route, &parts, auditor.clone()).await.map(AuditedOperation::begin),
+    let started = match auditor.logs_start(EventType::Http, write) {
+        true => new_audit_trail(route, &parts, auditor.clone()).await.map(AuditedOperation::begin),
         false => None,
     };
     let Ok(response) = inner.call(Request::from_parts(parts.clone(), body)).await;
     let denied = matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED);
-    let trail = match begun {
-        None if denied => trail(route, &parts, auditor).await,
-        begun => begun,
+    let trail = match started {
+        None if denied => new_audit_trail(route, &parts, auditor).await,
+        started => started,
     };
     if let Some(trail) = trail {
         trail.end(response.status().as_str(), &without_secrets(&parts, &error_message(&response)));
@@ -59,9 +59,9 @@ fn error_message(response: &Response) -> String {
 }
 
 /// Starts an audit trail for a request, or returns `None` if its parameters are malformed.
-async fn trail(route: &'static Route, parts: &Parts, auditor: Arc<Auditor>) -> Option<AuditedOperation> {
+async fn new_audit_trail(route: &'static Route, parts: &Parts, auditor: Arc<Auditor>) -> Option<AuditedOperation> {
     let argument = route.argument(parts.uri.path());
-    let call = Call::new(Origin::of(&parts.extensions), route, parts, &argument)?;
+    let call = Call::new(Origin::from_extensions(&parts.extensions), route, parts, &argument)?;
     let header = |name: HeaderName| {
         let value = call.parts.headers.get(name);
         value.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default()

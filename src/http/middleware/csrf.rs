@@ -7,7 +7,7 @@
 
 use crate::call::TOKEN;
 use crate::dispatch::finish;
-use crate::middleware::layers::{Inner, Request};
+use crate::middleware::layers::{Request, RouteService};
 use crate::response::ApiResponse;
 use crate::routes::{self, Route};
 use futures::future::{Either, ready};
@@ -21,15 +21,15 @@ static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 /// Rejects state-changing cross-site requests with 403, unless they match `allowed_origin`, the
 /// configured `Access-Control-Allow-Origin`.
 pub fn reject_cross_site(
-    mut inner: impl Inner,
+    mut inner: impl RouteService,
     route: &'static Route,
     allowed_origin: Option<HeaderValue>,
-) -> impl Inner {
+) -> impl RouteService {
     service_fn(move |request: Request| {
-        let changes =
+        let changes_state =
             request.method() == Method::POST || (request.method() == Method::GET && route.has(routes::SIDE_EFFECTS));
         let host = request.uri().authority().map(|authority| authority.as_str());
-        if !changes || !is_cross_site(request.headers(), host, allowed_origin.as_ref()) {
+        if !changes_state || !is_cross_site(request.headers(), host, allowed_origin.as_ref()) {
             return Either::Left(inner.call(request));
         }
         let origin = request.headers().get(header::ORIGIN).map(|origin| String::from_utf8_lossy(origin.as_bytes()));
@@ -142,13 +142,13 @@ mod tests {
             (&[("origin", "https://wiki.example")], false),
         ];
         let allowed_origin = HeaderValue::from_static("https://wiki.example");
-        for (given, expected) in cases {
+        for (request_headers, expected) in cases {
             let mut headers = HeaderMap::from_iter([(header::HOST, HeaderValue::from_static("127.0.0.1:8500"))]);
-            for (name, value) in *given {
+            for (name, value) in *request_headers {
                 headers.insert(*name, HeaderValue::from_static(value));
             }
-            assert_eq!(is_cross_site(&headers, None, Some(&allowed_origin)), *expected, "{given:?}");
-            assert!(!is_cross_site(&headers, None, Some(&HeaderValue::from_static("*"))), "{given:?}");
+            assert_eq!(is_cross_site(&headers, None, Some(&allowed_origin)), *expected, "{request_headers:?}");
+            assert!(!is_cross_site(&headers, None, Some(&HeaderValue::from_static("*"))), "{request_headers:?}");
         }
         let http2 = HeaderMap::from_iter([(header::ORIGIN, HeaderValue::from_static("https://consul.example"))]);
         assert!(!is_cross_site(&http2, Some("consul.example"), None));

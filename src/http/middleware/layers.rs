@@ -52,9 +52,9 @@ impl<S, ReqBody, ResBody> InfallibleService<ReqBody, ResBody> for S where
 }
 
 /// A service behind the router, which clones it for each request.
-pub trait Inner: InfallibleService<Body, Payload> + Clone + Sync {}
+pub trait RouteService: InfallibleService<Body, Payload> + Clone + Sync {}
 
-impl<S: InfallibleService<Body, Payload> + Clone + Sync> Inner for S {}
+impl<S: InfallibleService<Body, Payload> + Clone + Sync> RouteService for S {}
 
 static DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 static TRANSLATE: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
@@ -63,13 +63,13 @@ static TRANSLATE: HeaderName = HeaderName::from_static("x-consul-translate-addre
 const TOO_MANY_REQUESTS: &str = "Your IP has too many requests in flight, please rate limit your calls\n";
 
 /// A response body that holds the request's permits until it is sent or dropped.
-pub struct Counted {
+pub struct PermitBody {
     body: Body,
     _permit: Option<RequestPermit>,
     _in_flight: InFlightGuard,
 }
 
-impl hyper::body::Body for Counted {
+impl hyper::body::Body for PermitBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -91,7 +91,7 @@ pub fn limit_requests(
     mut inner: impl InfallibleService<Body, Body>,
     origin: Arc<Origin>,
     requests: Arc<RequestTracker>,
-) -> impl InfallibleService<Body, Counted> {
+) -> impl InfallibleService<Body, PermitBody> {
     service_fn(move |request| {
         let (in_flight, permit) = (requests.begin(), RequestPermit::take(&origin));
         let future = match permit {
@@ -102,7 +102,7 @@ pub fn limit_requests(
                 Either::Right(ready(Ok(finish(response, HeaderMap::new()).map(Body::new))))
             }
         };
-        future.map_ok(|response| response.map(|body| Counted { body, _permit: permit, _in_flight: in_flight }))
+        future.map_ok(|response| response.map(|body| PermitBody { body, _permit: permit, _in_flight: in_flight }))
     })
 }
 
@@ -130,9 +130,9 @@ pub fn check_paths(
         let path = request.uri().path();
         let response = if !escapes_are_valid(path) {
             finish(ApiResponse::text(StatusCode::BAD_REQUEST, "400 Bad Request"), HeaderMap::new())
-        } else if let Some(clean) = routes::cleaned(path) {
+        } else if let Some(clean) = routes::normalized_path(path) {
             redirect(&request.into_parts().0, &clean)
-        } else if origin.settings.reject_unprintable && routes::names_unprintable(request.method(), path) {
+        } else if origin.settings.reject_unprintable && routes::creates_unprintable_name(request.method(), path) {
             finish(ApiResponse::empty(StatusCode::BAD_REQUEST), HeaderMap::new())
         } else {
             return Either::Left(inner.call(request));
@@ -142,12 +142,16 @@ pub fn check_paths(
 }
 
 /// Records request latency and logs each request at DEBUG.
-pub fn measure_latency(mut inner: impl Inner, route: &'static Route) -> impl Inner {
+pub fn measure_latency(mut inner: impl RouteService, route: &'static Route) -> impl RouteService {
     service_fn(move |request: Request| {
-        let (started, times) = (Instant::now(), route.times.of(request.method()));
+        let (started, times) = (Instant::now(), route.times.for_method(request.method()));
         // Boxed to keep the future of a blocking query small.
         let logged = tracing::event_enabled!(target: "agent.http", tracing::Level::DEBUG).then(|| {
-            Box::new((request.method().clone(), redact(request.uri()), Origin::of(request.extensions()).clone()))
+            Box::new((
+                request.method().clone(),
+                redact(request.uri()),
+                Origin::from_extensions(request.extensions()).clone(),
+            ))
         });
         inner.call(request).inspect_ok(move |_| {
             times.since(started);
@@ -160,7 +164,7 @@ pub fn measure_latency(mut inner: impl Inner, route: &'static Route) -> impl Inn
 }
 
 /// Adds the headers that every endpoint sends.
-pub fn endpoint_headers(inner: impl Inner, settings: &Settings) -> impl Inner {
+pub fn endpoint_headers(inner: impl RouteService, settings: &Settings) -> impl RouteService {
     let (policy, translates) = (settings.default_policy.clone(), settings.translate_wan_addrs);
     inner.map_response(move |mut response: Response| {
         let headers = response.headers_mut();
@@ -175,13 +179,13 @@ pub fn endpoint_headers(inner: impl Inner, settings: &Settings) -> impl Inner {
 
 /// Charges responses to the client's budget. Only GET responses can be rejected, because a write
 /// has already taken effect.
-pub fn limit_unread_responses(mut inner: impl Inner) -> impl Inner {
+pub fn limit_unread_responses(mut inner: impl RouteService) -> impl RouteService {
     service_fn(move |request: Request| {
-        let origin = Origin::of(request.extensions()).clone();
+        let origin = Origin::from_extensions(request.extensions()).clone();
         let can_retry = request.method() == Method::GET;
         inner.call(request).map_ok(move |mut response| {
             let Payload::Whole(body) = response.body_mut() else { return response };
-            match origin.client.unread.count(std::mem::take(body), can_retry) {
+            match origin.client.response_budget.charge(std::mem::take(body), can_retry) {
                 Ok(counted) => *body = counted,
                 Err(error) => {
                     tracing::error!(target: "agent.http", from = %origin, error = %error.message, "Request error");
@@ -207,7 +211,7 @@ pub fn accepts_gzip(headers: &HeaderMap) -> bool {
 }
 
 /// Compresses responses for clients that accept gzip, unless a shared encoding already did.
-pub fn compress_responses(mut inner: impl Inner) -> impl Inner {
+pub fn compress_responses(mut inner: impl RouteService) -> impl RouteService {
     service_fn(move |request: Request| {
         let gzip = accepts_gzip(request.headers());
         inner.call(request).map_ok(move |response| if gzip { compress(response) } else { response })

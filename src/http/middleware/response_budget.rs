@@ -13,14 +13,14 @@ const MAX_TOTAL_BYTES: usize = 1 << 30;
 const MAX_CLIENT_BYTES: usize = 256 << 20;
 
 /// Responses up to this size are neither counted nor rejected.
-const SMALL: usize = 64 << 10;
+const SMALL_RESPONSE_BYTES: usize = 64 << 10;
 
 const BUDGET_EXCEEDED: &str = "Too much response data has not been read yet, please try again later";
 
 /// The budget for unread responses of one client IP, or of all clients.
 pub struct ResponseBudget {
     limit: usize,
-    all: Option<Arc<ResponseBudget>>,
+    global: Option<Arc<ResponseBudget>>,
     usage: Mutex<Usage>,
 }
 
@@ -32,18 +32,18 @@ struct Usage {
 }
 
 impl ResponseBudget {
-    fn new(limit: usize, all: Option<Arc<ResponseBudget>>) -> Arc<ResponseBudget> {
-        Arc::new(ResponseBudget { limit, all, usage: Mutex::default() })
+    fn new(limit: usize, global: Option<Arc<ResponseBudget>>) -> Arc<ResponseBudget> {
+        Arc::new(ResponseBudget { limit, global, usage: Mutex::default() })
     }
 
     /// Creates the global budget.
-    pub fn of_all() -> Arc<ResponseBudget> {
+    pub fn new_global() -> Arc<ResponseBudget> {
         ResponseBudget::new(MAX_TOTAL_BYTES, None)
     }
 
     /// Creates a client's budget, which also counts against the global one.
-    pub fn of_client(all: &Arc<ResponseBudget>) -> Arc<ResponseBudget> {
-        ResponseBudget::new(MAX_CLIENT_BYTES, Some(all.clone()))
+    pub fn for_client(global: &Arc<ResponseBudget>) -> Arc<ResponseBudget> {
+        ResponseBudget::new(MAX_CLIENT_BYTES, Some(global.clone()))
     }
 
     /// Checks the budget before work whose response cannot be rejected afterwards.
@@ -51,22 +51,22 @@ impl ResponseBudget {
     /// # Errors
     /// Returns 503 if the budget is exhausted.
     pub fn check_capacity(&self) -> Result<()> {
-        let is_full = |unread: &ResponseBudget| unread.usage.lock().bytes >= unread.limit;
-        if is_full(self) || self.all.as_deref().is_some_and(is_full) { Err(budget_exceeded()) } else { Ok(()) }
+        let is_full = |budget: &ResponseBudget| budget.usage.lock().bytes >= budget.limit;
+        if is_full(self) || self.global.as_deref().is_some_and(is_full) { Err(budget_exceeded()) } else { Ok(()) }
     }
 
     /// Charges a body to the budget until its last byte is dropped.
     ///
     /// # Errors
     /// Returns 503 if the budget is exhausted and `can_retry` is set.
-    pub fn count(self: &Arc<ResponseBudget>, body: Bytes, can_retry: bool) -> Result<Bytes> {
-        if body.len() <= SMALL {
+    pub fn charge(self: &Arc<ResponseBudget>, body: Bytes, can_retry: bool) -> Result<Bytes> {
+        if body.len() <= SMALL_RESPONSE_BYTES {
             return Ok(body);
         }
         if !self.add(&body, can_retry) {
             return Err(budget_exceeded());
         }
-        Ok(Bytes::from_owner(Counted { body, unread: self.clone() }))
+        Ok(Bytes::from_owner(ChargedBody { body, budget: self.clone() }))
     }
 
     fn add(&self, body: &Bytes, can_retry: bool) -> bool {
@@ -80,7 +80,7 @@ impl ResponseBudget {
             *usage.bodies.entry(address).or_default() += 1;
             usage.bytes += if is_new { body.len() } else { 0 };
         }
-        let fits = self.all.as_ref().is_none_or(|all| all.add(body, can_retry));
+        let fits = self.global.as_ref().is_none_or(|global| global.add(body, can_retry));
         if !fits {
             self.release(body);
         }
@@ -89,8 +89,8 @@ impl ResponseBudget {
 
     fn remove(&self, body: &Bytes) {
         self.release(body);
-        if let Some(all) = &self.all {
-            all.release(body);
+        if let Some(global) = &self.global {
+            global.release(body);
         }
     }
 
@@ -112,20 +112,20 @@ fn budget_exceeded() -> Error {
 }
 
 /// A body that stays charged while a connection holds any slice of it.
-struct Counted {
+struct ChargedBody {
     body: Bytes,
-    unread: Arc<ResponseBudget>,
+    budget: Arc<ResponseBudget>,
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for ChargedBody {
     fn as_ref(&self) -> &[u8] {
         &self.body
     }
 }
 
-impl Drop for Counted {
+impl Drop for ChargedBody {
     fn drop(&mut self) {
-        self.unread.remove(&self.body);
+        self.budget.remove(&self.body);
     }
 }
 
@@ -133,28 +133,28 @@ impl Drop for Counted {
 mod tests {
     use super::*;
 
-    const SIZE: usize = 2 * SMALL;
+    const SIZE: usize = 2 * SMALL_RESPONSE_BYTES;
 
     #[test]
     fn shared_body_counts_once_until_its_last_slice_is_dropped() {
-        let all = ResponseBudget::new(3 * SIZE, None);
+        let global = ResponseBudget::new(3 * SIZE, None);
         let (one, two) =
-            (ResponseBudget::new(2 * SIZE, Some(all.clone())), ResponseBudget::new(2 * SIZE, Some(all.clone())));
+            (ResponseBudget::new(2 * SIZE, Some(global.clone())), ResponseBudget::new(2 * SIZE, Some(global.clone())));
         let body = || Bytes::from(vec![b'x'; SIZE]);
         let shared = body();
-        let many: Vec<Bytes> = (0..9).map(|_| one.count(shared.clone(), true).expect("shared")).collect();
-        let second = one.count(body(), true).expect("within budget");
-        assert_eq!(one.count(body(), true).expect_err("full").status, Some(503));
+        let many: Vec<Bytes> = (0..9).map(|_| one.charge(shared.clone(), true).expect("shared")).collect();
+        let second = one.charge(body(), true).expect("within budget");
+        assert_eq!(one.charge(body(), true).expect_err("full").status, Some(503));
         assert!(one.check_capacity().is_err() && two.check_capacity().is_ok());
-        assert!(one.count(Bytes::from(vec![b'x'; SMALL]), true).is_ok(), "small ones always pass");
-        let late = one.count(body(), false).expect("responses to writes are never rejected");
-        assert!(two.check_capacity().is_err() && two.count(body(), true).is_err(), "the global limit applies");
-        assert!(two.count(shared.clone(), true).is_ok(), "this body is already charged");
+        assert!(one.charge(Bytes::from(vec![b'x'; SMALL_RESPONSE_BYTES]), true).is_ok(), "small ones always pass");
+        let late = one.charge(body(), false).expect("responses to writes are never rejected");
+        assert!(two.check_capacity().is_err() && two.charge(body(), true).is_err(), "the global limit applies");
+        assert!(two.charge(shared.clone(), true).is_ok(), "this body is already charged");
         let rest = second.slice(SIZE - 1..);
         drop((many, second, late));
-        assert_eq!((one.usage.lock().bytes, all.usage.lock().bytes), (SIZE, SIZE), "a slice holds the whole body");
+        assert_eq!((one.usage.lock().bytes, global.usage.lock().bytes), (SIZE, SIZE), "a slice holds the whole body");
         drop(rest);
-        assert_eq!((one.usage.lock().bytes, two.usage.lock().bytes, all.usage.lock().bytes), (0, 0, 0));
-        assert!(all.usage.lock().bodies.is_empty());
+        assert_eq!((one.usage.lock().bytes, two.usage.lock().bytes, global.usage.lock().bytes), (0, 0, 0));
+        assert!(global.usage.lock().bodies.is_empty());
     }
 }

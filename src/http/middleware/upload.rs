@@ -29,7 +29,7 @@ const MAX_TOTAL_BYTES: usize = 256 << 20;
 const MAX_CLIENT_BYTES: usize = 128 << 20;
 
 /// Bodies up to this size are accepted from any client and are not counted.
-pub const SMALL: usize = 16 << 10;
+pub const SMALL_BODY_BYTES: usize = 16 << 10;
 
 /// Maximum time between two chunks of a body.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -45,12 +45,12 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Creates the global budget for request bodies.
 pub fn budget() -> Arc<Budget> {
-    Budget::new(MAX_TOTAL_BYTES, SMALL, &limits::HTTP_BODIES)
+    Budget::new(MAX_TOTAL_BYTES, SMALL_BODY_BYTES, &limits::HTTP_BODIES)
 }
 
 /// Creates a client's share of the global budget.
-pub fn budget_of_client(all: &Arc<Budget>) -> Arc<Budget> {
-    Budget::child(all, MAX_CLIENT_BYTES)
+pub fn client_budget(global: &Arc<Budget>) -> Arc<Budget> {
+    Budget::child(global, MAX_CLIENT_BYTES)
 }
 
 /// A streaming request body with timeouts.
@@ -76,10 +76,10 @@ impl Upload {
         let body = self.body.get_mut();
         while !body.is_end_stream() {
             let now = Instant::now();
-            let end = *self.began.get_or_insert(now)
+            let deadline = *self.began.get_or_insert(now)
                 + BASE_TIMEOUT
                 + Duration::from_secs(self.received / MIN_BYTES_PER_SECOND);
-            let frame = match timeout_at(end.min(now + STALL_TIMEOUT), body.frame()).await {
+            let frame = match timeout_at(deadline.min(now + STALL_TIMEOUT), body.frame()).await {
                 Ok(Some(frame)) => frame.map_err(|error| Error::bad_request(format!("reading body: {error}")))?,
                 Ok(None) => break,
                 Err(_) => {
@@ -97,7 +97,7 @@ impl Upload {
 }
 
 /// The part of a body that the handler did not read.
-enum Rest {
+enum UnreadBody {
     /// The handler still holds the body.
     Lent,
     Nothing,
@@ -105,12 +105,12 @@ enum Rest {
 }
 
 /// A body lent to a handler. Dropping it returns the unread part.
-struct Lent {
+struct LentBody {
     body: Option<Incoming>,
-    rest: Arc<Mutex<Rest>>,
+    rest: Arc<Mutex<UnreadBody>>,
 }
 
-impl hyper::body::Body for Lent {
+impl hyper::body::Body for LentBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -133,9 +133,9 @@ impl hyper::body::Body for Lent {
     }
 }
 
-impl Drop for Lent {
+impl Drop for LentBody {
     fn drop(&mut self) {
-        *self.rest.lock() = self.body.take().map_or(Rest::Nothing, Rest::Some);
+        *self.rest.lock() = self.body.take().map_or(UnreadBody::Nothing, UnreadBody::Some);
     }
 }
 
@@ -148,23 +148,25 @@ pub fn drain_bodies<ResBody: Send + 'static>(
     service_fn(move |request: Request<Incoming>| {
         let (parts, body) = request.into_parts();
         // With `Expect: 100-continue`, the client sends nothing until it is prompted.
-        let (waits, is_http1) = (parts.headers.contains_key(EXPECT), parts.version < Version::HTTP_2);
+        let (expects_continue, is_http1) = (parts.headers.contains_key(EXPECT), parts.version < Version::HTTP_2);
         let mut lent = None;
         let mut lend = |body| {
-            let rest = Arc::new(Mutex::new(Rest::Lent));
+            let rest = Arc::new(Mutex::new(UnreadBody::Lent));
             lent = Some((rest.clone(), requests.clone()));
-            Body::new(Lent { body: Some(body), rest })
+            Body::new(LentBody { body: Some(body), rest })
         };
         let body = if body.is_end_stream() { Body::empty() } else { lend(body) };
         let future = inner.call(Request::from_parts(parts, body));
         async move {
             let Ok(mut response) = future.await;
             if let Some((rest, requests)) = lent {
-                let rest = std::mem::replace(&mut *rest.lock(), Rest::Lent);
+                let rest = std::mem::replace(&mut *rest.lock(), UnreadBody::Lent);
                 let is_read = match rest {
-                    Rest::Nothing => true,
-                    Rest::Some(rest) => rest.is_end_stream() || (!waits && Box::pin(drain(rest)).await),
-                    Rest::Lent => false,
+                    UnreadBody::Nothing => true,
+                    UnreadBody::Some(rest) => {
+                        rest.is_end_stream() || (!expects_continue && Box::pin(drain(rest)).await)
+                    }
+                    UnreadBody::Lent => false,
                 };
                 if !is_read && is_http1 {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

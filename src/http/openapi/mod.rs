@@ -217,7 +217,7 @@ fn describe(operation: &Operation, section: &Section, schemas: &mut Schemas) -> 
     if let Some((format, description)) = operation.body {
         let content = match format {
             BodyFormat::Object(name, shape) => json!({ "application/json": { "schema": schemas.define(name, shape) } }),
-            BodyFormat::Array(array) => json!({ "application/json": { "schema": schemas.of(array, "") } }),
+            BodyFormat::Array(array) => json!({ "application/json": { "schema": schemas.schema_for(array, "") } }),
             BodyFormat::Binary => json!({ "application/octet-stream": {} }),
         };
         object["requestBody"] =
@@ -288,7 +288,7 @@ struct Schemas {
 impl Schemas {
     /// Returns the schema of a type. An object is named after its Go type, or `fallback` if another
     /// shape already has that name.
-    fn of(&mut self, kind: &FieldType, fallback: &str) -> Value {
+    fn schema_for(&mut self, kind: &FieldType, fallback: &str) -> Value {
         match kind {
             FieldType::Text | FieldType::Named(_) => json!({ "type": "string" }),
             FieldType::Bool => json!({ "type": "boolean" }),
@@ -300,8 +300,10 @@ impl Schemas {
             FieldType::Any => json!({}),
             FieldType::AnyMap => json!({ "type": "object" }),
             FieldType::Ignored => json!({ "description": "Accepted and ignored." }),
-            FieldType::List(item, _) => json!({ "type": "array", "items": self.of(item, fallback) }),
-            FieldType::Map(item, _) => json!({ "type": "object", "additionalProperties": self.of(item, fallback) }),
+            FieldType::List(item, _) => json!({ "type": "array", "items": self.schema_for(item, fallback) }),
+            FieldType::Map(item, _) => {
+                json!({ "type": "object", "additionalProperties": self.schema_for(item, fallback) })
+            }
             FieldType::Object(shape) => {
                 let name = shape.go_type.rsplit('.').next().unwrap_or(fallback);
                 let is_taken = self.names.iter().any(|(_, taken)| taken == name);
@@ -318,7 +320,7 @@ impl Schemas {
         self.names.push((shape, name.to_owned()));
         let mut properties = Map::new();
         for field in shape.fields.iter().copied().flatten() {
-            let mut schema = self.of(&field.kind, &format!("{name}{}", field.name));
+            let mut schema = self.schema_for(&field.kind, &format!("{name}{}", field.name));
             if !field.aliases.is_empty() {
                 schema["x-aliases"] = json!(field.aliases);
             }

@@ -181,7 +181,7 @@ impl Operation {
     }
 
     /// Adds details that the summary leaves out.
-    pub const fn about(self, description: &'static str) -> Operation {
+    pub const fn description(self, description: &'static str) -> Operation {
         Operation { description, ..self }
     }
 

@@ -82,8 +82,9 @@ fn filtering_is_described_for_exactly_the_routes_that_parse_a_filter() {
 fn parameters_that_handlers_read_are_described() {
     let mut checked = 0;
     for (module, code) in endpoint_sources() {
-        let own = operations().filter(|operation| code.contains(&format!("\"{}\"\"", route_path(operation))));
-        let described: BTreeSet<_> = own.flat_map(all_params).map(|param| param.name).collect();
+        let module_operations =
+            operations().filter(|operation| code.contains(&format!("\"{}\"\"", route_path(operation))));
+        let described: BTreeSet<_> = module_operations.flat_map(all_params).map(|param| param.name).collect();
         for accessor in ["get", "text", "has", "all"] {
             for rest in code.split(&format!("params.{accessor}(\"")).skip(1) {
                 let name = rest.split('"').next().unwrap();

@@ -23,14 +23,19 @@ pub struct Client {
     connections: AtomicUsize,
     requests: AtomicUsize,
     /// The memory budget for its request bodies.
-    pub bodies: Arc<Budget>,
+    pub body_budget: Arc<Budget>,
     /// The memory budget for responses that it has not read yet.
-    pub unread: Arc<ResponseBudget>,
+    pub response_budget: Arc<ResponseBudget>,
 }
 
 impl Client {
-    fn new(bodies: Arc<Budget>, unread: Arc<ResponseBudget>) -> Arc<Client> {
-        Arc::new(Client { connections: AtomicUsize::new(0), requests: AtomicUsize::new(0), bodies, unread })
+    fn new(body_budget: Arc<Budget>, response_budget: Arc<ResponseBudget>) -> Arc<Client> {
+        Arc::new(Client {
+            connections: AtomicUsize::new(0),
+            requests: AtomicUsize::new(0),
+            body_budget,
+            response_budget,
+        })
     }
 }
 
@@ -44,7 +49,7 @@ pub struct Clients {
 impl Clients {
     /// Creates an empty registry.
     pub fn new() -> Clients {
-        Clients { by_address: Mutex::default(), local: Client::new(upload::budget(), ResponseBudget::of_all()) }
+        Clients { by_address: Mutex::default(), local: Client::new(upload::budget(), ResponseBudget::new_global()) }
     }
 }
 
@@ -63,7 +68,7 @@ impl<'a> ConnectionSlot<'a> {
         let mut by_address = clients.by_address.lock();
         let new = || {
             let all = &clients.local;
-            Client::new(upload::budget_of_client(&all.bodies), ResponseBudget::of_client(&all.unread))
+            Client::new(upload::client_budget(&all.body_budget), ResponseBudget::for_client(&all.response_budget))
         };
         let client = by_address.entry(address).or_insert_with(new).clone();
         if limit > 0 && client.connections.load(Relaxed) >= limit {
@@ -97,7 +102,7 @@ pub struct Origin {
 
 impl Origin {
     /// Returns the origin stored in a request's extensions.
-    pub fn of(extensions: &Extensions) -> &Arc<Origin> {
+    pub fn from_extensions(extensions: &Extensions) -> &Arc<Origin> {
         extensions.get().expect("middleware adds the origin to every request")
     }
 }

@@ -77,15 +77,15 @@ where
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     let requests = stream.requests().clone();
-    let mut stream = Rewound { before: Bytes::new(), stream };
+    let mut stream = Rewound { prefix: Bytes::new(), stream };
     // The lock is uncontended because a connection dispatches requests one at a time.
     let api = Mutex::new(api);
     Box::pin(async move {
-        let begun = tokio::select! {
+        let is_http2 = tokio::select! {
             _ = phase.wait_for(|phase| *phase != Phase::Open) => return Ok(()),
-            begun = stream.begins_with(PREFACE) => begun,
+            is_http2 = stream.begins_with(PREFACE) => is_http2,
         };
-        match begun {
+        match is_http2 {
             Ok(true) => return Box::pin(serve_http2(protocols, stream, api, phase)).await,
             Ok(false) => {}
             Err(_) => return Ok(()),
@@ -106,7 +106,7 @@ where
             *parked.lock() = ParkState::Pending { response, closes };
             Either::Left(written())
         };
-        let mut now = Phase::Open;
+        let mut current_phase = Phase::Open;
         loop {
             stream = {
                 let mut connection =
@@ -124,9 +124,9 @@ where
                             Some(ended) => return ended,
                             None => break,
                         },
-                        changed = phase.wait_for(|phase| *phase != now) => match changed.map(|phase| *phase) {
+                        changed = phase.wait_for(|phase| *phase != current_phase) => match changed.map(|phase| *phase) {
                             Ok(Phase::Closing) => {
-                                now = Phase::Closing;
+                                current_phase = Phase::Closing;
                                 Pin::new(&mut *connection).graceful_shutdown();
                             }
                             _ => return Ok(()),
@@ -142,7 +142,7 @@ where
                     readable = stream.wait_readable() => readable,
                     _ = phase.wait_for(|phase| *phase != Phase::Open) => false,
                 };
-                if keep_alive && now == Phase::Open {
+                if keep_alive && current_phase == Phase::Open {
                     continue;
                 }
                 // The client may already have disconnected.
@@ -154,8 +154,8 @@ where
                     biased;
                     result = ready() => break result,
                     () = stream.closed() => return Ok(()),
-                    changed = phase.wait_for(|phase| *phase != now) => match changed.map(|phase| *phase) {
-                        Ok(Phase::Closing) => now = Phase::Closing,
+                    changed = phase.wait_for(|phase| *phase != current_phase) => match changed.map(|phase| *phase) {
+                        Ok(Phase::Closing) => current_phase = Phase::Closing,
                         _ => return Ok(()),
                     },
                 }
@@ -227,8 +227,8 @@ fn detached(mut request: Request<Incoming>) -> Request<Incoming> {
         *request.uri_mut() = uri;
     }
     for value in request.headers_mut().values_mut() {
-        if let Ok(own) = HeaderValue::from_bytes(value.as_bytes()) {
-            *value = own;
+        if let Ok(copy) = HeaderValue::from_bytes(value.as_bytes()) {
+            *value = copy;
         }
     }
     request
@@ -276,28 +276,28 @@ impl<B> ParkState<B> {
 
 /// A stream with a prefix of bytes that were put back.
 struct Rewound<S> {
-    before: Bytes,
+    prefix: Bytes,
     stream: S,
 }
 
 impl<S: AsyncRead + Unpin> Rewound<S> {
     fn put_back(&mut self, bytes: &[u8]) {
         if !bytes.is_empty() {
-            self.before = [bytes, &self.before].concat().into();
+            self.prefix = [bytes, &self.prefix].concat().into();
         }
     }
 
     /// Waits for data without holding a heap buffer. Returns false on EOF or error.
     fn wait_readable(&mut self) -> impl Future<Output = bool> {
         poll_fn(|cx| {
-            if self.before.is_empty() {
+            if self.prefix.is_empty() {
                 let mut buffer = [0; TYPICAL_REQUEST_BYTES];
                 let mut read = ReadBuf::new(&mut buffer);
                 if ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read)).is_ok() {
                     self.put_back(read.filled());
                 }
             }
-            Poll::Ready(!self.before.is_empty())
+            Poll::Ready(!self.prefix.is_empty())
         })
     }
 
@@ -321,7 +321,7 @@ impl<S: AsyncRead + Unpin> Rewound<TimeoutStream<S>> {
     /// disconnect is no longer detected.
     async fn closed(&mut self) {
         let mut next = [0; 64];
-        if self.before.is_empty() {
+        if self.prefix.is_empty() {
             match self.stream.inner().read(&mut next).await {
                 Ok(0) | Err(_) => return,
                 Ok(read) => self.put_back(&next[..read]),
@@ -333,14 +333,14 @@ impl<S: AsyncRead + Unpin> Rewound<TimeoutStream<S>> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for Rewound<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.before.is_empty() {
+        if self.prefix.is_empty() {
             return Pin::new(&mut self.stream).poll_read(cx, into);
         }
-        let len = self.before.len().min(into.remaining());
-        into.put_slice(&self.before[..len]);
-        self.before.advance(len);
-        if self.before.is_empty() {
-            self.before = Bytes::new();
+        let len = self.prefix.len().min(into.remaining());
+        into.put_slice(&self.prefix[..len]);
+        self.prefix.advance(len);
+        if self.prefix.is_empty() {
+            self.prefix = Bytes::new();
         }
         Poll::Ready(Ok(()))
     }
@@ -384,15 +384,15 @@ mod tests {
     use tower::service_fn;
 
     /// A test connection that yields, for each request, a channel for its response body.
-    struct Served {
+    struct TestConnection {
         client: DuplexStream,
         requests: mpsc::UnboundedReceiver<(String, mpsc::Sender<&'static str>)>,
         phase: watch::Sender<Phase>,
         ended: JoinHandle<hyper::Result<()>>,
     }
 
-    impl Served {
-        fn new() -> Served {
+    impl TestConnection {
+        fn new() -> TestConnection {
             let (client, stream) = duplex(1000);
             let (seen_tx, requests) = mpsc::unbounded_channel();
             let (phase, phases) = watch::channel(Phase::Open);
@@ -412,11 +412,11 @@ mod tests {
                 let stream = TimeoutStream::new(stream, ConnectionTimeouts::default(), Arc::default());
                 serve(&protocols, stream, api, phases).await
             });
-            Served { client, requests, phase, ended }
+            TestConnection { client, requests, phase, ended }
         }
 
         /// Reads until the data ends with `expected`, ignoring earlier bytes such as the date.
-        async fn reads(&mut self, expected: &str) {
+        async fn read_until(&mut self, expected: &str) {
             let mut read = Vec::new();
             while !String::from_utf8_lossy(&read).ends_with(expected) {
                 let byte = self.client.read_u8().await.unwrap_or_else(|_| panic!("{read:?} and no {expected}"));
@@ -427,7 +427,7 @@ mod tests {
 
     #[tokio::test]
     async fn parked_responses_keep_their_order_and_connection() {
-        let mut served = Served::new();
+        let mut served = TestConnection::new();
         let both = b"GET /a?index=1 HTTP/1.1\r\nx: y\r\n\r\nGET /b?index=2 HTTP/1.1\r\n\r\n";
         served.client.write_all(both).await.expect("sent");
         for (path, text) in [("/a?index=1 x=\"y\"", "one"), ("/b?index=2", "two")] {
@@ -435,18 +435,18 @@ mod tests {
             assert_eq!(seen, path);
             tokio::task::yield_now().await;
             response.send(text).await.expect("it waits");
-            served.reads(&format!("\r\n\r\n{text}")).await;
+            served.read_until(&format!("\r\n\r\n{text}")).await;
         }
         served.client.write_all(b"GET /c?hash=3 HTTP/1.1\r\nconnection: close\r\n\r\n").await.expect("sent");
         let (_, response) = served.requests.recv().await.expect("a request");
         response.send("three").await.expect("it waits");
-        served.reads("\r\nconnection: close\r\n").await;
+        served.read_until("\r\nconnection: close\r\n").await;
         served.ended.await.expect("a task").expect("a clean end");
     }
 
     #[tokio::test]
     async fn request_after_a_parked_response_may_be_split_anywhere() {
-        let mut served = Served::new();
+        let mut served = TestConnection::new();
         let next = format!("GET /{} HTTP/1.1\r\n\r\n", "b".repeat(TYPICAL_REQUEST_BYTES));
         // Larger than the connection's buffer.
         let long = &*format!("{}end", "x".repeat(3000)).leak();
@@ -456,38 +456,38 @@ mod tests {
             let (_, response) = served.requests.recv().await.expect("a request");
             served.client.write_all(early).await.expect("sent");
             response.send(long).await.expect("it waits");
-            served.reads(long).await;
+            served.read_until(long).await;
             served.client.write_all(late).await.expect("sent");
             let (seen, response) = served.requests.recv().await.expect("a request");
             assert_eq!(seen.len(), 1 + TYPICAL_REQUEST_BYTES);
             response.send("next").await.expect("it waits");
-            served.reads("next").await;
+            served.read_until("next").await;
         }
     }
 
     #[tokio::test]
     async fn idle_parked_connection_closes_on_shutdown() {
-        let mut served = Served::new();
+        let mut served = TestConnection::new();
         served.client.write_all(b"GET /?index=1 HTTP/1.1\r\n\r\n").await.expect("sent");
         served.requests.recv().await.expect("a request").1.send("last").await.expect("it waits");
-        served.reads("last").await;
+        served.read_until("last").await;
         served.phase.send_replace(Phase::Closing);
         served.ended.await.expect("a task").expect("a clean end");
     }
 
     #[tokio::test]
     async fn close_is_found_among_several_connection_options() {
-        let mut served = Served::new();
+        let mut served = TestConnection::new();
         served.client.write_all(b"GET /?index=1 HTTP/1.1\r\nconnection: TE, Close\r\n\r\n").await.expect("sent");
         let (_, response) = served.requests.recv().await.expect("a request");
         response.send("last").await.expect("it waits");
-        served.reads("last").await;
+        served.read_until("last").await;
         served.ended.await.expect("a task").expect("a clean end");
     }
 
     #[tokio::test]
     async fn disconnect_cancels_the_parked_query() {
-        let mut served = Served::new();
+        let mut served = TestConnection::new();
         served.client.write_all(b"GET /?index=1 HTTP/1.1\r\n\r\n").await.expect("sent");
         let (_, response) = served.requests.recv().await.expect("a request");
         drop(served.client);
@@ -497,13 +497,13 @@ mod tests {
 
     #[tokio::test]
     async fn shutdown_completes_the_parked_query_then_closes() {
-        let mut served = Served::new();
+        let mut served = TestConnection::new();
         served.client.write_all(b"GET /?index=1 HTTP/1.1\r\n\r\n").await.expect("sent");
         let (_, response) = served.requests.recv().await.expect("a request");
         served.phase.send_replace(Phase::Closing);
         tokio::task::yield_now().await;
         response.send("last").await.expect("it waits");
-        served.reads("last").await;
+        served.read_until("last").await;
         served.ended.await.expect("a task").expect("a clean end");
     }
 }

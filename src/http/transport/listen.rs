@@ -223,7 +223,7 @@ where
     let (address, client) =
         client.map_or_else(|| (None, context.clients.local.clone()), |(address, client)| (Some(address), client));
     let origin = Origin { agent: context.agent.clone(), settings: context.settings.clone(), address, client };
-    let api = api::of_connection(context.api.clone(), &Arc::new(origin), &requests);
+    let api = api::connection_service(context.api.clone(), &Arc::new(origin), &requests);
     serve_connection(&context.protocols, stream, api, phase).map(|ended| {
         // Other errors are caused by the client and need no action.
         if ended.is_err_and(|error| error.is_parse_too_large()) {

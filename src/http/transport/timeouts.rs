@@ -43,17 +43,17 @@ impl Default for ConnectionTimeouts {
 /// Tracks the requests of one connection.
 #[derive(Debug, Default)]
 pub struct RequestTracker {
-    begun: AtomicU64,
+    started_count: AtomicU64,
     in_flight: AtomicUsize,
     unread: AtomicBool,
     sending: AtomicBool,
-    ending: AtomicBool,
+    shutting_down: AtomicBool,
 }
 
 impl RequestTracker {
     /// Counts a request as in flight until the returned guard is dropped.
     pub fn begin(self: &Arc<RequestTracker>) -> InFlightGuard {
-        self.begun.fetch_add(1, Relaxed);
+        self.started_count.fetch_add(1, Relaxed);
         self.in_flight.fetch_add(1, Relaxed);
         InFlightGuard(self.clone())
     }
@@ -65,7 +65,7 @@ impl RequestTracker {
 
     /// Returns whether all responses are sent and the connection stays open.
     pub fn is_idle(&self) -> bool {
-        self.in_flight.load(Relaxed) == 0 && !self.is_sending() && !self.ending.load(Relaxed)
+        self.in_flight.load(Relaxed) == 0 && !self.is_sending() && !self.shutting_down.load(Relaxed)
     }
 
     /// Records that the connection will close with request data unread.
@@ -136,10 +136,10 @@ pub struct TimeoutStream<S> {
     timeouts: ConnectionTimeouts,
     requests: Arc<RequestTracker>,
     /// Number of bytes of [`HTTP2`] matched so far, or `None` after a mismatch.
-    announced: Option<usize>,
+    preface_matched: Option<usize>,
     wait: Option<Wait>,
-    reading: LazyTimer,
-    writing: LazyTimer,
+    read_timer: LazyTimer,
+    write_timer: LazyTimer,
     /// Set while EOF is withheld from hyper, which would otherwise drop a pending response.
     half_closed: LazyTimer,
     /// The end of the lingering close, set once the write side is shut down.
@@ -153,10 +153,10 @@ impl<S> TimeoutStream<S> {
             stream,
             timeouts,
             requests,
-            announced: Some(0),
+            preface_matched: Some(0),
             wait: None,
-            reading: LazyTimer::default(),
-            writing: LazyTimer::default(),
+            read_timer: LazyTimer::default(),
+            write_timer: LazyTimer::default(),
             half_closed: LazyTimer::default(),
             linger_deadline: None,
         }
@@ -179,24 +179,24 @@ impl<S> TimeoutStream<S> {
 
     /// Updates the read timeout after data arrived.
     fn on_read(&mut self, bytes: &[u8]) {
-        if let Some(seen) = self.announced
-            && seen < HTTP2.len()
+        if let Some(matched) = self.preface_matched
+            && matched < HTTP2.len()
         {
-            let rest = &HTTP2[seen..];
+            let rest = &HTTP2[matched..];
             let fits = rest.iter().zip(bytes).all(|(expected, byte)| expected == byte);
-            self.announced = fits.then(|| HTTP2.len().min(seen + bytes.len()));
+            self.preface_matched = fits.then(|| HTTP2.len().min(matched + bytes.len()));
             self.wait = None;
         }
-        if self.announced == Some(HTTP2.len()) {
+        if self.preface_matched == Some(HTTP2.len()) {
             // HTTP/2 frames need not be requests, and only requests reset the idle timeout.
             return;
         }
-        let begun = self.requests.begun.load(Relaxed);
+        let started_count = self.requests.started_count.load(Relaxed);
         if self.requests.in_flight.load(Relaxed) > 0 {
             self.wait = None;
-        } else if self.wait != Some(Wait::Head(begun)) {
-            self.wait = Some(Wait::Head(begun));
-            self.reading.set(self.timeouts.head);
+        } else if self.wait != Some(Wait::Head(started_count)) {
+            self.wait = Some(Wait::Head(started_count));
+            self.read_timer.set(self.timeouts.head);
         }
     }
 
@@ -204,19 +204,19 @@ impl<S> TimeoutStream<S> {
     fn poll_read_timeout(&mut self, cx: &mut Context<'_>) -> Poll<Wait> {
         if self.requests.in_flight.load(Relaxed) > 0 {
             self.wait = None;
-            self.reading.clear();
+            self.read_timer.clear();
             return Poll::Pending;
         }
-        let begun = self.requests.begun.load(Relaxed);
+        let started_count = self.requests.started_count.load(Relaxed);
         let wait = match self.wait {
-            Some(wait @ (Wait::Head(before) | Wait::Request(before))) if before == begun => wait,
+            Some(wait @ (Wait::Head(before) | Wait::Request(before))) if before == started_count => wait,
             _ => {
-                self.reading.set(self.timeouts.idle);
-                Wait::Request(begun)
+                self.read_timer.set(self.timeouts.idle);
+                Wait::Request(started_count)
             }
         };
         self.wait = Some(wait);
-        self.reading.poll(cx).map(|()| wait)
+        self.read_timer.poll(cx).map(|()| wait)
     }
 
     /// Handles EOF from the client. Ready once hyper may see it.
@@ -239,16 +239,16 @@ impl<S> TimeoutStream<S> {
         }
     }
 
-    fn watch_write<T>(&mut self, cx: &mut Context<'_>, done: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn apply_write_timeout<T>(&mut self, cx: &mut Context<'_>, done: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         self.requests.sending.store(done.is_pending(), Relaxed);
         if done.is_ready() {
-            self.writing.clear();
+            self.write_timer.clear();
             return done;
         }
-        if self.writing.at.is_none() {
-            self.writing.set(self.timeouts.write);
+        if self.write_timer.at.is_none() {
+            self.write_timer.set(self.timeouts.write);
         }
-        ready!(self.writing.poll(cx));
+        ready!(self.write_timer.poll(cx));
         limits::HTTP_WRITE_TIME.exceeded();
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
@@ -288,7 +288,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
         let this = self.get_mut();
         let written = Pin::new(&mut this.stream).poll_write(cx, bytes);
         this.note_written(cx, &written);
-        this.watch_write(cx, written)
+        this.apply_write_timeout(cx, written)
     }
 
     fn poll_write_vectored(
@@ -299,7 +299,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
         let this = self.get_mut();
         let written = Pin::new(&mut this.stream).poll_write_vectored(cx, slices);
         this.note_written(cx, &written);
-        this.watch_write(cx, written)
+        this.apply_write_timeout(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -309,17 +309,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let flushed = Pin::new(&mut this.stream).poll_flush(cx);
-        this.watch_write(cx, flushed)
+        this.apply_write_timeout(cx, flushed)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if this.linger_deadline.is_none() {
-            this.requests.ending.store(true, Relaxed);
+            this.requests.shutting_down.store(true, Relaxed);
             let ended = Pin::new(&mut this.stream).poll_shutdown(cx);
-            ready!(this.watch_write(cx, ended))?;
+            ready!(this.apply_write_timeout(cx, ended))?;
             this.linger_deadline = Some(Instant::now() + this.timeouts.linger);
-            this.reading.set(LINGER_IDLE_TIMEOUT);
+            this.read_timer.set(LINGER_IDLE_TIMEOUT);
         }
         if this.has_unread_request() { this.poll_linger(cx).map(Ok) } else { Poll::Ready(Ok(())) }
     }
@@ -336,10 +336,10 @@ impl<S: AsyncRead + Unpin> TimeoutStream<S> {
                 Poll::Ready(Ok(()))
                     if !into.filled().is_empty() && self.linger_deadline.is_some_and(|end| Instant::now() < end) =>
                 {
-                    self.reading.set(LINGER_IDLE_TIMEOUT);
+                    self.read_timer.set(LINGER_IDLE_TIMEOUT);
                 }
                 Poll::Ready(_) => return Poll::Ready(()),
-                Poll::Pending => return self.reading.poll(cx),
+                Poll::Pending => return self.read_timer.poll(cx),
             }
         }
     }
@@ -353,7 +353,9 @@ mod tests {
     const LONG: Duration = Duration::from_secs(3600);
     const SHORT: Duration = Duration::from_millis(20);
 
-    fn watched(timeouts: ConnectionTimeouts) -> (TimeoutStream<DuplexStream>, DuplexStream, Arc<RequestTracker>) {
+    fn timeout_stream(
+        timeouts: ConnectionTimeouts,
+    ) -> (TimeoutStream<DuplexStream>, DuplexStream, Arc<RequestTracker>) {
         let (server, client) = duplex(1000);
         let requests = Arc::new(RequestTracker::default());
         (TimeoutStream::new(server, timeouts, requests.clone()), client, requests)
@@ -361,7 +363,7 @@ mod tests {
 
     #[tokio::test]
     async fn header_timeout_applies_to_headers_but_not_bodies() {
-        let (mut stream, mut client, requests) = watched(ConnectionTimeouts {
+        let (mut stream, mut client, requests) = timeout_stream(ConnectionTimeouts {
             idle: LONG,
             head: Duration::from_millis(200),
             write: LONG,
@@ -385,12 +387,22 @@ mod tests {
 
     #[tokio::test]
     async fn an_idle_connection_ends_and_http2_is_idle_between_its_frames() {
-        let (mut stream, client, _) =
-            watched(ConnectionTimeouts { idle: SHORT, head: LONG, write: LONG, linger: LONG, half_closed: LONG });
+        let (mut stream, client, _) = timeout_stream(ConnectionTimeouts {
+            idle: SHORT,
+            head: LONG,
+            write: LONG,
+            linger: LONG,
+            half_closed: LONG,
+        });
         assert_eq!(stream.read(&mut [0; 10]).await.expect("an end"), 0);
         drop(client);
-        let (mut stream, mut client, _) =
-            watched(ConnectionTimeouts { idle: SHORT, head: LONG, write: LONG, linger: LONG, half_closed: LONG });
+        let (mut stream, mut client, _) = timeout_stream(ConnectionTimeouts {
+            idle: SHORT,
+            head: LONG,
+            write: LONG,
+            linger: LONG,
+            half_closed: LONG,
+        });
         for chunk in [&b"P"[..], b"R", b"I * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
             client.write_all(chunk).await.expect("sent");
             assert_eq!(stream.read(&mut [0; 100]).await.expect("read"), chunk.len());
@@ -401,7 +413,7 @@ mod tests {
     #[tokio::test]
     async fn lingering_close_drains_the_request_with_a_deadline() {
         let timeouts = ConnectionTimeouts { idle: LONG, head: LONG, write: LONG, linger: LONG, half_closed: LONG };
-        let (mut stream, mut client, requests) = watched(timeouts);
+        let (mut stream, mut client, requests) = timeout_stream(timeouts);
         client.write_all(&[0; 1000]).await.expect("sent");
         stream.shutdown().await.expect("closes immediately without an unread request");
         requests.leave_unread();
@@ -411,7 +423,7 @@ mod tests {
         });
         closed.and(sent).expect("read to the end");
 
-        let (mut stream, mut client, requests) = watched(ConnectionTimeouts { linger: SHORT, ..timeouts });
+        let (mut stream, mut client, requests) = timeout_stream(ConnectionTimeouts { linger: SHORT, ..timeouts });
         requests.leave_unread();
         let closed = tokio::spawn(async move { stream.shutdown().await });
         while client.write_all(&[0; 1000]).await.is_ok() {
@@ -422,8 +434,13 @@ mod tests {
 
     #[tokio::test]
     async fn write_times_out_if_the_client_stops_reading() {
-        let (mut stream, mut client, _) =
-            watched(ConnectionTimeouts { idle: LONG, head: LONG, write: SHORT, linger: LONG, half_closed: LONG });
+        let (mut stream, mut client, _) = timeout_stream(ConnectionTimeouts {
+            idle: LONG,
+            head: LONG,
+            write: SHORT,
+            linger: LONG,
+            half_closed: LONG,
+        });
         stream.write_all(&[0; 1000]).await.expect("fits in the buffer");
         client.read_exact(&mut [0; 500]).await.expect("read");
         stream.write_all(&[0; 500]).await.expect("fits in the buffer again");

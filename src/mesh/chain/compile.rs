@@ -130,19 +130,19 @@ pub(crate) fn compile_within(
     request: &Request,
     budget: &mut Budget,
 ) -> Result<Chain, ChainError> {
-    let proxies = entries.named(Kind::ProxyDefaults, GLOBAL);
+    let proxy_defaults = entries.named(Kind::ProxyDefaults, GLOBAL);
     let mut compiler = Compiler {
         entries,
         request,
         budget,
         splitters: Vec::new(),
-        proxies: proxies.as_deref().and_then(ProxyDefaults::of),
-        flat: !request.protocol.is_empty() && !is_http(&request.protocol),
+        proxy_defaults: proxy_defaults.as_deref().and_then(ProxyDefaults::of),
+        ignores_routing: !request.protocol.is_empty() && !is_http(&request.protocol),
         protocol: String::new(),
         nodes: BTreeMap::new(),
         targets: BTreeMap::new(),
         is_routed: false,
-        changed: AppliedOverrides::default(),
+        applied_overrides: AppliedOverrides::default(),
     };
     let start = compiler.start()?;
     compiler.finish(start)
@@ -190,16 +190,16 @@ struct Compiler<'a> {
     /// The key of each splitter node and the settings size of each of its splits. A splitter comes
     /// after the splitters that it leads to.
     splitters: Vec<(String, Vec<usize>)>,
-    proxies: Option<&'a ProxyDefaults>,
+    proxy_defaults: Option<&'a ProxyDefaults>,
     /// The override protocol is not HTTP-based, so routers and splitters are ignored.
-    flat: bool,
+    ignores_routing: bool,
     /// The protocol shared by all services in the chain.
     protocol: String,
     nodes: BTreeMap<String, Node>,
     targets: BTreeMap<String, Target>,
     /// Whether the chain has a router or a splitter.
     is_routed: bool,
-    changed: AppliedOverrides,
+    applied_overrides: AppliedOverrides,
 }
 
 impl Compiler<'_> {
@@ -211,8 +211,8 @@ impl Compiler<'_> {
     /// Looks up a router or splitter. Returns `None` if the override protocol disables them.
     fn routing(&mut self, kind: Kind, name: &str) -> Option<Arc<crate::ConfigEntry>> {
         let found = self.entries.named(kind, name)?;
-        if self.flat {
-            self.changed.protocol = true;
+        if self.ignores_routing {
+            self.applied_overrides.protocol = true;
             return None;
         }
         self.is_routed = true;
@@ -232,8 +232,8 @@ impl Compiler<'_> {
         let no_destination = RouteDestination::default();
         for route in &router.routes {
             let destination = route.destination.as_ref().unwrap_or(&no_destination);
-            let named = if destination.service.is_empty() { &service } else { &destination.service };
-            let target_key = self.target_key(named, &destination.service_subset);
+            let service_name = if destination.service.is_empty() { &service } else { &destination.service };
+            let target_key = self.target_key(service_name, &destination.service_subset);
             let next_node = match destination.service_subset.as_str() {
                 "" => self.splitter_or_resolver(target_key)?,
                 _ => self.resolver(target_key, false)?,
@@ -250,7 +250,7 @@ impl Compiler<'_> {
 
     /// Records the protocol of a service. All services in a chain must use the same one.
     fn record_protocol(&mut self, service: &str) -> Result<(), ChainError> {
-        let protocol = protocol_of(self.entries, self.proxies, service);
+        let protocol = protocol_of(self.entries, self.proxy_defaults, service);
         self.budget.charge_nodes(protocol.len())?;
         if self.protocol.is_empty() {
             self.protocol = protocol;
@@ -291,15 +291,15 @@ impl Compiler<'_> {
         let mut sizes = Vec::with_capacity(splitter.splits.len());
         node.splits.reserve_exact(splitter.splits.len());
         for split in &splitter.splits {
-            let named = if split.service.is_empty() { service } else { &split.service };
-            let nested = match named != service && split.service_subset.is_empty() {
-                true => self.splitter(named, depth + 1)?,
+            let service_name = if split.service.is_empty() { service } else { &split.service };
+            let nested = match service_name != service && split.service_subset.is_empty() {
+                true => self.splitter(service_name, depth + 1)?,
                 false => None,
             };
             let next_node = match nested {
                 Some(key) => key,
                 None => {
-                    let next = self.resolver(self.target_key(named, &split.service_subset), false)?;
+                    let next = self.resolver(self.target_key(service_name, &split.service_subset), false)?;
                     // A splitter has a single load balancer: the first hash-based one wins.
                     if node.load_balancer.is_none() {
                         let balancer = self.nodes.get(&next).and_then(|node| node.load_balancer.as_ref());
@@ -326,7 +326,7 @@ impl Compiler<'_> {
     /// Builds a resolver node and returns its key. With `for_failover`, it adds only the target and
     /// returns the target's ID.
     fn resolver(&mut self, mut target_key: TargetKey, for_failover: bool) -> Result<String, ChainError> {
-        let mut seen: Vec<String> = Vec::new();
+        let mut visited_ids: Vec<String> = Vec::new();
         let fallback = ServiceResolver::default();
         // Entries are borrowed, not cloned: one may be looked up once for each of its many targets.
         let (stored, id) = loop {
@@ -341,10 +341,10 @@ impl Compiler<'_> {
             }
             let stored = self.entries.named(Kind::ServiceResolver, &target_key.service);
             let entry = stored.as_deref().and_then(ServiceResolver::of).unwrap_or(&fallback);
-            let is_cycle = seen.contains(&id);
-            seen.push(id.clone());
+            let is_cycle = visited_ids.contains(&id);
+            visited_ids.push(id.clone());
             if is_cycle {
-                return Err(ChainError::RedirectCycle(seen));
+                return Err(ChainError::RedirectCycle(visited_ids));
             }
             if let Some(redirect) = &entry.redirect {
                 let next = self.rewrite_target(
@@ -397,7 +397,7 @@ impl Compiler<'_> {
         if let Some(failover) = failover {
             let targets = self.failover_targets(&target_key, failover)?;
             if let Some(resolver) = node.resolver.as_mut().filter(|_| !targets.is_empty()) {
-                let policy = failover.policy.as_ref().or_else(|| self.proxies?.failover_policy.as_ref());
+                let policy = failover.policy.as_ref().or_else(|| self.proxy_defaults?.failover_policy.as_ref());
                 let policy = policy.map(|policy| self.budget.copy(policy)).transpose()?;
                 resolver.failover = Some(ChainFailover { targets, policy, regions: Vec::new() });
             }
@@ -430,7 +430,7 @@ impl Compiler<'_> {
     /// Adds the failover targets and returns their IDs.
     fn failover_targets(&mut self, target_key: &TargetKey, failover: &Failover) -> Result<Vec<String>, ChainError> {
         let Failover { service, service_subset, datacenters, targets, .. } = failover;
-        let moves: Vec<[&str; 4]> = if !datacenters.is_empty() {
+        let rewrites: Vec<[&str; 4]> = if !datacenters.is_empty() {
             datacenters.iter().map(|datacenter| [service.as_str(), service_subset, datacenter, ""]).collect()
         } else if !targets.is_empty() {
             let to = targets.iter().map(|to| [&to.service, &to.service_subset, &to.datacenter, &to.peer]);
@@ -439,7 +439,7 @@ impl Compiler<'_> {
             vec![[service.as_str(), service_subset, "", ""]]
         };
         let (id, mut ids) = (target_key.id(), Vec::new());
-        for to in moves {
+        for to in rewrites {
             self.budget.charge_nodes(id.len())?;
             let next = self.rewrite_target(target_key, to);
             if next.id() != id {
@@ -459,7 +459,7 @@ impl Compiler<'_> {
             if resolver.connect_timeout.0 < 1 { CONNECT_TIMEOUT } else { resolver.connect_timeout };
         if request.connect_timeout.0 > 0 && request.connect_timeout != connect_timeout {
             connect_timeout = request.connect_timeout;
-            self.changed.connect_timeout = true;
+            self.applied_overrides.connect_timeout = true;
         }
         let name = if target_key.peer.is_empty() { target_key.sni(&request.trust_domain) } else { String::new() };
         let subset = resolver.subsets.get(&target_key.subset).map(|subset| self.budget.copy(subset)).transpose()?;
@@ -492,15 +492,15 @@ impl Compiler<'_> {
         }
         target.mesh_gateway = self.budget.copy(&defaults.mesh_gateway)?;
         target.transparent_proxy.dialed_directly = defaults.transparent_proxy.dialed_directly;
-        if let Some(proxies) = self.proxies {
+        if let Some(proxy_defaults) = self.proxy_defaults {
             if defaults.mesh_gateway.mode.is_empty() {
-                target.mesh_gateway = self.budget.copy(&proxies.mesh_gateway)?;
+                target.mesh_gateway = self.budget.copy(&proxy_defaults.mesh_gateway)?;
             }
-            target.transparent_proxy.dialed_directly |= proxies.transparent_proxy.dialed_directly;
+            target.transparent_proxy.dialed_directly |= proxy_defaults.transparent_proxy.dialed_directly;
         }
         if !request.mesh_gateway.mode.is_empty() && request.mesh_gateway != target.mesh_gateway {
             target.mesh_gateway = self.budget.copy(&request.mesh_gateway)?;
-            self.changed.mesh_gateway = true;
+            self.applied_overrides.mesh_gateway = true;
         }
         Ok(target)
     }
@@ -518,24 +518,24 @@ impl Compiler<'_> {
         }
         if !request.protocol.is_empty() && request.protocol != self.protocol {
             self.protocol.clone_from(&request.protocol);
-            self.changed.protocol = true;
+            self.applied_overrides.protocol = true;
         }
         // These appear once in a chain, so they are not charged.
         let stored = self.entries.named(Kind::ServiceDefaults, &request.service);
         let defaults = stored.as_deref().and_then(ServiceDefaults::of).filter(|_| self.budget.copies_settings);
-        let global = self.proxies.filter(|_| self.budget.copies_settings).map(|all| &all.envoy_extensions);
+        let global = self.proxy_defaults.filter(|_| self.budget.copies_settings).map(|all| &all.envoy_extensions);
         let own_extensions = defaults.map(|defaults| &defaults.envoy_extensions);
         let envoy_extensions = global.into_iter().chain(own_extensions).flatten().cloned().collect();
         let [auto_virtual_ips, manual_virtual_ips] = request.virtual_ips.clone();
         let first = self.nodes[&start].resolver.as_ref();
-        let own = |resolved: &Resolved| self.targets[&resolved.target].service == request.service;
+        let targets_requested_service = |resolved: &Resolved| self.targets[&resolved.target].service == request.service;
         Ok(Chain {
             service_name: request.service.clone(),
             namespace: DEFAULT.into(),
             partition: DEFAULT.into(),
             datacenter: request.datacenter.clone(),
             customization_hash: self.customization(),
-            default: first.is_some_and(|resolved| resolved.default && own(resolved)),
+            default: first.is_some_and(|resolved| resolved.default && targets_requested_service(resolved)),
             protocol: self.protocol,
             service_meta: defaults.map(|defaults| defaults.meta.clone()).unwrap_or_default(),
             envoy_extensions,
@@ -550,7 +550,7 @@ impl Compiler<'_> {
     /// Returns a hash of the applied overrides, so that proxies can distinguish chains of the same
     /// service.
     fn customization(&self) -> String {
-        let AppliedOverrides { mesh_gateway, protocol, connect_timeout } = self.changed;
+        let AppliedOverrides { mesh_gateway, protocol, connect_timeout } = self.applied_overrides;
         if !mesh_gateway && !protocol && !connect_timeout {
             return String::new();
         }
@@ -583,7 +583,7 @@ impl Compiler<'_> {
                     sizes.push(size + inner_size);
                     flat.push(ChainSplit {
                         definition: merged(inner.definition.as_ref(), split.definition.as_ref()),
-                        weight: inner.weight.of(split.weight),
+                        weight: inner.weight.scaled_by(split.weight),
                         next_node: inner.next_node.clone(),
                     });
                 }
@@ -658,9 +658,9 @@ fn merged(inner: Option<&Split>, outer: Option<&Split>) -> Option<Split> {
 
 /// Merges two header modifiers. The second takes precedence.
 fn merge_headers(first: Option<&HeaderModifiers>, second: Option<&HeaderModifiers>) -> Option<HeaderModifiers> {
-    let some = |headers: Option<&HeaderModifiers>| headers.filter(|headers| !headers.is_noop()).cloned();
-    let (Some(mut both), Some(second)) = (some(first), some(second)) else {
-        return some(first).or_else(|| second.cloned());
+    let effective = |headers: Option<&HeaderModifiers>| headers.filter(|headers| !headers.is_noop()).cloned();
+    let (Some(mut both), Some(second)) = (effective(first), effective(second)) else {
+        return effective(first).or_else(|| second.cloned());
     };
     both.add.extend(second.add);
     both.set.extend(second.set);

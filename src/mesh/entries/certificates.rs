@@ -2,7 +2,7 @@
 //! certificates for gateways, and trusted JWT issuers (`spec/mesh.md` 2.11, 2.12).
 
 use super::parts::*;
-use super::routing::count;
+use super::routing::count_true;
 use super::{Validate, entries};
 use crate::ErrorList;
 use crate::shape::{Nanos, records};
@@ -210,7 +210,7 @@ impl Validate for InlineCertificate {
         if parsed.key_kind().is_some_and(|(kind, bits)| kind == "rsa" && bits < MIN_RSA_BITS) {
             return Err(CertificateError::KeyTooShort);
         }
-        pem::identity_of(self.certificate.as_bytes(), self.private_key.as_bytes())
+        pem::parse_identity(self.certificate.as_bytes(), self.private_key.as_bytes())
             .map_err(|error| CertificateError::KeyPair(error.to_string()))?;
         match parsed.dns().into_iter().find(|name| !is_domain_name(name)) {
             Some(name) => Err(CertificateError::InvalidHost(name.to_string())),
@@ -333,7 +333,7 @@ impl KeyCluster {
 impl TrustedCa {
     fn check(&self) -> Result<(), JwtProviderError> {
         let texts = [&self.filename, &self.environment_variable, &self.inline_string].map(|text| !text.is_empty());
-        match count(texts) + usize::from(!self.inline_bytes.is_empty()) {
+        match count_true(texts) + usize::from(!self.inline_bytes.is_empty()) {
             1 => Ok(()),
             _ => Err(JwtProviderError::NotOneTrustedCa),
         }

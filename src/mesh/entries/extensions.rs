@@ -19,10 +19,10 @@ type ArgumentPaths = &'static [&'static str];
 
 /// The built-in extensions, each with its validator and allowed arguments.
 const EXTENSIONS: [(&str, Check, ArgumentPaths); 6] = [
-    (LAMBDA, lambda, &["ARN", "InvocationMode", "PayloadPassthrough"]),
+    (LAMBDA, check_lambda, &["ARN", "InvocationMode", "PayloadPassthrough"]),
     (
         "builtin/ext-authz",
-        authorization,
+        check_ext_authz,
         &[
             "ProxyType",
             "ListenerType",
@@ -59,10 +59,10 @@ const EXTENSIONS: [(&str, Check, ArgumentPaths); 6] = [
             "Config.WithRequestBody.PackAsBytes",
         ],
     ),
-    ("builtin/lua", lua, &["ProxyType", "Listener", "Script"]),
+    ("builtin/lua", check_lua, &["ProxyType", "Listener", "Script"]),
     (
         "builtin/otel-access-logging",
-        access_logging,
+        check_access_logging,
         &[
             "ProxyType",
             "ListenerType",
@@ -87,7 +87,7 @@ const EXTENSIONS: [(&str, Check, ArgumentPaths); 6] = [
     ),
     (
         "builtin/property-override",
-        property_override,
+        check_property_override,
         &[
             "ProxyType",
             "Debug",
@@ -101,7 +101,7 @@ const EXTENSIONS: [(&str, Check, ArgumentPaths); 6] = [
     ),
     (
         "builtin/wasm",
-        wasm,
+        check_wasm,
         &[
             "Protocol",
             "ProxyType",
@@ -177,10 +177,10 @@ fn check(index: usize, extension: &EnvoyExtension) -> Result<(), ExtensionError>
     let Some((_, check, names)) = EXTENSIONS.iter().find(|(known, ..)| known == name) else {
         return Err(ExtensionError::NotBuiltIn { index, name: name.clone() });
     };
-    let given = Value::Object(extension.arguments.clone().into_iter().collect());
+    let arguments = Value::Object(extension.arguments.clone().into_iter().collect());
     let mut errors = Vec::new();
-    check(&Arguments(&given), &mut errors);
-    report_unknown(&given, "", names, &mut errors);
+    check(&Arguments(&arguments), &mut errors);
+    report_unknown(&arguments, "", names, &mut errors);
     ErrorList::check(errors).map_err(|source| ExtensionError::Arguments { index, name: name.clone(), source })
 }
 
@@ -264,15 +264,15 @@ impl<'a> Arguments<'a> {
     }
 
     /// Reports a value that is not one of `allowed`.
-    fn one_of(self, name: &'static str, known: &'static [&'static str], errors: &mut Vec<ArgumentError>) {
+    fn check_one_of(self, name: &'static str, allowed: &'static [&'static str], errors: &mut Vec<ArgumentError>) {
         let text = self.checked_string(name, errors);
-        if !known.contains(&text) {
-            errors.push(ArgumentError::UnexpectedValue { field: name, value: text.to_owned(), allowed: known });
+        if !allowed.contains(&text) {
+            errors.push(ArgumentError::UnexpectedValue { field: name, value: text.to_owned(), allowed: allowed });
         }
     }
 
     /// Reports an invalid duration.
-    fn duration(self, name: &'static str, errors: &mut Vec<ArgumentError>) {
+    fn check_duration(self, name: &'static str, errors: &mut Vec<ArgumentError>) {
         let text = self.checked_string(name, errors);
         if !text.is_empty() && text.parse::<GoDuration>().is_err() {
             errors.push(ArgumentError::InvalidDuration { field: name, value: text.to_owned() });
@@ -281,11 +281,11 @@ impl<'a> Arguments<'a> {
 
     /// Reports invalid retry backoff intervals.
     fn check_backoff(self, errors: &mut Vec<ArgumentError>) {
-        ["BaseInterval", "MaxInterval"].iter().for_each(|name| self.field("RetryBackOff").duration(name, errors));
+        ["BaseInterval", "MaxInterval"].iter().for_each(|name| self.field("RetryBackOff").check_duration(name, errors));
     }
 
     /// Returns whether exactly one of two keys is set, and reports an error otherwise.
-    fn either(self, names: [&'static str; 2], path: &'static str, errors: &mut Vec<ArgumentError>) -> bool {
+    fn check_exactly_one(self, names: [&'static str; 2], path: &'static str, errors: &mut Vec<ArgumentError>) -> bool {
         let is_one = self.field(names[0]).is_set() != self.field(names[1]).is_set();
         if !is_one {
             errors.push(ArgumentError::NotExactlyOne { path, first: names[0], second: names[1] });
@@ -294,12 +294,12 @@ impl<'a> Arguments<'a> {
     }
 
     /// Validates a target: either a mesh service or a localhost address.
-    fn target(self, errors: &mut Vec<ArgumentError>) {
+    fn check_target(self, errors: &mut Vec<ArgumentError>) {
         let target = self.field("Target");
-        if !target.either(["Service", "URI"], "Target.", errors) {
+        if !target.check_exactly_one(["Service", "URI"], "Target.", errors) {
             return;
         }
-        target.duration("Timeout", errors);
+        target.check_duration("Timeout", errors);
         if target.field("Service").is_set() {
             if target.field("Service").checked_string("Name", errors).is_empty() {
                 errors.push(ArgumentError::Missing("Target.Service.Name"));
@@ -317,11 +317,11 @@ impl<'a> Arguments<'a> {
     }
 
     /// Validates the gRPC or HTTP service that an extension calls.
-    fn services(self, errors: &mut Vec<ArgumentError>) {
+    fn check_services(self, errors: &mut Vec<ArgumentError>) {
         let config = self.field("Config");
-        if config.either(["GrpcService", "HttpService"], "", errors) {
+        if config.check_exactly_one(["GrpcService", "HttpService"], "", errors) {
             let found = ["GrpcService", "HttpService"].map(|name| config.field(name));
-            found.into_iter().filter(|service| service.is_set()).for_each(|service| service.target(errors));
+            found.into_iter().filter(|service| service.is_set()).for_each(|service| service.check_target(errors));
         }
     }
 }
@@ -358,20 +358,20 @@ fn region(arn: &str) -> Option<&str> {
 }
 
 /// Returns the Lambda function that replaces a service with these extensions, if any.
-pub fn function(extensions: &[EnvoyExtension]) -> Option<LambdaFunction> {
+pub fn lambda_function(extensions: &[EnvoyExtension]) -> Option<LambdaFunction> {
     let lambda = extensions.iter().rfind(|extension| extension.name == LAMBDA)?;
-    let given = Value::Object(lambda.arguments.clone().into_iter().collect());
-    let given = Arguments(&given);
-    let arn = given.string("ARN");
+    let arguments = Value::Object(lambda.arguments.clone().into_iter().collect());
+    let arguments = Arguments(&arguments);
+    let arn = arguments.string("ARN");
     Some(LambdaFunction {
         arn: arn.to_owned(),
         region: region(arn)?.to_owned(),
-        payload_passthrough: given.field("PayloadPassthrough").0.as_bool() == Some(true),
-        is_asynchronous: given.string("InvocationMode") == "asynchronous",
+        payload_passthrough: arguments.field("PayloadPassthrough").0.as_bool() == Some(true),
+        is_asynchronous: arguments.string("InvocationMode") == "asynchronous",
     })
 }
 
-fn lambda(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
+fn check_lambda(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
     match arguments.checked_string("ARN", errors) {
         "" => errors.push(ArgumentError::MissingArn),
         arn if region(arn).is_none() => {
@@ -379,71 +379,75 @@ fn lambda(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
         }
         _ => {}
     }
-    arguments.one_of("InvocationMode", &["", "synchronous", "asynchronous"], errors);
+    arguments.check_one_of("InvocationMode", &["", "synchronous", "asynchronous"], errors);
     if !matches!(arguments.field("PayloadPassthrough").0, Value::Null | Value::Bool(_)) {
         errors.push(ArgumentError::WrongType { field: "PayloadPassthrough", expected: "bool" });
     }
 }
 
-fn lua(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
+fn check_lua(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
     if arguments.checked_string("Script", errors).is_empty() {
         errors.push(ArgumentError::MissingScript);
     }
-    arguments.one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
-    arguments.one_of("Listener", &LISTENER_TYPES[1..], errors);
+    arguments.check_one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
+    arguments.check_one_of("Listener", &LISTENER_TYPES[1..], errors);
 }
 
-fn authorization(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
-    arguments.one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
-    arguments.one_of("ListenerType", &LISTENER_TYPES[..2], errors);
-    arguments.field("Config").one_of("TransportApiVersion", &["", "V3"], errors);
+fn check_ext_authz(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
+    arguments.check_one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
+    arguments.check_one_of("ListenerType", &LISTENER_TYPES[..2], errors);
+    arguments.field("Config").check_one_of("TransportApiVersion", &["", "V3"], errors);
     let options = arguments.field("InsertOptions");
-    options.one_of("Location", &INSERT_LOCATIONS, errors);
+    options.check_one_of("Location", &INSERT_LOCATIONS, errors);
     if options.string("Location").ends_with("Match") && options.checked_string("FilterName", errors).is_empty() {
         errors.push(ArgumentError::MissingFilterName);
     }
-    arguments.services(errors);
+    arguments.check_services(errors);
 }
 
-fn access_logging(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
-    arguments.one_of("ProxyType", &PROXY_TYPES, errors);
-    arguments.one_of("ListenerType", &LISTENER_TYPES, errors);
+fn check_access_logging(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
+    arguments.check_one_of("ProxyType", &PROXY_TYPES, errors);
+    arguments.check_one_of("ListenerType", &LISTENER_TYPES, errors);
     let config = arguments.field("Config");
-    config.duration("BufferFlushInterval", errors);
+    config.check_duration("BufferFlushInterval", errors);
     config.field("RetryPolicy").check_backoff(errors);
-    arguments.services(errors);
+    arguments.check_services(errors);
 }
 
-fn property_override(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
-    arguments.one_of("ProxyType", &PROXY_TYPES, errors);
+fn check_property_override(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
+    arguments.check_one_of("ProxyType", &PROXY_TYPES, errors);
     let patches = arguments.list("Patches");
     if patches.is_empty() {
         errors.push(ArgumentError::NoPatches);
     }
     for (index, patch) in patches.into_iter().enumerate() {
-        let mut found = Vec::new();
+        let mut patch_errors = Vec::new();
         let filter = patch.field("ResourceFilter");
-        filter.one_of("ResourceType", &["cluster", "cluster-load-assignment", "listener", "route"], &mut found);
-        filter.one_of("TrafficDirection", &LISTENER_TYPES[1..], &mut found);
-        patch.one_of("Op", &["add", "remove"], &mut found);
-        if !patch.checked_string("Path", &mut found).starts_with('/') {
-            found.push(ArgumentError::RelativePatchPath);
+        filter.check_one_of(
+            "ResourceType",
+            &["cluster", "cluster-load-assignment", "listener", "route"],
+            &mut patch_errors,
+        );
+        filter.check_one_of("TrafficDirection", &LISTENER_TYPES[1..], &mut patch_errors);
+        patch.check_one_of("Op", &["add", "remove"], &mut patch_errors);
+        if !patch.checked_string("Path", &mut patch_errors).starts_with('/') {
+            patch_errors.push(ArgumentError::RelativePatchPath);
         }
         match (patch.field("Op").0.as_str(), patch.field("Value").is_set()) {
-            (Some("add"), false) => found.push(ArgumentError::MissingPatchValue),
-            (Some("remove"), true) => found.push(ArgumentError::UnexpectedPatchValue),
+            (Some("add"), false) => patch_errors.push(ArgumentError::MissingPatchValue),
+            (Some("remove"), true) => patch_errors.push(ArgumentError::UnexpectedPatchValue),
             _ => {}
         }
-        errors.extend(found.into_iter().map(|source| ArgumentError::Patch { index, source: Box::new(source) }));
+        errors.extend(patch_errors.into_iter().map(|source| ArgumentError::Patch { index, source: Box::new(source) }));
     }
 }
 
-fn wasm(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
-    arguments.one_of("Protocol", &["", "tcp", "http"], errors);
-    arguments.one_of("ProxyType", &PROXY_TYPES, errors);
-    arguments.one_of("ListenerType", &LISTENER_TYPES[1..], errors);
+fn check_wasm(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
+    arguments.check_one_of("Protocol", &["", "tcp", "http"], errors);
+    arguments.check_one_of("ProxyType", &PROXY_TYPES, errors);
+    arguments.check_one_of("ListenerType", &LISTENER_TYPES[1..], errors);
     let code = arguments.field("PluginConfig").field("VmConfig").field("Code");
-    if !code.either(["Local", "Remote"], "VmConfig.Code.", errors) {
+    if !code.check_exactly_one(["Local", "Remote"], "VmConfig.Code.", errors) {
         return;
     }
     if code.field("Local").is_set() {
@@ -454,7 +458,7 @@ fn wasm(arguments: &Arguments<'_>, errors: &mut Vec<ArgumentError>) {
     }
     let remote = code.field("Remote");
     let uri = remote.field("HttpURI");
-    uri.duration("Timeout", errors);
+    uri.check_duration("Timeout", errors);
     remote.field("RetryPolicy").check_backoff(errors);
     for (text, name) in [
         (uri.field("Service").checked_string("Name", errors), "HttpURI.Service.Name"),
@@ -689,10 +693,10 @@ mod tests {
             ),
             ("builtin/wasm", json!({}), "exactly one of VmConfig.Code.Local or VmConfig.Code.Remote must be set"),
         ] {
-            let found = errors(name, arguments);
+            let message = errors(name, arguments);
             assert!(
-                found.starts_with(&format!("invalid EnvoyExtensions[0][{name}]: ")) && found.contains(expected),
-                "{found}"
+                message.starts_with(&format!("invalid EnvoyExtensions[0][{name}]: ")) && message.contains(expected),
+                "{message}"
             );
         }
     }

@@ -155,7 +155,7 @@ impl IngressGateway {
         let port = listener.port;
         let (gateway_cluster, gateway_resource) = sds_fields_set(self.tls.sds.as_ref());
         let (cluster, resource) = sds_fields_set(listener.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
-        let (own_cluster, own_resource) = sds_fields_set(service.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
+        let (service_cluster, service_resource) = sds_fields_set(service.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
         match () {
             () if gateway_resource && !gateway_cluster => Err(SdsError::MissingGatewayCluster),
             () if gateway_cluster && !gateway_resource && !resource => {
@@ -163,10 +163,10 @@ impl IngressGateway {
             }
             () if cluster && !resource => Err(SdsError::MissingResource { level: "listener", port }),
             () if resource && !cluster && !gateway_cluster => Err(SdsError::MissingListenerCluster(port)),
-            () if own_resource && service.hosts.is_empty() => {
+            () if service_resource && service.hosts.is_empty() => {
                 Err(SdsError::MissingHosts { service: service.name.clone(), port })
             }
-            () if own_resource && !own_cluster && !cluster && !gateway_cluster => {
+            () if service_resource && !service_cluster && !cluster && !gateway_cluster => {
                 Err(SdsError::MissingServiceCluster { service: service.name.clone(), port })
             }
             () => Ok(()),

@@ -2,7 +2,7 @@
 //! (`spec/mesh.md` 8).
 
 use super::parts::*;
-use super::routing::count;
+use super::routing::count_true;
 use super::{Validate, entries};
 use crate::ErrorList;
 use crate::shape::{MAX_ELEMENTS, records};
@@ -319,7 +319,7 @@ impl HttpPermission {
                 return Err(PermissionError::RelativePath { field: name, path: path.to_owned() });
             }
         }
-        let paths = count([&self.path_exact, &self.path_prefix, &self.path_regex].map(|path| !path.is_empty()));
+        let paths = count_true([&self.path_exact, &self.path_prefix, &self.path_regex].map(|path| !path.is_empty()));
         if paths > 1 {
             return Err(PermissionError::MultiplePaths);
         }
@@ -340,7 +340,7 @@ impl HeaderPermission {
         if name.is_empty() {
             return Err(HeaderError::MissingName);
         }
-        let texts = count([exact, prefix, suffix, contains, regex].map(|text| !text.is_empty()));
+        let texts = count_true([exact, prefix, suffix, contains, regex].map(|text| !text.is_empty()));
         if texts + usize::from(*present) != 1 {
             return Err(HeaderError::NotOneCondition);
         }

@@ -433,8 +433,8 @@ fn overfull_list(value: &Value, shape: &Shape, key: &'static str) -> Option<&'st
         (Value::Object(items), Shape::Map(_)) if items.len() > MAX_ELEMENTS => Some(key),
         (Value::Array(items), Shape::List(shape)) => items.iter().find_map(|item| overfull_list(item, shape, key)),
         (Value::Object(items), Shape::Map(shape)) => items.values().find_map(|item| overfull_list(item, shape, key)),
-        (Value::Object(given), Shape::Object(fields)) => {
-            fields.iter().find_map(|field| overfull_list(given.get(field.name)?, field.shape, field.name))
+        (Value::Object(object), Shape::Object(fields)) => {
+            fields.iter().find_map(|field| overfull_list(object.get(field.name)?, field.shape, field.name))
         }
         _ => None,
     }

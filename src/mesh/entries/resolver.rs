@@ -250,8 +250,8 @@ impl ServiceResolver {
         if targets.len().max(datacenters.len()) > MAX_FAILOVER_TARGETS {
             return Err(FailoverError::TooManyTargets);
         }
-        let also = [("Datacenters", datacenters.is_empty()), ("ServiceSubset", service_subset.is_empty())];
-        let also = also.into_iter().chain([("Service", service.is_empty())]);
+        let exclusive_fields = [("Datacenters", datacenters.is_empty()), ("ServiceSubset", service_subset.is_empty())];
+        let also = exclusive_fields.into_iter().chain([("Service", service.is_empty())]);
         if !targets.is_empty()
             && let Some((what, _)) = also.into_iter().find(|(_, empty)| !empty)
         {

@@ -150,7 +150,7 @@ impl Weight {
     }
 
     /// Returns this share of `whole`: 50% of 50% is 25%.
-    pub fn of(self, whole: Weight) -> Weight {
+    pub fn scaled_by(self, whole: Weight) -> Weight {
         Weight((self.0 as f64 * whole.0 as f64 / Weight::ALL.0 as f64).round() as i64)
     }
 }
@@ -196,7 +196,7 @@ const RETRY_ON: [&str; 12] = [
 ];
 
 /// Counts the values that are true.
-pub fn count<const N: usize>(set: [bool; N]) -> usize {
+pub fn count_true<const N: usize>(set: [bool; N]) -> usize {
     set.iter().filter(|set| **set).count()
 }
 
@@ -213,14 +213,14 @@ impl HttpMatch {
             }
         }
         let paths = [&self.path_exact, &self.path_prefix, &self.path_regex].map(|path| !path.is_empty());
-        if count(paths) > 1 {
+        if count_true(paths) > 1 {
             return Err(RouteError::MultiplePaths);
         }
         check_regex("PathRegex", &self.path_regex)?;
         for (index, header) in self.header.iter().enumerate() {
             let HeaderMatch { name, present, exact, prefix, suffix, regex, .. } = header;
             let texts = [exact, prefix, suffix, regex].map(|text| !text.is_empty());
-            match (name.as_str(), count(texts) + usize::from(*present)) {
+            match (name.as_str(), count_true(texts) + usize::from(*present)) {
                 ("", _) => return Err(RouteError::MissingHeaderName(index)),
                 (_, 1) => {}
                 _ => return Err(RouteError::NotOneHeaderCondition(index)),
@@ -230,7 +230,7 @@ impl HttpMatch {
         }
         for (index, param) in self.query_param.iter().enumerate() {
             let set = [param.present, !param.exact.is_empty(), !param.regex.is_empty()];
-            match (param.name.as_str(), count(set)) {
+            match (param.name.as_str(), count_true(set)) {
                 ("", _) => return Err(RouteError::MissingQueryParamName(index)),
                 (_, 1) => {}
                 _ => return Err(RouteError::NotOneQueryParamCondition(index)),

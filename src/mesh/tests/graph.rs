@@ -88,10 +88,10 @@ fn cases() -> Vec<(Vec<Value>, Value, &'static str)> {
 
 #[test]
 fn conflicting_changes_are_rejected() {
-    for (before, change, intentions) in cases() {
+    for (before, change, expected) in cases() {
         let mut stored = store(before.into_iter().map(entry));
         let error = write(&mut stored, entry(change.clone())).expect_err(&change.to_string()).to_string();
-        assert!(error.contains(intentions), "{change}\nexpected {intentions}\ngot      {error}");
+        assert!(error.contains(expected), "{change}\nexpected {expected}\ngot      {error}");
     }
 }
 

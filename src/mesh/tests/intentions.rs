@@ -9,18 +9,21 @@ use serde_json::json;
 use std::sync::Arc;
 
 fn sample_entries() -> Vec<Arc<ConfigEntry>> {
-    let of = |name: &str, sources: &[(&str, &str)]| {
+    let intentions_entry = |name: &str, sources: &[(&str, &str)]| {
         let sources: Vec<_> = sources.iter().map(|(name, action)| json!({"Name": name, "Action": action})).collect();
         entry(json!({"Kind": "service-intentions", "Name": name, "Sources": sources}))
     };
-    store([of("*", &[("*", "deny"), ("web", "allow")]), of("db", &[("*", "deny"), ("api", "allow"), ("cron", "deny")])])
+    store([
+        intentions_entry("*", &[("*", "deny"), ("web", "allow")]),
+        intentions_entry("db", &[("*", "deny"), ("api", "allow"), ("cron", "deny")]),
+    ])
 }
 
 fn summarize(intentions: &[Intention]) -> Vec<String> {
-    let one = |found: &Intention| {
+    let describe = |found: &Intention| {
         format!("{} > {} {} {}", found.source_name, found.destination_name, found.action, found.precedence)
     };
-    intentions.iter().map(one).collect()
+    intentions.iter().map(describe).collect()
 }
 
 #[test]
@@ -49,7 +52,7 @@ fn most_specific_intention_wins() {
 
 #[test]
 fn legacy_api_creates_updates_and_deletes_sources() {
-    let made = |id: &str, source: &str, action: &str| {
+    let legacy_source = |id: &str, source: &str, action: &str| {
         let intention = Intention {
             id: id.into(),
             source_name: source.into(),
@@ -63,16 +66,16 @@ fn legacy_api_creates_updates_and_deletes_sources() {
         intention.check_legacy().unwrap();
         intention.source(true)
     };
-    let first = create(None, "db", made("1", "web", "allow")).unwrap();
-    let both = create(Some(&first), "db", made("2", "*", "deny")).unwrap();
+    let first = create(None, "db", legacy_source("1", "web", "allow")).unwrap();
+    let both = create(Some(&first), "db", legacy_source("2", "*", "deny")).unwrap();
     assert_eq!(
-        create(Some(&both), "db", made("3", "web", "deny")).unwrap_err().to_string(),
+        create(Some(&both), "db", legacy_source("3", "web", "deny")).unwrap_err().to_string(),
         "Sources[1] defines \"web\" more than once"
     );
-    let changed = update(&both, "1", made("", "web", "deny")).unwrap();
+    let changed = update(&both, "1", legacy_source("", "web", "deny")).unwrap();
     assert!(changed.sources.iter().all(|source| source.action == "deny"));
     assert_eq!(
-        update(&both, "9", made("", "web", "deny")).unwrap_err().to_string(),
+        update(&both, "9", legacy_source("", "web", "deny")).unwrap_err().to_string(),
         "Cannot modify non-existent intention: '9'"
     );
 

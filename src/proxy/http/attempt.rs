@@ -75,31 +75,31 @@ impl UpstreamRequest<'_> {
     /// # Errors
     /// Returns the last failure if no attempt produced a response.
     pub async fn run(&self, mut body: Source) -> Result<UpstreamResponse, ForwardError> {
-        let (mut tried, mut stale, mut attempt) = (Vec::new(), 0, 0);
+        let (mut tried, mut stale_retries, mut attempt) = (Vec::new(), 0, 0);
         let idempotent = self.head.method.is_idempotent();
-        let mut last = None;
+        let mut last_response = None;
         loop {
             let Some(outgoing) = body.take() else {
                 // The body was too large to buffer, so return the last response.
-                return last.ok_or(ForwardError::BodyTooLarge);
+                return last_response.ok_or(ForwardError::BodyTooLarge);
             };
             let may_repeat = attempt < self.retry.attempts;
             let error = match self.attempt(outgoing, &mut tried).await {
                 Ok(received) if may_repeat && self.should_retry(&received.0) => {
-                    tried.push(received.1.busy.instance().clone());
-                    last = Some(received);
+                    tried.push(received.1.load_guard.instance().clone());
+                    last_response = Some(received);
                     None
                 }
                 Ok(received) => return Ok(received),
-                Err(AttemptError::Closed(outgoing)) if stale < MAX_STALE_RETRIES => {
-                    stale += 1;
+                Err(AttemptError::Closed(outgoing)) if stale_retries < MAX_STALE_RETRIES => {
+                    stale_retries += 1;
                     body.give_back(outgoing);
                     continue;
                 }
                 Err(AttemptError::Broken { was_used: true, .. })
-                    if idempotent && stale < MAX_STALE_RETRIES && body.can_repeat() =>
+                    if idempotent && stale_retries < MAX_STALE_RETRIES && body.can_repeat() =>
                 {
-                    stale += 1;
+                    stale_retries += 1;
                     continue;
                 }
                 Err(AttemptError::Closed(_)) => Some((RetryOn::ConnectFailure, ForwardError::ConnectionsClosed)),
@@ -113,7 +113,7 @@ impl UpstreamRequest<'_> {
                 let is_retryable =
                     [reason, RetryOn::ServerError, RetryOn::GatewayError].iter().any(|on| self.retry.on.contains(on));
                 if !may_repeat || !is_retryable {
-                    return last.ok_or(error);
+                    return last_response.ok_or(error);
                 }
             }
             metrics::counter_labels("proxy.upstream.retries", 1, &self.cluster.labels());
@@ -143,7 +143,7 @@ impl UpstreamRequest<'_> {
         };
         let target = &choice.tier.target.name;
         let mut headers = self.headers.clone();
-        if let Address::Host(name, _) = &choice.busy.instance().address
+        if let Address::Host(name, _) = &choice.load_guard.instance().address
             && self.rewrite_host
             && let Ok(name) = HeaderValue::from_str(name)
         {
@@ -154,7 +154,7 @@ impl UpstreamRequest<'_> {
         match connection.send(request).await {
             Ok(response) => {
                 self.cluster.record_result(self.view, &choice, !response.status().is_server_error());
-                Ok((response, RequestGuard::new(connection, stream_guard, choice.busy)))
+                Ok((response, RequestGuard::new(connection, stream_guard, choice.load_guard)))
             }
             Err(mut error) => {
                 if let Some(request) = error.take_message() {
@@ -163,7 +163,7 @@ impl UpstreamRequest<'_> {
                 let was_used = connection.is_used;
                 if !was_used {
                     self.cluster.record_result(self.view, &choice, false);
-                    tried.push(choice.busy.instance().clone());
+                    tried.push(choice.load_guard.instance().clone());
                 }
                 Err(AttemptError::Broken { error: error.into_error(), was_used })
             }
@@ -182,7 +182,7 @@ impl UpstreamRequest<'_> {
             match self.connect(&choice).await {
                 Ok(connection) => return Ok((connection, choice)),
                 Err(error) => {
-                    tried.push(choice.busy.instance().clone());
+                    tried.push(choice.load_guard.instance().clone());
                     failure = Some(error);
                 }
             }
@@ -191,7 +191,7 @@ impl UpstreamRequest<'_> {
     }
 
     async fn connect(&self, choice: &Choice) -> Result<Connection, ConnectError> {
-        let pool = &choice.busy.instance().pool;
+        let pool = &choice.load_guard.instance().pool;
         let credentials = self.credentials.filter(|_| choice.tier.peer.is_some());
         let generation = credentials.map_or(0, |credentials| credentials.generation);
         let limits = &self.view.config.limits;
@@ -201,7 +201,7 @@ impl UpstreamRequest<'_> {
         }
         // Concurrent HTTP/2 requests wait for the first one to connect and then share its
         // connection.
-        let _dialling = if self.http2 { Some(pool.dialling.lock().await) } else { None };
+        let _dial_guard = if self.http2 { Some(pool.dial_lock.lock().await) } else { None };
         if self.http2
             && let Some(connection) = take()
         {
@@ -216,13 +216,13 @@ impl UpstreamRequest<'_> {
         };
         let protocol = if self.http2 { Protocol::Http2 } else { Protocol::Http };
         let stream = dial::connect_instance(self.cluster, self.view, credentials, choice, protocol).await?;
-        let made = Connection::new(stream, self.http2, generation, Some(permit)).await?;
-        match made.share() {
+        let connection = Connection::new(stream, self.http2, generation, Some(permit)).await?;
+        match connection.share() {
             Some(shared) => {
-                pool.put(&mut Some(made));
+                pool.put(&mut Some(connection));
                 Ok(shared)
             }
-            None => Ok(made),
+            None => Ok(connection),
         }
     }
 

@@ -89,11 +89,11 @@ pub fn is_same_variable(one: &HeaderName, other: &HeaderName) -> bool {
 }
 
 /// Replaces the first `matched_len` bytes of the path and keeps the query.
-pub fn rewritten(uri: &Uri, matched: usize, with: &str) -> Option<PathAndQuery> {
-    let rest = uri.path().get(matched..)?;
-    let slash = if with.starts_with('/') || with.is_empty() && rest.starts_with('/') { "" } else { "/" };
+pub fn rewrite_path(uri: &Uri, matched_len: usize, replacement: &str) -> Option<PathAndQuery> {
+    let rest = uri.path().get(matched_len..)?;
+    let slash = if replacement.starts_with('/') || replacement.is_empty() && rest.starts_with('/') { "" } else { "/" };
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    PathAndQuery::try_from(format!("{slash}{with}{rest}{query}")).ok()
+    PathAndQuery::try_from(format!("{slash}{replacement}{rest}{query}")).ok()
 }
 
 /// Builds the upstream request in HTTP/1.1 or HTTP/2 form. `fallback` is the host to use if the
@@ -153,7 +153,7 @@ mod tests {
             ("/v1/users", 4, "x/", "/x/users"),
         ] {
             let uri: Uri = path.parse().expect("a path");
-            assert_eq!(rewritten(&uri, matched, with).expect("a path").as_str(), expected);
+            assert_eq!(rewrite_path(&uri, matched, with).expect("a path").as_str(), expected);
         }
     }
 

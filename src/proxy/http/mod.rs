@@ -75,7 +75,7 @@ struct Client {
     downstream: Downstream,
     /// Value of the `x-forwarded-client-cert` header for its requests.
     xfcc: Option<HeaderValue>,
-    open: Mutex<Vec<Weak<Exchange>>>,
+    in_flight: Mutex<Vec<Weak<Exchange>>>,
     /// Whether any request has arrived.
     has_received_request: AtomicBool,
 }
@@ -87,7 +87,7 @@ pub async fn serve(downstream: Downstream, stream: Stream) {
     let client = Arc::new(Client {
         xfcc: xfcc_value(&downstream),
         downstream,
-        open: Mutex::default(),
+        in_flight: Mutex::default(),
         has_received_request: AtomicBool::new(false),
     });
     let handler = client.clone();
@@ -148,7 +148,7 @@ impl Client {
             return false;
         }
         if authorizer.has_l7_rules(&caller.id) {
-            let open = self.open.lock();
+            let open = self.in_flight.lock();
             let exchanges = open.iter().filter_map(Weak::upgrade);
             // A request that is still in JWT verification checks the new rules itself afterwards.
             let is_denied = |exchange: &Arc<Exchange>| {
@@ -174,7 +174,7 @@ impl Client {
             access_log: self.downstream.state.borrow().policy.access_log,
         });
         if self.downstream.caller.is_some() {
-            let mut open = self.open.lock();
+            let mut open = self.in_flight.lock();
             open.retain(|exchange| exchange.strong_count() > 0);
             open.push(Arc::downgrade(&exchange));
         }
@@ -186,7 +186,8 @@ async fn handle_request(client: &Arc<Client>, mut request: Request<Incoming>) ->
     let upgrade = Some(hyper::upgrade::on(&mut request));
     let (mut head, body) = request.into_parts();
     let normalizer = client.downstream.state.borrow().policy.normalizer;
-    let read = canonical::canonicalize(&mut head, normalizer.from_mesh).and_then(|()| normalizer.normalize(&mut head));
+    let normalized =
+        canonical::canonicalize(&mut head, normalizer.from_mesh).and_then(|()| normalizer.normalize(&mut head));
     if let Some(xfcc) = client.xfcc.as_ref().filter(|_| !normalizer.sanitize_xfcc) {
         head.headers.insert(heads::XFCC, xfcc.clone());
     }
@@ -196,7 +197,7 @@ async fn handle_request(client: &Arc<Client>, mut request: Request<Incoming>) ->
         exchange.record_local_reply(status, &reason);
         reply::local(&exchange.head, status, reason)
     };
-    if let Err(RejectReason { status, reason }) = read {
+    if let Err(RejectReason { status, reason }) = normalized {
         let mut response = reject(status, reason);
         let path = exchange.head.uri.path_and_query().filter(|_| status.is_redirection());
         if let Some(Ok(path)) = path.map(|path| HeaderValue::from_str(&same_host_location(path.as_str()))) {
@@ -204,9 +205,12 @@ async fn handle_request(client: &Arc<Client>, mut request: Request<Incoming>) ->
         }
         return response;
     }
-    let tokens = client.downstream.state.borrow().policy.clone();
-    let verified =
-        if tokens.tokens.is_empty() { JwtResults::default() } else { tokens.tokens.verify(&exchange.head).await };
+    let jwt_policy = client.downstream.state.borrow().policy.clone();
+    let verified = if jwt_policy.jwt_authenticator.is_empty() {
+        JwtResults::default()
+    } else {
+        jwt_policy.jwt_authenticator.verify(&exchange.head).await
+    };
     let jwts = exchange.jwts.get_or_init(|| verified);
     let policy = client.downstream.state.borrow().policy.clone();
     if let (Some(authorizer), Some(caller)) = (&policy.authorizer, &client.downstream.caller) {
@@ -260,15 +264,15 @@ async fn forward(
     let is_upgrade = heads::upgrades_to(&head.headers, heads::WEBSOCKET);
     let uses_http2 = matches!(view.config.protocol, Protocol::Http2 | Protocol::Grpc);
     let random = || client.downstream.shared.rng.random(u64::MAX);
-    let (hash, cookie) = hash::of(&view.config.balance, head, client.downstream.address, random);
+    let (hash, cookie) = hash::request_hash(&view.config.balance, head, client.downstream.address, random);
     let credentials = client.downstream.shared.credentials.load_full();
-    let rewrite = route.config.rewrite.as_ref().zip(route.matcher.matched());
-    let job = UpstreamRequest {
+    let rewrite = route.config.rewrite.as_ref().zip(route.matcher.matched_len());
+    let upstream_request = UpstreamRequest {
         cluster,
         view: &view,
         credentials: credentials.as_deref(),
         head,
-        path: rewrite.and_then(|(with, matched)| heads::rewritten(&head.uri, matched, with)),
+        path: rewrite.and_then(|(with, matched)| heads::rewrite_path(&head.uri, matched, with)),
         headers,
         rewrite_host: route.config.rewrite_host,
         http2: uses_http2 && !is_upgrade,
@@ -276,15 +280,15 @@ async fn forward(
         retry: &route.config.retry,
     };
     let deadline = route.config.timeout.map(|limit| tokio::time::Instant::now() + limit);
-    let sending = job.run(Source::new(body, route.config.retry.attempts > 0));
-    let (mut response, held) = match deadline {
+    let sending = upstream_request.run(Source::new(body, route.config.retry.attempts > 0));
+    let (mut response, guard) = match deadline {
         None => sending.await?,
         Some(at) => match timeout_at(at, sending).await {
             Ok(result) => result?,
             Err(_) => return Err(ForwardError::Timeout { cluster: cluster.name.clone() }),
         },
     };
-    let held = held.with_permit(permit);
+    let guard = guard.with_permit(permit);
     let status = response.status();
     let is_switching = status == StatusCode::SWITCHING_PROTOCOLS;
     if is_switching && !(is_upgrade && heads::upgrades_to(response.headers(), heads::WEBSOCKET)) {
@@ -292,7 +296,7 @@ async fn forward(
     }
     let log = ResponseLog::new(exchange.clone(), cluster.clone(), status);
     if is_switching && let Some(upgrade) = upgrade {
-        upgrade::start(client.downstream.clone(), upgrade, hyper::upgrade::on(&mut response), held, log);
+        upgrade::start(client.downstream.clone(), upgrade, hyper::upgrade::on(&mut response), guard, log);
         return Ok(response.map(|_| ResponseBody::Local(bytes::Bytes::new())));
     }
     let (mut parts, body) = response.into_parts();
@@ -302,6 +306,6 @@ async fn forward(
     if let Some(cookie) = cookie {
         parts.headers.append(SET_COOKIE, cookie);
     }
-    let streaming = UpstreamBody::new(body, held, log, deadline, route.config.idle_timeout);
+    let streaming = UpstreamBody::new(body, guard, log, deadline, route.config.idle_timeout);
     Ok(Response::from_parts(parts, ResponseBody::Upstream(Box::new(streaming))))
 }

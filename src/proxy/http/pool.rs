@@ -33,10 +33,10 @@ const WINDOW_BYTES: (u32, u32) = (256 << 10, 1 << 20);
 /// The pooled connections to an instance.
 #[derive(Default)]
 pub struct Pool {
-    http1: Mutex<Vec<Waiting>>,
-    http2: Mutex<Vec<Waiting>>,
+    http1: Mutex<Vec<PooledConnection>>,
+    http2: Mutex<Vec<PooledConnection>>,
     /// Held while opening an HTTP/2 connection that other requests will share.
-    pub dialling: tokio::sync::Mutex<()>,
+    pub dial_lock: tokio::sync::Mutex<()>,
 }
 
 impl fmt::Debug for Pool {
@@ -45,9 +45,9 @@ impl fmt::Debug for Pool {
     }
 }
 
-struct Waiting {
+struct PooledConnection {
     connection: Connection,
-    since: Instant,
+    last_used: Instant,
 }
 
 /// An upstream HTTP connection.
@@ -174,17 +174,15 @@ impl Pool {
     pub fn take(&self, http2: bool, generation: u64) -> Option<Connection> {
         if http2 {
             let mut shared = self.http2.lock();
-            shared.retain(|waiting| {
-                !waiting.connection.sender.is_closed() && waiting.connection.generation == generation
-            });
-            let free = shared.iter_mut().find(|waiting| waiting.connection.streams.load(Relaxed) < MAX_STREAMS)?;
-            free.since = Instant::now();
+            shared.retain(|entry| !entry.connection.sender.is_closed() && entry.connection.generation == generation);
+            let free = shared.iter_mut().find(|entry| entry.connection.streams.load(Relaxed) < MAX_STREAMS)?;
+            free.last_used = Instant::now();
             return free.connection.share();
         }
         let mut idle = self.http1.lock();
-        idle.retain(|waiting| !waiting.connection.sender.is_closed() && waiting.connection.generation == generation);
+        idle.retain(|entry| !entry.connection.sender.is_closed() && entry.connection.generation == generation);
         // The most recently used connection is the least likely to have been closed by the peer.
-        let newest = idle.iter().rposition(|waiting| waiting.connection.sender.is_ready())?;
+        let newest = idle.iter().rposition(|entry| entry.connection.sender.is_ready())?;
         Some(idle.remove(newest).connection)
     }
 
@@ -195,16 +193,16 @@ impl Pool {
         let pooled = if connection.is_shared() { &self.http2 } else { &self.http1 };
         let mut pooled = pooled.lock();
         if pooled.len() < MAX_IDLE_CONNECTIONS {
-            pooled.push(Waiting { connection, since: Instant::now() });
+            pooled.push(PooledConnection { connection, last_used: Instant::now() });
         }
     }
 
     /// Closes connections that have been idle for too long.
     pub fn sweep(&self) {
-        let is_fresh = |waiting: &Waiting| {
-            let connection = &waiting.connection;
+        let is_fresh = |entry: &PooledConnection| {
+            let connection = &entry.connection;
             !connection.sender.is_closed()
-                && (waiting.since.elapsed() < IDLE_TIMEOUT || connection.streams.load(Relaxed) > 0)
+                && (entry.last_used.elapsed() < IDLE_TIMEOUT || connection.streams.load(Relaxed) > 0)
         };
         self.http1.lock().retain(is_fresh);
         self.http2.lock().retain(is_fresh);

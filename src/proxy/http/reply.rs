@@ -60,15 +60,15 @@ pub struct RequestGuard {
     /// The connection, which returns to the pool afterwards.
     connection: Option<Connection>,
     /// The instance that serves the request.
-    pub busy: LoadGuard,
+    pub load_guard: LoadGuard,
     _stream_guard: StreamGuard,
     _permit: Option<Permit>,
 }
 
 impl RequestGuard {
     /// Creates the guard for a request on this connection.
-    pub fn new(connection: Connection, stream_guard: StreamGuard, busy: LoadGuard) -> RequestGuard {
-        RequestGuard { connection: Some(connection), busy, _stream_guard: stream_guard, _permit: None }
+    pub fn new(connection: Connection, stream_guard: StreamGuard, load_guard: LoadGuard) -> RequestGuard {
+        RequestGuard { connection: Some(connection), load_guard, _stream_guard: stream_guard, _permit: None }
     }
 
     /// Adds the cluster's request permit.
@@ -80,7 +80,7 @@ impl RequestGuard {
 /// An upstream response body, with its timeouts.
 pub struct UpstreamBody {
     body: Incoming,
-    held: Option<RequestGuard>,
+    guard: Option<RequestGuard>,
     log: ResponseLog,
     /// Deadline for the whole response.
     deadline: Option<Pin<Box<Sleep>>>,
@@ -92,14 +92,14 @@ impl UpstreamBody {
     /// Wraps an upstream body for forwarding.
     pub fn new(
         body: Incoming,
-        held: RequestGuard,
+        guard: RequestGuard,
         log: ResponseLog,
         deadline: Option<Instant>,
         idle: Option<Duration>,
     ) -> UpstreamBody {
         let idle = idle.map(|idle_timeout| (idle_timeout, Box::pin(sleep_until(Instant::now() + idle_timeout))));
         let deadline = deadline.map(|at| Box::pin(sleep_until(at)));
-        let mut upstream = UpstreamBody { body, held: Some(held), log, deadline, idle };
+        let mut upstream = UpstreamBody { body, guard: Some(guard), log, deadline, idle };
         if upstream.body.is_end_stream() {
             upstream.finish();
         }
@@ -108,17 +108,17 @@ impl UpstreamBody {
 
     /// Completes the response and returns its connection to the pool.
     fn finish(&mut self) {
-        if let Some(mut held) = self.held.take()
-            && held.connection.as_ref().is_some_and(|connection| !connection.is_shared())
+        if let Some(mut guard) = self.guard.take()
+            && guard.connection.as_ref().is_some_and(|connection| !connection.is_shared())
         {
-            held.busy.instance().pool.put(&mut held.connection);
+            guard.load_guard.instance().pool.put(&mut guard.connection);
             self.log.cluster.freed.notify_one();
         }
         self.log.complete();
     }
 
     /// Polls for cancellation and timeouts, and returns the reason for aborting the response.
-    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<&'static str> {
+    fn poll_abort(&mut self, cx: &mut Context<'_>) -> Poll<&'static str> {
         if self.log.exchange.cancellation.poll(cx).is_ready() {
             return Poll::Ready("the request is no longer authorized");
         }
@@ -164,7 +164,7 @@ impl Body for ResponseBody {
                 Poll::Ready(None)
             }
             Poll::Ready(Some(Err(error))) => Poll::Ready(Some(Err(error.into()))),
-            Poll::Pending => upstream.poll_end(cx).map(|reason| Some(Err(reason.into()))),
+            Poll::Pending => upstream.poll_abort(cx).map(|reason| Some(Err(reason.into()))),
         }
     }
 

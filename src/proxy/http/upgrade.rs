@@ -14,11 +14,11 @@ pub fn start(
     mut downstream: Downstream,
     client: OnUpgrade,
     server: OnUpgrade,
-    held: RequestGuard,
+    guard: RequestGuard,
     mut log: ResponseLog,
 ) {
     tokio::spawn(async move {
-        let _held = held;
+        let _guard = guard;
         let Ok((client, server)) = tokio::try_join!(client, server) else { return };
         let (mut client, mut server) = (Stream::upgraded(client), Stream::upgraded(server));
         let (mut counts, exchange) = (ByteCounts::default(), log.exchange.clone());

@@ -12,7 +12,7 @@ fn sni(service: &str) -> String {
 }
 
 /// Builds a listener that is selected by SNI.
-fn for_name(name: &str, accept: Accept, identity: Option<Identity>) -> Arc<Listener> {
+fn sni_listener(name: &str, accept: Accept, identity: Option<Identity>) -> Arc<Listener> {
     let mut listener = (*listener(name, accept, Protocol::Tcp, name)).clone();
     listener.bind = Bind::Sni(vec![sni(name)]);
     listener.identity = identity.map(Arc::new);
@@ -35,9 +35,10 @@ fn sni_router() -> Arc<Listener> {
 #[tokio::test]
 async fn gateway_uses_separate_certificate_and_rules_per_service() {
     let ca = TestCa::new(DOMAIN);
-    let of = |name: &str, callers: &[&str]| for_name(name, only(callers), Some(ca.identity(name)));
+    let service_listener =
+        |name: &str, callers: &[&str]| sni_listener(name, allow_only(callers), Some(ca.identity(name)));
     let gateway = TestProxy::start(ProxyState {
-        listeners: vec![sni_router(), of("db", &["web"]), of("mail", &["web", "api"])],
+        listeners: vec![sni_router(), service_listener("db", &["web"]), service_listener("mail", &["web", "api"])],
         clusters: BTreeMap::from([
             ("db".into(), external_cluster("db", echo_server("db").await, None)),
             ("mail".into(), external_cluster("mail", echo_server("mail").await, None)),
@@ -56,11 +57,11 @@ async fn gateway_uses_separate_certificate_and_rules_per_service() {
     assert_eq!(read_greeting(reach("api", "db").address("db").await, 2).await.1, "", "only web is allowed");
     assert_eq!(read_greeting(reach("web", "other").address("db").await, 2).await.1, "", "no listener has this SNI");
     // A rule change for one service closes only that service's connections.
-    let changed = Instant::now();
-    gateway.change(|state| Arc::make_mut(&mut state.listeners[1]).accept = only(&[]));
+    let changed_at = Instant::now();
+    gateway.change(|state| Arc::make_mut(&mut state.listeners[1]).accept = allow_only(&[]));
     let mut rest = [0; 1];
     assert!(matches!(timeout(TEST_TIMEOUT, db.read(&mut rest)).await.expect("in time"), Ok(0) | Err(_)));
-    println!("closed after {:?}", changed.elapsed());
+    println!("closed after {:?}", changed_at.elapsed());
     assert!(echoes(&mut mail, "still here").await);
     gateway.change(|state| drop(state.listeners.remove(2)));
     gateway.wait_applied().await;
@@ -71,12 +72,12 @@ async fn gateway_uses_separate_certificate_and_rules_per_service() {
 #[tokio::test]
 async fn gateway_routes_tls_passthrough_by_sni() {
     let ca = TestCa::new(DOMAIN);
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
-    let mut far = (*for_name("far", Accept::Plain, None)).clone();
-    far.bind = Bind::Sni(vec![format!("*.dc2.internal.{DOMAIN}")]);
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web"]), echo_server("db").await);
+    let mut remote_dc = (*sni_listener("far", Accept::Plain, None)).clone();
+    remote_dc.bind = Bind::Sni(vec![format!("*.dc2.internal.{DOMAIN}")]);
     let public = db.address("public").await;
     let gateway = TestProxy::start(ProxyState {
-        listeners: vec![sni_router(), for_name("db", Accept::Plain, None), Arc::new(far)],
+        listeners: vec![sni_router(), sni_listener("db", Accept::Plain, None), Arc::new(remote_dc)],
         clusters: ["db", "far"].map(|name| (name.to_owned(), external_cluster(name, public, None))).into(),
         ..ProxyState::default()
     });
@@ -118,7 +119,7 @@ async fn requests_are_routed_by_host() {
     let route = |cluster: &str, hosts: &[&str], path: &str| Route {
         hosts: hosts.iter().map(|host| (*host).to_owned()).collect(),
         matches: RequestMatch { path: PathMatch::Prefix(path.into()), ..RequestMatch::default() },
-        ..to(cluster).remove(0)
+        ..routes_to(cluster).remove(0)
     };
     let mut ingress = (*listener("in", Accept::Plain, Protocol::Http, "web")).clone();
     ingress.routes = vec![
@@ -126,8 +127,8 @@ async fn requests_are_routed_by_host() {
         route("web", &["web.ingress.*"], "/"),
         route("api", &["api.ingress.*", "api.example"], "/v1"),
     ];
-    let side = TestProxy::start(ProxyState { listeners: vec![Arc::new(ingress)], clusters, ..ProxyState::default() });
-    let address = side.address("in").await;
+    let proxy = TestProxy::start(ProxyState { listeners: vec![Arc::new(ingress)], clusters, ..ProxyState::default() });
+    let address = proxy.address("in").await;
     let routed_to = async |host: &str, path: &str| {
         let mut stream = TcpStream::connect(address).await.expect("a connection");
         let request = format!(
@@ -162,15 +163,15 @@ async fn host_is_rewritten_for_external_service() {
         endpoints: vec![Endpoint { address: host, weight: 1, healthy: true }],
         ..Target { name: "bank".into(), ..Target::default() }
     };
-    let side = TestProxy::start(ProxyState {
+    let proxy = TestProxy::start(ProxyState {
         listeners: vec![listener("in", Accept::Plain, Protocol::Http, "bank")],
         clusters: BTreeMap::from([("bank".into(), cluster(Protocol::Http, vec![target]))]),
         ..ProxyState::default()
     });
-    let address = side.address("in").await;
+    let address = proxy.address("in").await;
     assert!(send_request(address, "GET / HTTP/1.1", "").await.contains("host: db\n"));
-    side.listener(|listener| listener.routes[0].rewrite_host = true);
-    side.wait_applied().await;
+    proxy.change_listener(|listener| listener.routes[0].rewrite_host = true);
+    proxy.wait_applied().await;
     assert!(send_request(address, "GET / HTTP/1.1", "").await.contains("host: localhost\n"));
 }
 
@@ -186,19 +187,19 @@ fn write(dir: &Path, identity: &Identity) -> KeyPair {
 #[tokio::test]
 async fn gateway_selects_certificate_by_sni() {
     let (ca, dir) = (TestCa::new(DOMAIN), tempfile::tempdir().expect("a directory"));
-    let own = ca.named(&uri(DOMAIN, "in"), &["web.ingress.consul"]);
-    let other = write(dir.path(), &ca.named(&uri(DOMAIN, "x"), &["shop.example"]));
+    let own = ca.issue_with_hosts(&uri(DOMAIN, "in"), &["web.ingress.consul"]);
+    let other = write(dir.path(), &ca.issue_with_hosts(&uri(DOMAIN, "x"), &["shop.example"]));
     let tls_settings = |min_version: &str| {
         let certificates = vec![Certificate::Own, Certificate::Pem(other.clone())];
         Accept::Tls(Arc::new(ServerTls { certificates, min_version: min_version.into(), ..ServerTls::default() }))
     };
-    let side = TestProxy::start(ProxyState {
+    let proxy = TestProxy::start(ProxyState {
         identity: Some(Arc::new(own)),
         listeners: vec![listener("in", tls_settings("TLSv1_2"), Protocol::Tcp, "db")],
         clusters: BTreeMap::from([("db".into(), external_cluster("db", echo_server("db").await, None))]),
         ..ProxyState::default()
     });
-    let address = side.address("in").await;
+    let address = proxy.address("in").await;
     let clients = Clients::trusting(&pem::certificates(ca.root.as_bytes()).expect("a root"));
     let config = clients.get(false, Alpn::Nothing).expect("a configuration");
     let reaches = async |host: &'static str| {
@@ -218,8 +219,8 @@ async fn gateway_selects_certificate_by_sni() {
 #[tokio::test]
 async fn external_service_certificate_is_verified() {
     let (ca, dir) = (TestCa::new(DOMAIN), tempfile::tempdir().expect("a directory"));
-    let bank = ca.named(&uri(DOMAIN, "x"), &["bank.example"]);
-    let certified_key = pem::identity_of(bank.chain.as_bytes(), bank.key.as_bytes()).expect("an identity");
+    let bank = ca.issue_with_hosts(&uri(DOMAIN, "x"), &["bank.example"]);
+    let certified_key = pem::parse_identity(bank.chain.as_bytes(), bank.key.as_bytes()).expect("an identity");
     let trusted = Arc::new(pem::store(&pem::certificates(ca.root.as_bytes()).expect("a root")));
     let verifier = rustls::server::WebPkiClientVerifier::builder_with_provider(trusted, tribune_tls::provider());
     let config = rustls::ServerConfig::builder_with_provider(tribune_tls::provider())
@@ -245,10 +246,10 @@ async fn external_service_certificate_is_verified() {
         name: name.into(),
     };
     let reaches = async |tls| {
-        let side = client(ca.identity("web"), Protocol::Tcp, Vec::new());
-        side.change(|state| drop(state.clusters.insert("db".into(), external_cluster("bank", address, Some(tls)))));
-        side.wait_applied().await;
-        read_greeting(side.address("db").await, 4).await.1
+        let proxy = client(ca.identity("web"), Protocol::Tcp, Vec::new());
+        proxy.change(|state| drop(state.clusters.insert("db".into(), external_cluster("bank", address, Some(tls)))));
+        proxy.wait_applied().await;
+        read_greeting(proxy.address("db").await, 4).await.1
     };
     assert_eq!(reaches(tls_settings("bank.example", &ca, Some(own.clone()))).await, "bank");
     assert_eq!(reaches(tls_settings("bank.example", &ca, None)).await, "", "the server requires a client certificate");

@@ -97,7 +97,7 @@ fn prefix(path: &str) -> RequestMatch {
 }
 
 /// Allows `web` to request every path except those with this prefix.
-fn except(path: &str) -> Accept {
+fn allow_except(path: &str) -> Accept {
     let permission = |action, path| Permission { action, matches: prefix(path) };
     let permissions = vec![permission(Action::Deny, path), permission(Action::Allow, "/")];
     let rules = vec![rule(Some("web"), Verdict::Requests(permissions))];
@@ -106,7 +106,7 @@ fn except(path: &str) -> Accept {
 
 #[tokio::test]
 async fn denied_request_names_the_intention() {
-    let (web, _db) = pair(Protocol::Http, except("/admin")).await;
+    let (web, _db) = pair(Protocol::Http, allow_except("/admin")).await;
     let address = web.address("db").await;
     assert!(send_request(address, "GET /users HTTP/1.1", "").await.contains("db: GET /users\n"));
     for path in ["/admin", "/users/../admin/x", "/%61dmin", "//admin", "/users/..;/admin", "/%2Fadmin"] {
@@ -122,7 +122,7 @@ async fn denied_request_names_the_intention() {
 
 #[tokio::test]
 async fn xfcc_identifies_the_caller_and_cannot_be_forged() {
-    let (web, db) = pair(Protocol::Http, only(&["web"])).await;
+    let (web, db) = pair(Protocol::Http, allow_only(&["web"])).await;
     let forged = "x-forwarded-client-cert: URI=spiffe://x/admin\r\nX_Forwarded_Client_Cert: URI=spiffe://x/admin";
     let head = &format!("POST /a?b=c HTTP/1.1\r\n{forged}\r\nx-own: 1");
     let response = send_request(web.address("db").await, head, "some text").await;
@@ -145,8 +145,8 @@ async fn xfcc_identifies_the_caller_and_cannot_be_forged() {
 async fn split_distributes_requests_by_weight() {
     let ca = TestCa::new(DOMAIN);
     let start = async |name| {
-        let side = server(ca.identity("db"), Protocol::Http, only(&["web"]), application(name).await);
-        (side.address("public").await, side)
+        let proxy = server(ca.identity("db"), Protocol::Http, allow_only(&["web"]), application(name).await);
+        (proxy.address("public").await, proxy)
     };
     let ((old, _old), (new, _new)) = (start("old").await, start("new").await);
     let web = client(ca.identity("web"), Protocol::Http, vec![target("db", &[old])]);
@@ -166,10 +166,10 @@ async fn split_distributes_requests_by_weight() {
 
 #[tokio::test]
 async fn routes_rewrite_paths_and_change_headers() {
-    let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
+    let (web, _db) = pair(Protocol::Http, allow_only(&["web"])).await;
     let pairs = |name: &str| vec![(name.to_owned(), "1".to_owned())];
-    web.listener(|listener| {
-        let mut route = to("db").remove(0);
+    web.change_listener(|listener| {
+        let mut route = routes_to("db").remove(0);
         (route.matches, route.rewrite) = (prefix("/old"), Some("/new".into()));
         route.headers.request =
             HeaderChanges { set: pairs("x-set"), remove: vec!["x-gone".into()], ..Default::default() };
@@ -189,11 +189,11 @@ async fn routes_rewrite_paths_and_change_headers() {
 
 #[tokio::test]
 async fn retry_replays_the_request_body() {
-    let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
+    let (web, _db) = pair(Protocol::Http, allow_only(&["web"])).await;
     let address = web.address("db").await;
     let head = "POST /once/503 HTTP/1.1";
     let retry = Retry { attempts: 2, statuses: vec![503], ..Retry::default() };
-    web.listener(|listener| listener.routes[0].retry = retry);
+    web.change_listener(|listener| listener.routes[0].retry = retry);
     web.wait_applied().await;
     let response = send_request(address, head, "a body").await;
     assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("a body"), "{response}");
@@ -205,8 +205,8 @@ async fn retry_replays_the_request_body() {
 
 #[tokio::test]
 async fn slow_response_times_out() {
-    let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
-    web.listener(|listener| listener.routes[0].timeout = Some(Duration::from_millis(50)));
+    let (web, _db) = pair(Protocol::Http, allow_only(&["web"])).await;
+    web.change_listener(|listener| listener.routes[0].timeout = Some(Duration::from_millis(50)));
     web.wait_applied().await;
     let address = web.address("db").await;
     assert!(send_request(address, "GET /never HTTP/1.1", "").await.starts_with("HTTP/1.1 504"));
@@ -215,8 +215,8 @@ async fn slow_response_times_out() {
 
 #[tokio::test]
 async fn connection_without_a_request_times_out() {
-    let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
-    web.listener(|listener| listener.handshake_timeout = Duration::from_millis(20));
+    let (web, _db) = pair(Protocol::Http, allow_only(&["web"])).await;
+    web.change_listener(|listener| listener.handshake_timeout = Duration::from_millis(20));
     web.wait_applied().await;
     let address = web.address("db").await;
     for first in ["", "GET", "PRI * HTTP/2.0\r\n"] {
@@ -228,14 +228,14 @@ async fn connection_without_a_request_times_out() {
 
 #[tokio::test]
 async fn duplicate_host_is_rejected() {
-    let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
+    let (web, _db) = pair(Protocol::Http, allow_only(&["web"])).await;
     let response = send_request(web.address("db").await, "GET / HTTP/1.1\r\nhost: other", "").await;
     assert!(response.starts_with("HTTP/1.1 400") && response.contains("more than one Host"), "{response}");
 }
 
 #[tokio::test]
 async fn oversized_head_is_rejected() {
-    let (web, _db) = pair(Protocol::Http, only(&["web"])).await;
+    let (web, _db) = pair(Protocol::Http, allow_only(&["web"])).await;
     let head = format!("GET / HTTP/1.1\r\nx-long: {}", "a".repeat(100 << 10));
     let response = send_request(web.address("db").await, &head, "").await;
     assert!(response.is_empty() || response.starts_with("HTTP/1.1 431"), "{response}");
@@ -244,7 +244,7 @@ async fn oversized_head_is_rejected() {
 
 #[tokio::test]
 async fn websocket_tunnel_closes_when_a_rule_denies_it() {
-    let (web, db) = pair(Protocol::Http, only(&["web"])).await;
+    let (web, db) = pair(Protocol::Http, allow_only(&["web"])).await;
     let mut stream = TcpStream::connect(web.address("db").await).await.expect("a connection");
     let head = "GET /socket/websocket HTTP/1.1\r\nhost: db\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n";
     stream.write_all(head.as_bytes()).await.expect("written");
@@ -254,13 +254,13 @@ async fn websocket_tunnel_closes_when_a_rule_denies_it() {
     }
     assert!(response.starts_with(b"HTTP/1.1 101"));
     assert!(echoes(&mut stream, "hello").await);
-    db.listener(|listener| listener.accept = except("/socket"));
+    db.change_listener(|listener| listener.accept = allow_except("/socket"));
     assert_eq!(timeout(TEST_TIMEOUT, stream.read(&mut [0; 1])).await.expect("in time").unwrap_or(0), 0);
 }
 
 #[tokio::test]
 async fn only_a_websocket_handshake_opens_a_tunnel() {
-    let (web, _db) = pair(Protocol::Http, except("/admin")).await;
+    let (web, _db) = pair(Protocol::Http, allow_except("/admin")).await;
     let address = web.address("db").await;
     for (line, upgrade, status) in [
         ("GET /socket/h2c", "h2c", 502),
@@ -282,13 +282,13 @@ async fn only_a_websocket_handshake_opens_a_tunnel() {
 
 #[tokio::test]
 async fn mesh_entry_normalization_applies_before_authorization() {
-    let (web, db) = pair(Protocol::Http, except("/admin")).await;
+    let (web, db) = pair(Protocol::Http, allow_except("/admin")).await;
     let address = web.address("db").await;
     let incoming = |settings: serde_json::Value| {
         let entry = serde_json::json!({ "Kind": "mesh", "HTTP": { "Incoming": { "RequestNormalization": settings } } });
         let entry = mesh(entry);
-        for side in [&db, &web] {
-            side.change(|state| state.mesh = Some(entry.clone()));
+        for proxy in [&db, &web] {
+            proxy.change(|state| state.mesh = Some(entry.clone()));
         }
     };
     incoming(serde_json::json!({ "PathWithEscapedSlashesAction": "UNESCAPE_AND_FORWARD", "MergeSlashes": true }));

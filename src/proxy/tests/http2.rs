@@ -10,8 +10,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 
 type Sender = SendRequest<Full<Bytes>>;
 
-async fn connected(side: &TestProxy) -> Sender {
-    let stream = TcpStream::connect(side.address("db").await).await.expect("a connection");
+async fn connected(proxy: &TestProxy) -> Sender {
+    let stream = TcpStream::connect(proxy.address("db").await).await.expect("a connection");
     let (sender, connection) = handshake(TokioExecutor::new(), TokioIo::new(stream)).await.expect("HTTP/2");
     tokio::spawn(connection);
     sender
@@ -24,7 +24,7 @@ fn request(path: &str) -> Request<Full<Bytes>> {
 
 #[tokio::test]
 async fn grpc_requests_are_multiplexed_and_denied_with_a_grpc_status() {
-    let (web, db) = pair(Protocol::Grpc, only(&["web"])).await;
+    let (web, db) = pair(Protocol::Grpc, allow_only(&["web"])).await;
     let sender = connected(&web).await;
     let requests = (0..50).map(|_| {
         let mut sender = sender.clone();
@@ -43,7 +43,7 @@ async fn grpc_requests_are_multiplexed_and_denied_with_a_grpc_status() {
         matches: RequestMatch { methods: vec!["GET".into()], ..Default::default() },
     };
     let rules = vec![Rule { verdict: Verdict::Requests(vec![others]), ..deny }];
-    db.listener(|listener| listener.accept = Accept::Mesh(Arc::new(Rules { rules, default: Action::Deny })));
+    db.change_listener(|listener| listener.accept = Accept::Mesh(Arc::new(Rules { rules, default: Action::Deny })));
     let denied = async {
         loop {
             let response = sender.clone().send_request(request("/pkg.Service/Method")).await.expect("a response");
@@ -62,7 +62,7 @@ async fn grpc_requests_are_multiplexed_and_denied_with_a_grpc_status() {
 
 #[tokio::test]
 async fn rule_change_cancels_only_denied_streams() {
-    let (web, db) = pair(Protocol::Http2, only(&["web"])).await;
+    let (web, db) = pair(Protocol::Http2, allow_only(&["web"])).await;
     let mut sender = connected(&web).await;
     let mut begin = async |path| {
         let mut body = sender.send_request(request(path)).await.expect("a response").into_body();
@@ -74,7 +74,7 @@ async fn rule_change_cancels_only_denied_streams() {
     let matches = RequestMatch { query: vec![query], ..RequestMatch::default() };
     let verdict = Verdict::Requests(vec![Permission { action: Action::Allow, matches }]);
     let rules = Rules { rules: vec![rule(Some("web"), verdict)], default: Action::Deny };
-    db.listener(|listener| listener.accept = Accept::Mesh(Arc::new(rules)));
+    db.change_listener(|listener| listener.accept = Accept::Mesh(Arc::new(rules)));
     assert!(timeout(TEST_TIMEOUT, ended.frame()).await.expect("in time").expect("a frame").is_err());
     assert!(timeout(Duration::from_millis(100), allowed.frame()).await.is_err(), "the allowed stream stays open");
 }

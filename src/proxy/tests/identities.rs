@@ -5,17 +5,17 @@ use super::*;
 #[tokio::test]
 async fn root_is_trusted_only_for_its_own_trust_domain() {
     let (ca, foreign) = (TestCa::new(DOMAIN), TestCa::new("other.consul"));
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web"]), echo_server("db").await);
     let public = db.address("public").await;
     let reaches = async |mut identity: Identity| {
         identity.roots = ca.identity("web").roots;
-        let side = client(identity, Protocol::Tcp, vec![target("db", &[public])]);
-        read_greeting(side.address("db").await, 2).await.1 == "db"
+        let proxy = client(identity, Protocol::Tcp, vec![target("db", &[public])]);
+        read_greeting(proxy.address("db").await, 2).await.1 == "db"
     };
     assert!(reaches(ca.identity("web")).await);
     assert!(!reaches(foreign.identity("web")).await, "a valid certificate from an untrusted domain");
-    assert!(!reaches(foreign.signed(&uri(DOMAIN, "web"))).await, "a local identity signed by a foreign root");
-    assert!(!reaches(ca.signed(&uri("other.consul", "web"))).await, "a foreign identity signed by the local root");
+    assert!(!reaches(foreign.issue(&uri(DOMAIN, "web"))).await, "a local identity signed by a foreign root");
+    assert!(!reaches(ca.issue(&uri("other.consul", "web"))).await, "a foreign identity signed by the local root");
     // A peer's roots are trusted for the peer's own domain.
     db.change(|state| {
         let identity = Arc::make_mut(state.identity.as_mut().expect("an identity"));
@@ -28,13 +28,13 @@ async fn root_is_trusted_only_for_its_own_trust_domain() {
     let eventually = async { while !reaches(foreign.identity("web")).await {} };
     timeout(TEST_TIMEOUT, eventually).await.expect("the peer is let in");
     assert!(!reaches(ca.identity("web")).await);
-    assert!(!reaches(foreign.signed(&uri(DOMAIN, "web"))).await);
+    assert!(!reaches(foreign.issue(&uri(DOMAIN, "web"))).await);
 }
 
 #[tokio::test]
 async fn upstream_with_wrong_identity_is_rejected() {
     let ca = TestCa::new(DOMAIN);
-    let evil = server(ca.identity("evil"), Protocol::Tcp, only(&["web"]), echo_server("evil").await);
+    let evil = server(ca.identity("evil"), Protocol::Tcp, allow_only(&["web"]), echo_server("evil").await);
     let web = client(ca.identity("web"), Protocol::Tcp, vec![target("db", &[evil.address("public").await])]);
     assert_eq!(read_greeting(web.address("db").await, 4).await.1, "");
 }
@@ -42,8 +42,8 @@ async fn upstream_with_wrong_identity_is_rejected() {
 #[tokio::test]
 async fn slow_handshake_is_closed() {
     let ca = TestCa::new(DOMAIN);
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
-    db.listener(|listener| listener.handshake_timeout = Duration::from_millis(50));
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web"]), echo_server("db").await);
+    db.change_listener(|listener| listener.handshake_timeout = Duration::from_millis(50));
     db.wait_applied().await;
     let public = db.address("public").await;
     let ends = async |hello: &[u8]| {
@@ -61,10 +61,10 @@ async fn slow_handshake_is_closed() {
 #[tokio::test]
 async fn listener_enforces_max_connections() {
     let ca = TestCa::new(DOMAIN);
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web"]), echo_server("db").await);
     let web = client(ca.identity("web"), Protocol::Tcp, vec![target("db", &[db.address("public").await])]);
     let address = web.address("db").await;
-    web.listener(|listener| listener.max_connections = 2);
+    web.change_listener(|listener| listener.max_connections = 2);
     web.wait_applied().await;
     let mut open = vec![read_greeting(address, 2).await, read_greeting(address, 2).await];
     assert!(open.iter().all(|(_, greeting)| greeting == "db"));
@@ -78,7 +78,7 @@ async fn listener_enforces_max_connections() {
 #[tokio::test]
 async fn mesh_entry_restricts_tls_versions_and_ciphers() {
     let ca = TestCa::new(DOMAIN);
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web"]), echo_server("db").await);
     let web = client(ca.identity("web"), Protocol::Tcp, vec![target("db", &[db.address("public").await])]);
     let address = web.address("db").await;
     let suites = ["TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"];

@@ -37,13 +37,13 @@ async fn certificate_and_root_rotation_loses_no_request() {
 
 async fn rotate(protocol: Protocol) {
     let old = TestCa::new(DOMAIN);
-    let db = server(old.identity("db"), protocol, only(&["web"]), application("db").await);
+    let db = server(old.identity("db"), protocol, allow_only(&["web"]), application("db").await);
     let web = client(old.identity("web"), protocol, vec![target("db", &[db.address("public").await])]);
     let (address, stop, count) =
         (web.address("db").await, Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
     let clients: Vec<_> =
         (0..8).map(|_| tokio::spawn(send_until_stopped(address, stop.clone(), count.clone()))).collect();
-    let more = async |amount| {
+    let wait_for_responses = async |amount| {
         let goal = count.load(Relaxed) + amount;
         let waiting = async {
             while count.load(Relaxed) < goal {
@@ -54,17 +54,17 @@ async fn rotate(protocol: Protocol) {
     };
     let mut ca = old;
     for _ in 0..3 {
-        more(100).await;
+        wait_for_responses(100).await;
         // Rotate as the servers do: trust both roots, issue new leaves, then remove the old root.
         let next = TestCa::new(DOMAIN);
         let both = [ca.root.clone(), next.root.clone()];
         let steps = [(&ca, &both[..]), (&next, &both[..]), (&next, &both[1..])];
         for (signer, roots) in steps {
-            for (side, name) in [(&db, "db"), (&web, "web")] {
+            for (proxy, name) in [(&db, "db"), (&web, "web")] {
                 let mut identity = signer.identity(name);
                 identity.roots.insert(DOMAIN.into(), roots.to_vec());
-                side.change(|state| state.identity = Some(Arc::new(identity)));
-                more(20).await;
+                proxy.change(|state| state.identity = Some(Arc::new(identity)));
+                wait_for_responses(20).await;
             }
         }
         ca = next;
@@ -87,7 +87,7 @@ async fn idle_proxy_uses_less_than_one_mib() {
     let application = application("db").await;
     let (before, mut all) = (resident(), Vec::new());
     for _ in 0..50 {
-        let db = server(ca.identity("db"), Protocol::Http, only(&["web"]), application);
+        let db = server(ca.identity("db"), Protocol::Http, allow_only(&["web"]), application);
         let web = client(ca.identity("web"), Protocol::Http, vec![target("db", &[db.address("public").await])]);
         // Each proxy has served a request and keeps the connection open.
         let mut stream = TcpStream::connect(web.address("db").await).await.expect("a connection");

@@ -53,16 +53,16 @@ impl TestCa {
 
     /// Issues the identity of a service that trusts only this CA.
     pub fn identity(&self, service: &str) -> Identity {
-        self.signed(&uri(&self.domain, service))
+        self.issue(&uri(&self.domain, service))
     }
 
     /// Issues an identity with any URI.
-    pub fn signed(&self, uri: &str) -> Identity {
-        self.named(uri, &[])
+    pub fn issue(&self, uri: &str) -> Identity {
+        self.issue_with_hosts(uri, &[])
     }
 
     /// Issues an identity with a URI and DNS names.
-    pub fn named(&self, uri: &str, hosts: &[&str]) -> Identity {
+    pub fn issue_with_hosts(&self, uri: &str, hosts: &[&str]) -> Identity {
         let (key, key_pem) = Key::generate().expect("a key");
         let now = chrono::Utc::now().timestamp();
         let dns = hosts.iter().map(|host| (*host).to_owned()).collect();
@@ -94,11 +94,11 @@ impl TestProxy {
     }
 
     /// Changes the first listener.
-    pub fn listener(&self, change: impl FnOnce(&mut Listener)) {
+    pub fn change_listener(&self, change: impl FnOnce(&mut Listener)) {
         self.change(|state| change(Arc::make_mut(&mut state.listeners[0])));
     }
 
-    pub fn cluster(&self, name: &str, change: impl FnOnce(&mut Cluster)) {
+    pub fn change_cluster(&self, name: &str, change: impl FnOnce(&mut Cluster)) {
         self.change(|state| change(Arc::make_mut(state.clusters.get_mut(name).expect("a cluster"))));
     }
 
@@ -124,7 +124,7 @@ pub fn unique_bind() -> Bind {
     Bind::Tcp((Ipv4Addr::new(127, 78, high, low), 0).into())
 }
 
-pub fn to(cluster: &str) -> Vec<Route> {
+pub fn routes_to(cluster: &str) -> Vec<Route> {
     vec![Route { splits: vec![Split { cluster: cluster.into(), weight: 1, ..Split::default() }], ..Route::default() }]
 }
 
@@ -135,7 +135,7 @@ pub fn listener(name: &str, accept: Accept, protocol: Protocol, cluster: &str) -
         identity: None,
         accept,
         protocol,
-        routes: to(cluster),
+        routes: routes_to(cluster),
         max_connections: 0,
         handshake_timeout: Duration::from_secs(5),
     })
@@ -179,7 +179,7 @@ pub fn mesh(entry: serde_json::Value) -> Arc<MeshDefaults> {
 }
 
 /// Allows only these services.
-pub fn only(services: &[&str]) -> Accept {
+pub fn allow_only(services: &[&str]) -> Accept {
     let rules = services.iter().map(|service| rule(Some(service), Verdict::Always(Action::Allow))).collect();
     Accept::Mesh(Arc::new(Rules { rules, default: Action::Deny }))
 }

@@ -3,7 +3,7 @@
 use super::*;
 use std::time::Instant;
 
-async fn ends(stream: &mut TcpStream) -> bool {
+async fn is_closed_by_peer(stream: &mut TcpStream) -> bool {
     let mut rest = [0; 1];
     matches!(timeout(TEST_TIMEOUT, stream.read(&mut rest)).await.expect("in time"), Ok(0) | Err(_))
 }
@@ -11,7 +11,7 @@ async fn ends(stream: &mut TcpStream) -> bool {
 #[tokio::test]
 async fn allowed_caller_reaches_a_server_first_protocol() {
     let ca = TestCa::new(DOMAIN);
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web"]), echo_server("db").await);
     let public = db.address("public").await;
     let web = client(ca.identity("web"), Protocol::Tcp, vec![target("db", &[public])]);
     let (mut stream, greeting) = read_greeting(web.address("db").await, 2).await;
@@ -24,7 +24,7 @@ async fn allowed_caller_reaches_a_server_first_protocol() {
 #[tokio::test]
 async fn rule_change_closes_only_denied_connections_within_100_ms() {
     let ca = TestCa::new(DOMAIN);
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web", "api"]), echo_server("db").await);
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web", "api"]), echo_server("db").await);
     let public = db.address("public").await;
     let start = |name| client(ca.identity(name), Protocol::Tcp, vec![target("db", &[public])]);
     let (web, api) = (start("web"), start("api"));
@@ -33,12 +33,12 @@ async fn rule_change_closes_only_denied_connections_within_100_ms() {
     for _ in 0..5 {
         let (mut stream, greeting) = read_greeting(web.address("db").await, 2).await;
         assert_eq!(greeting, "db", "allowed again");
-        let changed = Instant::now();
-        db.listener(|listener| listener.accept = only(&["api"]));
-        assert!(ends(&mut stream).await);
-        times.push(changed.elapsed());
+        let changed_at = Instant::now();
+        db.change_listener(|listener| listener.accept = allow_only(&["api"]));
+        assert!(is_closed_by_peer(&mut stream).await);
+        times.push(changed_at.elapsed());
         assert!(echoes(&mut allowed, "still here").await);
-        db.listener(|listener| listener.accept = only(&["web", "api"]));
+        db.change_listener(|listener| listener.accept = allow_only(&["web", "api"]));
         db.wait_applied().await;
     }
     // Take the minimum, to exclude delays from a busy machine.
@@ -50,8 +50,8 @@ async fn rule_change_closes_only_denied_connections_within_100_ms() {
 async fn failover_target_is_unused_while_a_primary_is_healthy() {
     let ca = TestCa::new(DOMAIN);
     let start = async |name, service: &str| {
-        let side = server(ca.identity(service), Protocol::Tcp, only(&["web"]), echo_server(name).await);
-        (side.address("public").await, side)
+        let proxy = server(ca.identity(service), Protocol::Tcp, allow_only(&["web"]), echo_server(name).await);
+        (proxy.address("public").await, proxy)
     };
     let ((one, _one), (two, _two), (spare, _spare)) =
         (start("1", "db").await, start("2", "db").await, start("3", "spare").await);
@@ -59,7 +59,7 @@ async fn failover_target_is_unused_while_a_primary_is_healthy() {
     let web = client(ca.identity("web"), Protocol::Tcp, targets);
     let address = web.address("db").await;
     let healthy = |states: [bool; 2]| {
-        web.cluster("db", |cluster| {
+        web.change_cluster("db", |cluster| {
             let target = Arc::make_mut(&mut cluster.targets[0]);
             target.endpoints.iter_mut().zip(states).for_each(|(endpoint, healthy)| endpoint.healthy = healthy);
         });
@@ -86,9 +86,9 @@ async fn failover_target_is_unused_while_a_primary_is_healthy() {
 #[tokio::test]
 async fn unreachable_instance_is_skipped() {
     let ca = TestCa::new(DOMAIN);
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
-    let gone = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("an address");
-    let targets = vec![target("db", &[gone, db.address("public").await])];
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web"]), echo_server("db").await);
+    let closed_port = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("an address");
+    let targets = vec![target("db", &[closed_port, db.address("public").await])];
     let web = client(ca.identity("web"), Protocol::Tcp, targets);
     let address = web.address("db").await;
     for _ in 0..20 {
@@ -99,7 +99,7 @@ async fn unreachable_instance_is_skipped() {
 #[tokio::test]
 async fn stopping_proxy_drains_connections() {
     let ca = TestCa::new(DOMAIN);
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), echo_server("db").await);
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web"]), echo_server("db").await);
     let targets = vec![target("db", &[db.address("public").await])];
     let web = client(ca.identity("web"), Protocol::Tcp, targets);
     let address = web.address("db").await;
@@ -115,7 +115,7 @@ async fn stopping_proxy_drains_connections() {
     let web = client(ca.identity("web"), Protocol::Tcp, vec![target("db", &[db.address("public").await])]);
     let (mut stream, _) = read_greeting(web.address("db").await, 2).await;
     web.proxy.stop(Duration::ZERO).await;
-    assert!(ends(&mut stream).await);
+    assert!(is_closed_by_peer(&mut stream).await);
 }
 
 #[tokio::test]
@@ -128,14 +128,14 @@ async fn unix_sockets_work_at_both_ends() {
         let (mut stream, _) = application.accept().await?;
         stream.write_all(b"unix").await
     });
-    let db = server(ca.identity("db"), Protocol::Tcp, only(&["web"]), ([127, 0, 0, 1], 1).into());
-    db.cluster("local_app", |cluster| {
+    let db = server(ca.identity("db"), Protocol::Tcp, allow_only(&["web"]), ([127, 0, 0, 1], 1).into());
+    db.change_cluster("local_app", |cluster| {
         Arc::make_mut(&mut cluster.targets[0]).endpoints[0].address = Address::Unix(path.clone());
     });
     db.wait_applied().await;
     let web = client(ca.identity("web"), Protocol::Tcp, vec![target("db", &[db.address("public").await])]);
     let upstream = directory.path().join("db.sock");
-    web.listener(|listener| listener.bind = Bind::Unix(upstream.clone(), 0o600));
+    web.change_listener(|listener| listener.bind = Bind::Unix(upstream.clone(), 0o600));
     let mut status = web.proxy.status();
     let is_unix = |status: &crate::Status| status.listening.get("db") == Some(&None);
     timeout(TEST_TIMEOUT, status.wait_for(is_unix)).await.expect("in time").expect("it runs");

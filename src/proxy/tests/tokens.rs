@@ -26,7 +26,7 @@ fn provider(signer: &Signer) -> Arc<JwtProvider> {
     })
 }
 
-fn needs(claims: &[(&str, &str)]) -> JwtRequirement {
+fn jwt_requirement(claims: &[(&str, &str)]) -> JwtRequirement {
     let claim = |(path, value): &(&str, &str)| Claim {
         path: path.split('.').map(str::to_owned).collect(),
         value: (*value).to_owned(),
@@ -43,9 +43,9 @@ fn rules(signer: &Signer) -> Accept {
     };
     let rules = JwtRules {
         providers: vec![provider(signer)],
-        required: Some(needs(&[])),
+        required: Some(jwt_requirement(&[])),
         permissions: vec![
-            (permission(Action::Allow, "/admin"), Some(needs(&[("perms.role", "admin")]))),
+            (permission(Action::Allow, "/admin"), Some(jwt_requirement(&[("perms.role", "admin")]))),
             (permission(Action::Deny, "/admin"), None),
         ],
         fallback: Some(Action::Allow),

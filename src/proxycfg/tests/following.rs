@@ -24,13 +24,13 @@ impl Source for ScriptedSource {
     fn fetch<'a>(
         &'a self,
         query: &'a DataQuery,
-        seen: &'a Cursor,
+        last_cursor: &'a Cursor,
     ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
         let mut worlds = self.worlds.clone();
         Box::pin(async move {
-            let seen = seen.parse().unwrap_or(0);
+            let last_cursor = last_cursor.parse().unwrap_or(0);
             let (index, world) = worlds
-                .wait_for(|(index, _)| *index > seen)
+                .wait_for(|(index, _)| *index > last_cursor)
                 .await
                 .map_err(|e| QueryError::Failed(e.to_string()))?
                 .clone();
@@ -87,10 +87,10 @@ async fn intention_change_takes_effect_immediately() {
         world.entries = vec![
             json!({ "Kind": "service-intentions", "Name": "web", "Sources": [{ "Name": "api", "Action": action }] }),
         ];
-        let changed = Instant::now();
+        let changed_at = Instant::now();
         fixture.set_world(Some(world));
         fixture.until("the rule", |state| allows(state, "api") == (action == "allow")).await;
-        times.push(changed.elapsed());
+        times.push(changed_at.elapsed());
     }
     // Take the minimum, to exclude delays from a busy machine.
     assert!(times.iter().min() < Some(&Duration::from_millis(50)), "{times:?}");

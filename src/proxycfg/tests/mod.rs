@@ -119,9 +119,9 @@ impl World {
                 "CertPEM": format!("certificate of {service}"), "PrivateKeyPEM": "key",
                 "ServiceURI": format!("spiffe://{DOMAIN}/ns/default/dc/dc1/svc/{service}"),
             }),
-            DataQuery::IngressLeaf(of) => json!({
-                "CertPEM": format!("certificate of {} for {:?}", of.service, of.hosts), "PrivateKeyPEM": "key",
-                "ServiceURI": format!("spiffe://{DOMAIN}/ns/default/dc/dc1/svc/{}", of.service),
+            DataQuery::IngressLeaf(target) => json!({
+                "CertPEM": format!("certificate of {} for {:?}", target.service, target.hosts), "PrivateKeyPEM": "key",
+                "ServiceURI": format!("spiffe://{DOMAIN}/ns/default/dc/dc1/svc/{}", target.service),
             }),
             DataQuery::MeshGateways(datacenter) => {
                 let suffix = if datacenter.is_empty() { String::new() } else { format!("@{datacenter}") };
@@ -132,7 +132,7 @@ impl World {
             DataQuery::Resolvers(()) => {
                 entries.of_kind(Kind::ServiceResolver).iter().map(|entry| entry.to_json()).collect()
             }
-            DataQuery::Entry(of) => entry(of.kind, &of.name),
+            DataQuery::Entry(target) => entry(target.kind, &target.name),
             DataQuery::GatewayServices(name) => json!(gateways::services(&entries, self, name)),
             DataQuery::Intentions(service) => json!({ service: intention::by_destination(&entries, service) }),
             DataQuery::IntentionsOf(service) => json!({ service: intention::by_source(&entries, service) }),
@@ -141,33 +141,33 @@ impl World {
             DataQuery::MeshDefaults(()) => entry(Kind::MeshDefaults, "mesh"),
             DataQuery::ServiceDefaults(service) => entry(Kind::ServiceDefaults, service),
             DataQuery::JwtProvider(name) => entry(Kind::JwtProvider, name),
-            DataQuery::Chain(of) => {
+            DataQuery::Chain(target) => {
                 let request = Request {
-                    service: of.service.clone(),
-                    datacenter: if of.datacenter.is_empty() { "dc1".into() } else { of.datacenter.clone() },
+                    service: target.service.clone(),
+                    datacenter: if target.datacenter.is_empty() { "dc1".into() } else { target.datacenter.clone() },
                     trust_domain: DOMAIN.into(),
-                    mesh_gateway: MeshGateway { mode: of.mesh_gateway.clone() },
-                    protocol: of.protocol.clone(),
-                    connect_timeout: GoDuration(of.connect_timeout_ms * 1_000_000),
-                    virtual_ips: [self.virtual_ips.get(&of.service).cloned(), None],
+                    mesh_gateway: MeshGateway { mode: target.mesh_gateway.clone() },
+                    protocol: target.protocol.clone(),
+                    connect_timeout: GoDuration(target.connect_timeout_ms * 1_000_000),
+                    virtual_ips: [self.virtual_ips.get(&target.service).cloned(), None],
                 };
                 json!({ "Chain": compile(&entries, &request).expect("a chain") })
             }
-            DataQuery::Instances(of) => {
-                let found = self.instances.get(&key(of))?;
-                found.iter().map(|instance| row(instance, &of.service)).collect()
+            DataQuery::Instances(target) => {
+                let found = self.instances.get(&key(target))?;
+                found.iter().map(|instance| row(instance, &target.service)).collect()
             }
-            DataQuery::Members(of) => {
-                let found = self.instances.get(&key(of))?;
+            DataQuery::Members(target) => {
+                let found = self.instances.get(&key(target))?;
                 let typical = |instance| {
-                    let mut row = row(instance, &of.service);
-                    row["Service"]["Kind"] = json!(if of.service == MESH_GATEWAY { MESH_GATEWAY } else { "" });
+                    let mut row = row(instance, &target.service);
+                    row["Service"]["Kind"] = json!(if target.service == MESH_GATEWAY { MESH_GATEWAY } else { "" });
                     row
                 };
                 found.iter().map(typical).collect()
             }
-            DataQuery::Query(of) => {
-                let name = format!("{}.query", of.name);
+            DataQuery::Query(target) => {
+                let name = format!("{}.query", target.name);
                 let from_peer = || {
                     let peer = |key: &'_ String| {
                         key.strip_prefix(&name)?.strip_prefix('@')?.strip_suffix(".peer").map(str::to_owned)
@@ -175,9 +175,9 @@ impl World {
                     self.instances.iter().find_map(|(key, found)| Some((peer(key)?, found)))
                 };
                 let (peer, found) = self.instances.get(&name).map(|found| (String::new(), found)).or_else(from_peer)?;
-                let nodes: Vec<Value> = found.iter().map(|instance| row(instance, &of.name)).collect();
+                let nodes: Vec<Value> = found.iter().map(|instance| row(instance, &target.name)).collect();
                 let datacenter = if peer.is_empty() { "dc1" } else { "" };
-                json!({ "Service": of.name, "Datacenter": datacenter, "PeerName": peer, "Nodes": nodes })
+                json!({ "Service": target.name, "Datacenter": datacenter, "PeerName": peer, "Nodes": nodes })
             }
             DataQuery::Services(peer) if peer.is_empty() => {
                 self.wildcard_services(Kind::IngressGateway).into_iter().map(|name| (name, json!([]))).collect()
@@ -197,10 +197,10 @@ impl World {
                     row["Service"]["Meta"] = json!({ "consul-wan-federation": "1" });
                     row
                 };
-                let of_one = |(name, gateways): (&String, &Vec<Instance>)| {
+                let datacenter_entry = |(name, gateways): (&String, &Vec<Instance>)| {
                     (name.clone(), gateways.iter().map(exposing).collect::<Value>())
                 };
-                self.federated.iter().map(of_one).collect()
+                self.federated.iter().map(datacenter_entry).collect()
             }
         };
         Some(api::read(query, body).unwrap_or_else(|error| panic!("{query:?}: {error}")))
@@ -226,9 +226,9 @@ impl World {
 
 /// Formats a state for the golden files, omitting empty fields.
 fn format_state(state: &ProxyState) -> Vec<String> {
-    const IDLE: [&str; 8] = [": []", ": {}", ": None", ": false", ": 0", ": \"\"", ": 0ns", ": Any"];
+    const EMPTY_SUFFIXES: [&str; 8] = [": []", ": {}", ": None", ": false", ": 0", ": \"\"", ": 0ns", ": Any"];
     let text = format!("{state:#?}");
-    let is_empty_field = |line: &&str| IDLE.iter().any(|idle| line.trim_end_matches(',').ends_with(idle));
+    let is_empty_field = |line: &&str| EMPTY_SUFFIXES.iter().any(|suffix| line.trim_end_matches(',').ends_with(suffix));
     let mut lines: Vec<&str> = text.lines().filter(|line| !is_empty_field(line)).collect();
     // Remove the brackets of fields that are now empty.
     while let Some(at) = lines.windows(2).position(|pair| {
@@ -317,12 +317,12 @@ fn wan_federation_gateway_routes_to_servers_of_all_datacenters() {
         };
         state.listeners.iter().filter_map(describe).collect()
     };
-    let far = format!("*.dc2.internal.{DOMAIN}: ");
-    assert_eq!(routes(&gateway(json!({}))), std::slice::from_ref(&far));
+    let remote_route = format!("*.dc2.internal.{DOMAIN}: ");
+    assert_eq!(routes(&gateway(json!({}))), std::slice::from_ref(&remote_route));
     assert_eq!(
         routes(&gateway(json!({ "consul-wan-federation": "1" }))),
         [
-            &format!("{far}Tcp(198.51.100.2:8443) true"),
+            &format!("{remote_route}Tcp(198.51.100.2:8443) true"),
             "n.server.dc1.corp: Tcp(10.0.0.1:8300) true",
             "server.dc1.corp: Tcp(10.0.0.1:8300) false",
             "*.server.dc2.corp server.dc2.corp: Tcp(198.51.100.2:8443) true",

@@ -21,7 +21,7 @@ fn meta(domain: &str, external: &str) -> Value {
     json!({ "SNI": [sni], "SpiffeID": [format!("spiffe://{domain}/ns/default/dc/dc1/svc/db")], "Protocol": "tcp" })
 }
 
-fn reached(world: &World) -> Target {
+fn imported_target(world: &World) -> Target {
     let state = world.state("web-sidecar-proxy", &ProxyState::default());
     Target::clone(&state.clusters["db?peer=west"].targets[0])
 }
@@ -32,26 +32,27 @@ fn roots(identity: &Identity) -> Vec<(&str, &[String])> {
 
 #[test]
 fn peer_metadata_is_trusted_only_for_its_trust_domain() {
-    let found = reached(&world_with(meta(WEST, WEST)));
-    assert_eq!((found.endpoints.len(), found.peer.expect("a peer").ids.len()), (1, 1));
+    let target = imported_target(&world_with(meta(WEST, WEST)));
+    assert_eq!((target.endpoints.len(), target.peer.expect("a peer").ids.len()), (1, 1));
     // The peer claims an identity or SNI name outside its own trust domain.
     for (domain, external) in [(DOMAIN, WEST), (WEST, DOMAIN), ("other.consul", WEST)] {
-        let found = reached(&world_with(meta(domain, external)));
-        assert_eq!(found.endpoints, [], "{domain} {external}");
+        let target = imported_target(&world_with(meta(domain, external)));
+        assert_eq!(target.endpoints, [], "{domain} {external}");
     }
     for nothing in [json!(null), json!({}), json!({ "SNI": 7 }), json!({ "SNI": [], "SpiffeID": [] })] {
-        assert_eq!(reached(&world_with(nothing)).endpoints, []);
+        assert_eq!(imported_target(&world_with(nothing)).endpoints, []);
     }
     let mut gone = world_with(meta(WEST, WEST));
     gone.peers.clear();
-    assert_eq!(reached(&gone).endpoints, [], "the peering is deleted");
+    assert_eq!(imported_target(&gone).endpoints, [], "the peering is deleted");
 }
 
 #[test]
 fn gateway_health_follows_the_instances_behind_it() {
     let mut world = world_with(meta(WEST, WEST));
-    let healthy =
-        |world: &World| reached(world).endpoints.iter().map(|found: &Endpoint| found.healthy).collect::<Vec<_>>();
+    let healthy = |world: &World| {
+        imported_target(world).endpoints.iter().map(|target: &Endpoint| target.healthy).collect::<Vec<_>>()
+    };
     assert_eq!(healthy(&world), [true]);
     world.instances.get_mut("db@west.peer").expect("an instance")[0].status = "critical".into();
     assert_eq!(healthy(&world), [false]);
@@ -64,9 +65,9 @@ fn peer_roots_are_trusted_inbound_only_for_exported_services() {
         let state = world.state("web-sidecar-proxy", &ProxyState::default());
         (state.identity.clone().expect("an identity"), Listener::clone(&state.listeners[0]))
     };
-    let (own, listener) = public(&world);
+    let (outbound_identity, listener) = public(&world);
     let both = [(DOMAIN, &["root".to_owned()][..]), (WEST, &["root of west".to_owned()][..])];
-    assert_eq!(roots(&own), both, "outbound roots");
+    assert_eq!(roots(&outbound_identity), both, "outbound roots");
     assert_eq!(roots(&listener.identity.expect("a listener identity")), both[..1], "inbound roots");
     world.peers[0]["Reached"] = json!(["web"]);
     assert_eq!(roots(&public(&world).1.identity.expect("a listener identity")), both);
@@ -82,13 +83,13 @@ fn peer_intentions_match_only_that_peers_callers() {
     let state = world.state("web-sidecar-proxy", &ProxyState::default());
     let Accept::Mesh(rules) = &state.listeners[0].accept else { panic!("rules") };
     let actual: Vec<_> = rules.rules.iter().map(|rule| (rule.name.as_str(), &rule.source, &rule.verdict)).collect();
-    let of =
+    let source =
         |domain: &str, service: Option<&str>| Source { trust_domain: domain.into(), service: service.map(Into::into) };
     let (allow, deny) = (Verdict::Always(Action::Allow), Verdict::Always(Action::Deny));
     let expected = [
-        ("api => web", &of(DOMAIN, Some("api")), &deny),
-        ("peer:west/api => web", &of(WEST, Some("api")), &allow),
-        ("peer:west/* => web", &of(WEST, None), &deny),
+        ("api => web", &source(DOMAIN, Some("api")), &deny),
+        ("peer:west/api => web", &source(WEST, Some("api")), &allow),
+        ("peer:west/* => web", &source(WEST, None), &deny),
     ];
     assert_eq!(actual, expected);
 }

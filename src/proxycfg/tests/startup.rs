@@ -26,10 +26,10 @@ impl Source for Flaky {
     fn fetch<'a>(
         &'a self,
         query: &'a DataQuery,
-        seen: &'a Cursor,
+        last_cursor: &'a Cursor,
     ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
         Box::pin(async move {
-            if !seen.is_empty() {
+            if !last_cursor.is_empty() {
                 std::future::pending::<()>().await;
             }
             let earlier = *self.attempts.lock().entry(query.clone()).and_modify(|count| *count += 1).or_default();
@@ -110,13 +110,13 @@ impl Source for Revoking {
     fn fetch<'a>(
         &'a self,
         query: &'a DataQuery,
-        seen: &'a Cursor,
+        last_cursor: &'a Cursor,
     ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
         Box::pin(async move {
             if *query == self.denied && self.is_read.swap(true, Relaxed) && !self.is_restored.load(Relaxed) {
                 return Err(QueryError::Denied("Permission denied".into()));
             }
-            if !seen.is_empty() {
+            if !last_cursor.is_empty() {
                 std::future::pending::<()>().await;
             }
             let result = self.world.execute(query).ok_or_else(|| QueryError::Rejected("not found".into()))?;

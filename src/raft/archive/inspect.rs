@@ -147,16 +147,16 @@ fn read_error(what: &str, error: &std::io::Error) -> ArchiveError {
 /// Reads a whole archive, verifies it and counts its records.
 pub fn inspect(archive: impl Read, kv: Option<&KvOptions>) -> Result<Inspection, ArchiveError> {
     let mut state = State::open(archive)?;
-    let mut found = count(&mut state, kv)?;
-    found.meta = state.meta().clone();
-    Ok(found)
+    let mut inspection = count(&mut state, kv)?;
+    inspection.meta = state.meta().clone();
+    Ok(inspection)
 }
 
 /// Counts the records of a bare `state.bin`.
 pub fn inspect_state(meta: Meta, state: impl Read, kv: Option<&KvOptions>) -> Result<Inspection, ArchiveError> {
-    let mut found = count(state, kv)?;
-    found.meta = meta;
-    Ok(found)
+    let mut inspection = count(state, kv)?;
+    inspection.meta = meta;
+    Ok(inspection)
 }
 
 #[derive(Deserialize)]
@@ -166,12 +166,12 @@ struct Keyed {
 }
 
 #[derive(Default)]
-struct Tally {
+struct Totals {
     count: u64,
     sum: u64,
 }
 
-impl Tally {
+impl Totals {
     fn add(&mut self, bytes: u64) {
         self.count += 1;
         self.sum += bytes;
@@ -180,8 +180,8 @@ impl Tally {
 
 fn count(state: impl Read, kv: Option<&KvOptions>) -> Result<Inspection, ArchiveError> {
     let mut records = Records::open(state)?;
-    let mut types: BTreeMap<u8, Tally> = BTreeMap::new();
-    let mut groups: BTreeMap<String, Tally> = BTreeMap::new();
+    let mut types: BTreeMap<u8, Totals> = BTreeMap::new();
+    let mut groups: BTreeMap<String, Totals> = BTreeMap::new();
     // The header's size is attributed to the first record.
     let mut extra = records.header().len() as u64;
     while let Some((kind, value)) = records.read()? {
@@ -207,8 +207,8 @@ fn count(state: impl Read, kv: Option<&KvOptions>) -> Result<Inspection, Archive
     })
 }
 
-fn sorted(tallies: impl Iterator<Item = (String, Tally)>) -> Vec<TypeStat> {
-    let mut stats: Vec<_> = tallies.map(|(name, Tally { count, sum })| TypeStat { name, sum, count }).collect();
+fn sorted(tallies: impl Iterator<Item = (String, Totals)>) -> Vec<TypeStat> {
+    let mut stats: Vec<_> = tallies.map(|(name, Totals { count, sum })| TypeStat { name, sum, count }).collect();
     stats.sort_by(|a, b| b.sum.cmp(&a.sum).then_with(|| a.name.cmp(&b.name)));
     stats
 }

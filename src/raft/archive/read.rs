@@ -12,19 +12,19 @@ const SMALL_MEMBER_MAX: u64 = 1 << 20;
 
 /// Decompression bomb limit. Any archive may expand to 1 GiB; beyond that the ratio must stay below
 /// 200. Zeros compress about 1000:1, real states 3:1 to 20:1.
-const DECOMPRESSION_LIMIT: Bounds = Bounds { free: 1 << 30, per_byte: 200 };
+const DECOMPRESSION_LIMIT: DecompressionLimit = DecompressionLimit { min_bytes: 1 << 30, max_ratio: 200 };
 
 /// A decompression limit. The output may grow to `min_bytes` or to `max_ratio` times the compressed
 /// size, whichever is larger.
 #[derive(Clone, Copy)]
-pub(super) struct Bounds {
-    pub free: u64,
-    pub per_byte: u64,
+pub(super) struct DecompressionLimit {
+    pub min_bytes: u64,
+    pub max_ratio: u64,
 }
 
 /// The metadata, checksums and sizes collected so far.
 #[derive(Default)]
-struct Seen {
+struct Contents {
     meta: Meta,
     meta_sum: Sha256,
     state_sum: Sha256,
@@ -43,8 +43,8 @@ enum Step {
 /// An archive that is being read.
 struct Members<R: Read> {
     tar: TarReader<Gunzip<R>>,
-    seen: Seen,
-    bounds: Bounds,
+    contents: Contents,
+    bounds: DecompressionLimit,
     /// Whether to verify the members' SHA-256 checksums in addition to the gzip CRC.
     verifies_sha256: bool,
 }
@@ -54,9 +54,9 @@ fn content_error(message: String) -> ArchiveError {
 }
 
 impl<R: Read> Members<R> {
-    fn open(archive: R, bounds: Bounds) -> Result<Members<R>, ArchiveError> {
+    fn open(archive: R, bounds: DecompressionLimit) -> Result<Members<R>, ArchiveError> {
         let gunzip = Gunzip::new(archive).map_err(ArchiveError::Decompress)?;
-        Ok(Members { tar: TarReader::new(gunzip), seen: Seen::default(), bounds, verifies_sha256: true })
+        Ok(Members { tar: TarReader::new(gunzip), contents: Contents::default(), bounds, verifies_sha256: true })
     }
 
     /// Reads small members until the state or the end.
@@ -66,19 +66,19 @@ impl<R: Read> Members<R> {
         {
             match member.name.as_str() {
                 "meta.json" => {
-                    let json = self.small("failed to read snapshot metadata")?;
-                    self.seen.meta_sum.update(&json);
-                    self.seen.meta = serde_json::from_slice(&json)
+                    let json = self.read_small_member("failed to read snapshot metadata")?;
+                    self.contents.meta_sum.update(&json);
+                    self.contents.meta = serde_json::from_slice(&json)
                         .map_err(|error| content_error(format!("failed to decode snapshot metadata: {error}")))?;
                 }
                 "state.bin" => return Ok(Step::State),
                 "SHA256SUMS" => {
                     let what = "failed to read snapshot hashes";
-                    let sums = self.small(what)?;
-                    if (self.seen.sums.len() + sums.len()) as u64 > SMALL_MEMBER_MAX {
+                    let sums = self.read_small_member(what)?;
+                    if (self.contents.sums.len() + sums.len()) as u64 > SMALL_MEMBER_MAX {
                         return Err(too_long(what));
                     }
-                    self.seen.sums.extend_from_slice(&sums);
+                    self.contents.sums.extend_from_slice(&sums);
                 }
                 other => return Err(content_error(format!("unexpected file {other:?} in snapshot"))),
             }
@@ -86,7 +86,7 @@ impl<R: Read> Members<R> {
         Ok(Step::End)
     }
 
-    fn small(&mut self, what: &str) -> Result<Vec<u8>, ArchiveError> {
+    fn read_small_member(&mut self, what: &str) -> Result<Vec<u8>, ArchiveError> {
         let mut bytes = Vec::new();
         let read = (&mut self.tar).take(SMALL_MEMBER_MAX + 1).read_to_end(&mut bytes);
         read.map_err(|error| content_error(format!("{what}: {error}")))?;
@@ -103,16 +103,16 @@ impl<R: Read> Members<R> {
             .read(into)
             .map_err(|error| content_error(format!("failed to read or write snapshot data: {error}")))?;
         if self.verifies_sha256 {
-            self.seen.state_sum.update(&into[..read]);
+            self.contents.state_sum.update(&into[..read]);
         }
-        self.seen.state_size += read as u64;
-        let Bounds { free, per_byte } = self.bounds;
-        let packed = self.tar.get_mut().packed();
-        if self.seen.state_size > free && self.seen.state_size / per_byte > packed {
+        self.contents.state_size += read as u64;
+        let DecompressionLimit { min_bytes, max_ratio } = self.bounds;
+        let packed = self.tar.get_mut().compressed_bytes();
+        if self.contents.state_size > min_bytes && self.contents.state_size / max_ratio > packed {
             limits::SNAPSHOT_SIZE.exceeded();
             return Err(content_error(format!(
                 "failed to read or write snapshot data: {packed} bytes of the archive unpack to more than {} bytes",
-                self.seen.state_size
+                self.contents.state_size
             )));
         }
         Ok(read)
@@ -121,7 +121,7 @@ impl<R: Read> Members<R> {
     /// Verifies the checksums, trailer, version and size after the last member.
     fn finish(mut self) -> Result<Meta, ArchiveError> {
         if self.verifies_sha256 {
-            check_sums(&self.seen)
+            check_sums(&self.contents)
                 .map_err(|message| content_error(format!("failed checking integrity of snapshot: {message}")))?;
         }
         let rest =
@@ -129,12 +129,12 @@ impl<R: Read> Members<R> {
         if rest > 0 {
             return Err(ArchiveError::Trailer(format!("{rest} unread uncompressed bytes remain")));
         }
-        let meta = self.seen.meta;
+        let meta = self.contents.meta;
         if meta.version > 1 {
             return Err(ArchiveError::Version(meta.version));
         }
-        if meta.size != self.seen.state_size {
-            return Err(ArchiveError::Size { found: self.seen.state_size, expected: meta.size });
+        if meta.size != self.contents.state_size {
+            return Err(ArchiveError::Size { found: self.contents.state_size, expected: meta.size });
         }
         Ok(meta)
     }
@@ -145,36 +145,42 @@ fn too_long(what: &str) -> ArchiveError {
     content_error(format!("{what}: longer than {SMALL_MEMBER_MAX} bytes"))
 }
 
-fn check_sums(seen: &Seen) -> Result<(), String> {
-    let found =
-        [("meta.json", hex(&seen.meta_sum.clone().finish())), ("state.bin", hex(&seen.state_sum.clone().finish()))];
+fn check_sums(contents: &Contents) -> Result<(), String> {
+    let digests = [
+        ("meta.json", hex(&contents.meta_sum.clone().finish())),
+        ("state.bin", hex(&contents.state_sum.clone().finish())),
+    ];
     let mut listed = [false; 2];
-    for line in String::from_utf8_lossy(&seen.sums).lines().filter(|line| !line.trim().is_empty()) {
+    for line in String::from_utf8_lossy(&contents.sums).lines().filter(|line| !line.trim().is_empty()) {
         let mut fields = line.split_whitespace();
         let (Some(sum), Some(name)) = (fields.next(), fields.next()) else {
             return Err(format!("failed to parse line {line:?}"));
         };
-        let Some(at) = found.iter().position(|(member, _)| *member == name) else {
+        let Some(at) = digests.iter().position(|(member, _)| *member == name) else {
             return Err(format!("list missing hash for {name:?}"));
         };
-        if found[at].1 != sum {
+        if digests[at].1 != sum {
             return Err(format!("hash check failed for {name:?}"));
         }
         listed[at] = true;
     }
     match listed.iter().position(|listed| !listed) {
-        Some(at) => Err(format!("file missing for {:?}", found[at].0)),
+        Some(at) => Err(format!("file missing for {:?}", digests[at].0)),
         None => Ok(()),
     }
 }
 
 /// Reads a whole archive, writes `state.bin` to `state`, and verifies everything.
 pub fn read(archive: impl Read, state: impl Write) -> Result<Meta, ArchiveError> {
-    read_within(archive, state, DECOMPRESSION_LIMIT)
+    read_with_limit(archive, state, DECOMPRESSION_LIMIT)
 }
 
 /// Like [`read`], but with a custom decompression limit.
-pub(super) fn read_within(archive: impl Read, mut state: impl Write, bounds: Bounds) -> Result<Meta, ArchiveError> {
+pub(super) fn read_with_limit(
+    archive: impl Read,
+    mut state: impl Write,
+    bounds: DecompressionLimit,
+) -> Result<Meta, ArchiveError> {
     let mut members = Members::open(archive, bounds)?;
     let mut buffer = vec![0; 64 << 10];
     while let Step::State = members.step()? {
@@ -211,13 +217,13 @@ impl<R: Read> State<R> {
 
     /// Like [`State::open`], for an archive that this server wrote or already verified. It skips
     /// SHA-256, because gzip's CRC-32 detects disk corruption in a tenth of the time.
-    pub fn open_own(archive: R) -> Result<State<R>, ArchiveError> {
+    pub fn open_trusted(archive: R) -> Result<State<R>, ArchiveError> {
         State::begin(Members { verifies_sha256: false, ..Members::open(archive, DECOMPRESSION_LIMIT)? })
     }
 
     fn begin(mut members: Members<R>) -> Result<State<R>, ArchiveError> {
         match members.step()? {
-            Step::State => Ok(State { meta: members.seen.meta.clone(), members: Some(members) }),
+            Step::State => Ok(State { meta: members.contents.meta.clone(), members: Some(members) }),
             Step::End => {
                 members.finish()?;
                 Err(content_error("failed checking integrity of snapshot: file missing for \"state.bin\"".into()))

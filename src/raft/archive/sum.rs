@@ -15,7 +15,7 @@ impl Default for Sha256 {
 
 impl Sha256 {
     /// Returns the digest of `bytes`.
-    pub fn of(bytes: &[u8]) -> [u8; 32] {
+    pub fn digest(bytes: &[u8]) -> [u8; 32] {
         let mut sum = Sha256::default();
         sum.update(bytes);
         sum.finish()

@@ -38,7 +38,7 @@ impl<R: Read> Gunzip<R> {
 
 impl<R: Read> Gunzip<R> {
     /// Returns the number of compressed bytes read.
-    pub fn packed(&self) -> u64 {
+    pub fn compressed_bytes(&self) -> u64 {
         self.0.get_ref().get_ref().bytes
     }
 }
@@ -73,7 +73,7 @@ pub(crate) struct Member {
 pub(crate) struct TarReader<R> {
     from: R,
     /// Bytes of the current member that were not read yet.
-    left: u64,
+    remaining: u64,
     /// Padding after the current member.
     pad: u64,
 }
@@ -88,17 +88,17 @@ fn unexpected_eof() -> io::Error {
 
 impl<R: Read> TarReader<R> {
     pub fn new(from: R) -> TarReader<R> {
-        TarReader { from, left: 0, pad: 0 }
+        TarReader { from, remaining: 0, pad: 0 }
     }
 
     /// Skips the rest of the current member and returns the next one, or `None` at the end.
     pub fn next(&mut self) -> io::Result<Option<Member>> {
         loop {
-            let skip = self.left + self.pad;
+            let skip = self.remaining + self.pad;
             if io::copy(&mut (&mut self.from).take(skip), &mut io::sink())? < skip {
                 return Err(unexpected_eof());
             }
-            (self.left, self.pad) = (0, 0);
+            (self.remaining, self.pad) = (0, 0);
             let Some(block) = self.block()? else { return Ok(None) };
             if block.iter().all(|byte| *byte == 0) {
                 return match self.block()? {
@@ -108,7 +108,7 @@ impl<R: Read> TarReader<R> {
                 };
             }
             let (kind, member) = header(&block)?;
-            self.left = member.size;
+            self.remaining = member.size;
             self.pad = (BLOCK as u64 - member.size % BLOCK as u64) % BLOCK as u64;
             match kind {
                 b'0' | 0 | b'7' => return Ok(Some(member)),
@@ -140,7 +140,7 @@ impl<R: Read> TarReader<R> {
 
 impl<R: Read> Read for TarReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let want = into.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
+        let want = into.len().min(usize::try_from(self.remaining).unwrap_or(usize::MAX));
         if want == 0 {
             return Ok(0);
         }
@@ -148,7 +148,7 @@ impl<R: Read> Read for TarReader<R> {
         if read == 0 {
             return Err(unexpected_eof());
         }
-        self.left -= read as u64;
+        self.remaining -= read as u64;
         Ok(read)
     }
 }

@@ -27,7 +27,7 @@ fn archive(members: &[(&str, &[u8])], behind: &[u8]) -> Vec<u8> {
 }
 
 fn sum_line(name: &str, bytes: &[u8]) -> String {
-    format!("{}  {name}\n", hex(&Sha256::of(bytes)))
+    format!("{}  {name}\n", hex(&Sha256::digest(bytes)))
 }
 
 const META: &[u8] = b"{\"Version\":1,\"ID\":\"2-9-1\",\"Index\":9,\"Term\":2,\"Peers\":null,\"Size\":3}\n";
@@ -44,15 +44,15 @@ fn consul_archives_are_read_and_counted() {
         let mut state = Vec::new();
         let meta = read(&bytes[..], &mut state).unwrap();
         assert_eq!(serde_json::to_value(&meta).unwrap(), expected["meta"], "{name}");
-        assert_eq!(hex(&Sha256::of(&state)), expected["state_sha256"].as_str().unwrap());
+        assert_eq!(hex(&Sha256::digest(&state)), expected["state_sha256"].as_str().unwrap());
         let addresses: Vec<_> = meta.configuration.servers.iter().map(|server| server.address.as_str()).collect();
         assert_eq!(Meta::encode_peers(&addresses), meta.peers);
 
-        let found = inspect(&bytes[..], None).unwrap();
-        assert_eq!(found.total_size, meta.size);
+        let inspection = inspect(&bytes[..], None).unwrap();
+        assert_eq!(inspection.total_size, meta.size);
         let types = expected["totals_by_type"].as_object().unwrap();
-        assert_eq!(found.types.len(), types.len());
-        for stat in &found.types {
+        assert_eq!(inspection.types.len(), types.len());
+        for stat in &inspection.types {
             let entry = &types[&stat.name];
             let bytes = entry.get("bytes_with_header").unwrap_or(&entry["bytes"]);
             assert_eq!(
@@ -69,9 +69,9 @@ fn consul_archives_are_read_and_counted() {
 fn keys_are_grouped_by_their_first_parts() {
     let bytes = vector("snapshot-acl.snap");
     let rows = |depth, filter: &str| {
-        let found = inspect(&bytes[..], Some(&KvOptions { depth, filter: filter.into() })).unwrap();
-        let rows: Vec<_> = found.kv.unwrap().into_iter().map(|stat| (stat.name, stat.count, stat.sum)).collect();
-        (rows, found.total_size_kv)
+        let inspection = inspect(&bytes[..], Some(&KvOptions { depth, filter: filter.into() })).unwrap();
+        let rows: Vec<_> = inspection.kv.unwrap().into_iter().map(|stat| (stat.name, stat.count, stat.sum)).collect();
+        (rows, inspection.total_size_kv)
     };
     let (deep, total) = rows(2, "");
     assert_eq!(deep[0], ("app/lock".into(), 1, 119));
@@ -209,11 +209,11 @@ fn no_flipped_byte_of_an_archive_goes_unnoticed() {
 fn decompression_bomb_is_rejected() {
     let zeros = vec![0; 1 << 20];
     let bomb = archive(&[("meta.json", META), ("state.bin", &zeros)], b"");
-    let bounds = super::read::Bounds { free: 64 << 10, per_byte: 100 };
-    let error = super::read::read_within(&bomb[..], std::io::sink(), bounds).unwrap_err().to_string();
+    let bounds = super::read::DecompressionLimit { min_bytes: 64 << 10, max_ratio: 100 };
+    let error = super::read::read_with_limit(&bomb[..], std::io::sink(), bounds).unwrap_err().to_string();
     assert!(error.contains("bytes of the archive unpack to more than"), "{error}");
-    let bounds = super::read::Bounds { free: 2 << 20, per_byte: 100 };
-    let error = super::read::read_within(&bomb[..], std::io::sink(), bounds).unwrap_err().to_string();
+    let bounds = super::read::DecompressionLimit { min_bytes: 2 << 20, max_ratio: 100 };
+    let error = super::read::read_with_limit(&bomb[..], std::io::sink(), bounds).unwrap_err().to_string();
     assert!(error.contains("file missing for"), "small archives may have any ratio: {error}");
 }
 

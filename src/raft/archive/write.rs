@@ -22,7 +22,7 @@ pub fn write<W: Write + Seek + Send>(
 ) -> io::Result<W> {
     let modified = tribune_env::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     meta.size = u64::MAX;
-    let reserved = front(meta, modified, 0)?.0;
+    let reserved = front_member(meta, modified, 0)?.0;
     out.seek(SeekFrom::Start(reserved.len() as u64))?;
     let mut gzip = GzBuilder::new().write(BufWriter::with_capacity(256 << 10, out), Compression::new(LEVEL));
 
@@ -32,20 +32,20 @@ pub fn write<W: Write + Seek + Send>(
     meta.size = counted.written;
     write_padding(&mut gzip, meta.size)?;
 
-    let (short, json_sum) = front(meta, modified, 0)?;
+    let (short, json_sum) = front_member(meta, modified, 0)?;
     let sums = format!("{}  meta.json\n{}  state.bin\n", hex(&json_sum), hex(&sum.finish()));
     write_member(&mut gzip, "SHA256SUMS", sums.as_bytes(), modified)?;
     write_end(&mut gzip)?;
     let mut out = gzip.finish()?.into_inner().map_err(|error| error.into_error())?;
 
     out.rewind()?;
-    out.write_all(&front(meta, modified, reserved.len() - short.len())?.0)?;
+    out.write_all(&front_member(meta, modified, reserved.len() - short.len())?.0)?;
     Ok(out)
 }
 
 /// Returns an uncompressed gzip member with `meta.json`, the header of `state.bin` and `fill` bytes
 /// of padding. Also returns the digest of `meta.json`.
-fn front(meta: &Meta, modified: u64, fill: usize) -> io::Result<(Vec<u8>, [u8; 32])> {
+fn front_member(meta: &Meta, modified: u64, fill: usize) -> io::Result<(Vec<u8>, [u8; 32])> {
     let mut json = serde_json::to_vec(meta)?;
     json.push(b'\n');
     // A gzip extra field (RFC 1952 2.3.1.1): a two-letter ID, the length and the content.
@@ -55,7 +55,7 @@ fn front(meta: &Meta, modified: u64, fill: usize) -> io::Result<(Vec<u8>, [u8; 3
     let mut gzip = GzBuilder::new().extra(extra).write(Vec::new(), Compression::none());
     write_member(&mut gzip, "meta.json", &json, modified)?;
     write_header(&mut gzip, "state.bin", meta.size, modified)?;
-    Ok((gzip.finish()?, Sha256::of(&json)))
+    Ok((gzip.finish()?, Sha256::digest(&json)))
 }
 
 struct HashingWriter<'a> {

@@ -68,12 +68,12 @@ pub(crate) trait LogBackend: Send + 'static {
 
     /// Reclaims the disk space of purged entries. `live_bytes` is the size of the remaining
     /// entries.
-    fn shrink(&mut self, _left: u64) -> io::Result<()> {
+    fn shrink(&mut self, _live_bytes: u64) -> io::Result<()> {
         Ok(())
     }
 
     /// Returns the free disk space in bytes.
-    fn free(&self) -> u64 {
+    fn free_bytes(&self) -> u64 {
         u64::MAX
     }
 

@@ -201,8 +201,8 @@ pub(crate) fn create_dir(dir: &Path) -> Result<(), RaftError> {
         sync::path(dir).map_err(|error| RaftError::access(dir, error))?;
         return rebuild::sync_parent(dir).map_err(|error| RaftError::access(dir, error));
     }
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    made.map_err(|error| RaftError::access(dir, error))?;
+    let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    created.map_err(|error| RaftError::access(dir, error))?;
     for parent in dir.ancestors().skip(1).take(3).filter(|parent| !parent.as_os_str().is_empty()) {
         sync::path(parent).map_err(|error| RaftError::access(parent, error))?;
     }
@@ -217,7 +217,7 @@ impl DiskLog {
         create_dir(dir)?;
         create_db(dir).map_err(|error| RaftError::access(dir, error))?;
         let reserve = Reserve::in_dir(dir);
-        let newest = newest(dir);
+        let newest_path = newest_file(dir);
         let db = match open_db(dir) {
             // sled writes a little when it opens, which fails if the disk is completely full.
             Err(_)
@@ -243,7 +243,7 @@ impl DiskLog {
         })?;
         let committed = CommitFile::open(dir);
         sync::path(dir).map_err(|error| RaftError::access(dir, error))?;
-        let recovered = recover(&db, [&path, &newest], cache, &mark, &committed)?;
+        let recovered = recover(&db, [&path, &newest_path], cache, &mark, &committed)?;
         mark.lower(recovered.last).map_err(|error| RaftError::access(&dir.join("end"), error))?;
         let purge_below = recovered.purged.map_or(0, |purged| purged.index + 1);
         let db = RwLock::new(Some(db));
@@ -377,10 +377,10 @@ impl DiskLog {
         let db = self.shared.db()?;
         let (mut last, mut vote) = (self.mark.last, self.mark.vote);
         let mut writes = DbWrites::new(&db, &self.file);
-        if let Some(alone) = vote.filter(|_| self.mark.vote_only_here) {
+        if let Some(mark_vote) = vote.filter(|_| self.mark.vote_only_here) {
             // The vote in the mark overrides the database, so it must be moved to the database
             // before a newer one is written.
-            db.insert(VOTE, codec::encode_vote(&alone)).map_err(sled_error)?;
+            db.insert(VOTE, codec::encode_vote(&mark_vote)).map_err(sled_error)?;
             writes.sync()?;
             self.mark.write(last, vote)?;
         }
@@ -477,9 +477,9 @@ impl LogBackend for DiskLog {
         let next = db.range(below..record::key(u64::MAX, u32::MAX)).next().transpose().map_err(sled_error)?;
         let next_is_adjacent =
             next.and_then(|(key, _)| record::parse_key(&key)).is_some_and(|(first, _)| first == self.purge_below);
-        let whole = if keys.len() > PURGE_ROUND || next_is_adjacent { keys.len() } else { last_record(&keys) };
+        let removable = if keys.len() > PURGE_ROUND || next_is_adjacent { keys.len() } else { last_record(&keys) };
         let mut writes = DbWrites::new(&db, &self.file);
-        let removed = keys.iter().take(whole.min(PURGE_ROUND)).try_for_each(|key| writes.remove(key));
+        let removed = keys.iter().take(removable.min(PURGE_ROUND)).try_for_each(|key| writes.remove(key));
         let synced = removed.and_then(|()| if writes.unsynced > 0 { writes.sync() } else { Ok(()) });
         self.failed = synced.is_err();
         synced?;
@@ -498,18 +498,18 @@ impl LogBackend for DiskLog {
         }
     }
 
-    fn shrink(&mut self, left: u64) -> io::Result<()> {
+    fn shrink(&mut self, live_bytes: u64) -> io::Result<()> {
         if self.failed {
             self.reopen()?;
         }
         let result = self.checkpoint();
         self.failed = result.is_err();
         result?;
-        self.rebuild(left)
+        self.rebuild(live_bytes)
     }
 
-    fn free(&self) -> u64 {
-        if self.ample_space_at.get().is_some_and(|seen| seen.elapsed() < FREE_SPACE_CACHE_TTL) {
+    fn free_bytes(&self) -> u64 {
+        if self.ample_space_at.get().is_some_and(|checked_at| checked_at.elapsed() < FREE_SPACE_CACHE_TTL) {
             return AMPLE_FREE_BYTES;
         }
         let free = free_space(&self.shared.dir).unwrap_or(u64::MAX);
@@ -528,7 +528,7 @@ impl LogBackend for DiskLog {
 
 /// Returns the file that should hold the newest entries: the journal, unless it was cleared. A
 /// missing journal does not count as cleared.
-fn newest(dir: &Path) -> PathBuf {
+fn newest_file(dir: &Path) -> PathBuf {
     let journal = dir.join("journal");
     let is_clear = Journal::is_clear(&journal).unwrap_or(false);
     if is_clear { dir.join("db") } else { journal }
@@ -552,17 +552,17 @@ impl<'a> DbWrites<'a> {
     }
 
     fn insert(&mut self, key: record::Key, value: Vec<u8>) -> io::Result<()> {
-        self.count(value.len())?;
+        self.track_unsynced(value.len())?;
         self.db.insert(key, value).map(drop).map_err(sled_error)
     }
 
     fn remove(&mut self, key: &[u8]) -> io::Result<()> {
         // Every few removals, sled rewrites the rest of the leaf.
-        self.count(MAX_UNSYNCED_BYTES / PURGE_ROUND)?;
+        self.track_unsynced(MAX_UNSYNCED_BYTES / PURGE_ROUND)?;
         self.db.remove(key).map(drop).map_err(sled_error)
     }
 
-    fn count(&mut self, bytes: usize) -> io::Result<()> {
+    fn track_unsynced(&mut self, bytes: usize) -> io::Result<()> {
         if self.unsynced + bytes > MAX_UNSYNCED_BYTES {
             self.sync()?;
         }
@@ -617,7 +617,7 @@ pub(crate) fn free_space(dir: &Path) -> Option<u64> {
 }
 
 /// Returns the key range of all records.
-pub(super) fn records() -> Range<[u8; 13]> {
+pub(super) fn all_record_keys() -> Range<[u8; 13]> {
     record::key(0, 0)..record::key(u64::MAX, u32::MAX)
 }
 
@@ -656,14 +656,15 @@ fn walk(
     range: Range<[u8; 13]>,
     mut visit: impl FnMut(u64, Result<AssembledRecord, RecordError>) -> io::Result<bool>,
 ) -> io::Result<()> {
-    let mut open: Option<PartialRecord> = None;
+    let mut partial: Option<PartialRecord> = None;
     for item in db.range(range) {
         let (key, value) = item.map_err(sled_error)?;
         let Some((first, part)) = record::parse_key(&key) else { continue };
         let parsed = Record::parse(&key, &value);
-        let cut = open.as_ref().filter(|parts| (parts.first, parts.count) != (first, part)).map(|parts| parts.first);
-        if let Some(begun) = cut {
-            open = None;
+        let interrupted =
+            partial.as_ref().filter(|parts| (parts.first, parts.count) != (first, part)).map(|parts| parts.first);
+        if let Some(begun) = interrupted {
+            partial = None;
             if !visit(begun, Err(RecordError::Incomplete))? {
                 return Ok(());
             }
@@ -671,14 +672,14 @@ fn walk(
         let record = match parsed {
             Ok(record) => record,
             Err(record_error) => {
-                open = None;
+                partial = None;
                 if !visit(first, Err(record_error))? {
                     return Ok(());
                 }
                 continue;
             }
         };
-        let mut parts = match open.take() {
+        let mut parts = match partial.take() {
             Some(parts) => parts,
             None if part == 0 => {
                 PartialRecord { first, count: 0, entries: record.count, commit: record.commit, body: BytesMut::new() }
@@ -693,7 +694,7 @@ fn walk(
         parts.count += 1;
         parts.body.extend_from_slice(&record.body);
         if record.more {
-            open = Some(parts);
+            partial = Some(parts);
             continue;
         }
         let PartialRecord { count, entries, commit, body, .. } = parts;
@@ -707,7 +708,7 @@ fn walk(
             return Ok(());
         }
     }
-    match open {
+    match partial {
         Some(parts) => visit(parts.first, Err(RecordError::Incomplete)).map(drop),
         None => Ok(()),
     }
@@ -724,54 +725,54 @@ fn recover(
 ) -> Result<Recovered, RaftError> {
     let access = |error: sled::Error| RaftError::corrupt(path, error.to_string());
     let malformed = |error: codec::Malformed| RaftError::corrupt(path, error.to_string());
-    let mut found = Recovered::default();
+    let mut recovered = Recovered::default();
     if let Some(value) = db.get(VOTE).map_err(access)? {
-        found.vote = Some(codec::get_vote(&mut Reader(Bytes::copy_from_slice(&value))).map_err(malformed)?);
+        recovered.vote = Some(codec::get_vote(&mut Reader(Bytes::copy_from_slice(&value))).map_err(malformed)?);
     }
     if let Some(value) = db.get(IDENTITY).map_err(access)? {
-        found.identity = codec::decode_identity(Bytes::copy_from_slice(&value)).map_err(malformed)?;
+        recovered.identity = codec::decode_identity(Bytes::copy_from_slice(&value)).map_err(malformed)?;
     }
     if let Some(value) = db.get(PURGED).map_err(access)? {
         let mut from = Reader(Bytes::copy_from_slice(&value));
         from.version().map_err(malformed)?;
-        found.purged = Some(from.log_id().map_err(malformed)?);
+        recovered.purged = Some(from.log_id().map_err(malformed)?);
     }
-    found.last = found.purged;
+    recovered.last = recovered.purged;
     let mut commits = CommitFinder::default();
-    found.purged.into_iter().for_each(|purged| commits.add_entry(purged));
+    recovered.purged.into_iter().for_each(|purged| commits.add_entry(purged));
     let mut cached = 0;
     let mut tail = std::collections::VecDeque::new();
     let mut broken: Option<(u64, RecordError)> = None;
-    walk(db, records(), |first, whole| {
+    walk(db, all_record_keys(), |first, assembled| {
         if let Some((bad, record_error)) = broken {
             // A later record exists, so the bad one had been synced and is not a torn write.
             return Err(RaftError::corrupt(path, describe(bad, record_error)).into());
         }
-        let whole = match whole {
+        let assembled = match assembled {
             Ok(whole) => whole,
             // Purging can stop between the parts of a large entry. If that affects entries that are
             // still needed, they are reported as missing below.
-            Err(_) if found.purged.is_some_and(|purged| first <= purged.index) => return Ok(true),
+            Err(_) if recovered.purged.is_some_and(|purged| first <= purged.index) => return Ok(true),
             Err(record_error) => {
                 broken = Some((first, record_error));
                 return Ok(true);
             }
         };
-        commits.add_commit(whole.commit);
-        for entry in whole.entries {
+        commits.add_commit(assembled.commit);
+        for entry in assembled.entries {
             let index = entry.log_id.index;
-            if found.purged.is_some_and(|purged| index <= purged.index) {
+            if recovered.purged.is_some_and(|purged| index <= purged.index) {
                 continue;
             }
-            let expected = found.last.map_or(0, |last| last.index + 1);
+            let expected = recovered.last.map_or(0, |last| last.index + 1);
             if index != expected {
                 return Err(
                     RaftError::corrupt(path, format!("raft entry {expected} is missing, {index} follows")).into()
                 );
             }
-            found.last = Some(entry.log_id);
+            recovered.last = Some(entry.log_id);
             commits.add_entry(entry.log_id);
-            found.sizes.push(index, codec::disk_size(&entry));
+            recovered.sizes.push(index, codec::disk_size(&entry));
             cached += codec::entry_size(&entry);
             tail.push_back(entry);
             while cached > cache {
@@ -781,18 +782,18 @@ fn recover(
         Ok(true)
     })
     .map_err(|error| RaftError::Engine(error.to_string()))?;
-    found.tail = tail.into();
+    recovered.tail = tail.into();
     if mark.vote_only_here {
-        found.vote = mark.vote;
+        recovered.vote = mark.vote;
     }
-    drop_torn_end(db, [path, newest], &found, mark.last, broken)?;
+    drop_torn_end(db, [path, newest], &recovered, mark.last, broken)?;
     let (latest, committed_at) = commit_file.read().unzip();
     commits.add_commit(latest);
-    (found.committed, found.committed_at) = (commits.last_committed(), committed_at);
-    if mark.vote.is_some_and(|vote| found.vote.is_none_or(|found| found.leader_id.term < vote.leader_id.term)) {
+    (recovered.committed, recovered.committed_at) = (commits.last_committed(), committed_at);
+    if mark.vote.is_some_and(|vote| recovered.vote.is_none_or(|found| found.leader_id.term < vote.leader_id.term)) {
         return Err(RaftError::corrupt(path, "it holds an older vote than the last one this server cast"));
     }
-    Ok(found)
+    Ok(recovered)
 }
 
 /// Drops the last record if it is a torn write that was never acknowledged. Anything else is
@@ -800,7 +801,7 @@ fn recover(
 fn drop_torn_end(
     db: &sled::Db,
     [path, newest]: [&Path; 2],
-    found: &Recovered,
+    recovered: &Recovered,
     acknowledged: Option<LogId>,
     broken: Option<(u64, RecordError)>,
 ) -> Result<(), RaftError> {
@@ -815,12 +816,12 @@ fn drop_torn_end(
             index = first,
             "dropping an incomplete, unacknowledged record at the end of the raft log",
         );
-        for key in db.range(record::key(first, 0)..records().end).keys() {
+        for key in db.range(record::key(first, 0)..all_record_keys().end).keys() {
             let key = key.map_err(|error| RaftError::corrupt(path, error.to_string()))?;
             db.remove(key).map_err(|error| RaftError::corrupt(path, error.to_string()))?;
         }
     }
-    let last = found.last.map(|last| last.index);
+    let last = recovered.last.map(|last| last.index);
     match acknowledged {
         Some(acknowledged) if last < Some(acknowledged) => {
             let last = last.map_or("there is no raft entry".into(), |last| format!("the last raft entry is {last}"));
@@ -832,8 +833,9 @@ fn drop_torn_end(
 
 /// Removes all records from `first` on, beginning at the end, so that no crash leaves a hole.
 fn remove_from(writes: &mut DbWrites<'_>, first: record::Key) -> io::Result<()> {
-    let doomed: Vec<_> = writes.db.range(first..records().end).keys().collect::<Result<_, _>>().map_err(sled_error)?;
-    doomed.iter().rev().try_for_each(|key| writes.remove(key))
+    let keys: Vec<_> =
+        writes.db.range(first..all_record_keys().end).keys().collect::<Result<_, _>>().map_err(sled_error)?;
+    keys.iter().rev().try_for_each(|key| writes.remove(key))
 }
 
 /// Removes all entries after `last`.
@@ -841,7 +843,7 @@ fn truncate(writes: &mut DbWrites<'_>, dir: &Path, last: Option<u64>, committed:
     let db = writes.db;
     remove_from(writes, record::key(last.map_or(0, |last| last + 1), 0))?;
     let Some(last) = last else { return Ok(()) };
-    let Some(first) = record_of(db, last)? else { return Ok(()) };
+    let Some(first) = record_containing(db, last)? else { return Ok(()) };
     // A multi-part record has a single entry, so there is nothing to cut. If it is purged, its
     // first parts may be gone.
     if !db.contains_key(record::key(first, 0)).map_err(sled_error)? {
@@ -860,7 +862,7 @@ fn truncate(writes: &mut DbWrites<'_>, dir: &Path, last: Option<u64>, committed:
 }
 
 /// Returns the first index of the record that holds `index`.
-pub(super) fn record_of(db: &sled::Db, index: u64) -> io::Result<Option<u64>> {
+pub(super) fn record_containing(db: &sled::Db, index: u64) -> io::Result<Option<u64>> {
     let found =
         db.range(record::key(0, 0)..=record::key(index, u32::MAX)).next_back().transpose().map_err(sled_error)?;
     Ok(found.and_then(|(key, _)| record::parse_key(&key)).map(|(first, _)| first))
@@ -881,13 +883,15 @@ impl LogSource for Shared {
         // in the database.
         let journal_tail: Vec<Entry> =
             self.journal_tail.read().entries.iter().filter(|entry| in_range(entry)).cloned().collect();
-        let stored = journal_tail.first().map_or(to, |entry| entry.log_id.index);
-        if from < stored {
+        let journal_start = journal_tail.first().map_or(to, |entry| entry.log_id.index);
+        if from < journal_start {
             let db = self.db()?;
-            let first = record_of(&db, from)?.unwrap_or(from);
-            walk(&db, record::key(first, 0)..record::key(stored, 0), |first, whole| {
+            let first = record_containing(&db, from)?.unwrap_or(from);
+            walk(&db, record::key(first, 0)..record::key(journal_start, 0), |first, whole| {
                 let whole = whole.map_err(|record_error| corrupt_record(&self.dir, first, record_error))?;
-                entries.extend(whole.entries.into_iter().filter(|entry| (from..stored).contains(&entry.log_id.index)));
+                entries.extend(
+                    whole.entries.into_iter().filter(|entry| (from..journal_start).contains(&entry.log_id.index)),
+                );
                 Ok(true)
             })?;
         }

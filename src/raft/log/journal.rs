@@ -38,7 +38,7 @@ pub(super) type Stored = (Key, Vec<u8>);
 pub(super) struct Journal {
     file: File,
     /// Sequence number of the next write. Never 0.
-    next: u64,
+    next_sequence: u64,
     end: usize,
     /// The used part of the last block, which is rewritten with the next write.
     partial_block: Vec<u8>,
@@ -52,7 +52,7 @@ impl Journal {
     pub fn is_clear(path: &Path) -> io::Result<bool> {
         let mut first = [0; 8];
         File::open(path)?.read_exact_at(&mut first, 0)?;
-        Ok(number(&first) == 0)
+        Ok(sequence_number(&first) == 0)
     }
 
     /// Opens the journal and returns its records, or creates and preallocates it.
@@ -72,10 +72,10 @@ impl Journal {
         // After a clean shutdown the journal is empty, so avoid allocating a buffer for it.
         let mut content = vec![0; if Journal::is_clear(path)? { 0 } else { SIZE }];
         file.read_exact_at(&mut content, 0)?;
-        let (first, mut end, mut records) = (number(&content), 0, Vec::new());
+        let (first, mut end, mut records) = (sequence_number(&content), 0, Vec::new());
         let mut next = first;
         while first != 0
-            && let Some((write, record, length)) = read(&content[end..])
+            && let Some((write, record, length)) = parse_slot(&content[end..])
             && (write == next || write + 1 == next)
         {
             records.push(record);
@@ -83,8 +83,8 @@ impl Journal {
             next = write + 1;
         }
         let is_later = |slot: &[u8]| {
-            let ahead = number(slot).wrapping_sub(next);
-            (1..SIZE as u64).contains(&ahead) && read(slot).is_some()
+            let ahead = sequence_number(slot).wrapping_sub(next);
+            (1..SIZE as u64).contains(&ahead) && parse_slot(slot).is_some()
         };
         // Only a block that contains the first byte of a later sequence number can contain the
         // start of its slot.
@@ -102,7 +102,7 @@ impl Journal {
         let partial_block = content[end - end % BLOCK..end].to_vec();
         #[cfg(target_os = "linux")]
         let file = open_direct(path).unwrap_or(file);
-        Ok((Journal { file, next, end, partial_block }, records))
+        Ok((Journal { file, next_sequence: next, end, partial_block }, records))
     }
 
     /// Appends records and makes them durable. Returns `false` if they do not fit.
@@ -118,7 +118,7 @@ impl Journal {
         let blocks = blocks(partial_block + length, |blocks| {
             blocks.extend_from_slice(&self.partial_block);
             for (key, value) in records {
-                blocks.extend_from_slice(&self.next.to_be_bytes());
+                blocks.extend_from_slice(&self.next_sequence.to_be_bytes());
                 blocks.extend_from_slice(key);
                 blocks.extend_from_slice(&(value.len() as u32).to_be_bytes());
                 blocks.extend_from_slice(value);
@@ -129,7 +129,7 @@ impl Journal {
         self.partial_block.clear();
         self.partial_block.extend_from_slice(&blocks.bytes()[last..partial_block + length]);
         self.end += length;
-        self.next += 1;
+        self.next_sequence += 1;
         Ok(true)
     }
 
@@ -161,7 +161,7 @@ impl Journal {
         let mut first = first_block(&self.file)?;
         first.memory[first.start..][..8].fill(0);
         self.write(first.bytes(), 0)?;
-        (self.next, self.end) = (random_sequence(), 0);
+        (self.next_sequence, self.end) = (random_sequence(), 0);
         self.partial_block.clear();
         Ok(())
     }
@@ -212,17 +212,17 @@ fn random_sequence() -> u64 {
     (rand::random::<u64>() >> 1).max(1)
 }
 
-fn number(slot: &[u8]) -> u64 {
+fn sequence_number(slot: &[u8]) -> u64 {
     slot.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
 /// Parses the first slot and returns its sequence number, record and length.
-fn read(slots: &[u8]) -> Option<(u64, Stored, usize)> {
+fn parse_slot(slots: &[u8]) -> Option<(u64, Stored, usize)> {
     let (head, rest) = slots.split_at_checked(HEAD)?;
     let key: Key = head[8..21].try_into().ok()?;
     let length = u32::from_be_bytes(head[21..].try_into().ok()?) as usize;
     let value = rest.get(..length)?;
-    Record::parse(&key, value).is_ok().then(|| (number(head), (key, value.to_vec()), HEAD + length))
+    Record::parse(&key, value).is_ok().then(|| (sequence_number(head), (key, value.to_vec()), HEAD + length))
 }
 
 #[cfg(test)]
@@ -241,7 +241,7 @@ mod tests {
         Journal::open(path).unwrap().0
     }
 
-    fn found(path: &Path) -> Vec<Stored> {
+    fn replayed(path: &Path) -> Vec<Stored> {
         Journal::open(path).unwrap().1
     }
 
@@ -254,15 +254,15 @@ mod tests {
             assert!(journal.add(&records(first)).unwrap());
         }
         let length = journal.end / 3;
-        assert_eq!(found(&path), [records(0), records(2), records(4)].concat());
+        assert_eq!(replayed(&path), [records(0), records(2), records(4)].concat());
         journal.clear().unwrap();
-        assert!(found(&path).is_empty());
+        assert!(replayed(&path).is_empty());
         // The slots after the new end are valid but stale.
         assert!(journal.add(&records(6)).unwrap());
-        assert_eq!(found(&path), records(6));
-        let mut again = opened(&path);
+        assert_eq!(replayed(&path), records(6));
+        let mut reopened = opened(&path);
         for first in [8, 10] {
-            assert!(again.add(&records(first)).unwrap());
+            assert!(reopened.add(&records(first)).unwrap());
         }
         let whole = std::fs::read(&path).unwrap();
         // Skip the last write's sequence number: with a flipped bit it can look like another
@@ -301,6 +301,6 @@ mod tests {
         assert!(written > 0);
         assert!(!journal.add(&large).unwrap());
         assert_eq!(std::fs::metadata(&path).unwrap().len(), SIZE as u64);
-        assert_eq!(found(&path).len(), written);
+        assert_eq!(replayed(&path).len(), written);
     }
 }

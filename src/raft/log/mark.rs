@@ -61,12 +61,12 @@ impl Mark {
 
     /// Writes the mark, usually without waiting for the disk. The vote is in the database.
     pub fn write(&mut self, last: Option<LogId>, vote: Option<Vote>) -> io::Result<()> {
-        let was_alone = self.vote_only_here;
+        let had_only_vote = self.vote_only_here;
         (self.last, self.vote, self.vote_only_here) = (last, vote, false);
         self.put()?;
         // A vote that is stored only here overrides the database, so it must not come back after a
         // power loss.
-        if was_alone { sync::data(&self.file) } else { Ok(()) }
+        if had_only_vote { sync::data(&self.file) } else { Ok(()) }
     }
 
     /// Durably stores a vote that is not in the database.

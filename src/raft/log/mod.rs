@@ -102,15 +102,16 @@ pub(crate) struct LogStore(Arc<Inner>);
 
 impl LogStore {
     /// Creates a log on an opened backend and starts its writer.
-    pub fn new(backend: Box<dyn LogBackend>, found: Recovered) -> io::Result<LogStore> {
+    pub fn new(backend: Box<dyn LogBackend>, recovered: Recovered) -> io::Result<LogStore> {
         let source = backend.source();
-        let mut tail = Tail { last: found.purged, purged: found.purged, vote: found.vote, ..Tail::default() };
-        for entry in found.tail {
+        let mut tail =
+            Tail { last: recovered.purged, purged: recovered.purged, vote: recovered.vote, ..Tail::default() };
+        for entry in recovered.tail {
             tail.push(entry);
         }
-        (tail.last, tail.sizes, tail.identity) = (found.last, found.sizes, found.identity);
-        let writer = Writer::start(backend, next_index(found.last), found.committed)?;
-        writer.set_live_bytes(tail.sizes.sum());
+        (tail.last, tail.sizes, tail.identity) = (recovered.last, recovered.sizes, recovered.identity);
+        let writer = Writer::start(backend, next_index(recovered.last), recovered.committed)?;
+        writer.set_live_bytes(tail.sizes.total_bytes());
         Ok(LogStore(Arc::new(Inner { tail: RwLock::new(tail), writer, source })))
     }
 
@@ -132,13 +133,13 @@ impl LogStore {
 
     /// Returns the total size in bytes of the entries starting at `next`.
     pub fn bytes_from(&self, next: u64) -> u64 {
-        self.0.tail.read().sizes.from(next)
+        self.0.tail.read().sizes.bytes_from(next)
     }
 
     /// Returns the lowest index such that the entries from it up to `end` (exclusive) fit in
     /// `bytes`.
-    pub fn within(&self, end: u64, bytes: u64) -> u64 {
-        self.0.tail.read().sizes.within(end, bytes)
+    pub fn first_index_within(&self, end: u64, bytes: u64) -> u64 {
+        self.0.tail.read().sizes.first_index_within(end, bytes)
     }
 
     /// Returns the first index that has not been purged.
@@ -270,7 +271,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 tail.bytes_since_check += codec::disk_size(entry);
             }
             tail.trim(self.0.writer.durable());
-            self.0.writer.set_live_bytes(tail.sizes.sum());
+            self.0.writer.set_live_bytes(tail.sizes.total_bytes());
             if tail.bytes_since_check >= SNAPSHOT_CHECK_BYTES {
                 tail.bytes_since_check = 0;
                 self.0.writer.snapshot_requested().notify_one();
@@ -299,7 +300,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             tail.pop_front();
         }
         tail.sizes.purge(upto.index);
-        self.0.writer.set_live_bytes(tail.sizes.sum());
+        self.0.writer.set_live_bytes(tail.sizes.total_bytes());
         tail.purged = tail.purged.max(Some(upto));
         tail.last = tail.last.max(Some(upto));
         drop(tail);

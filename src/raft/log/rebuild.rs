@@ -5,7 +5,8 @@
 //! `log.old` and `log.new` to `log`. [`recover`] finishes or rolls back these steps after a crash.
 
 use super::disk::{
-    DiskLog, IDENTITY, PURGED, VOTE, create_dir, free_space, open_db, open_journal, record_of, records, sled_error,
+    DiskLog, IDENTITY, PURGED, VOTE, all_record_keys, create_dir, free_space, open_db, open_journal, record_containing,
+    sled_error,
 };
 use super::mark::Mark;
 use super::{committed, record, sync};
@@ -18,7 +19,7 @@ use std::path::{Path, PathBuf};
 /// Disk space in bytes that a new database needs in addition to its entries.
 const OVERHEAD: u64 = 5 << 20;
 
-fn names(dir: &Path) -> (PathBuf, PathBuf) {
+fn staging_dirs(dir: &Path) -> (PathBuf, PathBuf) {
     (dir.with_extension("new"), dir.with_extension("old"))
 }
 
@@ -39,7 +40,7 @@ pub(super) fn sync_parent(dir: &Path) -> io::Result<()> {
 
 /// Finishes or rolls back a rebuild that was interrupted by a crash.
 pub(super) fn recover(dir: &Path) -> io::Result<()> {
-    let (new, old) = names(dir);
+    let (new, old) = staging_dirs(dir);
     if old.exists() {
         if !dir.exists() {
             // The old directory is only renamed after the new one is complete.
@@ -54,9 +55,9 @@ pub(super) fn recover(dir: &Path) -> io::Result<()> {
 impl DiskLog {
     /// Rewrites the log if that reclaims enough space. `live_bytes` is the size of the remaining
     /// entries.
-    pub(super) fn rebuild(&mut self, left: u64) -> io::Result<()> {
+    pub(super) fn rebuild(&mut self, live_bytes: u64) -> io::Result<()> {
         let dir = self.shared.dir.clone();
-        let needed = left + left / 4 + OVERHEAD;
+        let needed = live_bytes + live_bytes / 4 + OVERHEAD;
         if fs::metadata(dir.join("db"))?.len() < 2 * needed {
             return Ok(());
         }
@@ -67,7 +68,7 @@ impl DiskLog {
         tracing::info!(
             target: "agent.server.raft",
             path = %dir.display(),
-            bytes = left,
+            bytes = live_bytes,
             "rewrote the raft log to free disk space",
         );
         Ok(())
@@ -76,7 +77,7 @@ impl DiskLog {
     /// Replaces the database with a copy that has no purged entries. The journal must be empty.
     pub(super) fn rewrite(&mut self) -> io::Result<()> {
         let dir = self.shared.dir.clone();
-        let (new, old) = names(&dir);
+        let (new, old) = staging_dirs(&dir);
         let copied = self.copy_to(&new);
         if let Err(error) = copied {
             remove(&new)?;
@@ -120,8 +121,8 @@ impl DiskLog {
             }
             to.insert(key, value).map_err(sled_error)?;
         }
-        let begin = record_of(&from, first)?.unwrap_or(first);
-        for item in from.range(record::key(begin, 0)..records().end) {
+        let begin = record_containing(&from, first)?.unwrap_or(first);
+        for item in from.range(record::key(begin, 0)..all_record_keys().end) {
             let (key, value) = item.map_err(sled_error)?;
             to.insert(key, value).map_err(sled_error)?;
         }

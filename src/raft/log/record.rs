@@ -132,19 +132,19 @@ impl Record {
             return Err(RecordError::Incomplete);
         }
         let (head, body) = value.split_at(HEADER);
-        let number = |at: usize| u32::from_be_bytes(head[at..at + 4].try_into().expect("four bytes"));
-        let long = |at: usize| u64::from_be_bytes(head[at..at + 8].try_into().expect("eight bytes"));
+        let u32_at = |at: usize| u32::from_be_bytes(head[at..at + 4].try_into().expect("four bytes"));
+        let u64_at = |at: usize| u64::from_be_bytes(head[at..at + 8].try_into().expect("eight bytes"));
         if head[0] != VERSION {
             return Err(RecordError::Corrupt("unknown version"));
         }
-        if body.len() < number(8) as usize {
+        if body.len() < u32_at(8) as usize {
             return Err(RecordError::Incomplete);
         }
-        if number(28) != crc(key, &head[..28], body) {
+        if u32_at(28) != crc(key, &head[..28], body) {
             return Err(RecordError::Corrupt("its checksum does not match"));
         }
-        let commit = (head[1] & COMMIT_KNOWN != 0).then(|| log_id(long(12), long(20)));
-        Ok(Record { more: head[1] & MORE != 0, count: number(4), commit, body: Bytes::copy_from_slice(body) })
+        let commit = (head[1] & COMMIT_KNOWN != 0).then(|| log_id(u64_at(12), u64_at(20)));
+        Ok(Record { more: head[1] & MORE != 0, count: u32_at(4), commit, body: Bytes::copy_from_slice(body) })
     }
 }
 

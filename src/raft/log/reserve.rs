@@ -27,13 +27,13 @@ impl Reserve {
         if !has_space || self.0.exists() {
             return;
         }
-        let taken = File::options()
+        let allocated = File::options()
             .write(true)
             .create_new(true)
             .mode(0o600)
             .open(&self.0)
             .and_then(|file| fallocate(&file, FallocateFlags::empty(), 0, SIZE).map_err(io::Error::from));
-        if let Err(error) = taken {
+        if let Err(error) = allocated {
             tracing::debug!(target: "agent.server.raft", %error, "failed to reserve disk space for the raft log");
             self.release();
         }

@@ -31,7 +31,7 @@ fn open(dir: &Path) -> (DiskLog, Recovered) {
 
 /// Retries while the directory is locked. A child just forked by another test holds a copy of every
 /// descriptor until it calls `exec`, so a lock can briefly outlive its owner.
-fn when_free<T, E: std::fmt::Display>(mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+fn retry_while_locked<T, E: std::fmt::Display>(mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     let start = std::time::Instant::now();
     loop {
         match attempt() {
@@ -61,7 +61,7 @@ fn expected(term: u64, range: std::ops::Range<u64>, size: usize) -> Vec<(u64, u6
 
 /// Modifies a stored record directly, or removes it if `change` returns `false`.
 fn tamper(dir: &Path, key: &[u8], change: impl FnOnce(&mut Vec<u8>) -> bool) {
-    let db = when_free(|| sled::Config::new().path(dir).segment_size(1 << 20).open()).unwrap();
+    let db = retry_while_locked(|| sled::Config::new().path(dir).segment_size(1 << 20).open()).unwrap();
     let mut value = db.get(key).unwrap().expect("the record is there").to_vec();
     match change(&mut value) {
         true => db.insert(key, value).map(drop).unwrap(),
@@ -73,21 +73,21 @@ fn tamper(dir: &Path, key: &[u8], change: impl FnOnce(&mut Vec<u8>) -> bool) {
 #[test]
 fn committed_changes_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut log, found) = open(dir.path());
-    assert!(found.last.is_none() && found.vote.is_none());
+    let (mut log, recovered) = open(dir.path());
+    assert!(recovered.last.is_none() && recovered.vote.is_none());
     log.commit(&[Change::Vote(vote(3)), Change::Append(entries(3, 0..100, 64))], None).unwrap();
     log.commit(&[Change::Append(entries(3, 100..101, 64))], Some(log_id(3, 99))).unwrap();
     drop(log);
-    let (log, found) = open(dir.path());
-    assert_eq!(found.vote, Some(vote(3)));
-    assert_eq!(found.committed, Some(log_id(3, 99)));
-    assert_eq!(found.last, Some(log_id(3, 100)));
-    assert_eq!(shape(&found.tail), expected(3, 0..101, 64));
+    let (log, recovered) = open(dir.path());
+    assert_eq!(recovered.vote, Some(vote(3)));
+    assert_eq!(recovered.committed, Some(log_id(3, 99)));
+    assert_eq!(recovered.last, Some(log_id(3, 100)));
+    assert_eq!(shape(&recovered.tail), expected(3, 0..101, 64));
     assert_eq!(shape(&log.source().read(40, 60).unwrap()), expected(3, 40..60, 64));
 }
 
 /// Copies an open log's files, as a crash would leave them.
-fn crashed(dir: &Path) -> tempfile::TempDir {
+fn crash_copy(dir: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     std::fs::create_dir(copy.path().join("blobs")).unwrap();
     for name in ["conf", "db", "end", "journal"] {
@@ -118,10 +118,10 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
             }
             _ => {}
         }
-        let copy = crashed(dir.path());
-        let (again, found) = open(copy.path());
-        assert_eq!(found.last, Some(log_id(1, last - 1)), "round {round}");
-        let newest = shape(&again.source().read(last - 30, last).unwrap());
+        let copy = crash_copy(dir.path());
+        let (reopened, recovered) = open(copy.path());
+        assert_eq!(recovered.last, Some(log_id(1, last - 1)), "round {round}");
+        let newest = shape(&reopened.source().read(last - 30, last).unwrap());
         assert!(newest.iter().map(|(index, ..)| *index).eq(last - 30..last), "round {round}");
     }
 }
@@ -160,10 +160,10 @@ fn operations_during_checkpoint_lose_and_duplicate_nothing() {
                 log = open(dir.path()).0;
             }
         }
-        let copy = crashed(dir.path());
-        let (again, found) = open(copy.path());
-        assert_eq!(found.last, Some(log_id(1, next - 1)), "{event}");
-        for log in [&log, &again] {
+        let copy = crash_copy(dir.path());
+        let (reopened, recovered) = open(copy.path());
+        assert_eq!(recovered.last, Some(log_id(1, next - 1)), "{event}");
+        for log in [&log, &reopened] {
             assert_eq!(shape(&log.source().read(0, next).unwrap()), expected(1, 0..next, 2_000), "{event}");
         }
         log.checkpoint().unwrap();
@@ -178,7 +178,7 @@ fn a_flipped_byte_in_the_journal_is_noticed() {
         log.commit(&[Change::Append(vec![entry(1, index, 20)])], None).unwrap();
     }
     for byte in (0..300).step_by(11) {
-        let copy = crashed(dir.path());
+        let copy = crash_copy(dir.path());
         let path = copy.path().join("journal");
         let mut bad = std::fs::read(&path).unwrap();
         bad[byte] ^= 1;
@@ -195,11 +195,11 @@ fn missing_files_are_detected_and_temporary_files_ignored() {
     log.commit(&[Change::Vote(vote(1)), Change::Append(entries(1, 0..4, 20))], None).unwrap();
     log.commit(&[Change::Append(entries(1, 4..8, 20))], None).unwrap();
     for missing in [&["end"][..], &["journal"], &["end", "journal"]] {
-        let copy = crashed(dir.path());
+        let copy = crash_copy(dir.path());
         missing.iter().for_each(|name| std::fs::remove_file(copy.path().join(name)).unwrap());
         let message = open_error(copy.path());
         assert!(message.contains(&format!("{} is corrupt", missing[0])), "{missing:?}: {message}");
-        let copy = crashed(dir.path());
+        let copy = crash_copy(dir.path());
         missing.iter().for_each(|name| std::fs::write(copy.path().join(name), "").unwrap());
         open_error(copy.path());
     }
@@ -216,8 +216,8 @@ fn large_and_small_entries_share_a_log() {
     let all: Vec<_> = sizes.iter().enumerate().map(|(index, size)| entry(1, index as u64, *size)).collect();
     log.commit(&[Change::Append(all)], None).unwrap();
     drop(log);
-    let (log, found) = open(dir.path());
-    let lens: Vec<_> = shape(&found.tail).into_iter().map(|(.., len)| len).collect();
+    let (log, recovered) = open(dir.path());
+    let lens: Vec<_> = shape(&recovered.tail).into_iter().map(|(.., len)| len).collect();
     assert_eq!(lens, sizes);
     for index in 0..sizes.len() as u64 {
         assert_eq!(shape(&log.source().read(index, index + 1).unwrap())[0].2, sizes[index as usize]);
@@ -243,10 +243,10 @@ fn truncation_rewrites_the_record_that_it_cuts() {
     log.commit(&[Change::Append(entries(1, 0..10, 16)), Change::TruncateAfter(Some(log_id(1, 4)))], None).unwrap();
     log.commit(&[Change::Append(entries(2, 5..8, 32))], None).unwrap();
     drop(log);
-    let (mut log, found) = open(dir.path());
+    let (mut log, recovered) = open(dir.path());
     let mut both = expected(1, 0..5, 16);
     both.extend(expected(2, 5..8, 32));
-    assert_eq!(shape(&found.tail), both);
+    assert_eq!(shape(&recovered.tail), both);
     log.commit(&[Change::TruncateAfter(None)], None).unwrap();
     drop(log);
     assert!(open(dir.path()).1.last.is_none());
@@ -263,12 +263,12 @@ fn purge_keeps_later_entries() {
     while log.purge_step().unwrap() {}
     log.commit(&[Change::Append(entries(1, 3000..3001, 800))], None).unwrap();
     drop(log);
-    let (log, found) = open(dir.path());
-    assert_eq!((found.purged, found.last), (Some(log_id(1, 2000)), Some(log_id(1, 3000))));
-    assert_eq!(shape(&found.tail), expected(1, 2001..3001, 800));
+    let (log, recovered) = open(dir.path());
+    assert_eq!((recovered.purged, recovered.last), (Some(log_id(1, 2000)), Some(log_id(1, 3000))));
+    assert_eq!(shape(&recovered.tail), expected(1, 2001..3001, 800));
     assert_eq!(shape(&log.source().read(2001, 2003).unwrap()), expected(1, 2001..2003, 800));
     drop(log);
-    let db = when_free(|| sled::Config::new().path(dir.path()).segment_size(1 << 20).open()).unwrap();
+    let db = retry_while_locked(|| sled::Config::new().path(dir.path()).segment_size(1 << 20).open()).unwrap();
     let begins: Vec<u64> = db.scan_prefix(b"e").keys().map(|key| record::parse_key(&key.unwrap()).unwrap().0).collect();
     assert!(begins.len() > 50 && begins[0] <= 2001 && begins[1] > 2001, "{begins:?}");
 }
@@ -280,8 +280,8 @@ fn purge_beyond_the_end_restarts_the_log() {
     log.commit(&[Change::Append(entries(1, 0..5, 8)), Change::Purge(log_id(4, 90))], None).unwrap();
     log.commit(&[Change::Append(entries(4, 91..93, 8))], None).unwrap();
     drop(log);
-    let (_, found) = open(dir.path());
-    assert_eq!((found.purged, shape(&found.tail)), (Some(log_id(4, 90)), expected(4, 91..93, 8)));
+    let (_, recovered) = open(dir.path());
+    assert_eq!((recovered.purged, shape(&recovered.tail)), (Some(log_id(4, 90)), expected(4, 91..93, 8)));
 }
 
 #[test]
@@ -307,8 +307,8 @@ fn torn_last_record_is_dropped() {
         let mut mark = mark::Mark::open(&dir.path().join("end")).unwrap();
         mark.lower(Some(log_id(1, 4))).unwrap();
         tamper(dir.path(), &record::key(5, 2), cut);
-        let (mut log, found) = open(dir.path());
-        assert_eq!(shape(&found.tail), expected(1, 0..5, 16), "case {case}");
+        let (mut log, recovered) = open(dir.path());
+        assert_eq!(shape(&recovered.tail), expected(1, 0..5, 16), "case {case}");
         log.commit(&[Change::Append(entries(2, 5..7, 16))], None).unwrap();
         drop(log);
         assert_eq!(open(dir.path()).1.last, Some(log_id(2, 6)));
@@ -415,8 +415,8 @@ async fn append(log: &mut LogStore, entries: Vec<Entry>) {
 }
 
 fn store(dir: &Path) -> LogStore {
-    let (backend, found) = open(dir);
-    LogStore::new(Box::new(backend), found).unwrap()
+    let (backend, recovered) = open(dir);
+    LogStore::new(Box::new(backend), recovered).unwrap()
 }
 
 #[tokio::test]
@@ -523,14 +523,14 @@ fn flipped_database_byte_never_silently_shortens_log() {
     let good = std::fs::read(dir.path().join("db")).unwrap();
     let mut rejected = 0;
     for case in 0..24 {
-        let copy = crashed(dir.path());
+        let copy = crash_copy(dir.path());
         let mut bad = good.clone();
         bad[good.len() * case / 24 + 777] ^= 0x55;
         std::fs::write(copy.path().join("db"), bad).unwrap();
         match DiskLog::open(copy.path(), CACHE_BYTES) {
             // The byte was in a page that has since been rewritten.
-            Ok((_, found)) => {
-                assert_eq!((found.last, found.vote), (Some(log_id(4, 299)), Some(vote(4))), "case {case}")
+            Ok((_, recovered)) => {
+                assert_eq!((recovered.last, recovered.vote), (Some(log_id(4, 299)), Some(vote(4))), "case {case}")
             }
             Err(RaftError::Corrupt { .. } | RaftError::Engine(_)) => rejected += 1,
             Err(other) => panic!("case {case}: {other}"),
@@ -561,7 +561,7 @@ fn a_corrupt_mark_stops_the_start() {
     let mut flipped = good.clone();
     flipped[9] ^= 1;
     for bad in [&flipped[..], &good[..30], &[0; 64], &[9; 64]] {
-        let copy = crashed(dir.path());
+        let copy = crash_copy(dir.path());
         std::fs::write(copy.path().join("end"), bad).unwrap();
         // A failed start must not repair the mark for the next one.
         for _ in 0..2 {
@@ -591,8 +591,8 @@ fn vote_stored_only_in_mark_is_recovered() {
     log.commit(&[Change::Vote(vote(2)), Change::Append(entries(2, 0..3, 8))], None).unwrap();
     assert!(log.save_vote_in_place(&vote(5)).unwrap());
     drop(log);
-    let (mut log, found) = open(dir.path());
-    assert_eq!((found.vote, found.last), (Some(vote(5)), Some(log_id(2, 2))));
+    let (mut log, recovered) = open(dir.path());
+    assert_eq!((recovered.vote, recovered.last), (Some(vote(5)), Some(log_id(2, 2))));
     // The next write moves the vote into the database.
     log.commit(&[Change::Append(entries(5, 3..4, 8))], None).unwrap();
     drop(log);
@@ -638,9 +638,9 @@ fn shrink_reclaims_space_of_purged_entries() {
             "between" => std::fs::rename(&log_dir, dir.path().join("log.old")).unwrap(),
             _ => std::fs::remove_file(dir.path().join("log.new/db")).unwrap(),
         }
-        let (log, found) = open(&log_dir);
-        assert_eq!((found.vote, found.purged), (Some(vote(1)), Some(log_id(1, 56))), "{crash}");
-        assert_eq!((found.last, found.sizes.from(0)), (Some(log_id(1, 60)), 3 * 400_018 + 26), "{crash}");
+        let (log, recovered) = open(&log_dir);
+        assert_eq!((recovered.vote, recovered.purged), (Some(vote(1)), Some(log_id(1, 56))), "{crash}");
+        assert_eq!((recovered.last, recovered.sizes.bytes_from(0)), (Some(log_id(1, 60)), 3 * 400_018 + 26), "{crash}");
         drop(log);
         assert_eq!(names(), ["log"], "{crash}");
     }
@@ -663,7 +663,7 @@ async fn votes_and_purges_do_not_wait_for_space() {
             self.0.lock().1.push("Vote in place".into());
             Ok(true)
         }
-        fn free(&self) -> u64 {
+        fn free_bytes(&self) -> u64 {
             if self.0.lock().0 { u64::MAX } else { 0 }
         }
         fn source(&self) -> Arc<dyn LogSource> {

@@ -227,7 +227,7 @@ impl Batch {
     }
 
     /// Returns whether the batch only contains purges, which need little disk space.
-    fn is_small(&self) -> bool {
+    fn is_purge_only(&self) -> bool {
         self.changes.iter().all(|change| matches!(change, Change::Purge(_)))
     }
 
@@ -253,7 +253,7 @@ impl Batch {
 fn run(mut backend: Box<dyn LogBackend>, shared: &Shared) {
     let mut purging = false;
     loop {
-        let (ops, truncations, closed) = next(shared, purging);
+        let (ops, truncations, closed) = take_ops(shared, purging);
         if !ops.is_empty() {
             purging |= write(&mut *backend, shared, Batch::new(ops), truncations);
         }
@@ -275,7 +275,7 @@ async fn run_simulated(mut backend: Box<dyn LogBackend>, shared: Arc<Shared>, la
     let delay = || tokio::time::sleep(tribune_env::rng().random_range(Duration::ZERO..=latency / 2));
     loop {
         shared.wake_task.notified().await;
-        let (ops, truncations, closed) = next(&shared, true);
+        let (ops, truncations, closed) = take_ops(&shared, true);
         let mut batch = Batch::new(ops);
         delay().await;
         let result = persist(&mut *backend, &shared, &mut batch);
@@ -289,7 +289,7 @@ async fn run_simulated(mut backend: Box<dyn LogBackend>, shared: Arc<Shared>, la
 
 /// Takes the queued operations. Blocks until there are any, unless `purging` indicates other
 /// pending work.
-fn next(shared: &Shared, purging: bool) -> (Vec<Op>, u64, bool) {
+fn take_ops(shared: &Shared, purging: bool) -> (Vec<Op>, u64, bool) {
     let mut queue = shared.queue.lock();
     while queue.ops.is_empty() && !queue.closed && !purging {
         shared.wake.wait(&mut queue);
@@ -301,7 +301,7 @@ fn next(shared: &Shared, purging: bool) -> (Vec<Op>, u64, bool) {
 fn write(backend: &mut dyn LogBackend, shared: &Shared, mut batch: Batch, truncations: u64) -> bool {
     let result = persist(backend, shared, &mut batch);
     acknowledge(shared, &mut batch, &result, truncations);
-    if batch.purges && backend.free() < LOW_SPACE_BYTES {
+    if batch.purges && backend.free_bytes() < LOW_SPACE_BYTES {
         shrink(backend, shared);
     }
     batch.purges
@@ -337,11 +337,11 @@ pub(super) fn is_full(error: &io::Error) -> bool {
 fn persist(backend: &mut dyn LogBackend, shared: &Shared, batch: &mut Batch) -> io::Result<()> {
     loop {
         let committed = *shared.committed.lock();
-        let free = backend.free();
+        let free = backend.free_bytes();
         if free < LOW_SPACE_BYTES {
             shared.snapshot_requested.notify_one();
         }
-        let error = if free >= MIN_WRITABLE_BYTES || batch.is_small() {
+        let error = if free >= MIN_WRITABLE_BYTES || batch.is_purge_only() {
             match backend.commit(&batch.changes, committed) {
                 Ok(()) => {
                     if free >= MIN_WRITABLE_BYTES && shared.read_only_reason.borrow().is_some() {
@@ -405,7 +405,7 @@ fn serve_waiting(backend: &mut dyn LogBackend, shared: &Shared, batch: &Batch) -
     drop(queue);
     let mut early = Batch::new(early);
     early.save_votes_in_place(backend).map_err(|error| give_up(backend, shared, error))?;
-    if early.purges && early.is_small() {
+    if early.purges && early.is_purge_only() {
         let committed = *shared.committed.lock();
         if let Err(error) = backend.commit(&early.changes, committed) {
             tracing::warn!(target: "agent.server.raft", %error, "failed to purge the raft log");

@@ -17,7 +17,7 @@ fn cluster_id(member: &Member) -> Option<Uuid> {
 }
 
 fn wipe(dir: &Path) {
-    empty(&dir.join("raft"));
+    remove_dir(&dir.join("raft"));
 }
 
 fn vote(term: u64, candidate: u128, committed: bool) -> Vote {
@@ -58,7 +58,7 @@ impl Cluster {
         let cluster = Cluster::unformed(count).await;
         cluster.members[0].raft.bootstrap(&(1..=count).map(peer).collect::<Vec<_>>()).await.unwrap();
         cluster.write(cluster.leader(&[]).await, "a", "1").await;
-        cluster.everywhere("a", "1").await;
+        cluster.wait_for_value_everywhere("a", "1").await;
         cluster
     }
 
@@ -169,7 +169,7 @@ async fn a_wiped_voter_returns_as_a_learner() {
     let (leader, id) = (cluster.leader(&[]).await, cluster.common_id().await);
     let wiped = (leader + 1) % 3;
     cluster.restart(wiped, wipe).await;
-    cluster.everywhere("a", "1").await;
+    cluster.wait_for_value_everywhere("a", "1").await;
     let leader = cluster.leader(&[]).await;
     assert_eq!((cluster.suffrage(leader, wiped), cluster.common_id().await), (Some(false), id));
     let Peer { id, address, .. } = peer(wiped as u128 + 1);
@@ -192,7 +192,7 @@ async fn a_wiped_voter_does_not_elect_a_server_that_lacks_a_committed_write() {
     candidate.admit_without_leader().await.expect_err("the voter with the newest log is unreachable");
     assert!(!candidate.is_leader());
     cluster.switch.isolated.lock().clear();
-    cluster.everywhere("b", "2").await;
+    cluster.wait_for_value_everywhere("b", "2").await;
 }
 
 #[tokio::test]
@@ -201,9 +201,9 @@ async fn either_of_two_voters_recovers_from_an_empty_disk() {
         let mut cluster = Cluster::with_key(2).await;
         let leader = cluster.leader(&[]).await;
         cluster.restart(if wipe_leader { leader } else { 1 - leader }, wipe).await;
-        cluster.everywhere("a", "1").await;
+        cluster.wait_for_value_everywhere("a", "1").await;
         cluster.write(cluster.leader(&[]).await, "b", "2").await;
-        cluster.everywhere("b", "2").await;
+        cluster.wait_for_value_everywhere("b", "2").await;
     }
 }
 
@@ -214,13 +214,13 @@ async fn a_voter_restored_from_an_old_disk_image_catches_up() {
         let follower = (cluster.leader(&[]).await + 1) % count as usize;
         cluster.restart(follower, |dir| copy_dir(&dir.join("raft"), &dir.join("image"))).await;
         cluster.write(cluster.leader(&[]).await, "b", "2").await;
-        cluster.everywhere("b", "2").await;
+        cluster.wait_for_value_everywhere("b", "2").await;
         let roll_back = |dir: &Path| {
             wipe(dir);
             copy_dir(&dir.join("image"), &dir.join("raft"));
         };
         cluster.restart(follower, roll_back).await;
-        cluster.everywhere("b", "2").await;
+        cluster.wait_for_value_everywhere("b", "2").await;
     }
 }
 
@@ -231,11 +231,11 @@ async fn a_voter_that_bootstrapped_another_cluster_is_removed() {
     let wiped = (leader + 1) % 3;
     cluster.switch.isolated.lock().insert(cluster.id(wiped));
     cluster.restart(wiped, wipe).await;
-    let own = peer(wiped as u128 + 1);
-    cluster.members[wiped].raft.bootstrap(std::slice::from_ref(&own)).await.unwrap();
+    let wiped_peer = peer(wiped as u128 + 1);
+    cluster.members[wiped].raft.bootstrap(std::slice::from_ref(&wiped_peer)).await.unwrap();
     cluster.switch.isolated.lock().clear();
     until("its removal", || cluster.suffrage(leader, wiped).is_none()).await;
-    assert_eq!(cluster.members[leader].raft.affiliation(&own).await.unwrap(), Affiliation::Foreign);
+    assert_eq!(cluster.members[leader].raft.affiliation(&wiped_peer).await.unwrap(), Affiliation::Foreign);
     assert_eq!(value(&cluster.members[leader].store, "a").as_deref(), Some("1"));
     assert_eq!(value(&cluster.members[wiped].store, "a"), None);
 }
@@ -255,7 +255,7 @@ async fn two_empty_voters_of_three_join_only_after_recovery_with_peers_json() {
     let peers = [1, 2, 3].map(peer).map(|peer| serde_json::json!({"id": peer.id, "address": peer.address}));
     let peers = serde_json::to_vec(&peers).unwrap();
     cluster.restart(0, |dir| std::fs::write(dir.join("raft/peers.json"), peers).unwrap()).await;
-    cluster.everywhere("a", "1").await;
+    cluster.wait_for_value_everywhere("a", "1").await;
     assert_eq!(cluster.common_id().await, id);
 }
 
@@ -272,17 +272,17 @@ async fn a_cluster_from_before_cluster_ids_gets_one() {
     cluster.switch.isolated.lock().clear();
     assert_ne!(cluster.common_id().await, before);
     assert!(!cluster.members[0].raft.has_cluster_id_since_bootstrap());
-    cluster.everywhere("a", "1").await;
+    cluster.wait_for_value_everywhere("a", "1").await;
 }
 
 #[tokio::test]
 async fn snapshots_without_a_log_prevent_the_start() {
     let dir = tempfile::tempdir().unwrap();
-    let (raft, _) = alone(Some(dir.path())).await;
+    let (raft, _) = single_server(Some(dir.path())).await;
     raft.propose(set("a", "1")).await.unwrap();
     raft.save_snapshot().await.unwrap();
     raft.shutdown().await;
-    empty(&dir.path().join("raft/log"));
+    remove_dir(&dir.path().join("raft/log"));
     let error = Raft::start(config(1, Some(dir.path())), Arc::new(Store::new())).await.err().expect("no start");
     assert!(error.to_string().contains("has lost its vote"), "{error}");
 }
@@ -306,7 +306,7 @@ async fn a_voter_that_is_wiped_during_a_promotion_is_admitted_again() {
     promotion.abort();
     cluster.restart(voter, wipe).await;
     cluster.switch.isolated.lock().clear();
-    cluster.everywhere("b", "2").await;
+    cluster.wait_for_value_everywhere("b", "2").await;
 }
 
 #[tokio::test]

@@ -48,20 +48,20 @@ impl Default for Keepalive {
     }
 }
 
-type Waiting = oneshot::Sender<Bytes>;
+type ResponseSender = oneshot::Sender<Bytes>;
 
 /// A link to one server at one address.
 pub struct Link {
     address: String,
     shared: Arc<Shared>,
     queue: mpsc::Sender<(u64, Bytes)>,
-    numbers: AtomicU64,
+    next_number: AtomicU64,
 }
 
 /// State shared between a link's task and its callers.
 pub struct Shared {
     /// Callers waiting for a response, by message number. Cleared when the link ends.
-    waiting: Mutex<BTreeMap<u64, Waiting>>,
+    waiting: Mutex<BTreeMap<u64, ResponseSender>>,
     /// Why the link has ended.
     reason: Mutex<Option<String>>,
     alive: AtomicBool,
@@ -105,7 +105,7 @@ impl Link {
             in_flight_bytes: AtomicU64::new(0),
             start: Instant::now(),
         });
-        let link = Link { address: address.clone(), shared: shared.clone(), queue, numbers: AtomicU64::new(1) };
+        let link = Link { address: address.clone(), shared: shared.clone(), queue, next_number: AtomicU64::new(1) };
         tokio::spawn(async move {
             let reason = match connecting.await {
                 Ok(stream) => shared.run(stream, messages, keepalive).await.to_string(),
@@ -131,14 +131,14 @@ impl Link {
     }
 
     /// Returns whether `shared` is the state of `link`.
-    pub fn is(link: &Link, shared: &Shared) -> bool {
+    pub fn owns(link: &Link, shared: &Shared) -> bool {
         std::ptr::eq(&*link.shared, shared)
     }
 
     /// Sends a message and waits for its response.
     pub async fn call(&self, request: Bytes) -> io::Result<Bytes> {
         let (sender, receiver) = oneshot::channel();
-        let (number, bytes) = (self.numbers.fetch_add(1, Relaxed), (FRAME_HEAD + request.len()) as u64);
+        let (number, bytes) = (self.next_number.fetch_add(1, Relaxed), (FRAME_HEAD + request.len()) as u64);
         self.shared.in_flight_bytes.fetch_add(bytes, Relaxed);
         let _call = Call { shared: &self.shared, number, bytes };
         self.shared.waiting.lock().insert(number, sender);
@@ -172,7 +172,7 @@ impl Shared {
     }
 
     /// Returns how long the server has been unresponsive.
-    fn silence(&self) -> Duration {
+    fn unresponsive_for(&self) -> Duration {
         match self.first_unacked_ms.load(Relaxed) {
             0 => Duration::ZERO,
             at => self.start.elapsed().saturating_sub(Duration::from_millis(at - 1)),
@@ -242,7 +242,7 @@ impl Shared {
     /// Pings an unresponsive server, and returns an error once it is considered dead.
     async fn watch(&self, ping: &tokio::sync::Notify, keepalive: Keepalive) -> io::Error {
         loop {
-            let silence = self.silence();
+            let silence = self.unresponsive_for();
             if silence >= keepalive.dead + TIMEOUT_PER_MIB * (self.in_flight_bytes.load(Relaxed) >> 20) as u32 {
                 return ErrorKind::TimedOut.into();
             }
@@ -257,15 +257,15 @@ impl Shared {
 /// Dials a server and verifies its node ID.
 pub async fn connect(
     settings: &ConnectionSettings,
-    own: &Identity,
+    identity: &Identity,
     kind: LinkKind,
     id: &str,
     address: &str,
 ) -> io::Result<AnyStream> {
     let not_connected = |text: String| io::Error::new(ErrorKind::NotConnected, text);
     let limit = settings.dial_timeout;
-    let greeted = async {
-        let found: SocketAddr = match address.parse() {
+    let handshake = async {
+        let resolved: SocketAddr = match address.parse() {
             Ok(address) => address,
             Err(_) => lookup_host(address)
                 .await?
@@ -273,11 +273,11 @@ pub async fn connect(
                 .next()
                 .ok_or_else(|| not_connected(format!("failed to resolve {address}")))?,
         };
-        let mut stream = dial(settings, &found.into()).await.map_err(not_connected)?;
-        send_hello(&mut stream, kind, id, own).await?;
+        let mut stream = dial(settings, &resolved.into()).await.map_err(not_connected)?;
+        send_hello(&mut stream, kind, id, identity).await?;
         Ok(stream)
     };
-    timeout(2 * limit, greeted)
+    timeout(2 * limit, handshake)
         .await
         .unwrap_or_else(|_| Err(not_connected(format!("timed out connecting to server {id}"))))
 }
@@ -286,12 +286,12 @@ pub async fn connect(
 /// it.
 pub async fn fetch_archive(
     settings: &ConnectionSettings,
-    own: &Identity,
+    identity: &Identity,
     id: &str,
     address: &str,
     request: Bytes,
 ) -> io::Result<(Bytes, LentArchive)> {
-    let mut stream = connect(settings, own, LinkKind::Archive, id, address).await?;
+    let mut stream = connect(settings, identity, LinkKind::Archive, id, address).await?;
     let result = async {
         write_block(&mut stream, &request).await?;
         stream.flush().await?;
@@ -304,13 +304,13 @@ pub async fn fetch_archive(
 /// Sends a snapshot on a dedicated connection and returns the response.
 pub async fn send_snapshot(
     settings: &ConnectionSettings,
-    own: &Identity,
+    identity: &Identity,
     id: &str,
     address: &str,
     header: Bytes,
     archive: File,
 ) -> io::Result<Bytes> {
-    let stream = connect(settings, own, LinkKind::Snapshot, id, address).await?;
+    let stream = connect(settings, identity, LinkKind::Snapshot, id, address).await?;
     let (mut reader, mut writer) = split(stream);
     let send = async {
         write_block(&mut writer, &header).await?;

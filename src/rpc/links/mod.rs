@@ -46,7 +46,7 @@ pub struct RaftLinks(Arc<Inner>);
 struct Inner {
     lookup: Lookup,
     settings: ConnectionSettings,
-    own: Identity,
+    identity: Identity,
     peers: Mutex<BTreeMap<String, Entry>>,
 }
 
@@ -76,9 +76,9 @@ impl RaftLinks {
         RaftLinks::build(lookup, settings, Identity { id: id.to_owned(), address: address.to_string() })
     }
 
-    fn build(lookup: Lookup, settings: ConnectionSettings, own: Identity) -> RaftLinks {
+    fn build(lookup: Lookup, settings: ConnectionSettings, identity: Identity) -> RaftLinks {
         let settings = ConnectionSettings { dial_timeout: settings.dial_timeout.min(DIAL_TIMEOUT), ..settings };
-        RaftLinks(Arc::new(Inner { lookup, settings, own, peers: Mutex::default() }))
+        RaftLinks(Arc::new(Inner { lookup, settings, identity, peers: Mutex::default() }))
     }
 
     /// Returns a server's address: from gossip if known, else that of a live link, else the one in
@@ -110,16 +110,16 @@ impl RaftLinks {
             _ => {}
         }
         let connecting = {
-            let (settings, own) = (self.0.settings.clone(), self.0.own.clone());
+            let (settings, identity) = (self.0.settings.clone(), self.0.identity.clone());
             let (id, address) = (to.id.clone(), address.clone());
-            async move { dialer::connect(&settings, &own, LinkKind::Messages, &id, &address).await }
+            async move { dialer::connect(&settings, &identity, LinkKind::Messages, &id, &address).await }
         };
         let failed = {
             let (inner, id, address) = (Arc::downgrade(&self.0), to.id.clone(), address.clone());
             move |link: &dialer::Shared, reason| {
                 let Some(inner) = inner.upgrade() else { return };
                 let mut peers = inner.peers.lock();
-                if matches!(peers.get(&id), Some(Entry::Linked(present)) if Link::is(present, link)) {
+                if matches!(peers.get(&id), Some(Entry::Linked(present)) if Link::owns(present, link)) {
                     peers.insert(id, Entry::Failed { address, since: Instant::now(), retries, reason });
                 }
             }
@@ -137,10 +137,10 @@ impl Transport for RaftLinks {
     }
 
     async fn send_snapshot(&self, to: &Peer, header: Bytes, archive: File) -> io::Result<Bytes> {
-        dialer::send_snapshot(&self.0.settings, &self.0.own, &to.id, &self.address(to), header, archive).await
+        dialer::send_snapshot(&self.0.settings, &self.0.identity, &to.id, &self.address(to), header, archive).await
     }
 
     async fn fetch_archive(&self, from: &Peer, request: Bytes) -> io::Result<(Bytes, LentArchive)> {
-        dialer::fetch_archive(&self.0.settings, &self.0.own, &from.id, &self.address(from), request).await
+        dialer::fetch_archive(&self.0.settings, &self.0.identity, &from.id, &self.address(from), request).await
     }
 }

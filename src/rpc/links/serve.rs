@@ -30,7 +30,7 @@ pub async fn serve(mut stream: AnyStream, service: &dyn Service, from: SocketAdd
     let served = async {
         let (kind, raft) =
             match timeout(HELLO_TIMEOUT, hello(&mut stream, service)).await.map_err(|_| ErrorKind::TimedOut)?? {
-                Some(chosen) => chosen,
+                Some(accepted) => accepted,
                 None => return Ok(()),
             };
         match kind {
@@ -48,17 +48,17 @@ pub async fn serve(mut stream: AnyStream, service: &dyn Service, from: SocketAdd
 async fn hello(stream: &mut AnyStream, service: &dyn Service) -> io::Result<Option<(LinkKind, Raft)>> {
     let hello = read_hello(stream).await?;
     let raft = service.raft();
-    let own = raft.as_ref().map(Raft::id).unwrap_or_default();
+    let local_id = raft.as_ref().map(Raft::id).unwrap_or_default();
     let status = match (&hello, &raft) {
         (None, _) => Status::UnknownVersion,
         (_, None) => Status::NotReady,
-        (Some(hello), Some(raft)) if hello.target_id != own => {
+        (Some(hello), Some(raft)) if hello.target_id != local_id => {
             raft.note_addressed_as_member();
             Status::WrongNode
         }
         _ => Status::Accepted,
     };
-    write_status(stream, status, &own).await?;
+    write_status(stream, status, &local_id).await?;
     let (Status::Accepted, Some(hello), Some(raft)) = (status, hello, raft) else { return Ok(None) };
     if let Ok(address) = hello.from.address.parse() {
         service.on_server_connected(&hello.from.id, address);

@@ -5,7 +5,7 @@ use super::wire::{Chunks, Identity, LinkKind, Messages, put_message};
 use super::*;
 use crate::PortLimits;
 use crate::security::AnyStream;
-use crate::tests::{LIMIT, Served};
+use crate::tests::{TEST_TIMEOUT, TestPort};
 use bytes::BytesMut;
 use std::collections::HashMap;
 use std::path::Path;
@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 /// Polls a condition every few milliseconds until it holds.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waited = timeout(LIMIT, async {
+    let waited = timeout(TEST_TIMEOUT, async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -42,12 +42,12 @@ async fn responses_are_matched_to_requests_in_any_order() {
     let server = async {
         let (reader, mut writer) = split(remote);
         let mut messages = Messages::new(reader);
-        let mut came = Vec::new();
-        while came.len() < 20 {
+        let mut received = Vec::new();
+        while received.len() < 20 {
             let message = messages.next().await.unwrap().unwrap();
-            came.extend((message.0 > 0).then_some(message));
+            received.extend((message.0 > 0).then_some(message));
         }
-        for (number, payload) in came.into_iter().rev() {
+        for (number, payload) in received.into_iter().rev() {
             let mut out = BytesMut::new();
             put_message(&mut out, number, &[&payload[..], b"!"].concat());
             writer.write_all(&out).await.unwrap();
@@ -55,7 +55,7 @@ async fn responses_are_matched_to_requests_in_any_order() {
         (messages, writer)
     };
     let (responses, _open) =
-        timeout(LIMIT, async { tokio::join!(futures::future::join_all(calls), server) }).await.unwrap();
+        timeout(TEST_TIMEOUT, async { tokio::join!(futures::future::join_all(calls), server) }).await.unwrap();
     for (n, response) in responses.iter().enumerate() {
         assert_eq!(response[..], [vec![n as u8; n * 10], b"!".to_vec()].concat());
     }
@@ -76,7 +76,7 @@ async fn unresponsive_server_is_pinged_and_then_dropped() {
             (_, payload) => hello = payload == "hello",
         }
     }
-    let error = timeout(LIMIT, link.call("again".into())).await.unwrap().unwrap_err();
+    let error = timeout(TEST_TIMEOUT, link.call("again".into())).await.unwrap().unwrap_err();
     assert_eq!(error.to_string(), "timed out");
     assert!(!link.is_alive());
 }
@@ -102,7 +102,8 @@ async fn slow_server_that_responds_to_pings_is_not_dropped() {
         put_message(&mut out, number, b"late");
         writer.write_all_buf(&mut out).await.unwrap();
     };
-    let (response, ()) = timeout(LIMIT, async { tokio::join!(link.call("store this".into()), server) }).await.unwrap();
+    let (response, ()) =
+        timeout(TEST_TIMEOUT, async { tokio::join!(link.call("store this".into()), server) }).await.unwrap();
     assert_eq!(response.unwrap(), "late");
 }
 
@@ -123,7 +124,7 @@ async fn malformed_frames_fail_without_allocating_their_length() {
 
 /// A Raft server listening on its own port.
 struct Node {
-    served: Served,
+    served: TestPort,
     raft: Raft,
     store: Arc<Store>,
 }
@@ -136,7 +137,7 @@ fn id(n: u128) -> String {
 
 impl Node {
     async fn start(n: u128, book: &AddressBook, dir: &Path, snapshot_threshold: u64) -> Node {
-        let served = Served::start("127.0.0.1:0", &id(n), PortLimits::default()).await;
+        let served = TestPort::start("127.0.0.1:0", &id(n), PortLimits::default()).await;
         book.lock().insert(id(n), served.address);
         let config = RaftConfig {
             data_dir: Some(dir.to_owned()),
@@ -150,8 +151,8 @@ impl Node {
             },
             ..RaftConfig::default()
         };
-        let known = book.clone();
-        let links = RaftLinks::new(Arc::new(move |id| known.lock().get(id).copied()));
+        let addresses = book.clone();
+        let links = RaftLinks::new(Arc::new(move |id| addresses.lock().get(id).copied()));
         let store = Arc::new(Store::new());
         let raft = Raft::start_with(config, store.clone(), Arc::new(links)).await.unwrap();
         *served.service.raft.lock() = Some(raft.clone());
@@ -172,7 +173,7 @@ impl Node {
 
 /// Writes a key through the current leader.
 async fn write(nodes: &[Node], key: &str, value: Vec<u8>) {
-    let waited = timeout(LIMIT, async {
+    let waited = timeout(TEST_TIMEOUT, async {
         loop {
             if let Some(leader) = nodes.iter().find(|node| node.raft.is_leader()) {
                 let dir_ent = DirEntry { key: key.into(), value: value.clone().into(), ..DirEntry::default() };
@@ -205,27 +206,27 @@ async fn three_servers_replicate_move_and_receive_snapshots() {
     }
 
     // One server is down while the log is compacted, then returns at another address.
-    let away = nodes.pop().unwrap();
-    let (old, last) = (away.served.address, away.raft.last_log_index());
-    away.stop().await;
+    let stopped = nodes.pop().unwrap();
+    let (old, last) = (stopped.served.address, stopped.raft.last_log_index());
+    stopped.stop().await;
     for n in 0..30_u32 {
         let noise: Vec<u8> = (0..100_000_u32).map(|at| (at.wrapping_mul(2_654_435_761 ^ n) >> 13) as u8).collect();
         write(&nodes, &format!("k{n}"), noise).await;
     }
     let snapshot = |node: &Node| node.raft.stats()["last_snapshot_index"].parse::<u64>().unwrap();
     until("the log is compacted", || nodes.iter().all(|node| node.raft.first_log_index() > last)).await;
-    let taken = Served::start(&old.to_string(), "other server", PortLimits::default()).await;
-    let back = Node::start(3, &book, dirs[2].path(), u64::MAX).await;
-    assert_ne!(back.served.address, old);
+    let address_holder = TestPort::start(&old.to_string(), "other server", PortLimits::default()).await;
+    let restarted = Node::start(3, &book, dirs[2].path(), u64::MAX).await;
+    assert_ne!(restarted.served.address, old);
     until("it has caught up", || {
-        (0..30).all(|n| back.value(&format!("k{n}")).is_some_and(|value| value.len() == 100_000))
+        (0..30).all(|n| restarted.value(&format!("k{n}")).is_some_and(|value| value.len() == 100_000))
     })
     .await;
-    until("it got a snapshot", || snapshot(&back) > 0).await;
-    taken.stop().await;
+    until("it got a snapshot", || snapshot(&restarted) > 0).await;
+    address_holder.stop().await;
 
     // All servers restart at new addresses with the same IDs and data.
-    for node in nodes.into_iter().chain([back]) {
+    for node in nodes.into_iter().chain([restarted]) {
         node.stop().await;
     }
     let mut nodes = Vec::new();
@@ -246,15 +247,15 @@ async fn handshake_rejects_a_server_with_another_node_id() {
     let (book, dir) = (AddressBook::default(), tempfile::tempdir().unwrap());
     let node = Node::start(1, &book, dir.path(), 20).await;
     let (settings, address) = (ConnectionSettings::default(), node.served.address.to_string());
-    let own = Identity { id: id(7), address: "127.0.0.7:8300".into() };
-    assert!(connect(&settings, &own, LinkKind::Messages, &id(1), &address).await.is_ok());
-    assert_eq!(*node.served.service.met.lock(), [(id(7), "127.0.0.7:8300".parse().unwrap())]);
+    let identity = Identity { id: id(7), address: "127.0.0.7:8300".into() };
+    assert!(connect(&settings, &identity, LinkKind::Messages, &id(1), &address).await.is_ok());
+    assert_eq!(*node.served.service.connected_servers.lock(), [(id(7), "127.0.0.7:8300".parse().unwrap())]);
     for kind in [LinkKind::Messages, LinkKind::Snapshot] {
-        let error = connect(&settings, &own, kind, &id(2), &address).await.err().unwrap();
+        let error = connect(&settings, &identity, kind, &id(2), &address).await.err().unwrap();
         assert_eq!(error.to_string(), format!("reached server {} instead of {}", id(1), id(2)));
     }
     *node.served.service.raft.lock() = None;
-    let error = connect(&settings, &own, LinkKind::Messages, &id(1), &address).await.err().unwrap();
+    let error = connect(&settings, &identity, LinkKind::Messages, &id(1), &address).await.err().unwrap();
     assert_eq!(error.to_string(), format!("server {} is not ready", id(1)));
 
     let links = RaftLinks::new(Arc::new(|_| None));
@@ -265,7 +266,7 @@ async fn handshake_rejects_a_server_with_another_node_id() {
         "the error is repeated during the backoff"
     );
     *node.served.service.raft.lock() = Some(node.raft.clone());
-    let result = timeout(LIMIT, async {
+    let result = timeout(TEST_TIMEOUT, async {
         while links.call(&to, "x".into()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

@@ -62,13 +62,13 @@ fn invalid(text: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, text.into())
 }
 
-async fn read_short<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<String> {
+async fn read_short_string<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<String> {
     let mut bytes = vec![0; reader.read_u8().await?.into()];
     reader.read_exact(&mut bytes).await?;
     String::from_utf8(bytes).map_err(|_| invalid("node ID is not valid UTF-8"))
 }
 
-fn put_short(out: &mut Vec<u8>, text: &str) -> io::Result<()> {
+fn put_short_string(out: &mut Vec<u8>, text: &str) -> io::Result<()> {
     out.push(u8::try_from(text.len()).map_err(|_| invalid("node ID is too long"))?);
     out.extend_from_slice(text.as_bytes());
     Ok(())
@@ -95,19 +95,19 @@ pub async fn send_hello<T: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut T,
     kind: LinkKind,
     target_id: &str,
-    own: &Identity,
+    identity: &Identity,
 ) -> io::Result<()> {
     let mut hello = vec![crate::port::RAFT_LINK, VERSION, kind as u8];
-    put_short(&mut hello, target_id)?;
-    put_short(&mut hello, &own.id)?;
-    put_short(&mut hello, &own.address)?;
+    put_short_string(&mut hello, target_id)?;
+    put_short_string(&mut hello, &identity.id)?;
+    put_short_string(&mut hello, &identity.address)?;
     stream.write_all(&hello).await?;
     stream.flush().await?;
     let status = stream.read_u8().await?;
-    let other = read_short(stream).await?;
+    let remote_id = read_short_string(stream).await?;
     match status {
         0 => Ok(()),
-        1 => Err(io::Error::new(ErrorKind::NotConnected, format!("reached server {other} instead of {target_id}"))),
+        1 => Err(io::Error::new(ErrorKind::NotConnected, format!("reached server {remote_id} instead of {target_id}"))),
         2 => Err(io::Error::new(ErrorKind::NotConnected, format!("server {target_id} is not ready"))),
         _ => Err(invalid(format!("server {target_id} uses an incompatible link protocol version"))),
     }
@@ -125,15 +125,15 @@ pub async fn read_hello<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Opti
     if version != VERSION {
         return Ok(None);
     }
-    let target_id = read_short(reader).await?;
-    let from = Identity { id: read_short(reader).await?, address: read_short(reader).await? };
+    let target_id = read_short_string(reader).await?;
+    let from = Identity { id: read_short_string(reader).await?, address: read_short_string(reader).await? };
     Ok(Some(Hello { kind, target_id, from }))
 }
 
 /// Responds to a hello.
-pub async fn write_status<W: AsyncWrite + Unpin>(writer: &mut W, status: Status, own: &str) -> io::Result<()> {
+pub async fn write_status<W: AsyncWrite + Unpin>(writer: &mut W, status: Status, local_id: &str) -> io::Result<()> {
     let mut response = vec![status as u8];
-    put_short(&mut response, own)?;
+    put_short_string(&mut response, local_id)?;
     writer.write_all(&response).await?;
     writer.flush().await
 }
@@ -200,12 +200,12 @@ pub async fn read_block<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Byte
 }
 
 /// Bytes of an archive in one chunk.
-const CHUNK: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// Sends an archive in chunks, terminated by an empty chunk.
 pub async fn write_chunks<W: AsyncWrite + Unpin>(writer: &mut W, archive: File) -> io::Result<()> {
     let mut archive = tribune_env::read_file(archive)?;
-    let mut chunk = vec![0; CHUNK];
+    let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         let read = archive.read(&mut chunk).await?;
         write_block(writer, &chunk[..read]).await?;
@@ -220,42 +220,42 @@ pub async fn write_chunks<W: AsyncWrite + Unpin>(writer: &mut W, archive: File) 
 pub struct Chunks<R> {
     reader: R,
     /// Bytes remaining in the current chunk.
-    left: usize,
+    remaining: usize,
     /// The partially read length prefix of the next chunk.
     head: [u8; 4],
-    have: usize,
+    head_len: usize,
     done: bool,
 }
 
 impl<R> Chunks<R> {
     pub fn new(reader: R) -> Self {
-        Chunks { reader, left: 0, head: [0; 4], have: 0, done: false }
+        Chunks { reader, remaining: 0, head: [0; 4], head_len: 0, done: false }
     }
 }
 
 impl<R: AsyncRead + Unpin> AsyncRead for Chunks<R> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        while this.left == 0 && !this.done {
+        while this.remaining == 0 && !this.done {
             let mut head = [0; 4];
-            let mut rest = ReadBuf::new(&mut head[this.have..]);
+            let mut rest = ReadBuf::new(&mut head[this.head_len..]);
             ready!(Pin::new(&mut this.reader).poll_read(cx, &mut rest))?;
             let read = rest.filled().len();
             if read == 0 {
                 return Poll::Ready(Err(ErrorKind::UnexpectedEof.into()));
             }
-            this.head[this.have..this.have + read].copy_from_slice(&head[this.have..this.have + read]);
-            this.have += read;
-            if this.have == 4 {
-                this.have = 0;
-                this.left = u32::from_be_bytes(this.head) as usize;
-                this.done = this.left == 0;
+            this.head[this.head_len..this.head_len + read].copy_from_slice(&head[this.head_len..this.head_len + read]);
+            this.head_len += read;
+            if this.head_len == 4 {
+                this.head_len = 0;
+                this.remaining = u32::from_be_bytes(this.head) as usize;
+                this.done = this.remaining == 0;
             }
         }
         if this.done || into.remaining() == 0 {
             return Poll::Ready(Ok(()));
         }
-        let len = into.remaining().min(this.left);
+        let len = into.remaining().min(this.remaining);
         let mut part = ReadBuf::new(into.initialize_unfilled_to(len));
         ready!(Pin::new(&mut this.reader).poll_read(cx, &mut part))?;
         let read = part.filled().len();
@@ -263,7 +263,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Chunks<R> {
             return Poll::Ready(Err(ErrorKind::UnexpectedEof.into()));
         }
         into.advance(read);
-        this.left -= read;
+        this.remaining -= read;
         Poll::Ready(Ok(()))
     }
 }

@@ -71,8 +71,8 @@ fn fields<'a>(
     Ok(())
 }
 
-fn within(found: usize, limit: usize, what: &'static str) -> Result<(), CountError> {
-    if found > limit { Err(CountError::TooMany(limit, what)) } else { Ok(()) }
+fn check_limit(count: usize, limit: usize, what: &'static str) -> Result<(), CountError> {
+    if count > limit { Err(CountError::TooMany(limit, what)) } else { Ok(()) }
 }
 
 #[derive(Default)]
@@ -99,7 +99,7 @@ impl Counts {
                 (Part::Proxy, 5..) | (Part::Check, 10) => self.fields += content.len() / 2,
                 _ => {}
             }
-            within(self.fields, MAX_FIELDS, "fields in one message")
+            check_limit(self.fields, MAX_FIELDS, "fields in one message")
         })
     }
 }
@@ -121,9 +121,9 @@ pub fn instances(bytes: &[u8]) -> Result<Vec<&[u8]>, CountError> {
         total.fields += counts.fields;
         total.checks += counts.checks;
         instances.push(content);
-        within(instances.len(), MAX_INSTANCES, "instances")?;
-        within(total.checks, MAX_CHECKS, "health checks")?;
-        within(total.fields, MAX_SERVICE_FIELDS, "fields")
+        check_limit(instances.len(), MAX_INSTANCES, "instances")?;
+        check_limit(total.checks, MAX_CHECKS, "health checks")?;
+        check_limit(total.fields, MAX_SERVICE_FIELDS, "fields")
     })?;
     Ok(instances)
 }

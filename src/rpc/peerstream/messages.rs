@@ -210,7 +210,7 @@ pub const TOPICS: [(Topic, &str); 4] = [
 
 impl Topic {
     /// Returns the topic for a type URL.
-    pub fn of(url: &str) -> Option<Topic> {
+    pub fn from_url(url: &str) -> Option<Topic> {
         TOPICS.iter().find(|(_, known)| *known == url).map(|(topic, _)| *topic)
     }
 
@@ -261,8 +261,9 @@ impl Resource {
     ///
     /// # Errors
     /// Returns an error if the resource is invalid or exceeds a limit. The stream remains usable.
-    pub fn read(response: &Response) -> Result<Resource, String> {
-        let topic = Topic::of(&response.url).ok_or_else(|| format!("unexpected resource type {:?}", response.url))?;
+    pub fn from_response(response: &Response) -> Result<Resource, String> {
+        let topic =
+            Topic::from_url(&response.url).ok_or_else(|| format!("unexpected resource type {:?}", response.url))?;
         if response.operation != UPSERT {
             return Err(format!("unsupported operation: {}", response.operation));
         }
@@ -277,7 +278,7 @@ impl Resource {
         if topic != Topic::Service {
             count::check_flat(bytes).map_err(not_decoded)?;
         }
-        let read = match topic {
+        let resource = match topic {
             Topic::Service => {
                 let encoded = count::instances(bytes).map_err(not_decoded)?;
                 let decoded = encoded.into_iter().map(|bytes| wire::CheckServiceNode::decode(bytes).map(instance));
@@ -287,7 +288,7 @@ impl Resource {
             Topic::Addresses => StringList::decode(bytes).map(|list| Resource::Addresses(list.strings)),
             Topic::Roots => TrustBundle::decode(bytes).map(Resource::Roots),
         };
-        read.map_err(|error| error.to_string())
+        resource.map_err(|error| error.to_string())
     }
 }
 
@@ -408,7 +409,7 @@ mod tests {
         {
             let response = Response::new(11, resource.topic(), "id", resource.encode());
             assert_eq!(response.nonce, "0000000b");
-            assert_eq!(Resource::read(&response), Ok(resource));
+            assert_eq!(Resource::from_response(&response), Ok(resource));
         }
     }
 
@@ -425,7 +426,7 @@ mod tests {
         for change in cases {
             let mut bad = good.clone();
             change(&mut bad);
-            assert!(Resource::read(&bad).is_err(), "{bad:?}");
+            assert!(Resource::from_response(&bad).is_err(), "{bad:?}");
         }
     }
 

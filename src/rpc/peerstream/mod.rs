@@ -208,13 +208,13 @@ impl tonic::server::StreamingService<ReplicationMessage> for Stream {
             let Some(Payload::Open(open)) = first.and_then(|message| message.payload) else {
                 return Err(GrpcStatus::invalid_argument("first message when initiating a peering must be: Open"));
             };
-            let outgoing = peers.accept(open, errors(incoming)).await?;
+            let outgoing = peers.accept(open, map_errors(incoming)).await?;
             Ok(tonic::Response::new(outgoing.map(Ok).boxed()))
         })
     }
 }
 
-fn errors(incoming: tonic::Streaming<ReplicationMessage>) -> Incoming {
+fn map_errors(incoming: tonic::Streaming<ReplicationMessage>) -> Incoming {
     incoming.map(|message| message.map_err(PeerError::from)).boxed()
 }
 
@@ -282,13 +282,13 @@ impl PeerClient {
         let codec: ProstCodec<ReplicationMessage, ReplicationMessage> = ProstCodec::default();
         let request = tonic::Request::new(outgoing);
         let response = self.0.streaming(request, PathAndQuery::from_static(STREAM), codec).await?;
-        Ok(errors(response.into_inner()))
+        Ok(map_errors(response.into_inner()))
     }
 }
 
 async fn dial(address: &str, tls: Arc<ClientConfig>, name: ServerName<'static>) -> io::Result<AnyStream> {
     let stream = TcpStream::connect_host(address).await?;
-    super::port::prepare(&stream);
+    super::port::set_socket_options(&stream);
     Ok(Box::new(TlsConnector::from(tls).connect(name, stream).await?))
 }
 

@@ -69,7 +69,7 @@ impl tonic::server::UnaryService<Bytes> for Handler {
     type Future = BoxFuture<'static, Result<Response<Bytes>, Status>>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let options = options(request.metadata());
+        let options = parse_query_options(request.metadata());
         let (service, from) = (self.service.clone(), self.from);
         let pending =
             options.map(|options| (self.call)(CallContext { service, from, options, message: request.into_inner() }));
@@ -83,7 +83,7 @@ impl tonic::server::UnaryService<Bytes> for Handler {
 }
 
 /// Parses query options from gRPC metadata. The keys are the lowercased field names.
-fn options(metadata: &MetadataMap) -> Result<QueryOptions, Status> {
+fn parse_query_options(metadata: &MetadataMap) -> Result<QueryOptions, Status> {
     fn value<T: FromStr + Default>(metadata: &MetadataMap, name: &str) -> Result<T, Status> {
         let Some(text) = metadata.get(name) else { return Ok(T::default()) };
         let value = text.to_str().ok().and_then(|text| text.parse().ok());
@@ -226,7 +226,7 @@ struct StreamStatus {
     last_send: Option<Instant>,
 }
 
-fn encoded(info: peering::PeeringInfo) -> Bytes {
+fn encode_peering(info: peering::PeeringInfo) -> Bytes {
     let time = |time: Option<Timestamp>| time.map(Instant::from);
     let stream = info.stream;
     let status = StreamStatus {
@@ -243,8 +243,8 @@ fn encoded(info: peering::PeeringInfo) -> Bytes {
 
 async fn find_peerings(context: &CallContext, name: String) -> Result<(Vec<Bytes>, QueryMeta), Status> {
     let query = peering::PeeringQuery { name, query: context.options.clone(), ..Default::default() };
-    let found = context.call::<PeeringList>(query).await?;
-    Ok((found.peerings.into_iter().map(encoded).collect(), found.meta))
+    let reply = context.call::<PeeringList>(query).await?;
+    Ok((reply.peerings.into_iter().map(encode_peering).collect(), reply.meta))
 }
 
 async fn peerings(context: CallContext) -> Result<CallReply, Status> {
@@ -345,12 +345,12 @@ struct Consumers {
 
 async fn exported_services(context: CallContext) -> Result<CallReply, Status> {
     let request = DcRequest { query: context.options.clone(), ..DcRequest::default() };
-    let found = context.call::<ConfigEntryResolvedExports>(request).await?;
+    let reply = context.call::<ConfigEntryResolvedExports>(request).await?;
     let export = |export: tribune_messages::mesh::ResolvedExport| Export {
         service: export.service,
         consumers: Some(Consumers { peers: export.consumers.peers }),
     };
-    CallReply::new(&ExportsResponse { services: found.services.into_iter().map(export).collect() }, found.meta)
+    CallReply::new(&ExportsResponse { services: reply.services.into_iter().map(export).collect() }, reply.meta)
 }
 
 async fn transfer_leader(context: CallContext) -> Result<CallReply, Status> {

@@ -47,7 +47,7 @@ pub struct Subject {
 }
 
 impl Subject {
-    fn request(&self, seen: Index) -> ServiceRequest {
+    fn request(&self, last_index: Index) -> ServiceRequest {
         let mut request = ServiceRequest {
             datacenter: self.datacenter.clone(),
             service_name: self.service.clone(),
@@ -57,7 +57,7 @@ impl Subject {
         };
         request.query.token.clone_from(&self.token);
         request.query.allow_stale = true;
-        request.query.min_query_index = seen;
+        request.query.min_query_index = last_index;
         request.query.max_query_time = QUERY_WAIT;
         request
     }
@@ -79,13 +79,13 @@ type Identity = (String, String);
 struct Feed {
     subject: Subject,
     state: Mutex<State>,
-    follower: Mutex<Option<AbortHandle>>,
+    watch_task: Mutex<Option<AbortHandle>>,
     open: Arc<Mutex<HashMap<Subject, Weak<Feed>>>>,
 }
 
 struct State {
     /// Index of the last event.
-    event: Index,
+    last_event_index: Index,
     /// Latest index at which the rows are known to be current.
     index: Index,
     rows: BTreeMap<Identity, Row>,
@@ -117,13 +117,13 @@ impl Feeds {
     /// # Errors
     /// Returns an error if the subject cannot be read.
     pub async fn subscribe(&self, subject: Subject, index: Index) -> Result<Events, Status> {
-        let found = self.open.lock().get(&subject).and_then(Weak::upgrade);
-        if let Some(events) = found.and_then(|feed| Feed::events(&feed, index)) {
+        let existing = self.open.lock().get(&subject).and_then(Weak::upgrade);
+        if let Some(events) = existing.and_then(|feed| Feed::events(&feed, index)) {
             return Ok(events);
         }
         let view = self.service.health(subject.request(0)).await.map_err(to_status)?;
         let feed = self.feed(subject, view);
-        Feed::events(&feed, index).ok_or_else(restart)
+        Feed::events(&feed, index).ok_or_else(restart_status)
     }
 
     /// Returns the feed of a subject, starting a new one from `view` if needed.
@@ -133,16 +133,17 @@ impl Feeds {
         if let Some(feed) = open.get(&subject).and_then(Weak::upgrade).filter(running) {
             return feed;
         }
-        let seen = view.index;
+        let last_index = view.index;
         let feed = Arc::new(Feed {
             subject: subject.clone(),
             state: Mutex::new(State::new(&view)),
-            follower: Mutex::default(),
+            watch_task: Mutex::default(),
             open: self.open.clone(),
         });
         open.insert(subject, Arc::downgrade(&feed));
-        let task = tokio::spawn(follow(self.service.clone(), Arc::downgrade(&feed), feed.subject.clone(), seen));
-        *feed.follower.lock() = Some(task.abort_handle());
+        let task =
+            tokio::spawn(watch_state(self.service.clone(), Arc::downgrade(&feed), feed.subject.clone(), last_index));
+        *feed.watch_task.lock() = Some(task.abort_handle());
         feed
     }
 
@@ -155,7 +156,7 @@ impl Feeds {
 
 impl Drop for Feed {
     fn drop(&mut self) {
-        if let Some(task) = self.follower.get_mut().take() {
+        if let Some(task) = self.watch_task.get_mut().take() {
             task.abort();
         }
         let mut open = self.open.lock();
@@ -172,9 +173,9 @@ impl Feed {
         let mut state = feed.state.lock();
         let live = state.live.as_ref()?.subscribe();
         let mut first = Vec::new();
-        if index == 0 || index < state.event || index > state.index {
+        if index == 0 || index < state.last_event_index || index > state.index {
             if index > 0 {
-                first.push(encoded(state.index, Payload::NewSnapshotToFollow(true)));
+                first.push(encode_event(state.index, Payload::NewSnapshotToFollow(true)));
             }
             first.extend(state.snapshot().iter().cloned());
         }
@@ -184,7 +185,7 @@ impl Feed {
             let (feed, mut live) = following?;
             match live.recv().await {
                 Ok(event) => Some((Ok(event), Some((feed, live)))),
-                Err(_) => Some((Err(restart()), None)),
+                Err(_) => Some((Err(restart_status()), None)),
             }
         });
         Some(stream::iter(first.into_iter().map(Ok)).chain(following).boxed())
@@ -194,7 +195,7 @@ impl Feed {
 impl State {
     fn new(view: &HealthView) -> State {
         State {
-            event: view.index,
+            last_event_index: view.index,
             index: view.index,
             rows: view.instances.nodes.iter().map(|row| (identity(row), Row::new(row))).collect(),
             snapshot: None,
@@ -205,19 +206,20 @@ impl State {
     /// Returns one event per instance, followed by the end-of-snapshot event.
     fn snapshot(&mut self) -> Arc<[Bytes]> {
         let State { index, rows, snapshot, .. } = self;
-        let made = snapshot.get_or_insert_with(|| {
-            let instances = rows.values().map(|row| registered(*index, &row.encoded));
-            instances.chain([encoded((*index).max(1), Payload::EndOfSnapshot(true))]).collect()
+        let cached = snapshot.get_or_insert_with(|| {
+            let instances = rows.values().map(|row| register_event(*index, &row.encoded));
+            instances.chain([encode_event((*index).max(1), Payload::EndOfSnapshot(true))]).collect()
         });
-        made.clone()
+        cached.clone()
     }
 
     /// Returns whether `view` has the same rows as this state.
     fn matches_view(&self, view: &HealthView) -> bool {
         let nodes = &view.instances.nodes;
-        let known =
-            |row: &CheckServiceNode| self.rows.get(&identity(row)).is_some_and(|held| same(&held.instance, row));
-        nodes.len() == self.rows.len() && nodes.iter().all(known)
+        let is_unchanged = |row: &CheckServiceNode| {
+            self.rows.get(&identity(row)).is_some_and(|held| same_instance(&held.instance, row))
+        };
+        nodes.len() == self.rows.len() && nodes.iter().all(is_unchanged)
     }
 
     /// Applies a newer view and broadcasts the differences.
@@ -229,22 +231,22 @@ impl State {
         for instance in &view.instances.nodes {
             let identity = identity(instance);
             let row = match before.remove(&identity) {
-                Some(row) if same(&row.instance, instance) => row,
+                Some(row) if same_instance(&row.instance, instance) => row,
                 _ => {
                     let row = Row::new(instance);
-                    events.push(registered(view.index, &row.encoded));
+                    events.push(register_event(view.index, &row.encoded));
                     row
                 }
             };
             self.rows.insert(identity, row);
         }
-        events.extend(before.into_values().map(|row| deregistered(view.index, &row.instance)));
+        events.extend(before.into_values().map(|row| deregister_event(view.index, &row.instance)));
         let event = match events.len() {
             0 => return,
             1 => events.remove(0),
             _ => batch(view.index, &events),
         };
-        self.event = view.index;
+        self.last_event_index = view.index;
         if let Some(live) = &self.live {
             // There may be no receivers at the moment.
             let _ = live.send(event);
@@ -264,29 +266,31 @@ fn identity(row: &CheckServiceNode) -> Identity {
 }
 
 /// Compares by pointer first, because unchanged rows are shared with the state store.
-fn equal<T: PartialEq>(one: &Arc<T>, other: &Arc<T>) -> bool {
+fn arc_eq<T: PartialEq>(one: &Arc<T>, other: &Arc<T>) -> bool {
     Arc::ptr_eq(one, other) || one == other
 }
 
-fn same(one: &CheckServiceNode, other: &CheckServiceNode) -> bool {
+fn same_instance(one: &CheckServiceNode, other: &CheckServiceNode) -> bool {
     let checks = one.checks.len() == other.checks.len()
-        && one.checks.iter().zip(&other.checks).all(|(one, other)| equal(one, other));
-    checks && equal(&one.node, &other.node) && equal(&one.service, &other.service)
+        && one.checks.iter().zip(&other.checks).all(|(one, other)| arc_eq(one, other));
+    checks && arc_eq(&one.node, &other.node) && arc_eq(&one.service, &other.service)
 }
 
 /// Watches the state until the feed has no subscribers or must be reset.
-async fn follow(service: Arc<dyn Service>, feed: Weak<Feed>, subject: Subject, mut seen: Index) {
+async fn watch_state(service: Arc<dyn Service>, feed: Weak<Feed>, subject: Subject, mut last_index: Index) {
     loop {
         let started = Instant::now();
-        let result = service.health(subject.request(seen)).await;
+        let result = service.health(subject.request(last_index)).await;
         let Some(feed) = feed.upgrade() else { return };
         let mut state = feed.state.lock();
         match result {
-            Ok(view) if view.index > seen => {
-                seen = view.index;
+            Ok(view) if view.index > last_index => {
+                last_index = view.index;
                 state.advance(&view);
             }
-            Ok(view) if view.index == seen && started.elapsed() >= MIN_UNCHANGED_WAIT && state.matches_view(&view) => {}
+            Ok(view)
+                if view.index == last_index && started.elapsed() >= MIN_UNCHANGED_WAIT && state.matches_view(&view) => {
+            }
             // This includes changed permissions: subscribers restart with a newly filtered
             // snapshot.
             _ => {
@@ -297,12 +301,12 @@ async fn follow(service: Arc<dyn Service>, feed: Weak<Feed>, subject: Subject, m
     }
 }
 
-fn encoded(index: Index, payload: Payload) -> Bytes {
+fn encode_event(index: Index, payload: Payload) -> Bytes {
     Bytes::from(Event { index, payload: Some(payload) }.encode_to_vec())
 }
 
 /// Appends a length-delimited field whose contents are already encoded.
-fn field(tag: u32, contents: &[u8], into: &mut BytesMut) {
+fn put_field(tag: u32, contents: &[u8], into: &mut BytesMut) {
     encode_key(tag, WireType::LengthDelimited, into);
     encode_varint(contents.len() as u64, into);
     into.put_slice(contents);
@@ -310,17 +314,17 @@ fn field(tag: u32, contents: &[u8], into: &mut BytesMut) {
 
 /// Encodes `Event { index, ServiceHealth { Register, instance } }`. The operation is the default
 /// and is omitted.
-fn registered(index: Index, instance: &[u8]) -> Bytes {
+fn register_event(index: Index, instance: &[u8]) -> Bytes {
     let mut update = BytesMut::with_capacity(instance.len() + 8);
-    field(2, instance, &mut update);
+    put_field(2, instance, &mut update);
     let mut event = BytesMut::with_capacity(update.len() + 24);
     encode_key(1, WireType::Varint, &mut event);
     encode_varint(index, &mut event);
-    field(10, &update, &mut event);
+    put_field(10, &update, &mut event);
     event.freeze()
 }
 
-fn deregistered(index: Index, instance: &CheckServiceNode) -> Bytes {
+fn deregister_event(index: Index, instance: &CheckServiceNode) -> Bytes {
     let (node, service) = (&instance.node, &instance.service);
     let node = Node { id: node.id.clone(), node: node.node.clone(), ..Node::default() };
     let service = NodeService {
@@ -330,24 +334,24 @@ fn deregistered(index: Index, instance: &CheckServiceNode) -> Bytes {
         proxy: service.proxy.clone(),
         ..NodeService::default()
     };
-    let gone = CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks: Vec::new() };
-    let update = ServiceHealthUpdate { op: Op::Deregister as i32, check_service_node: Some((&gone).into()) };
-    encoded(index, Payload::ServiceHealth(Box::new(update)))
+    let removed = CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks: Vec::new() };
+    let update = ServiceHealthUpdate { op: Op::Deregister as i32, check_service_node: Some((&removed).into()) };
+    encode_event(index, Payload::ServiceHealth(Box::new(update)))
 }
 
 /// Encodes several events of one index as a batch event.
 fn batch(index: Index, events: &[Bytes]) -> Bytes {
     let mut inner = BytesMut::new();
-    events.iter().for_each(|event| field(1, event, &mut inner));
+    events.iter().for_each(|event| put_field(1, event, &mut inner));
     let mut event = BytesMut::with_capacity(inner.len() + 24);
     encode_key(1, WireType::Varint, &mut event);
     encode_varint(index, &mut event);
-    field(4, &inner, &mut event);
+    put_field(4, &inner, &mut event);
     event.freeze()
 }
 
 /// Returns the status that makes a subscriber discard its view and resubscribe.
-fn restart() -> Status {
+fn restart_status() -> Status {
     Status::aborted("stream reset, request a new snapshot")
 }
 

@@ -73,28 +73,28 @@ impl Service for Fake {
             if request.query.token == "wrong" {
                 return Err(Error::denied("no service:read"));
             }
-            let seen = request.query.min_query_index;
+            let min_index = request.query.min_query_index;
             let mut views = self.view.subscribe();
-            let view = views.wait_for(|view| seen == 0 || view.index != seen).await;
+            let view = views.wait_for(|view| min_index == 0 || view.index != min_index).await;
             Ok(view.expect("the test has the sender").clone())
         })
     }
 }
 
 /// A served port with a fake service behind it.
-struct Served {
+struct TestPort {
     address: SocketAddr,
     fake: Arc<Fake>,
     _stop: watch::Sender<bool>,
 }
 
-async fn served(streaming: bool) -> Served {
+async fn start_port(streaming: bool) -> TestPort {
     let limits = PortLimits { streaming, ..PortLimits::default() };
     let port = listen(SocketAddr::from(([127, 0, 0, 1], 0)), limits).await.expect("a port");
     let fake = Arc::new(Fake { view: watch::Sender::new(view(5, &[])), queries: AtomicUsize::new(0) });
     let (address, stop) = (port.address(), watch::Sender::new(false));
     tokio::spawn(port.serve(fake.clone(), stop.subscribe()));
-    Served { address, fake, _stop: stop }
+    TestPort { address, fake, _stop: stop }
 }
 
 fn row(node: &str, id: &str, status: &str) -> CheckServiceNode {
@@ -111,7 +111,7 @@ fn view(index: Index, rows: &[CheckServiceNode]) -> HealthView {
     HealthView { index, instances: Arc::new(instances) }
 }
 
-impl Served {
+impl TestPort {
     async fn channel(&self) -> Channel {
         let address = self.address;
         let connector = tower::service_fn(move |_| async move {
@@ -169,7 +169,7 @@ fn describe(payload: Payload) -> String {
 
 #[tokio::test]
 async fn subscribers_of_one_service_share_one_query_per_change() {
-    let served = served(true).await;
+    let served = start_port(true).await;
     served.set(view(7, &[row("n1", "web", "passing"), row("n2", "web", "passing")]));
     let mut streams = Vec::new();
     for _ in 0..5 {
@@ -198,7 +198,7 @@ async fn subscribers_of_one_service_share_one_query_per_change() {
 
 #[tokio::test]
 async fn subscriber_resumes_from_its_index_or_gets_a_new_snapshot() {
-    let served = served(true).await;
+    let served = start_port(true).await;
     served.set(view(7, &[row("n1", "web", "passing")]));
     let channel = served.channel().await;
     let mut current = subscribe(&channel, web(7)).await.expect("served");
@@ -217,7 +217,7 @@ async fn subscriber_resumes_from_its_index_or_gets_a_new_snapshot() {
 
 #[tokio::test]
 async fn service_without_instances_has_an_empty_snapshot() {
-    let served = served(true).await;
+    let served = start_port(true).await;
     served.set(view(0, &[]));
     let channel = served.channel().await;
     let old = SubscribeRequest { topic: Topic::ServiceHealthConnect as i32, key: "web".into(), ..Default::default() };
@@ -229,7 +229,7 @@ async fn service_without_instances_has_an_empty_snapshot() {
 
 #[tokio::test]
 async fn replacing_the_state_resets_streams() {
-    let served = served(true).await;
+    let served = start_port(true).await;
     served.set(view(7, &[row("n1", "web", "passing")]));
     let channel = served.channel().await;
     let mut stream = subscribe(&channel, web(7)).await.expect("served");
@@ -243,19 +243,19 @@ async fn replacing_the_state_resets_streams() {
 
 #[tokio::test]
 async fn unsupported_subscriptions_are_rejected_with_a_status() {
-    let yes = served(true).await;
-    let no = served(false).await;
+    let enabled = start_port(true).await;
+    let disabled = start_port(false).await;
     let named = |topic| SubscribeRequest { topic, ..web(0) };
     let subject = |subject| SubscribeRequest { subject, ..web(0) };
     let wildcard = Some(messages::Subject::Wildcard(true));
     let cases = [
-        (&yes, named(0), Code::InvalidArgument),
-        (&yes, named(99), Code::InvalidArgument),
-        (&yes, named(Topic::MeshConfig as i32), Code::Unimplemented),
-        (&yes, subject(wildcard), Code::InvalidArgument),
-        (&yes, subject(None), Code::InvalidArgument),
-        (&yes, SubscribeRequest { token: "wrong".into(), ..web(0) }, Code::PermissionDenied),
-        (&no, web(0), Code::Unimplemented),
+        (&enabled, named(0), Code::InvalidArgument),
+        (&enabled, named(99), Code::InvalidArgument),
+        (&enabled, named(Topic::MeshConfig as i32), Code::Unimplemented),
+        (&enabled, subject(wildcard), Code::InvalidArgument),
+        (&enabled, subject(None), Code::InvalidArgument),
+        (&enabled, SubscribeRequest { token: "wrong".into(), ..web(0) }, Code::PermissionDenied),
+        (&disabled, web(0), Code::Unimplemented),
     ];
     for (served, request, code) in cases {
         let error = subscribe(&served.channel().await, request.clone()).await.expect_err("refused");
@@ -327,7 +327,7 @@ fn rows_keep_their_fields() {
 }
 
 /// Calls a peering method with an encoded message and the metadata that client agents send.
-async fn call(served: &Served, token: &str, method: &str, message: &'static [u8]) -> Result<Response<Bytes>, Status> {
+async fn call(served: &TestPort, token: &str, method: &str, message: &'static [u8]) -> Result<Response<Bytes>, Status> {
     let mut grpc = tonic::client::Grpc::new(served.channel().await);
     grpc.ready().await.expect("connected");
     let mut request = Request::new(Bytes::from_static(message));
@@ -342,7 +342,7 @@ async fn call(served: &Served, token: &str, method: &str, message: &'static [u8]
 
 #[tokio::test]
 async fn client_agents_can_read_peer_trust_bundles_over_grpc() {
-    let served = served(false).await;
+    let served = start_port(false).await;
     let response =
         call(&served, "secret", "TrustBundleListByService", b"\x0a\x03web").await.expect("the call succeeds");
     assert_eq!(response.metadata().get("index").map(|index| index.as_bytes()), Some(&b"7"[..]));

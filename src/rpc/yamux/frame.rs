@@ -1,7 +1,7 @@
 //! The 12-byte yamux frame header.
 
 /// Length of a header.
-pub const HEADER: usize = 12;
+pub const HEADER_BYTES: usize = 12;
 
 /// Opens a stream, or marks a ping request.
 pub const SYN: u16 = 1;
@@ -42,8 +42,8 @@ pub struct Header {
 
 impl Header {
     /// Encodes the header.
-    pub fn encode(&self) -> [u8; HEADER] {
-        let mut bytes = [0; HEADER];
+    pub fn encode(&self) -> [u8; HEADER_BYTES] {
+        let mut bytes = [0; HEADER_BYTES];
         bytes[1] = self.kind as u8;
         bytes[2..4].copy_from_slice(&self.flags.to_be_bytes());
         bytes[4..8].copy_from_slice(&self.stream.to_be_bytes());
@@ -52,7 +52,7 @@ impl Header {
     }
 
     /// Reads a header; `None` for another version or an unknown type.
-    pub fn decode(bytes: &[u8; HEADER]) -> Option<Header> {
+    pub fn decode(bytes: &[u8; HEADER_BYTES]) -> Option<Header> {
         let number = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         let kind = *KINDS.get(usize::from(bytes[1]))?;
         let flags = u16::from_be_bytes([bytes[2], bytes[3]]);

@@ -1,7 +1,7 @@
 //! Fuzz target for `tribune_fuzzing`: drives a session with arbitrary frames and calls.
 
 use super::Limits;
-use super::frame::HEADER;
+use super::frame::HEADER_BYTES;
 use super::state::State;
 use bytes::BytesMut;
 use std::task::{Context, Waker};
@@ -39,17 +39,17 @@ pub fn session(data: &[u8]) {
                 state.take_out(&mut out);
             }
             7 => {
-                let _ = state.poll_gone(stream, &cx);
+                let _ = state.poll_peer_closed(stream, &cx);
                 state.is_idle(stream);
             }
             more => {
-                let length = (usize::from(more - 8) * 6 + HEADER).min(rest.len());
+                let length = (usize::from(more - 8) * 6 + HEADER_BYTES).min(rest.len());
                 input.extend_from_slice(&rest[..length]);
                 rest = &rest[length..];
                 if let Err(ended) = state.receive(&mut input) {
                     return state.end(ended);
                 }
-                assert!(input.len() < HEADER, "frames are left");
+                assert!(input.len() < HEADER_BYTES, "frames are left");
             }
         }
     }

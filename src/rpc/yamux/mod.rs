@@ -164,7 +164,7 @@ impl Session {
     }
 
     /// Counts the peer's streams against a stream budget.
-    pub fn within(self, stream_share: Share) -> Session {
+    pub fn with_stream_budget(self, stream_share: Share) -> Session {
         self.0.state.lock().stream_share = Some(stream_share);
         self
     }
@@ -342,9 +342,9 @@ pub struct Stream {
 
 impl Stream {
     /// Completes when the peer has finished or aborted the stream, or the session has ended.
-    pub fn gone(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub fn peer_closed(&self) -> impl Future<Output = ()> + Send + use<> {
         let (shared, id) = (self.shared.clone(), self.id);
-        poll_fn(move |cx| shared.state.lock().poll_gone(id, cx))
+        poll_fn(move |cx| shared.state.lock().poll_peer_closed(id, cx))
     }
 
     /// Returns whether the stream can be reused for another call.

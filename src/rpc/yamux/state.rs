@@ -1,7 +1,7 @@
 //! The yamux session state machine, without I/O: streams, flow control windows and the outgoing
 //! frame queue.
 
-use super::frame::{ACK, FIN, FrameKind, HEADER, Header, RST, SYN};
+use super::frame::{ACK, FIN, FrameKind, HEADER_BYTES, Header, RST, SYN};
 use super::{CloseReason, Limits, WINDOW};
 use crate::budget::Share;
 use bytes::{Buf, BytesMut};
@@ -34,9 +34,9 @@ pub struct Slot {
     /// We opened the stream and the peer has not acknowledged it yet.
     unacked: bool,
     /// The peer sent FIN.
-    finished: bool,
+    fin_received: bool,
     /// We sent FIN.
-    closed: bool,
+    fin_sent: bool,
     /// The peer sent RST.
     reset: bool,
     reader: Option<Waker>,
@@ -144,9 +144,9 @@ impl State {
                 self.payload.1 -= len;
                 continue;
             }
-            let Some(bytes) = input.first_chunk::<HEADER>() else { break };
+            let Some(bytes) = input.first_chunk::<HEADER_BYTES>() else { break };
             let header = Header::decode(bytes).ok_or(CloseReason::ProtocolError)?;
-            input.advance(HEADER);
+            input.advance(HEADER_BYTES);
             match header.kind {
                 FrameKind::Data | FrameKind::Window => self.stream_frame(header, &mut events)?,
                 FrameKind::Ping if header.flags & SYN != 0 => self.queue(FrameKind::Ping, ACK, 0, header.length),
@@ -185,9 +185,9 @@ impl State {
 
     /// Returns `true` once when a paused connection may be read again.
     pub fn should_resume(&mut self) -> bool {
-        let over = self.paused && (self.unread <= self.limits.unread || self.ended.is_some());
-        self.paused &= !over;
-        over
+        let can_resume = self.paused && (self.unread <= self.limits.unread || self.ended.is_some());
+        self.paused &= !can_resume;
+        can_resume
     }
 
     fn stream_frame(&mut self, header: Header, events: &mut SessionEvents) -> Result<(), CloseReason> {
@@ -218,7 +218,7 @@ impl State {
                 }
             }
         }
-        slot.finished |= flags & FIN != 0;
+        slot.fin_received |= flags & FIN != 0;
         slot.reset |= flags & RST != 0;
         if flags & (FIN | RST) != 0 {
             if slot.unacked {
@@ -289,8 +289,8 @@ impl State {
         }
         self.unacked -= usize::from(slot.unacked);
         self.unread -= slot.received.len();
-        if self.ended.is_none() && !slot.reset && !slot.closed {
-            self.queue(FrameKind::Window, if slot.finished { FIN } else { RST }, id, 0);
+        if self.ended.is_none() && !slot.reset && !slot.fin_sent {
+            self.queue(FrameKind::Window, if slot.fin_received { FIN } else { RST }, id, 0);
         }
         slot.unacked
     }
@@ -307,7 +307,7 @@ impl State {
         if slot.received.is_empty() {
             return match () {
                 () if slot.reset => Poll::Ready(Err(CloseReason::Reset)),
-                () if slot.finished => Poll::Ready(Ok(())),
+                () if slot.fin_received => Poll::Ready(Ok(())),
                 () => match ended {
                     Some(ended) => Poll::Ready(Err(ended)),
                     None => {
@@ -325,7 +325,7 @@ impl State {
             slot.received = BytesMut::new();
         }
         slot.consumed += len as u32;
-        if slot.consumed >= WINDOW / 2 && !slot.finished && !slot.reset && ended.is_none() {
+        if slot.consumed >= WINDOW / 2 && !slot.fin_received && !slot.reset && ended.is_none() {
             let grant = std::mem::take(&mut slot.consumed);
             slot.receive_window += grant;
             self.queue(FrameKind::Window, 0, id, grant);
@@ -340,7 +340,7 @@ impl State {
         }
         let full = self.out.len() >= SOFT_QUEUE_BYTES;
         let Some(slot) = self.streams.get_mut(&id) else { return Poll::Ready(Err(CloseReason::Shutdown)) };
-        if slot.reset || slot.closed {
+        if slot.reset || slot.fin_sent {
             return Poll::Ready(Err(if slot.reset { CloseReason::Reset } else { CloseReason::Shutdown }));
         }
         if slot.send_window == 0 {
@@ -353,7 +353,7 @@ impl State {
         }
         let len = bytes.len().min(MAX_FRAME_BYTES).min(slot.send_window as usize);
         slot.send_window -= len as u32;
-        self.out.reserve(HEADER + len);
+        self.out.reserve(HEADER_BYTES + len);
         self.queue(FrameKind::Data, 0, id, len as u32);
         self.out.extend_from_slice(&bytes[..len]);
         Poll::Ready(Ok(len))
@@ -362,17 +362,17 @@ impl State {
     /// Half-closes a stream by queueing FIN.
     pub fn finish(&mut self, id: u32) {
         let Some(slot) = self.streams.get_mut(&id) else { return };
-        if !slot.closed && !slot.reset && self.ended.is_none() {
-            slot.closed = true;
+        if !slot.fin_sent && !slot.reset && self.ended.is_none() {
+            slot.fin_sent = true;
             self.queue(FrameKind::Window, FIN, id, 0);
         }
     }
 
     /// Ready when the peer has finished or aborted the stream, or the session has ended.
-    pub fn poll_gone(&mut self, id: u32, cx: &Context<'_>) -> Poll<()> {
+    pub fn poll_peer_closed(&mut self, id: u32, cx: &Context<'_>) -> Poll<()> {
         let ended = self.ended.is_some();
         match self.streams.get_mut(&id) {
-            Some(slot) if !slot.finished && !slot.reset && !ended => {
+            Some(slot) if !slot.fin_received && !slot.reset && !ended => {
                 slot.watcher = Some(cx.waker().clone());
                 Poll::Pending
             }
@@ -387,7 +387,7 @@ impl State {
             && self
                 .streams
                 .get(&id)
-                .is_some_and(|slot| slot.received.is_empty() && !slot.finished && !slot.reset && !slot.closed)
+                .is_some_and(|slot| slot.received.is_empty() && !slot.fin_received && !slot.reset && !slot.fin_sent)
     }
 
     /// Ends the session. Only the first reason is recorded.

@@ -51,7 +51,7 @@ mod tests {
         let decide = |resource: &str, access: &str| {
             let request =
                 AclAuthorizationRequest { resource: resource.into(), access: access.into(), segment: "x".into() };
-            decide(&Authorizer::of_base("", Base::Allow), request)
+            decide(&Authorizer::from_base("", Base::Allow), request)
         };
         assert!(decide("key", "write-prefix").expect("decided").allow);
         assert!(decide("key", "list").expect("decided").allow);

@@ -24,7 +24,7 @@ fn resolve_links(
     let mut seen = BTreeSet::new();
     let mut unique = Vec::with_capacity(links.len());
     for link in links {
-        let found = if link.id.is_empty() {
+        let resolved_id = if link.id.is_empty() {
             let unknown = || Error::new(format!("No such ACL {kind} with name {}", go_quote(&link.name)));
             by_name(&link.name).ok_or_else(unknown)?
         } else {
@@ -33,8 +33,8 @@ fn resolve_links(
                 .map_err(|reason| Error::new(format!("Error looking up {kind} for ID: {quoted}: {reason}")))?;
             by_id(&link.id).ok_or_else(|| Error::new(format!("No such ACL {kind} with ID {quoted}")))?
         };
-        if seen.insert(found.clone()) {
-            unique.push(AclLink { id: found, name: String::new() });
+        if seen.insert(resolved_id.clone()) {
+            unique.push(AclLink { id: resolved_id, name: String::new() });
         }
     }
     Ok(unique)
@@ -148,9 +148,9 @@ fn templated_policies(policies: &[TemplatedPolicy], owner: Owner) -> Result<Vec<
             Owner::Role => Error::new(format!("encountered role with invalid templated policy: {}", error.message)),
         })?;
         let policy = TemplatedPolicy { template_id: template.id.into(), ..policy.clone() };
-        let same = |known: &TemplatedPolicy| {
-            known.template_name == policy.template_name
-                && (!template.has_variables() || known.template_variables == policy.template_variables)
+        let same = |existing: &TemplatedPolicy| {
+            existing.template_name == policy.template_name
+                && (!template.has_variables() || existing.template_variables == policy.template_variables)
         };
         if !unique.iter().any(same) {
             unique.push(policy);

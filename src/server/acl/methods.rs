@@ -1,7 +1,7 @@
 //! Auth methods (`spec/acl-and-tls.md` 10.1).
 
 use super::auth_methods::check_config;
-use super::rules::check_tokens;
+use super::rules::require_token_store;
 use super::{check_read, not_found};
 use crate::endpoints::catalog::meta_at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
@@ -15,7 +15,7 @@ use tribune_types::{Error, GoDuration, Result};
 
 impl ReadEndpoint for AclAuthMethodRead {
     fn read(cx: &mut ReadContext<'_>, args: &AclAuthMethodGetRequest) -> Result<AclAuthMethodResponse> {
-        check_tokens(cx.server)?;
+        require_token_store(cx.server)?;
         check_read(cx.server, cx.authorizer)?;
         let (index, auth_method) = cx.state.acl_auth_method(cx.watch, &args.auth_method_name);
         if auth_method.is_none() {
@@ -31,7 +31,7 @@ impl ReadEndpoint for AclAuthMethodRead {
 
 impl ReadEndpoint for AclAuthMethodList {
     fn read(cx: &mut ReadContext<'_>, _args: &AclAuthMethodListRequest) -> Result<AclAuthMethodListResponse> {
-        check_tokens(cx.server)?;
+        require_token_store(cx.server)?;
         check_read(cx.server, cx.authorizer)?;
         let (index, methods) = cx.state.acl_auth_methods(cx.watch);
         let auth_methods = methods.iter().map(|method| AuthMethodListStub::from(&**method)).collect();
@@ -42,7 +42,7 @@ impl ReadEndpoint for AclAuthMethodList {
 impl Endpoint for AclAuthMethodSet {
     fn serve(server: &Server, args: AclAuthMethodSetRequest) -> BoxFuture<'_, Result<AuthMethod>> {
         Box::pin(async move {
-            check_tokens(server)?;
+            require_token_store(server)?;
             server.acl_writer(&args.token).await?;
             let mut method = args.auth_method;
             check_method(server, &mut method)?;
@@ -94,7 +94,7 @@ fn check_method(server: &Server, method: &mut AuthMethod) -> Result<()> {
 impl Endpoint for AclAuthMethodDelete {
     fn serve(server: &Server, args: AclAuthMethodDeleteRequest) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            check_tokens(server)?;
+            require_token_store(server)?;
             server.acl_writer(&args.token).await?;
             let method = server.store().snapshot().acl_auth_method(&mut WatchSet::none(), &args.auth_method_name).1;
             let method = method.ok_or_else(|| not_found("auth method"))?;

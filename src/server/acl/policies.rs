@@ -40,7 +40,7 @@ impl ReadEndpoint for AclPolicyRead {
 impl ReadEndpoint for AclPolicyBatchRead {
     fn read(cx: &mut ReadContext<'_>, args: &AclPolicyBatchGetRequest) -> Result<AclPolicyBatchResponse> {
         check_read(cx.server, cx.authorizer)?;
-        let (index, policies) = cx.state.acl_policies_of(cx.watch, &args.policy_ids);
+        let (index, policies) = cx.state.acl_policies_by_ids(cx.watch, &args.policy_ids);
         Ok(AclPolicyBatchResponse { policies, meta: meta_at(index) })
     }
 }
@@ -145,7 +145,7 @@ impl Endpoint for AclPolicyDelete {
 }
 
 /// Looks up the caller's own token. An expired token counts as unknown.
-pub(super) fn own_token(server: &Server, state: &Snapshot, secret: &str) -> Result<Arc<AclToken>> {
+pub(super) fn caller_token(server: &Server, state: &Snapshot, secret: &str) -> Result<Arc<AclToken>> {
     server.acl_enabled()?;
     let secret = if secret.is_empty() { ANONYMOUS_SECRET } else { secret };
     let token = state.acl_token_by_secret(&mut WatchSet::none(), secret).1;
@@ -158,13 +158,13 @@ impl Endpoint for AclPolicyResolve {
         Box::pin(async move {
             let state = server.store().snapshot();
             let ws = &mut WatchSet::none();
-            let token = own_token(server, &state, &args.query.token)?;
+            let token = caller_token(server, &state, &args.query.token)?;
             let roles: Vec<String> = token.roles.iter().map(|link| link.id.clone()).collect();
-            let roles = state.acl_roles_of(ws, &roles).1;
+            let roles = state.acl_roles_by_ids(ws, &roles).1;
             let links = token.policies.iter().chain(roles.iter().flat_map(|role| &role.policies));
             let linked: BTreeSet<&str> = links.map(|link| link.id.as_str()).collect();
             let ids: Vec<String> = args.policy_ids.into_iter().filter(|id| linked.contains(id.as_str())).collect();
-            let policies = state.acl_policies_of(ws, &ids).1;
+            let policies = state.acl_policies_by_ids(ws, &ids).1;
             Ok(AclPolicyBatchResponse { policies, meta: server.meta(0, false, &args.query.token) })
         })
     }

@@ -15,7 +15,7 @@ use tribune_types::secret::REDACTED;
 use tribune_types::{Error, Result, Timestamp};
 
 /// Returns true if the caller may see secret IDs.
-fn sees_secrets(cx: &ReadContext<'_>) -> bool {
+fn may_read_secrets(cx: &ReadContext<'_>) -> bool {
     cx.allows(Resource::Acl, Access::Write, "")
 }
 
@@ -40,7 +40,7 @@ impl ReadEndpoint for AclTokenRead {
         }
         let mut reply = AclTokenResponse {
             source_datacenter: cx.server.config().datacenter.clone(),
-            redacted: by_accessor && !sees_secrets(cx),
+            redacted: by_accessor && !may_read_secrets(cx),
             meta: meta_at(index),
             ..AclTokenResponse::default()
         };
@@ -73,12 +73,12 @@ impl ReadEndpoint for AclTokenRead {
 /// Policies in full, by id.
 type Policies = BTreeMap<String, Arc<AclPolicy>>;
 
-fn synthetic(found: Synthetic, datacenters: &[String], into: &mut Policies) {
+fn insert_synthetic(source: Synthetic, datacenters: &[String], into: &mut Policies) {
     let mut policy = AclPolicy {
-        id: found.id,
-        name: found.name,
-        description: found.description,
-        rules: found.rules,
+        id: source.id,
+        name: source.name,
+        description: source.description,
+        rules: source.rules,
         datacenters: datacenters.to_vec(),
         ..AclPolicy::default()
     };
@@ -94,25 +94,25 @@ fn add_synthetic_policies(
     into: &mut Policies,
 ) {
     for identity in services {
-        synthetic(SERVICE.policy(&identity.service_name), &identity.datacenters, into);
+        insert_synthetic(SERVICE.policy(&identity.service_name), &identity.datacenters, into);
     }
     for identity in nodes {
-        synthetic(NODE.policy(&identity.node_name), std::slice::from_ref(&identity.datacenter), into);
+        insert_synthetic(NODE.policy(&identity.node_name), std::slice::from_ref(&identity.datacenter), into);
     }
     for policy in templates {
         let Some(template) = Template::named(&policy.template_name) else { continue };
         let name = policy.template_variables.as_ref().map_or("", |variables| &variables.name);
-        synthetic(template.policy(name), &policy.datacenters, into);
+        insert_synthetic(template.policy(name), &policy.datacenters, into);
     }
 }
 
 /// Adds the token's roles and effective policies to the response (`spec/acl-and-tls.md` 9.2).
 fn expand(cx: &mut ReadContext<'_>, token: &AclToken, reply: &mut AclTokenResponse) {
     let ids: Vec<String> = token.roles.iter().map(|link| link.id.clone()).collect();
-    let roles = cx.state.acl_roles_of(cx.watch, &ids).1;
+    let roles = cx.state.acl_roles_by_ids(cx.watch, &ids).1;
     let links = token.policies.iter().chain(roles.iter().flat_map(|role| &role.policies));
     let ids: BTreeSet<String> = links.map(|link| link.id.clone()).collect();
-    let mut policies = cx.state.acl_policies_of(cx.watch, &Vec::from_iter(ids)).1;
+    let mut policies = cx.state.acl_policies_by_ids(cx.watch, &Vec::from_iter(ids)).1;
     let mut generated = Policies::new();
     add_synthetic_policies(
         &token.service_identities,
@@ -143,9 +143,9 @@ fn expand(cx: &mut ReadContext<'_>, token: &AclToken, reply: &mut AclTokenRespon
 impl ReadEndpoint for AclTokenList {
     fn read(cx: &mut ReadContext<'_>, args: &AclTokenListRequest) -> Result<AclTokenListResponse> {
         check_read(cx.server, cx.authorizer)?;
-        let filter = TokenFilter::of(args)?;
+        let filter = TokenFilter::from_request(args)?;
         let (index, tokens) = cx.state.acl_tokens(cx.watch, filter, (args.include_local, args.include_global));
-        let (now, show_secrets) = (Timestamp::now(), sees_secrets(cx));
+        let (now, show_secrets) = (Timestamp::now(), may_read_secrets(cx));
         let stub = |token: &Arc<AclToken>| {
             let mut stub = AclTokenListStub::from(&**token);
             if !show_secrets {
@@ -174,10 +174,10 @@ impl ReadEndpoint for AclTokenList {
 impl ReadEndpoint for AclTokenBatchRead {
     fn read(cx: &mut ReadContext<'_>, args: &AclTokenBatchGetRequest) -> Result<AclTokenBatchResponse> {
         cx.server.acl_enabled()?;
-        let (index, mut tokens) = cx.state.acl_tokens_of(cx.watch, &args.accessor_ids);
+        let (index, mut tokens) = cx.state.acl_tokens_by_accessors(cx.watch, &args.accessor_ids);
         let now = Timestamp::now();
         tokens.retain(|token| !token.is_expired(now));
-        let (before, redact) = (tokens.len(), !sees_secrets(cx));
+        let (before, redact) = (tokens.len(), !may_read_secrets(cx));
         let all = cx.allows(Resource::Acl, Access::Read, "");
         cx.filter_by_acl(&mut tokens, all, |authorizer, _| authorizer.allows(Resource::Acl, Access::Read, ""));
         let removed = tokens.len() < before;

@@ -35,10 +35,10 @@ impl Replication {
     }
 
     /// Records a successful round. `update` sets the status of the replicated kind.
-    pub(crate) fn succeeded(&self, note: impl FnOnce(&mut AclReplicationStatus)) {
+    pub(crate) fn succeeded(&self, update: impl FnOnce(&mut AclReplicationStatus)) {
         let mut status = self.status.lock();
         status.last_success = Timestamp::now();
-        note(&mut status);
+        update(&mut status);
     }
 
     /// Records a failed round.

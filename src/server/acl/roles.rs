@@ -1,7 +1,7 @@
 //! Roles (`spec/acl-and-tls.md` 9.5).
 
 use super::identities::normalize_role;
-use super::policies::own_token;
+use super::policies::caller_token;
 use super::{check_read, fresh_id, not_found};
 use crate::endpoints::catalog::meta_at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
@@ -39,7 +39,7 @@ impl ReadEndpoint for AclRoleRead {
 impl ReadEndpoint for AclRoleBatchRead {
     fn read(cx: &mut ReadContext<'_>, args: &AclRoleBatchGetRequest) -> Result<AclRoleBatchResponse> {
         check_read(cx.server, cx.authorizer)?;
-        let (index, roles) = cx.state.acl_roles_of(cx.watch, &args.role_ids);
+        let (index, roles) = cx.state.acl_roles_by_ids(cx.watch, &args.role_ids);
         Ok(AclRoleBatchResponse { roles, meta: meta_at(index) })
     }
 }
@@ -127,10 +127,10 @@ impl Endpoint for AclRoleResolve {
     fn serve(server: &Server, args: AclRoleBatchGetRequest) -> BoxFuture<'_, Result<AclRoleBatchResponse>> {
         Box::pin(async move {
             let state = server.store().snapshot();
-            let token = own_token(server, &state, &args.query.token)?;
+            let token = caller_token(server, &state, &args.query.token)?;
             let linked = |id: &String| token.roles.iter().any(|link| link.id == *id);
             let ids: Vec<String> = args.role_ids.into_iter().filter(linked).collect();
-            let roles = state.acl_roles_of(&mut WatchSet::none(), &ids).1;
+            let roles = state.acl_roles_by_ids(&mut WatchSet::none(), &ids).1;
             Ok(AclRoleBatchResponse { roles, meta: server.meta(0, false, &args.query.token) })
         })
     }

@@ -17,14 +17,14 @@ use tribune_types::{Error, Result};
 pub(super) const NEEDS_TOKENS: &str = "Token replication is required for auth methods to function";
 
 /// Returns an error if ACLs are disabled or this datacenter does not store tokens.
-pub(super) fn check_tokens(server: &Server) -> Result<()> {
+pub(super) fn require_token_store(server: &Server) -> Result<()> {
     server.acl_enabled()?;
     if server.has_tokens() { Ok(()) } else { Err(Error::new(NEEDS_TOKENS)) }
 }
 
 impl ReadEndpoint for AclBindingRuleRead {
     fn read(cx: &mut ReadContext<'_>, args: &AclBindingRuleGetRequest) -> Result<AclBindingRuleResponse> {
-        check_tokens(cx.server)?;
+        require_token_store(cx.server)?;
         check_read(cx.server, cx.authorizer)?;
         let (index, binding_rule) = cx.state.acl_binding_rule(cx.watch, &args.binding_rule_id);
         if binding_rule.is_none() {
@@ -40,7 +40,7 @@ impl ReadEndpoint for AclBindingRuleRead {
 
 impl ReadEndpoint for AclBindingRuleList {
     fn read(cx: &mut ReadContext<'_>, args: &AclBindingRuleListRequest) -> Result<AclBindingRuleListResponse> {
-        check_tokens(cx.server)?;
+        require_token_store(cx.server)?;
         check_read(cx.server, cx.authorizer)?;
         let (index, binding_rules) = cx.state.acl_binding_rules(cx.watch, &args.auth_method);
         Ok(AclBindingRuleListResponse { binding_rules, meta: meta_at(index) })
@@ -50,7 +50,7 @@ impl ReadEndpoint for AclBindingRuleList {
 impl Endpoint for AclBindingRuleSet {
     fn serve(server: &Server, args: AclBindingRuleSetRequest) -> BoxFuture<'_, Result<BindingRule>> {
         Box::pin(async move {
-            check_tokens(server)?;
+            require_token_store(server)?;
             server.acl_writer(&args.token).await?;
             let mut rule = args.binding_rule;
             check_rule(server, &mut rule)?;
@@ -94,7 +94,7 @@ fn check_rule(server: &Server, rule: &mut BindingRule) -> Result<()> {
 impl Endpoint for AclBindingRuleDelete {
     fn serve(server: &Server, args: AclBindingRuleDeleteRequest) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            check_tokens(server)?;
+            require_token_store(server)?;
             server.acl_writer(&args.token).await?;
             let rule = server.store().snapshot().acl_binding_rule(&mut WatchSet::none(), &args.binding_rule_id).1;
             let rule = rule.ok_or_else(|| not_found("binding rule"))?;

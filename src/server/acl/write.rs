@@ -31,21 +31,21 @@ fn check_writable(server: &Server, token: &AclToken) -> Result<()> {
 }
 
 /// Validates a caller-supplied ID, or generates one if it is empty.
-fn resolve_id(server: &Server, chosen: &str, field: &str) -> Result<String> {
-    if chosen.is_empty() {
+fn resolve_id(server: &Server, requested: &str, field: &str) -> Result<String> {
+    if requested.is_empty() {
         return Ok(fresh_id(server, is_token_id));
     }
     let reject = |reason: &str| Err(Error::new(format!("Invalid Token: {field} {reason}")));
-    if check_uuid(chosen).is_err() {
+    if check_uuid(requested).is_err() {
         return reject("- not a valid UUID");
     }
-    if is_reserved_id(chosen) {
+    if is_reserved_id(requested) {
         return reject(&format!("- UUIDs with the prefix {} are reserved", go_quote(RESERVED_ID_PREFIX)));
     }
-    if is_token_id(&server.store().snapshot(), chosen) {
+    if is_token_id(&server.store().snapshot(), requested) {
         return reject("is already in use");
     }
-    Ok(chosen.to_owned())
+    Ok(requested.to_owned())
 }
 
 /// Converts the TTL to an expiration time and checks it against the minimum and maximum.

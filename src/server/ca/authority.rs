@@ -32,13 +32,13 @@ pub(super) fn active(server: &Server) -> Result<ActiveCa> {
     Ok(ActiveCa { config, state: state.ok_or_else(uninitialized)?, root })
 }
 
-async fn change(server: &Server, request: CaRequest) -> Result<Outcome> {
+async fn apply_request(server: &Server, request: CaRequest) -> Result<Outcome> {
     server.apply(Command::Ca(Box::new(request)), "").await
 }
 
 /// Allocates the next certificate serial number through Raft.
-pub(super) async fn serial(server: &Server) -> Result<u64> {
-    match change(server, CaRequest { op: CaOp::IncrementProviderSerial, ..CaRequest::default() }).await? {
+pub(super) async fn next_serial(server: &Server) -> Result<u64> {
+    match apply_request(server, CaRequest { op: CaOp::IncrementProviderSerial, ..CaRequest::default() }).await? {
         Outcome::Number(serial) => Ok(serial),
         other => Err(Error::new(format!("unexpected response to a request for a serial number: {other:?}"))),
     }
@@ -47,7 +47,7 @@ pub(super) async fn serial(server: &Server) -> Result<u64> {
 /// Stores the provider state.
 pub(super) async fn store_provider_state(server: &Server, state: CaProviderState) -> Result<()> {
     let request = CaRequest { op: CaOp::SetProviderState, provider_state: Some(state), ..CaRequest::default() };
-    change(server, request).await.map(drop)
+    apply_request(server, request).await.map(drop)
 }
 
 /// Stores the CA configuration, the roots, or both, with check-and-set.
@@ -61,7 +61,7 @@ pub(super) async fn store(server: &Server, config: Option<CaConfiguration>, root
         (_, None) => CaOp::SetConfig,
     };
     let index = server.store().snapshot().ca_roots_index();
-    match change(server, CaRequest { op, index, config, roots, ..CaRequest::default() }).await? {
+    match apply_request(server, CaRequest { op, index, config, roots, ..CaRequest::default() }).await? {
         Outcome::Bool(true) => Ok(()),
         _ => Err(Error::new("could not atomically update roots and config")),
     }
@@ -105,7 +105,7 @@ pub(crate) async fn ensure(server: &Server) -> Result<()> {
 
 /// Creates a root and stores its key.
 async fn new_root(server: &Server, settings: &BuiltIn, config: &CaConfiguration) -> Result<RootWithKey> {
-    let serial = serial(server).await?;
+    let serial = next_serial(server).await?;
     let now = Timestamp::now().unix();
     let built = build_root(settings, &config.cluster_id, serial, now)?;
     store_provider_state(server, built.state.clone()).await?;
@@ -141,9 +141,11 @@ pub(super) async fn reconfigure(server: &Server, config: CaConfiguration, force:
     }
     let mut built = new_root(server, &requested, &before.config).await?;
     if built.root.id != before.root.id {
-        let number = serial(server).await?;
+        let serial_number = next_serial(server).await?;
         let now = Timestamp::now().unix();
-        match Signer::of(&before.state, now).and_then(|signer| signer.cross_sign(&built.root, number, now)) {
+        match Signer::from_state(&before.state, now)
+            .and_then(|signer| signer.cross_sign(&built.root, serial_number, now))
+        {
             Ok(cross) => built.root.intermediate_certs = Some(vec![cross]),
             Err(reason) if force => {
                 tracing::warn!(target: "agent.server.connect", error = %reason, "failed to cross-sign the new CA root with the old one");
@@ -167,14 +169,15 @@ pub(crate) async fn prune(server: &Server) -> Result<()> {
     let snapshot = server.store().snapshot();
     let Some(config) = snapshot.ca_config() else { return Ok(()) };
     let Ok(settings) = BuiltIn::read(&config) else { return Ok(()) };
-    let twice = GoDuration(settings.leaf_ttl.0.saturating_mul(2));
+    let retention = GoDuration(settings.leaf_ttl.0.saturating_mul(2));
     let (_, roots) = snapshot.ca_roots(&mut WatchSet::none());
     let now = Timestamp::now();
-    let expired =
-        |root: &Arc<CaRoot>| !root.active && !root.rotated_out_at.is_zero() && now.since(root.rotated_out_at) > twice;
+    let expired = |root: &Arc<CaRoot>| {
+        !root.active && !root.rotated_out_at.is_zero() && now.since(root.rotated_out_at) > retention
+    };
     if !roots.iter().any(expired) {
         return Ok(());
     }
-    let left = roots.iter().filter(|root| !expired(root)).map(|root| (**root).clone()).collect();
-    store(server, None, Some(left)).await
+    let remaining = roots.iter().filter(|root| !expired(root)).map(|root| (**root).clone()).collect();
+    store(server, None, Some(remaining)).await
 }

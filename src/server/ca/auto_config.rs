@@ -43,14 +43,14 @@ impl AutoConfig {
         let validator = jwt::Validator::from_config(tokens).map_err(|reason| {
             Error::new(format!("auto_config.authorization.static has invalid configuration: {reason}"))
         })?;
-        let (blank, example) = (validator.empty_identity(), variables("node", "", ""));
+        let (empty_identity, example) = (validator.empty_identity(), variables("node", "", ""));
         for assertion in &assertions {
             let invalid = |reason: &dyn std::error::Error| {
                 let quoted = go_quote(assertion);
                 Error::new(format!("auto_config.authorization.static.claim_assertion {quoted} is invalid: {reason}"))
             };
             let filled = interpolate(assertion, &example).map_err(|error| invalid(&error))?;
-            blank.fields.matches(&filled).map_err(|error| invalid(&error))?;
+            empty_identity.fields.matches(&filled).map_err(|error| invalid(&error))?;
         }
         Ok(AutoConfig { validator, assertions, common })
     }
@@ -138,9 +138,9 @@ impl Endpoint for AutoConfigInitialConfiguration {
         Box::pin(async move {
             let settings = server.config().auto_config.clone();
             let settings = settings.ok_or_else(|| Error::new("Auto Config is disabled"))?;
-            let request: AutoConfigRequest = args.read().map_err(Error::new)?;
-            let own = &server.config().datacenter;
-            if !request.datacenter.is_empty() && request.datacenter != *own {
+            let request: AutoConfigRequest = args.decode().map_err(Error::new)?;
+            let local_datacenter = &server.config().datacenter;
+            if !request.datacenter.is_empty() && request.datacenter != *local_datacenter {
                 let text = "invalid datacenter {} - agent auto configuration cannot target a remote datacenter";
                 return Err(Error::new(text.replace("{}", &go_quote(&request.datacenter))));
             }
@@ -150,7 +150,7 @@ impl Endpoint for AutoConfigInitialConfiguration {
                 check_csr(&request)?;
             }
             tracing::info!(target: "agent.server.auto_config", node = %request.node, "issuing auto-config response");
-            respond(server, &settings, request).await.map(|response| Protobuf::of(&response))
+            respond(server, &settings, request).await.map(|response| Protobuf::from_message(&response))
         })
     }
 }

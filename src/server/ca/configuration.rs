@@ -23,7 +23,7 @@ impl Endpoint for ConnectCaConfigurationGet {
             let stored = server.store().snapshot().ca_config();
             let mut config = stored.map(|config| CaConfiguration::clone(&config)).unwrap_or_default();
             if let Some(key) = config.config.as_mut().and_then(|settings| settings.get_mut(PRIVATE_KEY))
-                && key.as_str().is_some_and(|message| !message.is_empty())
+                && key.as_str().is_some_and(|pem| !pem.is_empty())
             {
                 *key = Value::from(HIDDEN);
             }
@@ -64,11 +64,11 @@ impl Endpoint for ConnectCaConfigurationSet {
 /// Replaces the redaction placeholder with the stored key, so a read-modify-write preserves the
 /// key.
 fn keep_hidden_key(config: &mut CaConfiguration, stored: &CaConfiguration) {
-    let known = stored.config.as_ref().and_then(|settings| settings.get(PRIVATE_KEY));
+    let stored_key = stored.config.as_ref().and_then(|settings| settings.get(PRIVATE_KEY));
     if let Some(settings) = &mut config.config
         && settings.get(PRIVATE_KEY).is_some_and(|key| key == HIDDEN)
-        && let Some(known) = known
+        && let Some(stored_key) = stored_key
     {
-        settings.insert(PRIVATE_KEY.into(), known.clone());
+        settings.insert(PRIVATE_KEY.into(), stored_key.clone());
     }
 }

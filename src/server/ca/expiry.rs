@@ -34,20 +34,20 @@ const WARN_INTERVAL: Duration = Duration::from_secs(DAY as u64);
 /// Validity period of a certificate, in Unix seconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Validity {
-    pub from: i64,
-    pub to: i64,
+    pub not_before: i64,
+    pub not_after: i64,
 }
 
 impl Validity {
     /// Returns true if the certificate has expired or is about to.
     fn needs_warning(self, now: i64) -> bool {
-        self.to - now < WARN_BEFORE_SECS.min((self.to - self.from) / 3)
+        self.not_after - now < WARN_BEFORE_SECS.min((self.not_after - self.not_before) / 3)
     }
 
     /// Logs a message if the certificate has expired or is about to.
     fn warn(self, certificate: &str, now: i64) {
-        let (ends, days) = (Timestamp::from_unix(self.to), (self.to - now) / DAY);
-        if self.to <= now {
+        let (ends, days) = (Timestamp::from_unix(self.not_after), (self.not_after - now) / DAY);
+        if self.not_after <= now {
             tracing::error!(
                 target: "agent.server.connect", certificate, %ends,
                 "CA certificate has expired and can no longer sign: run `connect ca rotate` to create a new root"
@@ -61,9 +61,9 @@ impl Validity {
     }
 
     /// Returns true if a root with this validity is due for rotation.
-    fn needs_rotation(self, leaf: i64, now: i64) -> bool {
-        let part = (self.to - self.from) * 2 / 5;
-        self.to - now < ROTATE_BEFORE_SECS.min(part).max(2 * leaf)
+    fn needs_rotation(self, leaf_ttl_secs: i64, now: i64) -> bool {
+        let part = (self.not_after - self.not_before) * 2 / 5;
+        self.not_after - now < ROTATE_BEFORE_SECS.min(part).max(2 * leaf_ttl_secs)
     }
 }
 
@@ -72,9 +72,10 @@ impl Validity {
 fn validities(state: &Snapshot) -> Option<(Validity, Validity)> {
     let (_, roots) = state.ca_roots(&mut WatchSet::none());
     let root = roots.into_iter().find(|root| root.active)?;
-    let validity = Validity { from: root.not_before.unix(), to: root.not_after.unix() };
-    let mut own = state.ca_states().into_iter().filter(|state| state.root_cert.trim_end() == root.root_cert.trim_end());
-    let signing = own.find_map(|state| validity_of(&state.intermediate_cert));
+    let validity = Validity { not_before: root.not_before.unix(), not_after: root.not_after.unix() };
+    let mut root_states =
+        state.ca_states().into_iter().filter(|state| state.root_cert.trim_end() == root.root_cert.trim_end());
+    let signing = root_states.find_map(|state| validity_of(&state.intermediate_cert));
     Some((validity, signing.unwrap_or(validity)))
 }
 
@@ -82,20 +83,20 @@ fn validities(state: &Snapshot) -> Option<(Validity, Validity)> {
 pub(crate) fn report(state: &Snapshot) {
     let now = Timestamp::now().unix();
     if let Some((root, signing)) = validities(state) {
-        ROOT.set((root.to - now) as f64);
-        SIGNING.set((signing.to - now) as f64);
+        ROOT.set((root.not_after - now) as f64);
+        SIGNING.set((signing.not_after - now) as f64);
     }
 }
 
 /// Logs expiry warnings daily and whenever the roots change.
 pub(crate) async fn warn(server: &Server) {
     loop {
-        let (found, changed) = server.store().read(|state, watch| {
+        let (periods, watch) = server.store().read(|state, watch| {
             state.ca_roots(watch);
             validities(state)
         });
         let now = Timestamp::now().unix();
-        if let Some((root, signing)) = found {
+        if let Some((root, signing)) = periods {
             root.warn("root", now);
             if signing != root {
                 signing.warn("intermediate", now);
@@ -103,7 +104,7 @@ pub(crate) async fn warn(server: &Server) {
         }
         tokio::select! {
             () = sleep(WARN_INTERVAL) => {}
-            () = changed.changed() => {}
+            () = watch.changed() => {}
         }
     }
 }
@@ -113,14 +114,17 @@ pub(crate) async fn warn(server: &Server) {
 pub(crate) async fn rotate_if_due(server: &Server) -> Result<()> {
     let authority = active(server)?;
     let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
-    let (now, leaf) = (Timestamp::now().unix(), seconds(settings.leaf_ttl));
-    let root = Validity { from: authority.root.not_before.unix(), to: authority.root.not_after.unix() };
-    let next = Validity { from: now, to: now + seconds(settings.root_ttl) };
-    if !settings.root_cert.is_empty() || !root.needs_rotation(leaf, now) || next.needs_rotation(leaf, now) {
+    let (now, leaf_ttl_secs) = (Timestamp::now().unix(), seconds(settings.leaf_ttl));
+    let root = Validity { not_before: authority.root.not_before.unix(), not_after: authority.root.not_after.unix() };
+    let next = Validity { not_before: now, not_after: now + seconds(settings.root_ttl) };
+    if !settings.root_cert.is_empty()
+        || !root.needs_rotation(leaf_ttl_secs, now)
+        || next.needs_rotation(leaf_ttl_secs, now)
+    {
         return Ok(());
     }
     tracing::info!(target: "agent.server.connect", ends = %authority.root.not_after, "rotating the CA root before it expires");
-    reconfigure(server, with_new_key(&authority.config)?, root.to <= now).await
+    reconfigure(server, with_new_key(&authority.config)?, root.not_after <= now).await
 }
 
 /// Returns the configuration with a new private key, which forces a new root.
@@ -152,9 +156,9 @@ mod tests {
             (DAY / 6, DAY / 24, DAY / 13, true, false),
         ];
         for (validity, leaf, left, replaced, warned) in cases {
-            let (root, now) = (Validity { from: 0, to: validity }, validity - left);
-            let found = (root.needs_rotation(leaf, now), root.needs_warning(now));
-            assert_eq!(found, (replaced, warned), "{validity} {leaf} {left}");
+            let (root, now) = (Validity { not_before: 0, not_after: validity }, validity - left);
+            let actual = (root.needs_rotation(leaf, now), root.needs_warning(now));
+            assert_eq!(actual, (replaced, warned), "{validity} {leaf} {left}");
         }
     }
 }

@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 #[derive(Default)]
 pub struct SigningLimiter {
     bucket: Mutex<Option<TokenBucket>>,
-    busy: AtomicUsize,
+    in_flight: AtomicUsize,
 }
 
 /// Permission to sign one request. Dropping it releases the concurrency slot.
@@ -24,8 +24,8 @@ pub struct Permit<'a>(Option<&'a AtomicUsize>);
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        if let Some(busy) = self.0 {
-            busy.fetch_sub(1, Ordering::Relaxed);
+        if let Some(in_flight) = self.0 {
+            in_flight.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
@@ -34,14 +34,14 @@ impl SigningLimiter {
     /// Waits for a permit. `per_second` sets both the rate and the burst. If it is 0, `concurrent`
     /// limits concurrency instead, and if both are 0 there is no limit. Returns `None` on timeout.
     pub async fn acquire(&self, per_second: f64, concurrent: usize) -> Option<Permit<'_>> {
-        let end = Instant::now() + PERMIT_TIMEOUT;
+        let deadline = Instant::now() + PERMIT_TIMEOUT;
         loop {
             let now = Instant::now();
             let delay = match self.try_acquire(per_second, concurrent, now) {
-                Ok(turn) => return Some(turn),
+                Ok(permit) => return Some(permit),
                 Err(delay) => delay,
             };
-            if now + delay > end {
+            if now + delay > deadline {
                 return None;
             }
             sleep(delay).await;
@@ -63,9 +63,9 @@ impl SigningLimiter {
         if concurrent == 0 {
             return Ok(Permit(None));
         }
-        let more = |busy| (busy < concurrent).then_some(busy + 1);
-        match self.busy.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more) {
-            Ok(_) => Ok(Permit(Some(&self.busy))),
+        let increment = |count| (count < concurrent).then_some(count + 1);
+        match self.in_flight.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment) {
+            Ok(_) => Ok(Permit(Some(&self.in_flight))),
             Err(_) => Err(POLL_INTERVAL),
         }
     }
@@ -91,9 +91,9 @@ mod tests {
     #[test]
     fn signing_concurrency_is_limited() {
         let (limiter, now) = (SigningLimiter::default(), Instant::now());
-        let turns: Vec<_> = (0..5).filter_map(|_| limiter.try_acquire(0.0, 2, now).ok()).collect();
-        assert_eq!(turns.len(), 2);
-        drop(turns);
+        let permits: Vec<_> = (0..5).filter_map(|_| limiter.try_acquire(0.0, 2, now).ok()).collect();
+        assert_eq!(permits.len(), 2);
+        drop(permits);
         assert!(limiter.try_acquire(0.0, 2, now).is_ok());
     }
 

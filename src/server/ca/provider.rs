@@ -79,15 +79,15 @@ pub(super) fn seconds(ttl: tribune_types::GoDuration) -> i64 {
 
 /// Returns the first certificate in a PEM string, as DER.
 fn certificate(source: &str) -> Result<Vec<u8>, ProviderError> {
-    let mut found = pem::certificates(source.as_bytes()).map_err(|_| ProviderError::NoCertificate)?;
-    Ok(found.swap_remove(0).to_vec())
+    let mut certificates = pem::certificates(source.as_bytes()).map_err(|_| ProviderError::NoCertificate)?;
+    Ok(certificates.swap_remove(0).to_vec())
 }
 
 /// Returns the validity period of a PEM certificate, or `None` if it does not parse.
 pub(super) fn validity_of(source: &str) -> Option<Validity> {
     let der = certificate(source).ok()?;
     let parsed = ParsedCert::from_der(&der).ok()?;
-    Some(Validity { from: parsed.not_before, to: parsed.not_after })
+    Some(Validity { not_before: parsed.not_before, not_after: parsed.not_after })
 }
 
 /// Returns the subject key identifier of a PEM certificate.
@@ -129,11 +129,11 @@ pub(super) fn build_root(
         root_cert: root_cert.clone(),
         ..CaProviderState::default()
     };
-    Ok(RootWithKey { root: row(&root_cert, cluster_id)?, state })
+    Ok(RootWithKey { root: ca_root(&root_cert, cluster_id)?, state })
 }
 
 /// Builds the active `CaRoot` for a root certificate.
-fn row(root_cert: &str, cluster_id: &str) -> Result<CaRoot, ProviderError> {
+fn ca_root(root_cert: &str, cluster_id: &str) -> Result<CaRoot, ProviderError> {
     let der = certificate(root_cert)?;
     let parsed = ParsedCert::from_der(&der)?;
     let (private_key_type, private_key_bits) = parsed.key_kind().unwrap_or_default();
@@ -168,7 +168,7 @@ impl Signer {
     /// # Errors
     /// Returns an error if the stored key or certificate is invalid, or the certificate has
     /// expired.
-    pub fn of(state: &CaProviderState, now: i64) -> Result<Signer, ProviderError> {
+    pub fn from_state(state: &CaProviderState, now: i64) -> Result<Signer, ProviderError> {
         let (kind, source) = match state.intermediate_cert.as_str() {
             "" => ("root", &state.root_cert),
             _ => ("intermediate", &state.intermediate_cert),
@@ -285,12 +285,12 @@ mod tests {
     fn cross_signing_lets_old_root_verify_new_leaves() {
         let old = build_root(&settings(), CLUSTER, 1, now()).expect("a root");
         let new = build_root(&settings(), CLUSTER, 2, now()).expect("a root");
-        let cross = Signer::of(&old.state, now()).and_then(|signer| signer.cross_sign(&new.root, 3, now()));
+        let cross = Signer::from_state(&old.state, now()).and_then(|signer| signer.cross_sign(&new.root, 3, now()));
         let cross = cross.expect("a certificate");
         let (key, _) = Key::generate().expect("a key");
         let mut request =
             Request { dns: vec!["web".into()], ..Request::new(Usage::Mesh, now() - BACKDATE_SECS, now() + 3600) };
-        let signer = Signer::of(&new.state, now()).expect("a signer");
+        let signer = Signer::from_state(&new.state, now()).expect("a signer");
         let leaf = signer.sign(&mut request, key.public()).expect("a leaf");
         let chain = pem::certificates(format!("{leaf}{cross}").as_bytes()).expect("two certificates");
         let trusting = |built: &RootWithKey| {
@@ -314,7 +314,7 @@ mod tests {
         let root_cert = encode_pem("CERTIFICATE", &request.self_signed(&key).expect("a root"));
         let new = build_root(&BuiltIn { private_key, root_cert, ..settings() }, CLUSTER, 2, now()).expect("a root");
         let old = build_root(&settings(), CLUSTER, 1, now()).expect("a root");
-        let signer = |built: &RootWithKey| Signer::of(&built.state, now()).expect("a signer");
+        let signer = |built: &RootWithKey| Signer::from_state(&built.state, now()).expect("a signer");
         let cross = signer(&old).cross_sign(&new.root, 3, now()).expect("a cross-signed certificate");
         let (leaf_key, _) = Key::generate().expect("a key");
         let mut request = Request { dns: vec!["web".into()], ..Request::new(Usage::Mesh, now(), now() + 60) };
@@ -329,21 +329,22 @@ mod tests {
     fn operator_key_must_match_its_root() {
         let (one, other) = (build_root(&settings(), CLUSTER, 1, now()), build_root(&settings(), CLUSTER, 2, now()));
         let (one, other) = (one.expect("a root"), other.expect("a root"));
-        let bring = |key: &RootWithKey, root: &RootWithKey| BuiltIn {
+        let operator_settings = |key: &RootWithKey, root: &RootWithKey| BuiltIn {
             private_key: key.state.private_key.clone(),
             root_cert: root.root.root_cert.clone(),
             ..settings()
         };
-        let built = build_root(&bring(&one, &one), CLUSTER, 3, now()).expect("its own");
+        let built = build_root(&operator_settings(&one, &one), CLUSTER, 3, now()).expect("its own");
         assert_eq!(built.root.id, one.root.id);
-        let wrong = build_root(&bring(&one, &other), CLUSTER, 3, now()).err().map(|error| error.to_string());
+        let wrong =
+            build_root(&operator_settings(&one, &other), CLUSTER, 3, now()).err().map(|error| error.to_string());
         assert_eq!(wrong.as_deref(), Some("x509: provided PrivateKey doesn't match parent's PublicKey"));
     }
 
     #[test]
     fn expired_ca_cannot_sign() {
         let built = build_root(&settings(), CLUSTER, 1, 1_000_000_000).expect("a root");
-        let error = Signer::of(&built.state, now()).err().expect("rejected");
+        let error = Signer::from_state(&built.state, now()).err().expect("rejected");
         assert_eq!(error.to_string(), "root expired: certificate expired, expiration date: 2011-09-07T01:46:40Z");
     }
 }

@@ -1,7 +1,7 @@
 //! The CA of a secondary datacenter, which signs with an intermediate issued by the primary
 //! (`spec/mesh.md` 4.2).
 
-use super::authority::{ActiveCa, active, serial, store, store_provider_state};
+use super::authority::{ActiveCa, active, next_serial, store, store_provider_state};
 use super::provider::{Signer, key_id, state_id, trust_domain};
 use super::settings::BuiltIn;
 use crate::leader::rollback::{self, Replicated};
@@ -40,8 +40,8 @@ impl Endpoint for ConnectCaSignIntermediate {
             }
             let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
             let now = Timestamp::now().unix();
-            let signer = Signer::of(&authority.state, now)?;
-            let number = serial(server).await?;
+            let signer = Signer::from_state(&authority.state, now)?;
+            let number = next_serial(server).await?;
             Ok(signer.sign_intermediate(&settings, &authority.config, csr.public(), number, now)?)
         })
     }
@@ -52,17 +52,17 @@ impl Endpoint for ConnectCaSignIntermediate {
 ///
 /// # Errors
 /// Returns an error if the primary datacenter is unreachable or rejects a request.
-pub(crate) async fn follow_primary(server: &Server, seen: &mut Index) -> Result<()> {
+pub(crate) async fn follow_primary(server: &Server, last_index: &mut Index) -> Result<()> {
     let token = server.acl().tokens.replication();
-    let wait = if *seen > 0 { ROOTS_QUERY_WAIT } else { GoDuration::ZERO };
-    let query = QueryOptions { min_query_index: *seen, max_query_time: wait, token, ..QueryOptions::default() };
+    let wait = if *last_index > 0 { ROOTS_QUERY_WAIT } else { GoDuration::ZERO };
+    let query = QueryOptions { min_query_index: *last_index, max_query_time: wait, token, ..QueryOptions::default() };
     let roots = server.call_primary::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
     let index = roots.meta.index;
     // A primary that lists the root in use has at least reached the rotation to it.
     let loses_data = |_| adopted(server).is_some_and(|local| !roots.roots.iter().any(|root| root.id == local.root.id));
     rollback::verify(server, Replicated::CaRoots, index, loses_data).await?;
     ensure(server, &roots).await?;
-    *seen = if index < *seen { 0 } else { index.max(1) };
+    *last_index = if index < *last_index { 0 } else { index.max(1) };
     Ok(())
 }
 
@@ -82,7 +82,7 @@ fn has_fresh_intermediate(server: &Server, root: &CaRoot) -> bool {
     let now = Timestamp::now().unix();
     let Ok(authority) = active(server) else { return false };
     let same = authority.root.id == root.id && !authority.state.intermediate_cert.is_empty();
-    same && Signer::of(&authority.state, now).is_ok_and(|signer| signer.is_before_half_life(now))
+    same && Signer::from_state(&authority.state, now).is_ok_and(|signer| signer.is_before_half_life(now))
 }
 
 async fn ensure(server: &Server, primary: &IndexedCaRoots) -> Result<()> {
@@ -125,7 +125,7 @@ async fn renew(server: &Server, config: &CaConfiguration, root: &CaRoot) -> Resu
         ..CaProviderState::default()
     };
     // Fail early if the certificate does not match the key.
-    Signer::of(&state, Timestamp::now().unix())?;
+    Signer::from_state(&state, Timestamp::now().unix())?;
     store_provider_state(server, state).await?;
     tracing::info!(target: "agent.server.connect", "received new intermediate certificate from primary datacenter");
     Ok(())
@@ -136,21 +136,22 @@ async fn renew(server: &Server, config: &CaConfiguration, root: &CaRoot) -> Resu
 async fn adopt(server: &Server, primary: &IndexedCaRoots) -> Result<()> {
     let snapshot = server.store().snapshot();
     let states = snapshot.ca_states();
-    let with_own = |root: &CaRoot| {
+    let with_local_intermediate = |root: &CaRoot| {
         let mut row = CaRoot { create_index: 0, modify_index: 0, ..root.clone() };
-        let own = states.iter().filter(|state| row.active && state.root_cert == row.root_cert);
-        let own = own.map(|state| state.intermediate_cert.clone()).find(|cert| !cert.is_empty());
-        if let Some(id) = own.as_ref().and_then(|cert| key_id(cert).ok()) {
+        let root_states = states.iter().filter(|state| row.active && state.root_cert == row.root_cert);
+        let intermediate = root_states.map(|state| state.intermediate_cert.clone()).find(|cert| !cert.is_empty());
+        if let Some(id) = intermediate.as_ref().and_then(|cert| key_id(cert).ok()) {
             row.signing_key_id = id;
         }
-        let all: Vec<String> = row.intermediate_certs.take().into_iter().flatten().chain(own).collect();
+        let all: Vec<String> = row.intermediate_certs.take().into_iter().flatten().chain(intermediate).collect();
         row.intermediate_certs = (!all.is_empty()).then_some(all);
         row
     };
-    let desired: Vec<CaRoot> = primary.roots.iter().map(|root| with_own(root)).collect();
-    let (_, known) = snapshot.ca_roots(&mut WatchSet::none());
+    let desired: Vec<CaRoot> = primary.roots.iter().map(|root| with_local_intermediate(root)).collect();
+    let (_, stored) = snapshot.ca_roots(&mut WatchSet::none());
     let same =
         |a: &CaRoot, b: &CaRoot| (&a.id, a.active, &a.intermediate_certs) == (&b.id, b.active, &b.intermediate_certs);
-    let unchanged = desired.len() == known.len() && desired.iter().all(|root| known.iter().any(|row| same(row, root)));
+    let unchanged =
+        desired.len() == stored.len() && desired.iter().all(|root| stored.iter().any(|row| same(row, root)));
     if unchanged { Ok(()) } else { store(server, None, Some(desired)).await }
 }

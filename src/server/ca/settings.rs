@@ -56,16 +56,16 @@ pub struct CaSettings {
 
 impl CaSettings {
     /// Reads the settings from the `connect` block of a configuration file.
-    pub fn of(connect: &Map<String, Value>) -> CaSettings {
+    pub fn from_connect_block(connect: &Map<String, Value>) -> CaSettings {
         let provider = connect.get("ca_provider").and_then(Value::as_str).filter(|name| !name.is_empty());
-        let named = |key: &String| {
+        let api_name = |key: &String| {
             let known = NAMES.iter().find(|(file, api)| file == key || api == key);
             known.map_or_else(|| key.clone(), |(_, api)| (*api).to_owned())
         };
         let mut config: BTreeMap<String, Value> =
             DEFAULT_TTLS.iter().map(|(key, ttl)| ((*key).to_owned(), Value::from(*ttl))).collect();
-        let given = connect.get("ca_config").and_then(Value::as_object).into_iter().flatten();
-        config.extend(given.map(|(key, value)| (named(key), value.clone())));
+        let configured = connect.get("ca_config").and_then(Value::as_object).into_iter().flatten();
+        config.extend(configured.map(|(key, value)| (api_name(key), value.clone())));
         CaSettings { provider: provider.unwrap_or(BUILT_IN).to_owned(), config }
     }
 
@@ -130,8 +130,8 @@ impl Reader<'_> {
                 text.parse().map_err(|error: String| format!("error decoding config: {error}"))
             }
             _ => {
-                let known = DEFAULT_TTLS.iter().find(|(name, _)| *name == key).map_or("0s", |(_, ttl)| *ttl);
-                known.parse()
+                let default_ttl = DEFAULT_TTLS.iter().find(|(name, _)| *name == key).map_or("0s", |(_, ttl)| *ttl);
+                default_ttl.parse()
             }
         }
     }
@@ -152,7 +152,7 @@ impl BuiltIn {
         }
         let empty = BTreeMap::new();
         let reader = Reader(config.config.as_ref().unwrap_or(&empty));
-        let read = BuiltIn {
+        let settings = BuiltIn {
             leaf_ttl: reader.ttl("LeafCertTTL")?,
             intermediate_ttl: reader.ttl("IntermediateCertTTL")?,
             root_ttl: reader.ttl("RootCertTTL")?,
@@ -162,10 +162,10 @@ impl BuiltIn {
             root_cert: reader.text(ROOT_CERT),
         };
         if !reader.flag("SkipValidate") {
-            read.check_ttls()?;
+            settings.check_ttls()?;
         }
-        read.check_key(&reader)?;
-        Ok(read)
+        settings.check_key(&reader)?;
+        Ok(settings)
     }
 
     fn check_ttls(&self) -> Result<(), String> {
@@ -228,14 +228,14 @@ mod tests {
     fn file_and_api_setting_names_are_equivalent() {
         let connect =
             json!({ "enabled": true, "ca_config": { "leaf_cert_ttl": "2h", "PrivateKeyType": "ec", "other": 1 } });
-        let first = CaSettings::of(connect.as_object().expect("an object")).initial_config();
+        let first = CaSettings::from_connect_block(connect.as_object().expect("an object")).initial_config();
         let config = serde_json::to_value(&first.config).expect("JSON");
         let expected = json!({ "IntermediateCertTTL": "8760h", "LeafCertTTL": "2h", "PrivateKeyType": "ec",
                                "RootCertTTL": "87600h", "other": 1 });
         assert_eq!((first.provider.as_str(), config), (BUILT_IN, expected));
         assert_eq!(first.cluster_id.len(), 36);
         let connect = json!({ "ca_config": { "cluster_id": "2B3C3ABF-C4B0-4D48-8D40-2C26FD0C2E11" } });
-        let given = CaSettings::of(connect.as_object().expect("an object")).initial_config();
+        let given = CaSettings::from_connect_block(connect.as_object().expect("an object")).initial_config();
         assert_eq!(given.cluster_id, "2b3c3abf-c4b0-4d48-8d40-2c26fd0c2e11");
     }
 

@@ -31,7 +31,7 @@ struct ValidatedSans {
 fn is_server_name(name: &str, domain: &str, datacenters: &[String]) -> bool {
     let name = name.trim_end_matches('.').to_lowercase();
     let Some(below) = name.strip_suffix(domain).and_then(|rest| rest.strip_suffix('.')) else { return name == "*" };
-    let wildcard_covers = |known: &String| below.strip_prefix("*.") == Some(&known.to_lowercase());
+    let wildcard_covers = |datacenter: &String| below.strip_prefix("*.") == Some(&datacenter.to_lowercase());
     below == "*" || below.rsplit('.').nth(1) == Some("server") || datacenters.iter().any(wildcard_covers)
 }
 
@@ -56,7 +56,7 @@ fn identity(names: &Names) -> Result<SpiffeId> {
 }
 
 /// Checks that the caller has write permission on the subject of the SPIFFE ID.
-fn permit(authorizer: &Authorizer, subject: &Subject) -> Result<()> {
+fn authorize_subject(authorizer: &Authorizer, subject: &Subject) -> Result<()> {
     match subject {
         Subject::Service(name) => authorizer.check(Resource::Service, Access::Write, name),
         Subject::Agent(node) => authorizer.check(Resource::Node, Access::Write, node),
@@ -66,7 +66,7 @@ fn permit(authorizer: &Authorizer, subject: &Subject) -> Result<()> {
 }
 
 impl ValidatedSans {
-    fn of(server: &Server, csr: &Csr, domain: &str) -> Result<ValidatedSans> {
+    fn from_csr(server: &Server, csr: &Csr, domain: &str) -> Result<ValidatedSans> {
         let names = csr.names();
         let mut id = identity(names)?;
         let own = &server.config().datacenter;
@@ -112,9 +112,9 @@ impl Endpoint for ConnectCaSign {
             server.ca_settings()?;
             let csr = Csr::from_pem(&args.csr)?;
             // Authorize first, so that unauthorized callers learn nothing about the CA.
-            permit(&server.resolve(&args.token).await?, &identity(csr.names())?.subject)?;
+            authorize_subject(&server.resolve(&args.token).await?, &identity(csr.names())?.subject)?;
             let authority = active(server)?;
-            let sans = ValidatedSans::of(server, &csr, &trust_domain(&authority.config.cluster_id))?;
+            let sans = ValidatedSans::from_csr(server, &csr, &trust_domain(&authority.config.cluster_id))?;
             issue(server, &csr, sans, &authority).await
         })
     }
@@ -128,7 +128,7 @@ async fn issue(server: &Server, csr: &Csr, sans: ValidatedSans, authority: &Acti
         return Err(Error::signing_busy());
     };
     let now = Timestamp::now().unix();
-    let signer = Signer::of(&authority.state, now)?;
+    let signer = Signer::from_state(&authority.state, now)?;
     let serial = match server.apply(Command::CaLeaf(CaLeafRequest::default()), "").await? {
         Outcome::Number(serial) => serial,
         other => return Err(Error::new(format!("unexpected response to a signing request: {other:?}"))),
@@ -146,13 +146,13 @@ async fn issue(server: &Server, csr: &Csr, sans: ValidatedSans, authority: &Acti
     }
     let index = server.store().snapshot().ca_leaf_index();
     Ok(IssuedCert {
-        serial_number: ParsedCert::serial_of(&request.serial),
+        serial_number: ParsedCert::format_serial(&request.serial),
         cert_pem,
         valid_after: Timestamp::from_unix(request.not_before),
         valid_before: Timestamp::from_unix(request.not_after),
         create_index: index,
         modify_index: index,
-        ..named(sans.id)
+        ..identity_fields(sans.id)
     })
 }
 
@@ -165,7 +165,7 @@ pub fn server_certificate(server: &Server, name: &str) -> Result<(String, String
     let authority = active(server)?;
     let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
     let now = Timestamp::now().unix();
-    let signer = Signer::of(&authority.state, now)?;
+    let signer = Signer::from_state(&authority.state, now)?;
     let (host, datacenter) = (trust_domain(&authority.config.cluster_id), server.config().datacenter.clone());
     let (key, key_pem) = Key::generate()?;
     let mut request = Request {
@@ -184,7 +184,7 @@ pub fn server_certificate(server: &Server, name: &str) -> Result<(String, String
 }
 
 /// Returns an `IssuedCert` with only the identity fields set.
-fn named(id: SpiffeId) -> IssuedCert {
+fn identity_fields(id: SpiffeId) -> IssuedCert {
     let uri = id.uri();
     match id.subject {
         Subject::Service(service) => IssuedCert { service, service_uri: uri, ..IssuedCert::default() },

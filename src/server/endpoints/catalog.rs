@@ -2,9 +2,9 @@
 //! 5).
 
 use crate::endpoints::near::{sort_by_distance, sorts_by_distance};
-use crate::endpoints::owners::Owners;
+use crate::endpoints::owners::CatalogAuthorizer;
 use crate::mesh::merge_central_config;
-use crate::peering::of_peer;
+use crate::peering::read_peer_catalog;
 use crate::{Endpoint, ReadContext, ReadEndpoint, ServedBy, Server};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -35,7 +35,7 @@ impl Endpoint for CatalogRegister {
             }
             prepare(&mut args)?;
             let state = server.store().snapshot();
-            authorize_register(&args, &Owners { state: &state, authorizer: &authorizer })?;
+            authorize_register(&args, &CatalogAuthorizer { state: &state, authorizer: &authorizer })?;
             let is_empty = args.service.is_none() && args.checks.iter().flatten().next().is_none();
             if is_empty && !authorizer.allows(Resource::Node, Access::Write, &args.node) {
                 // The request was authorized only because it leaves the node as it is. Consul
@@ -75,18 +75,18 @@ fn prepare(args: &mut RegisterRequest) -> Result<()> {
 }
 
 /// Returns true if the check belongs to the service in the same request.
-fn belongs(check: &HealthCheck, args: &RegisterRequest) -> bool {
+fn belongs_to_request_service(check: &HealthCheck, args: &RegisterRequest) -> bool {
     args.service.as_ref().is_some_and(|service| is_same(&service.id, &check.service_id))
 }
 
 /// Checks a complete register request against what is stored and against the caller's permissions.
-fn authorize_register(args: &RegisterRequest, owners: &Owners<'_>) -> Result<()> {
+fn authorize_register(args: &RegisterRequest, catalog_acl: &CatalogAuthorizer<'_>) -> Result<()> {
     let node = &args.node;
     if let Some(service) = &args.service {
-        owners.service(node, service)?;
+        catalog_acl.authorize_service(node, service)?;
     }
-    if owners.state.node_by_name(node).is_none_or(|stored| changes_node(args, &stored)) {
-        owners.node(node, &args.id)?;
+    if catalog_acl.state.node_by_name(node).is_none_or(|stored| changes_node(args, &stored)) {
+        catalog_acl.authorize_node(node, &args.id)?;
     }
     for check in args.checks.iter().flatten() {
         if !is_same(&check.node, node) {
@@ -96,18 +96,18 @@ fn authorize_register(args: &RegisterRequest, owners: &Owners<'_>) -> Result<()>
             )));
         }
         if check.service_id.is_empty() {
-            owners.authorizer.check(Resource::Node, Access::Write, node)?;
-        } else if !belongs(check, args) && !owners.may_update_status(node, check) {
-            let Some(service) = owners.state.instance(node, &check.service_id) else {
+            catalog_acl.authorizer.check(Resource::Node, Access::Write, node)?;
+        } else if !belongs_to_request_service(check, args) && !catalog_acl.may_update_status(node, check) {
+            let Some(service) = catalog_acl.state.instance(node, &check.service_id) else {
                 let (service, check) = (&check.service_id, &check.check_id);
-                return Err(Error::of(
+                return Err(Error::with_kind(
                     ErrorKind::NotFound,
                     format!("Unknown service ID '{service}' for check ID '{check}'"),
                 ));
             };
-            owners.stored(Resource::Service, &service.service)?;
+            catalog_acl.authorize_stored(Resource::Service, &service.service)?;
         }
-        owners.check(node, &check.check_id)?;
+        catalog_acl.authorize_check(node, &check.check_id)?;
     }
     Ok(())
 }
@@ -144,7 +144,10 @@ impl Endpoint for CatalogDeregister {
                 return Err(Error::new("Must provide node"));
             }
             let authorizer = server.resolve(&args.token).await?;
-            authorize_deregister(&args, &Owners { state: &server.store().snapshot(), authorizer: &authorizer })?;
+            authorize_deregister(
+                &args,
+                &CatalogAuthorizer { state: &server.store().snapshot(), authorizer: &authorizer },
+            )?;
             args.token.clear();
             let result = server.apply(Command::Deregister(args), "").await;
             DEREGISTER.since(start);
@@ -154,25 +157,26 @@ impl Endpoint for CatalogDeregister {
 }
 
 /// Requires `node:write`, or else `service:write` on the service of the instance or check.
-fn authorize_deregister(args: &DeregisterRequest, owners: &Owners<'_>) -> Result<()> {
-    if owners.authorizer.allows(Resource::Node, Access::Write, &args.node) {
+fn authorize_deregister(args: &DeregisterRequest, catalog_acl: &CatalogAuthorizer<'_>) -> Result<()> {
+    if catalog_acl.authorizer.allows(Resource::Node, Access::Write, &args.node) {
         return Ok(());
     }
     if !args.service_id.is_empty() {
-        let service = owners.state.instance(&args.node, &args.service_id);
-        let service = service
-            .ok_or_else(|| Error::of(ErrorKind::NotFound, format!("Unknown service ID '{}'", args.service_id)))?;
-        return owners.stored(Resource::Service, &service.service);
+        let service = catalog_acl.state.instance(&args.node, &args.service_id);
+        let service = service.ok_or_else(|| {
+            Error::with_kind(ErrorKind::NotFound, format!("Unknown service ID '{}'", args.service_id))
+        })?;
+        return catalog_acl.authorize_stored(Resource::Service, &service.service);
     }
     if !args.check_id.is_empty() {
-        let check = owners.state.check(&args.node, &args.check_id);
-        let check =
-            check.ok_or_else(|| Error::of(ErrorKind::NotFound, format!("Unknown check ID '{}'", args.check_id)))?;
+        let check = catalog_acl.state.check(&args.node, &args.check_id);
+        let check = check
+            .ok_or_else(|| Error::with_kind(ErrorKind::NotFound, format!("Unknown check ID '{}'", args.check_id)))?;
         if !check.service_id.is_empty() {
-            return owners.stored(Resource::Service, &check.service_name);
+            return catalog_acl.authorize_stored(Resource::Service, &check.service_name);
         }
     }
-    owners.authorizer.check(Resource::Node, Access::Write, &args.node)
+    catalog_acl.authorizer.check(Resource::Node, Access::Write, &args.node)
 }
 
 impl Endpoint for CatalogListDatacenters {
@@ -185,7 +189,7 @@ impl Endpoint for CatalogListDatacenters {
 
 impl ReadEndpoint for CatalogListNodes {
     fn read(cx: &mut ReadContext<'_>, args: &DcRequest) -> Result<IndexedNodes> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         let (index, mut nodes) = cx.state.nodes(cx.watch, &args.node_meta_filters);
@@ -207,7 +211,7 @@ impl ReadEndpoint for CatalogListServices {
     const CACHED: bool = true;
 
     fn read(cx: &mut ReadContext<'_>, args: &DcRequest) -> Result<IndexedServices> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         let readable = |authorizer: &Authorizer, name: &str| authorizer.allows(Resource::Service, Access::Read, name);
@@ -306,7 +310,7 @@ impl ReadEndpoint for CatalogServiceNodes {
     const CACHED: bool = true;
 
     fn read(cx: &mut ReadContext<'_>, args: &ServiceRequest) -> Result<IndexedServiceNodes> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         if args.service_name.is_empty() && args.service_address.is_empty() {
@@ -347,7 +351,7 @@ impl ReadEndpoint for CatalogServiceNodes {
         !sorts_by_distance(&args.source)
     }
 
-    fn count(args: &ServiceRequest, empty: bool) {
+    fn record_metrics(args: &ServiceRequest, empty: bool) {
         count_service_query(&METRICS, args, empty);
     }
 }
@@ -360,9 +364,9 @@ fn visible_node_services(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result
     if args.node.is_empty() {
         return Err(Error::new("Must provide node"));
     }
-    let (mut index, found) = cx.state.node_services(cx.watch, &args.node);
-    let found = found.filter(|(node, _)| cx.allows(Resource::Node, Access::Read, &node.node));
-    let Some((node, mut services)) = found else {
+    let (mut index, row) = cx.state.node_services(cx.watch, &args.node);
+    let visible = row.filter(|(node, _)| cx.allows(Resource::Node, Access::Read, &node.node));
+    let Some((node, mut services)) = visible else {
         // A hidden node must be indistinguishable from an absent one.
         return Ok((if cx.reads_all(Resource::Node) { index } else { cx.hide() }, None));
     };
@@ -379,11 +383,11 @@ fn visible_node_services(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result
 
 impl ReadEndpoint for CatalogNodeServices {
     fn read(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result<IndexedNodeServices> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
-        let (index, found) = visible_node_services(cx, args)?;
-        let node_services = found.map(|(node, services)| NodeServices {
+        let (index, visible) = visible_node_services(cx, args)?;
+        let node_services = visible.map(|(node, services)| NodeServices {
             node: Some(node),
             services: Some(services.into_iter().map(|service| (service.id.clone(), service)).collect()),
         });
@@ -393,11 +397,11 @@ impl ReadEndpoint for CatalogNodeServices {
 
 impl ReadEndpoint for CatalogNodeServiceList {
     fn read(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result<IndexedNodeServiceList> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
-        let (index, found) = visible_node_services(cx, args)?;
-        let node_services = match found {
+        let (index, visible) = visible_node_services(cx, args)?;
+        let node_services = match visible {
             Some((node, services)) => NodeServiceList { node: Some(node), services: Some(services) },
             None if args.query.filter.is_empty() => NodeServiceList::default(),
             None => NodeServiceList { node: None, services: Some(Vec::new()) },

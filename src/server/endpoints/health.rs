@@ -5,7 +5,7 @@ use crate::endpoints::catalog::{
 };
 use crate::endpoints::near::{sort_by_distance, sorts_by_distance};
 use crate::mesh::merge_central_config;
-use crate::peering::of_peer;
+use crate::peering::read_peer_catalog;
 use crate::{ReadContext, ReadEndpoint};
 use std::sync::Arc;
 use tribune_acl::{Access, Authorizer, Resource};
@@ -46,7 +46,7 @@ fn checks(
 
 impl ReadEndpoint for HealthChecksInState {
     fn read(cx: &mut ReadContext<'_>, args: &StateRequest) -> Result<IndexedHealthChecks> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         let (index, rows) = cx.state.checks_in_state(cx.watch, &args.state, &args.node_meta_filters);
@@ -60,7 +60,7 @@ impl ReadEndpoint for HealthChecksInState {
 
 impl ReadEndpoint for HealthNodeChecks {
     fn read(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result<IndexedHealthChecks> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         if !cx.allows(Resource::Node, Access::Read, &args.node) {
@@ -73,7 +73,7 @@ impl ReadEndpoint for HealthNodeChecks {
 
 impl ReadEndpoint for HealthServiceChecks {
     fn read(cx: &mut ReadContext<'_>, args: &ServiceRequest) -> Result<IndexedHealthChecks> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         if args.tag_filter {
@@ -110,7 +110,7 @@ impl ReadEndpoint for HealthServiceNodes {
     const CACHED: bool = true;
 
     fn read(cx: &mut ReadContext<'_>, args: &ServiceRequest) -> Result<IndexedCheckServiceNodes> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         if args.service_name.is_empty() {
@@ -144,7 +144,7 @@ impl ReadEndpoint for HealthServiceNodes {
         !sorts_by_distance(&args.source)
     }
 
-    fn count(args: &ServiceRequest, empty: bool) {
+    fn record_metrics(args: &ServiceRequest, empty: bool) {
         count_service_query(&METRICS, args, empty);
     }
 }

@@ -4,7 +4,7 @@ use crate::endpoints::catalog::{may_see_check, meta_at};
 use crate::endpoints::health::may_see_instance;
 use crate::endpoints::overview::overview;
 use crate::mesh::{exported, may_see_link};
-use crate::peering::of_peer;
+use crate::peering::read_peer_catalog;
 use crate::{Found, ReadContext, ReadEndpoint};
 use std::collections::BTreeMap;
 use tribune_acl::{Access, Resource};
@@ -19,7 +19,7 @@ use tribune_types::overview::{CheckTime, Overview, ServerSummary};
 use tribune_types::{CheckServiceNode, Error, Result};
 
 /// Drops nodes, instances and checks that the caller may not see.
-fn permit(cx: &mut ReadContext<'_>, dump: &mut Vec<NodeInfo>) {
+fn filter_node_dump(cx: &mut ReadContext<'_>, dump: &mut Vec<NodeInfo>) {
     if cx.authorizer.allows_everything() {
         return;
     }
@@ -35,12 +35,12 @@ fn permit(cx: &mut ReadContext<'_>, dump: &mut Vec<NodeInfo>) {
 
 impl ReadEndpoint for InternalNodeInfo {
     fn read(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result<IndexedNodeDump> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         let (index, info) = cx.state.node_info(cx.watch, &args.node);
         let mut dump: Vec<NodeInfo> = info.into_iter().collect();
-        permit(cx, &mut dump);
+        filter_node_dump(cx, &mut dump);
         if dump.is_empty() {
             cx.found = Found::Nothing;
         }
@@ -54,19 +54,19 @@ impl ReadEndpoint for InternalNodeInfo {
 
 impl ReadEndpoint for InternalNodeDump {
     fn read(cx: &mut ReadContext<'_>, args: &DcRequest) -> Result<IndexedNodeDump> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         let (mut index, mut dump) = cx.state.node_dump(cx.watch);
-        permit(cx, &mut dump);
+        filter_node_dump(cx, &mut dump);
         cx.filter::<NodeInfo, _>(&args.query.filter, &mut dump)?;
         let mut imported_dump = Vec::new();
         for peer in &cx.state.peerings(cx.watch).1 {
-            let of_one = DcRequest { peer_name: peer.name.clone(), ..args.clone() };
-            if let Some(found) = of_peer::<Self>(cx, &of_one) {
-                let found = found?;
-                index = index.max(found.meta.index);
-                imported_dump.extend(found.dump);
+            let peer_args = DcRequest { peer_name: peer.name.clone(), ..args.clone() };
+            if let Some(result) = read_peer_catalog::<Self>(cx, &peer_args) {
+                let imported = result?;
+                index = index.max(imported.meta.index);
+                imported_dump.extend(imported.dump);
             }
         }
         Ok(IndexedNodeDump { dump, imported_dump, meta: meta_at(index) })
@@ -76,14 +76,14 @@ impl ReadEndpoint for InternalNodeDump {
 impl ReadEndpoint for InternalOverview {
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<IndexedOverview> {
         let (mut index, mut dump) = cx.state.node_dump(cx.watch);
-        permit(cx, &mut dump);
+        filter_node_dump(cx, &mut dump);
         let mut servers = None;
         if cx.allows(Resource::Operator, Access::Read, "") {
-            let (changed, summary) = cx.state.servers(cx.watch);
-            index = index.max(changed);
+            let (summary_index, summary) = cx.state.servers(cx.watch);
+            index = index.max(summary_index);
             servers = summary.map(|summary| ServerSummary { modify_index: 0, voter_target: 0, ..(*summary).clone() });
-            let (changed, diverged) = crate::replica_check::faults(cx.state, cx.watch);
-            index = index.max(changed);
+            let (check_index, diverged) = crate::replica_check::faults(cx.state, cx.watch);
+            index = index.max(check_index);
             if let Some(servers) = &mut servers {
                 servers.faults.splice(..0, diverged);
             }
@@ -120,26 +120,26 @@ impl ReadEndpoint for InternalCheckTimes {
 
 impl ReadEndpoint for InternalServiceDump {
     fn read(cx: &mut ReadContext<'_>, args: &ServiceDumpRequest) -> Result<IndexedNodesWithGateways> {
-        if let Some(reply) = of_peer::<Self>(cx, args) {
+        if let Some(reply) = read_peer_catalog::<Self>(cx, args) {
             return reply;
         }
         let kind = args.use_service_kind.then_some(args.service_kind.as_str());
         let (index, mut nodes) = cx.state.service_dump(cx.watch, kind);
-        let (changed, mut gateways) = cx.state.gateway_services(cx.watch, None);
+        let (gateway_index, mut gateways) = cx.state.gateway_services(cx.watch, None);
         let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
         cx.filter_by_acl(&mut nodes, all, may_see_instance);
         cx.filter_by_acl(&mut gateways, all, may_see_link);
         cx.filter::<CheckServiceNode, _>(&args.query.filter, &mut nodes)?;
-        let mut index = index.max(changed);
+        let mut index = index.max(gateway_index);
         // A query by kind is for routing. Only a query for all kinds is for display and includes
         // imported services.
         let peers = if kind.is_none() { cx.state.peerings(cx.watch).1 } else { Vec::new() };
         for peer in &peers {
-            let of_one = ServiceDumpRequest { peer_name: peer.name.clone(), ..args.clone() };
-            if let Some(found) = of_peer::<Self>(cx, &of_one) {
-                let found = found?;
-                index = index.max(found.meta.index);
-                nodes.extend(found.nodes);
+            let peer_args = ServiceDumpRequest { peer_name: peer.name.clone(), ..args.clone() };
+            if let Some(result) = read_peer_catalog::<Self>(cx, &peer_args) {
+                let imported = result?;
+                index = index.max(imported.meta.index);
+                nodes.extend(imported.nodes);
             }
         }
         let meta = meta_at(index);
@@ -152,8 +152,8 @@ impl ReadEndpoint for InternalExportedServicesForPeer {
         if args.peer_name.is_empty() {
             return Err(Error::new("must provide PeerName"));
         }
-        let (index, found) = exported(cx.state, cx.watch);
-        let to_peer = found.into_values().filter(|(_, peers)| peers.contains(&args.peer_name));
+        let (index, exports) = exported(cx.state, cx.watch);
+        let to_peer = exports.into_values().filter(|(_, peers)| peers.contains(&args.peer_name));
         let mut services: Vec<ServiceName> = to_peer.map(|(name, _)| ServiceName { name }).collect();
         let all = cx.reads_all(Resource::Service);
         cx.filter_by_acl(&mut services, all, |authorizer, service| {

@@ -42,12 +42,12 @@ pub(crate) fn precheck(server: &Server, authorizer: &Authorizer, op: KvOp, entry
         _ => authorizer.check(Resource::Key, Access::Write, &entry.key)?,
     }
     if op == KvOp::Lock
-        && let Some(left) = server.store().lock_delay(&entry.key)
+        && let Some(remaining) = server.store().lock_delay(&entry.key)
     {
         tracing::warn!(
             target: "agent.server.kvs",
             key = %entry.key,
-            expire_in = ?left,
+            expire_in = ?remaining,
             "Rejecting lock of key due to lock-delay",
         );
         return Ok(Precheck::LockDelay);
@@ -149,7 +149,7 @@ impl ReadEndpoint for KvsDescribe {
 }
 
 /// Lists the keys under a prefix that the caller may read and that `matches` accepts.
-fn names(
+fn list_keys(
     cx: &mut ReadContext<'_>,
     prefix: &str,
     separator: &str,
@@ -175,11 +175,11 @@ const MAX_SEARCH_RESULTS: usize = 1000;
 impl ReadEndpoint for KvsSearchKeys {
     fn read(cx: &mut ReadContext<'_>, args: &KeySearchRequest) -> Result<IndexedKeyList> {
         let terms = args.terms()?;
-        let mut found = 0;
-        names(cx, &args.prefix, &args.separator, |key| {
+        let mut match_count = 0;
+        list_keys(cx, &args.prefix, &args.separator, |key| {
             let fits = |key: &str| terms.iter().all(|word| key.contains(word));
-            let is_match = found < MAX_SEARCH_RESULTS && fits(&folded(key));
-            found += usize::from(is_match);
+            let is_match = match_count < MAX_SEARCH_RESULTS && fits(&folded(key));
+            match_count += usize::from(is_match);
             is_match
         })
     }
@@ -191,7 +191,7 @@ impl ReadEndpoint for KvsSearchKeys {
 
 impl ReadEndpoint for KvsListKeys {
     fn read(cx: &mut ReadContext<'_>, args: &KeyListRequest) -> Result<IndexedKeyList> {
-        names(cx, &args.prefix, &args.seperator, |_| true)
+        list_keys(cx, &args.prefix, &args.seperator, |_| true)
     }
 
     fn is_not_found(args: &KeyListRequest, reply: &IndexedKeyList) -> bool {

@@ -31,16 +31,16 @@ pub(crate) fn sort_nodes<T>(
     rows: &mut [T],
     node: impl Fn(&T) -> &str,
 ) {
-    let own = &server.config().datacenter;
-    if source.node.is_empty() || !(source.datacenter.is_empty() || source.datacenter == *own) {
+    let local_datacenter = &server.config().datacenter;
+    if source.node.is_empty() || !(source.datacenter.is_empty() || source.datacenter == *local_datacenter) {
         return;
     }
-    let Some(from) = state.coordinate_of(&source.node) else { return };
+    let Some(origin) = state.coordinate_of(&source.node) else { return };
     let mut distances: HashMap<&str, f64> = HashMap::new();
     for row in rows.iter() {
         let name = node(row);
         distances.entry(name).or_insert_with(|| {
-            state.coordinate_of(name).map_or(f64::INFINITY, |coordinate| from.distance_to(&coordinate))
+            state.coordinate_of(name).map_or(f64::INFINITY, |coordinate| origin.distance_to(&coordinate))
         });
     }
     let mut keyed: Vec<(f64, usize)> = rows.iter().enumerate().map(|(at, row)| (distances[node(row)], at)).collect();

@@ -25,7 +25,7 @@ const RAFT_PROTOCOL: &str = "3";
 
 impl Server {
     /// Checks that the token has this `operator` permission.
-    async fn permit_operator(&self, token: &str, access: Access) -> Result<()> {
+    async fn authorize_operator(&self, token: &str, access: Access) -> Result<()> {
         self.resolve(token).await?.check(Resource::Operator, access, "")
     }
 }
@@ -33,19 +33,19 @@ impl Server {
 impl Endpoint for OperatorRaftGetConfiguration {
     fn serve(server: &Server, args: DcRequest) -> BoxFuture<'_, Result<RaftConfiguration>> {
         Box::pin(async move {
-            server.permit_operator(args.token(), Access::Read).await?;
-            let known = server.inner.directory.servers();
+            server.authorize_operator(args.token(), Access::Read).await?;
+            let members = server.inner.directory.servers();
             let leader = server.raft().leader().map(|leader| leader.id).unwrap_or_default();
             let indexes = server.raft().peer_indexes();
             let row = |peer: Peer| {
-                let member = known.get(&peer.id);
-                let own = peer.id == server.config().node_id;
+                let member = members.get(&peer.id);
+                let is_local = peer.id == server.config().node_id;
                 let stored = indexes.get(&peer.id).copied().unwrap_or_default();
                 RaftServer {
                     protocol_version: if member.is_some() { RAFT_PROTOCOL } else { "unknown" }.into(),
                     node: member.map_or_else(|| "(unknown)".into(), |member| member.name.clone()),
                     leader: peer.id == leader,
-                    last_index: if own { server.raft().last_log_index() } else { stored },
+                    last_index: if is_local { server.raft().last_log_index() } else { stored },
                     address: server.address_of(&peer),
                     id: peer.id,
                     voter: peer.voter,
@@ -72,7 +72,7 @@ impl Endpoint for OperatorRaftRemovePeerByAddress {
 /// Removes a Raft peer by ID or by address, either its current one or the one in the Raft
 /// configuration.
 async fn remove_peer(server: &Server, args: RaftRemovePeerRequest) -> Result<()> {
-    server.permit_operator(args.token(), Access::Write).await?;
+    server.authorize_operator(args.token(), Access::Write).await?;
     let by_id = !args.id.is_empty();
     let (kind, requested) = if by_id { ("id", &args.id) } else { ("address", &args.address) };
     let (_, peers) = server.raft().configuration();
@@ -91,7 +91,7 @@ async fn remove_peer(server: &Server, args: RaftRemovePeerRequest) -> Result<()>
 impl Endpoint for OperatorRaftTransferLeader {
     fn serve(server: &Server, args: TransferLeaderRequest) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            server.permit_operator(args.token(), Access::Write).await?;
+            server.authorize_operator(args.token(), Access::Write).await?;
             let id = Some(args.id.as_str()).filter(|id| !id.is_empty());
             tracing::warn!(target: "agent.server.operator", id = %args.id, "transferring leadership");
             server.transfer_leader(id).await
@@ -114,8 +114,8 @@ impl Server {
         let (contacts, indexes) = (raft.peer_contacts(), raft.peer_indexes());
         let is_responsive = |id: &str| contacts.get(id).is_some_and(|contact| *contact < MAX_CONTACT_AGE);
         if let Some(id) = id {
-            let known = raft.configuration().1.iter().any(|peer| peer.id == id && peer.voter);
-            if known && id != self.config().node_id && !is_responsive(id) {
+            let is_voter = raft.configuration().1.iter().any(|peer| peer.id == id && peer.voter);
+            if is_voter && id != self.config().node_id && !is_responsive(id) {
                 return Err(Error::new(format!("server {id} is not responding and cannot take over")));
             }
             return raft.transfer_leader(Some(id)).await;
@@ -132,10 +132,10 @@ impl Server {
 impl Endpoint for OperatorAutopilotState {
     fn serve(server: &Server, args: DcRequest) -> BoxFuture<'_, Result<AutopilotState>> {
         Box::pin(async move {
-            server.permit_operator(args.token(), Access::Read).await?;
+            server.authorize_operator(args.token(), Access::Read).await?;
             let state = server.store().snapshot();
             let meta = |health: &ServerHealth| state.node_by_name(&health.name).and_then(|node| node.meta.clone());
-            Ok(AutopilotState::of(&server.inner.health.revised(server.raft()), meta))
+            Ok(AutopilotState::from_health(&server.inner.health.revised(server.raft()), meta))
         })
     }
 }
@@ -143,7 +143,7 @@ impl Endpoint for OperatorAutopilotState {
 impl Endpoint for OperatorAutopilotGetConfiguration {
     fn serve(server: &Server, args: DcRequest) -> BoxFuture<'_, Result<AutopilotConfig>> {
         Box::pin(async move {
-            server.permit_operator(args.token(), Access::Read).await?;
+            server.authorize_operator(args.token(), Access::Read).await?;
             let config = server.store().snapshot().autopilot_config();
             config.map(|config| (*config).clone()).ok_or_else(|| Error::new("autopilot config not initialized yet"))
         })
@@ -153,7 +153,7 @@ impl Endpoint for OperatorAutopilotGetConfiguration {
 impl Endpoint for OperatorAutopilotSetConfiguration {
     fn serve(server: &Server, mut args: AutopilotSetRequest) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            server.permit_operator(args.token(), Access::Write).await?;
+            server.authorize_operator(args.token(), Access::Write).await?;
             args.token.clear();
             let outcome = server.apply(Command::Autopilot(args), RAFT_APPLY).await?;
             Ok(matches!(outcome, Outcome::Bool(true)))
@@ -164,7 +164,7 @@ impl Endpoint for OperatorAutopilotSetConfiguration {
 impl Endpoint for OperatorServerHealth {
     fn serve(server: &Server, args: DcRequest) -> BoxFuture<'_, Result<ClusterHealth>> {
         Box::pin(async move {
-            server.permit_operator(args.token(), Access::Read).await?;
+            server.authorize_operator(args.token(), Access::Read).await?;
             Ok(server.inner.health.revised(server.raft()))
         })
     }
@@ -174,8 +174,8 @@ impl Endpoint for OperatorUsage {
     fn serve(server: &Server, mut args: DcRequest) -> BoxFuture<'_, Result<UsageReport>> {
         Box::pin(async move {
             let options: QueryOptions = std::mem::take(&mut args.query);
-            server.permit_operator(&options.token, Access::Read).await?;
-            let mut once = || {
+            server.authorize_operator(&options.token, Access::Read).await?;
+            let mut evaluate = || {
                 let (usage, watch) = server.store().read(|state, watch| {
                     let (nodes, _) = state.nodes(watch, &BTreeMap::new());
                     let (services, _) = state.services(watch, &BTreeMap::new());
@@ -183,7 +183,7 @@ impl Endpoint for OperatorUsage {
                 });
                 Ok(Arc::new(Evaluated::plain(usage.0, watch, Body::typed(usage.1))))
             };
-            let result = blocking::run(server, &options, &mut once).await?;
+            let result = blocking::run(server, &options, &mut evaluate).await?;
             let meta = server.meta(result.index, false, &options.token);
             let usage = Arc::unwrap_or_clone(result.value.clone().into_reply());
             Ok(UsageReport { usage: BTreeMap::from([(server.config().datacenter.clone(), usage)]), meta })

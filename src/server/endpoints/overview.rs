@@ -43,7 +43,7 @@ struct TimedState {
 impl TimedState {
     /// Returns the state of a check. An unknown status counts as a warning, because it does not
     /// exclude an instance.
-    fn of(check: &HealthCheck) -> TimedState {
+    fn from_check(check: &HealthCheck) -> TimedState {
         let state = match check.known_status() {
             _ if check.is_maintenance() => State::Maintenance,
             Some(CheckStatus::Passing) => State::Passing,
@@ -55,7 +55,7 @@ impl TimedState {
 
     /// Combines two states that apply to the same node or instance. Maintenance wins, because it
     /// explains other failures.
-    fn and(self, other: TimedState) -> TimedState {
+    fn combine(self, other: TimedState) -> TimedState {
         match (self.state, other.state) {
             (State::Maintenance, State::Maintenance) => self.worse(other),
             (State::Maintenance, _) => self,
@@ -122,8 +122,8 @@ impl<'a> Tally<'a> {
         self.health = self.health.worse(health);
     }
 
-    fn explain(&mut self, info: &NodeInfo, check: &HealthCheck) {
-        let reason = MaintenanceReason { node: info.node.clone(), text: line(&check.notes) };
+    fn add_maintenance_reason(&mut self, info: &NodeInfo, check: &HealthCheck) {
+        let reason = MaintenanceReason { node: info.node.clone(), text: summary_line(&check.notes) };
         if self.summary.reasons.len() < MAX_REASONS && !self.summary.reasons.contains(&reason) {
             self.summary.reasons.push(reason);
         }
@@ -166,7 +166,7 @@ impl ProblemBuilder<'_> {
             node: (*node).to_owned(),
             check_id: check.check_id.clone(),
             service_id: check.service_id.clone(),
-            output: line(&check.output),
+            output: summary_line(&check.output),
             since: check.since,
         };
         let affected = |(service, down): (&usize, &usize)| {
@@ -193,7 +193,7 @@ impl ProblemBuilder<'_> {
 }
 
 /// Returns the first line that contains a letter or digit, truncated.
-fn line(text: &str) -> String {
+fn summary_line(text: &str) -> String {
     let has_content = |line: &&str| line.contains(char::is_alphanumeric);
     let text = strip_ansi(truncate(text, READ_BYTES));
     truncate(text.lines().find(has_content).unwrap_or_default().trim(), MAX_LINE_BYTES).to_owned()
@@ -232,17 +232,17 @@ impl<'a> OverviewBuilder<'a> {
         let mut node = TimedState::default();
         let mut instances: HashMap<Cow<'a, str>, TimedState> = HashMap::new();
         for check in &info.checks {
-            let of = match check.service_id.as_str() {
+            let health = match check.service_id.as_str() {
                 "" => &mut node,
                 id => instances.entry(folded(id)).or_default(),
             };
-            *of = of.and(TimedState::of(check));
+            *health = health.combine(TimedState::from_check(check));
         }
         count(&mut self.nodes, node.state);
         let mut numbers: HashMap<Cow<'a, str>, usize> = HashMap::with_capacity(info.services.len());
         for service in &info.services {
             let id = folded(&service.id);
-            let health = instances.get(&id).map_or(node, |own| own.and(node));
+            let health = instances.get(&id).map_or(node, |instance| instance.combine(node));
             let number = *self.by_name.entry(folded(&service.service)).or_insert(self.services.len());
             if number == self.services.len() {
                 self.services.push(Tally::default());
@@ -250,20 +250,20 @@ impl<'a> OverviewBuilder<'a> {
             self.services[number].add(info, service, health);
             numbers.insert(id, number);
         }
-        for check in info.checks.iter().filter(|check| TimedState::of(check).state != State::Passing) {
+        for check in info.checks.iter().filter(|check| TimedState::from_check(check).state != State::Passing) {
             let id = folded(&check.service_id);
-            let concerned: Vec<usize> = match id.is_empty() {
+            let affected: Vec<usize> = match id.is_empty() {
                 true => numbers.values().copied().collect(),
                 false => numbers.get(&id).copied().into_iter().collect(),
             };
-            let is_explained = |health: &TimedState| health.state == State::Maintenance;
+            let in_maintenance = |health: &TimedState| health.state == State::Maintenance;
             if check.is_maintenance() {
-                concerned.iter().for_each(|number| self.services[*number].explain(info, check));
-            } else if !is_explained(&node) && !instances.get(&id).is_some_and(is_explained) {
-                let key = (TimedState::of(check).state, check.name.as_str(), folded(&check.service_name));
+                affected.iter().for_each(|number| self.services[*number].add_maintenance_reason(info, check));
+            } else if !in_maintenance(&node) && !instances.get(&id).is_some_and(in_maintenance) {
+                let key = (TimedState::from_check(check).state, check.name.as_str(), folded(&check.service_name));
                 let group = self.groups.entry(key).or_default();
                 group.occurrences.push((check, &info.node));
-                concerned.iter().for_each(|number| *group.down.entry(*number).or_default() += 1);
+                affected.iter().for_each(|number| *group.down.entry(*number).or_default() += 1);
             }
         }
     }
@@ -272,9 +272,9 @@ impl<'a> OverviewBuilder<'a> {
         let services = self.services;
         let mut groups: Vec<_> = self.groups.into_iter().collect();
         groups.sort_by_cached_key(|((state, name, service), group)| {
-            let ends = group.down.keys().any(|number| is_down(&services[*number].summary.instances));
+            let causes_outage = group.down.keys().any(|number| is_down(&services[*number].summary.instances));
             let newest = group.occurrences.iter().map(|(check, _)| check.since).max();
-            let is_partial = *state == State::Critical && !ends;
+            let is_partial = *state == State::Critical && !causes_outage;
             (Reverse(*state), is_partial, Reverse(newest), (*name).to_owned(), service.to_string())
         });
         let more_problems = groups.len().saturating_sub(MAX_PROBLEMS);
@@ -288,9 +288,9 @@ impl<'a> OverviewBuilder<'a> {
 
 /// Builds the overview from a node dump.
 pub fn overview(dump: &[NodeInfo]) -> Overview {
-    let mut found = OverviewBuilder::default();
-    dump.iter().for_each(|info| found.add(info));
-    found.finish()
+    let mut builder = OverviewBuilder::default();
+    dump.iter().for_each(|info| builder.add(info));
+    builder.finish()
 }
 
 #[cfg(test)]
@@ -304,10 +304,10 @@ mod tests {
     }
 
     /// Node, instances as `service/id`, checks as name, service id, status and minute.
-    type Given<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, &'a str, &'a str, i64)]);
+    type NodeSpec<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, &'a str, &'a str, i64)]);
 
-    fn dump(nodes: &[Given<'_>]) -> Vec<NodeInfo> {
-        let info = |(node, services, checks): &Given<'_>| {
+    fn dump(nodes: &[NodeSpec<'_>]) -> Vec<NodeInfo> {
+        let info = |(node, services, checks): &NodeSpec<'_>| {
             let service = |name: &&str| {
                 let (service, id) = name.split_once('/').expect("a name and an id");
                 Arc::new(NodeService { id: id.into(), service: service.into(), ..NodeService::default() })
@@ -388,14 +388,14 @@ mod tests {
 
     #[test]
     fn ansi_sequences_are_stripped() {
-        assert_eq!(line("\u{1b}[2K--\n \u{1b}[1;31mred\u{1b}[0m alert\n"), "red alert");
-        assert_eq!(line("a\u{1b}"), "a");
+        assert_eq!(summary_line("\u{1b}[2K--\n \u{1b}[1;31mred\u{1b}[0m alert\n"), "red alert");
+        assert_eq!(summary_line("a\u{1b}"), "a");
     }
 
     #[test]
     fn overview_size_is_bounded() {
         let names: Vec<String> = (0..300).map(|number| format!("check {number:03}")).collect();
-        let mut nodes: Vec<Given<'_>> = vec![("z", &["web/1"], &[]); 40];
+        let mut nodes: Vec<NodeSpec<'_>> = vec![("z", &["web/1"], &[]); 40];
         nodes.iter_mut().for_each(|(.., checks)| *checks = &[("all", "1", "critical", 1)]);
         let many: Vec<_> = names.iter().map(|name| (name.as_str(), "", "warning", 1)).collect();
         let services: Vec<String> = (0..90).map(|number| format!("s{number}/{number}")).collect();

@@ -10,14 +10,14 @@ use tribune_types::same::same_check;
 use tribune_types::{Error, HealthCheck, NodeService, Result};
 
 /// Authorizes a caller's catalog writes against the stored rows.
-pub(crate) struct Owners<'a> {
+pub(crate) struct CatalogAuthorizer<'a> {
     pub(crate) state: &'a Snapshot,
     pub(crate) authorizer: &'a Authorizer,
 }
 
-impl Owners<'_> {
+impl CatalogAuthorizer<'_> {
     /// Requires write permission on a stored name. The error does not reveal that name.
-    pub(crate) fn stored(&self, resource: Resource, name: &str) -> Result<()> {
+    pub(crate) fn authorize_stored(&self, resource: Resource, name: &str) -> Result<()> {
         match self.authorizer.allows(resource, Access::Write, name) {
             true => Ok(()),
             false => Err(Error::denied("")),
@@ -26,20 +26,24 @@ impl Owners<'_> {
 
     /// Requires `node:write` on `name` and on the node that currently has `id`, which the write
     /// would remove with all of its services and checks.
-    pub(crate) fn node(&self, name: &str, id: &str) -> Result<()> {
+    pub(crate) fn authorize_node(&self, name: &str, id: &str) -> Result<()> {
         self.authorizer.check(Resource::Node, Access::Write, name)?;
-        self.state.node_with_id(id).map_or(Ok(()), |holder| self.stored(Resource::Node, &holder.node))
+        self.state.node_with_id(id).map_or(Ok(()), |holder| self.authorize_stored(Resource::Node, &holder.node))
     }
 
     /// Requires `service:write` on the service, on the service of the instance being replaced and,
     /// for a proxy, on its destination.
-    pub(crate) fn service(&self, node: &str, service: &NodeService) -> Result<()> {
-        self.authorizer.check(Resource::Service, Access::Write, &service.service)?;
-        if service.kind == "connect-proxy" {
-            self.authorizer.check(Resource::Service, Access::Write, &service.proxy.destination_service_name)?;
+    pub(crate) fn authorize_service(&self, node: &str, authorize_service: &NodeService) -> Result<()> {
+        self.authorizer.check(Resource::Service, Access::Write, &authorize_service.service)?;
+        if authorize_service.kind == "connect-proxy" {
+            self.authorizer.check(
+                Resource::Service,
+                Access::Write,
+                &authorize_service.proxy.destination_service_name,
+            )?;
         }
-        let stored = self.state.instance(node, &service.id);
-        stored.map_or(Ok(()), |stored| self.stored(Resource::Service, &stored.service))
+        let stored = self.state.instance(node, &authorize_service.id);
+        stored.map_or(Ok(()), |stored| self.authorize_stored(Resource::Service, &stored.service))
     }
 
     /// Returns whether `check` changes only the status and output of a stored check, and the caller
@@ -64,12 +68,12 @@ impl Owners<'_> {
 
     /// Authorizes replacing or removing a stored check. `node:write` always suffices;
     /// `service:write` suffices for a check of that service.
-    pub(crate) fn check(&self, node: &str, id: &str) -> Result<()> {
+    pub(crate) fn authorize_check(&self, node: &str, id: &str) -> Result<()> {
         let Some(stored) = self.state.check(node, id) else { return Ok(()) };
         match stored.service_id.as_str() {
             _ if self.authorizer.allows(Resource::Node, Access::Write, node) => Ok(()),
-            "" => self.stored(Resource::Node, node),
-            _ => self.stored(Resource::Service, &stored.service_name),
+            "" => self.authorize_stored(Resource::Node, node),
+            _ => self.authorize_stored(Resource::Service, &stored.service_name),
         }
     }
 }

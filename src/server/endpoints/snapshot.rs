@@ -3,7 +3,7 @@
 
 use crate::Server;
 use crate::endpoint::ServedBy;
-use crate::routing::forward::{Addressed, Target};
+use crate::routing::forward::{Routing, Target};
 use futures::future::BoxFuture;
 use std::future::ready;
 use tribune_acl::{Access, Resource};
@@ -46,7 +46,7 @@ impl Server {
     async fn snapshot_target(&self, request: &SnapshotRequest) -> Result<Target> {
         let options = QueryOptions { allow_stale: request.allow_stale, ..QueryOptions::default() };
         let query = (request.op == SnapshotOp::Save).then_some(&options);
-        let addressed = Addressed { served_by: ServedBy::Leader, datacenter: &request.datacenter, query };
+        let addressed = Routing { served_by: ServedBy::Leader, datacenter: &request.datacenter, query };
         self.with_retries(addressed, |target, _| ready(Ok(target))).await
     }
 

@@ -1,7 +1,7 @@
 //! `Txn.*`: atomic transactions (`spec/semantics.md` 8).
 
 use crate::endpoints::kvs::{Precheck, RAFT_APPLY, precheck as precheck_kv};
-use crate::endpoints::owners::Owners;
+use crate::endpoints::owners::CatalogAuthorizer;
 use crate::port::wire;
 use crate::routing::consistency::Consistency;
 use crate::{Endpoint, Server};
@@ -36,29 +36,33 @@ impl Endpoint for TxnApply {
             let start = Instant::now();
             check_size(&args.ops)?;
             let authorizer = server.resolve(&args.token).await?;
-            let owners = Owners { state: &server.store().snapshot(), authorizer: &authorizer };
-            let errors = precheck(server, &owners, &mut args.ops);
+            let catalog_acl = CatalogAuthorizer { state: &server.store().snapshot(), authorizer: &authorizer };
+            let errors = precheck(server, &catalog_acl, &mut args.ops);
             if !errors.is_empty() {
                 return Ok(TxnResponse { results: None, errors: Some(errors) });
             }
-            if let Some(failed) = fail_hidden(&owners, &args.ops) {
+            if let Some(failed) = fail_hidden(&catalog_acl, &args.ops) {
                 return Ok(failed);
             }
-            if !args.ops.iter().any(|op| changes_state(owners.state, op)) {
+            if !args.ops.iter().any(|op| changes_state(catalog_acl.state, op)) {
                 // No write permission has been checked, so nothing may enter the log.
                 server.admit(Consistency::Quorum).await?;
                 let state = server.store().snapshot();
-                return evaluate(&Owners { state: &state, authorizer: &authorizer }, &args.ops, Snapshot::txn_try);
+                return evaluate(
+                    &CatalogAuthorizer { state: &state, authorizer: &authorizer },
+                    &args.ops,
+                    Snapshot::txn_try,
+                );
             }
             if args.ops.iter().filter(|op| returns_rows(op)).count() > MAX_OVERLAP {
-                evaluate(&owners, &args.ops, Snapshot::txn_try)?;
+                evaluate(&catalog_acl, &args.ops, Snapshot::txn_try)?;
             }
             args.token.clear();
             let outcome = server.apply(Command::Txn(args), RAFT_APPLY).await;
             APPLY.since(start);
             match outcome? {
                 Outcome::Txn(mut response) => {
-                    permit(&authorizer, &mut response.results);
+                    filter_results(&authorizer, &mut response.results);
                     Ok(response)
                 }
                 other => Err(Error::new(format!("unexpected return type {other:?}"))),
@@ -73,14 +77,14 @@ impl Endpoint for TxnRead {
             let start = Instant::now();
             check_size(&args.ops)?;
             let authorizer = server.resolve(&args.query.token).await?;
-            let owners = Owners { state: &server.store().snapshot(), authorizer: &authorizer };
-            let errors = precheck(server, &owners, &mut args.ops);
+            let catalog_acl = CatalogAuthorizer { state: &server.store().snapshot(), authorizer: &authorizer };
+            let errors = precheck(server, &catalog_acl, &mut args.ops);
             let response = match errors.is_empty() {
-                true => evaluate(&owners, &args.ops, Snapshot::txn_read)?,
+                true => evaluate(&catalog_acl, &args.ops, Snapshot::txn_read)?,
                 false => TxnResponse { results: None, errors: Some(errors) },
             };
             READ.since(start);
-            let filtered = !args.ops.iter().all(|op| sees_all(&authorizer, op));
+            let filtered = !args.ops.iter().all(|op| may_read_all(&authorizer, op));
             let meta = server.meta(reported_index(0), filtered, &args.query.token);
             Ok(TxnReadResponse { results: response.results, errors: response.errors, meta })
         })
@@ -123,9 +127,13 @@ fn returns_rows(op: &TxnOp) -> bool {
 ///
 /// # Errors
 /// Returns an error with status 413 if the results repeat more than [`MAX_REPEATED_BYTES`].
-fn evaluate(owners: &Owners<'_>, ops: &[TxnOp], run: fn(&Snapshot, &[TxnOp]) -> TxnResponse) -> Result<TxnResponse> {
-    let mut response = fail_hidden(owners, ops).unwrap_or_else(|| run(owners.state, ops));
-    permit(owners.authorizer, &mut response.results);
+fn evaluate(
+    catalog_acl: &CatalogAuthorizer<'_>,
+    ops: &[TxnOp],
+    run: fn(&Snapshot, &[TxnOp]) -> TxnResponse,
+) -> Result<TxnResponse> {
+    let mut response = fail_hidden(catalog_acl, ops).unwrap_or_else(|| run(catalog_acl.state, ops));
+    filter_results(catalog_acl.authorizer, &mut response.results);
     fn address<T>(row: &Option<Arc<T>>) -> Option<usize> {
         row.as_ref().map(|row| Arc::as_ptr(row).addr())
     }
@@ -148,15 +156,15 @@ fn evaluate(owners: &Owners<'_>, ops: &[TxnOp], run: fn(&Snapshot, &[TxnOp]) -> 
 
 /// Validates and authorizes the operations before the Raft apply. Returns every error with its
 /// operation index.
-fn precheck(server: &Server, owners: &Owners<'_>, ops: &mut [TxnOp]) -> Vec<TxnError> {
+fn precheck(server: &Server, catalog_acl: &CatalogAuthorizer<'_>, ops: &mut [TxnOp]) -> Vec<TxnError> {
     let rejection = |(op_index, op)| {
-        let error = precheck_op(server, owners, op).err()?;
+        let error = precheck_op(server, catalog_acl, op).err()?;
         Some(TxnError { op_index, what: error.message })
     };
     ops.iter_mut().enumerate().filter_map(rejection).collect()
 }
 
-fn precheck_op(server: &Server, owners: &Owners<'_>, op: &mut TxnOp) -> Result<()> {
+fn precheck_op(server: &Server, catalog_acl: &CatalogAuthorizer<'_>, op: &mut TxnOp) -> Result<()> {
     if let Some(rejection) = &op.unknown {
         return Err(Error::new(rejection.clone()));
     }
@@ -164,7 +172,7 @@ fn precheck_op(server: &Server, owners: &Owners<'_>, op: &mut TxnOp) -> Result<(
         return Err(Error::new("no operation specified"));
     }
     if let Some(op) = &op.kv {
-        return match precheck_kv(server, owners.authorizer, op.verb, &op.dir_ent)? {
+        return match precheck_kv(server, catalog_acl.authorizer, op.verb, &op.dir_ent)? {
             Precheck::Pass => Ok(()),
             Precheck::LockDelay => {
                 Err(Error::new(format!("failed to lock key {:?} due to lock delay", op.dir_ent.key)))
@@ -174,22 +182,22 @@ fn precheck_op(server: &Server, owners: &Owners<'_>, op: &mut TxnOp) -> Result<(
     if let Some(op) = op.node.as_ref().filter(|op| op.verb != CatalogVerb::Get) {
         validate::node(&op.node.node, &op.node.id)?;
         validate::node_length(&op.node.node, &op.node.address, [&op.node.tagged_addresses, &op.node.meta])?;
-        owners.node(&op.node.node, &op.node.id)?;
+        catalog_acl.authorize_node(&op.node.node, &op.node.id)?;
     }
     if let Some(op) = op.service.as_mut().filter(|op| op.verb != CatalogVerb::Get) {
         validate::service(&mut op.service)?;
-        owners.service(&op.node, &op.service)?;
+        catalog_acl.authorize_service(&op.node, &op.service)?;
     }
     if let Some(op) = op.check.as_mut().filter(|op| op.verb != CatalogVerb::Get) {
         let node = op.check.node.clone();
         validate::fill_check(&mut op.check, &node);
-        precheck_check(owners, &op.check)?;
+        precheck_check(catalog_acl, &op.check)?;
     }
     // Deleting a session releases its locks, so it needs write permission.
     if let Some(op) = &op.session
-        && let (_, Some(session)) = owners.state.session(&mut WatchSet::none(), &op.session.id)
+        && let (_, Some(session)) = catalog_acl.state.session(&mut WatchSet::none(), &op.session.id)
     {
-        owners.stored(Resource::Session, &session.node)?;
+        catalog_acl.authorize_stored(Resource::Session, &session.node)?;
     }
     Ok(())
 }
@@ -197,34 +205,35 @@ fn precheck_op(server: &Server, owners: &Owners<'_>, op: &mut TxnOp) -> Result<(
 /// Authorizes a check write against the service of its instance, or else against its node. An
 /// instance that is not stored can only be created by this transaction, where its name is
 /// authorized separately.
-fn precheck_check(owners: &Owners<'_>, check: &HealthCheck) -> Result<()> {
+fn precheck_check(catalog_acl: &CatalogAuthorizer<'_>, check: &HealthCheck) -> Result<()> {
     if check.service_id.is_empty() {
-        owners.authorizer.check(Resource::Node, Access::Write, &check.node)?;
-    } else if let Some(service) = owners.state.instance(&check.node, &check.service_id) {
-        owners.stored(Resource::Service, &service.service)?;
+        catalog_acl.authorizer.check(Resource::Node, Access::Write, &check.node)?;
+    } else if let Some(service) = catalog_acl.state.instance(&check.node, &check.service_id) {
+        catalog_acl.authorize_stored(Resource::Service, &service.service)?;
     } else {
-        owners.authorizer.check(Resource::Service, Access::Write, &check.service_name)?;
+        catalog_acl.authorizer.check(Resource::Service, Access::Write, &check.service_name)?;
     }
-    owners.check(&check.node, &check.check_id)
+    catalog_acl.authorize_check(&check.node, &check.check_id)
 }
 
 /// Fails a transaction that reads rows hidden by ACLs, with the same errors as if those rows did
 /// not exist.
-fn fail_hidden(owners: &Owners<'_>, ops: &[TxnOp]) -> Option<TxnResponse> {
-    let is_hidden = |op: &TxnOp| stored(owners.state, op).is_some_and(|row| !may_see(owners.authorizer, &row));
+fn fail_hidden(catalog_acl: &CatalogAuthorizer<'_>, ops: &[TxnOp]) -> Option<TxnResponse> {
+    let is_hidden =
+        |op: &TxnOp| row_read_by(catalog_acl.state, op).is_some_and(|row| !may_see(catalog_acl.authorizer, &row));
     let hidden = ops.iter().enumerate().filter(|(_, op)| is_hidden(op));
     let mut errors: BTreeMap<usize, String> = hidden.map(|(at, op)| (at, not_found_message(op))).collect();
     if errors.is_empty() {
         return None;
     }
-    let others = owners.state.txn_try(ops).errors;
+    let others = catalog_acl.state.txn_try(ops).errors;
     errors.extend(others.into_iter().flatten().map(|error| (error.op_index, error.what)));
     let errors = errors.into_iter().map(|(op_index, what)| TxnError { op_index, what }).collect();
     Some(TxnResponse { results: None, errors: Some(errors) })
 }
 
 /// Returns the row that a `get` operation reads.
-fn stored(state: &Snapshot, op: &TxnOp) -> Option<TxnResult> {
+fn row_read_by(state: &Snapshot, op: &TxnOp) -> Option<TxnResult> {
     let mut row = TxnResult::default();
     match op {
         TxnOp { kv: Some(op), .. } if op.verb == KvOp::Get => {
@@ -246,7 +255,7 @@ fn stored(state: &Snapshot, op: &TxnOp) -> Option<TxnResult> {
 }
 
 /// Returns true if the caller may read everything that the operation could return.
-fn sees_all(authorizer: &Authorizer, op: &TxnOp) -> bool {
+fn may_read_all(authorizer: &Authorizer, op: &TxnOp) -> bool {
     let all = |resource| authorizer.allows_all(resource, Access::Read);
     match op {
         TxnOp { kv: Some(op), .. } if op.verb == KvOp::GetTree => {
@@ -277,7 +286,7 @@ fn may_see(authorizer: &Authorizer, result: &TxnResult) -> bool {
 }
 
 /// Drops results that the caller may not see.
-fn permit(authorizer: &Authorizer, results: &mut Option<Vec<TxnResult>>) {
+fn filter_results(authorizer: &Authorizer, results: &mut Option<Vec<TxnResult>>) {
     if let Some(results) = results.as_mut().filter(|_| !authorizer.allows_everything()) {
         results.retain(|result| may_see(authorizer, result));
     }

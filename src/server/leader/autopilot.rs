@@ -87,32 +87,32 @@ async fn promote(
     settings: &AutopilotConfig,
     health: &ClusterHealth,
     healthy_since: &BTreeMap<String, Instant>,
-    running: Duration,
+    leading_for: Duration,
 ) -> bool {
     let stabilization = settings.server_stabilization_time.to_std();
-    let recently_elected = running < stabilization + stabilization / 10;
-    let known = server.inner.directory.servers();
+    let recently_elected = leading_for < stabilization + stabilization / 10;
+    let members = server.inner.directory.servers();
     let mut promoted = false;
-    for ready in health.servers.iter().filter(|health| !health.voter && health.healthy) {
+    for learner in health.servers.iter().filter(|health| !health.voter && health.healthy) {
         let non_voter =
-            known.get(&ready.id).and_then(|member| member.server.as_ref()).is_none_or(|details| details.non_voter);
-        let stable = healthy_since.get(&ready.id).is_some_and(|since| since.elapsed() >= stabilization);
+            members.get(&learner.id).and_then(|member| member.server.as_ref()).is_none_or(|details| details.non_voter);
+        let stable = healthy_since.get(&learner.id).is_some_and(|since| since.elapsed() >= stabilization);
         if non_voter || !(recently_elected || stable) {
             continue;
         }
         tracing::info!(
             target: "agent.server.autopilot",
-            id = %ready.id,
-            address = %ready.address,
-            name = %ready.name,
+            id = %learner.id,
+            address = %learner.address,
+            name = %learner.name,
             "Promoting server",
         );
-        match server.raft().add_peer(&ready.id, &ready.address, true).await {
+        match server.raft().add_peer(&learner.id, &learner.address, true).await {
             Ok(()) => promoted = true,
             Err(error) => {
                 tracing::warn!(
                     target: "agent.server.autopilot",
-                    id = %ready.id,
+                    id = %learner.id,
                     error = %error.message,
                     "failed to promote server",
                 );

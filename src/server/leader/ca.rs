@@ -46,13 +46,13 @@ async fn primary(server: &Server) {
 }
 
 async fn secondary(server: &Server) {
-    let (mut backoff, mut seen) = (RETRY_BACKOFF, 0);
+    let (mut backoff, mut last_index) = (RETRY_BACKOFF, 0);
     loop {
-        match ca::follow_primary(server, &mut seen).await {
+        match ca::follow_primary(server, &mut last_index).await {
             Ok(()) => backoff.reset(),
             Err(error) => {
                 // The index may belong to a state that the primary has lost.
-                seen = 0;
+                last_index = 0;
                 if rollback::wait_if_paused(server, Replicated::CaRoots).await {
                     continue;
                 }

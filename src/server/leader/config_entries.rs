@@ -48,7 +48,7 @@ pub(super) const REPLICATOR: Replicator = Replicator {
     kind: Replicated::ConfigEntries,
     status: &STATUS,
     index: &INDEX,
-    round: |server, last, apply| Box::pin(round(server, last, apply)),
+    round: |server, last_index, apply_limiter| Box::pin(round(server, last_index, apply_limiter)),
     is_used: |_| true,
 };
 
@@ -60,16 +60,16 @@ pub(super) async fn list(server: &Server, query: QueryOptions) -> Result<<Config
 }
 
 /// Runs one replication round and returns the replicated index.
-async fn round(server: &Server, last: Index, apply: &mut TokenBucket) -> Result<Index> {
+async fn round(server: &Server, last_index: Index, apply_limiter: &mut TokenBucket) -> Result<Index> {
     let token = server.acl().tokens.replication();
-    let remote = list(server, QueryOptions { token, min_query_index: last, ..QueryOptions::default() }).await?;
+    let remote = list(server, QueryOptions { token, min_query_index: last_index, ..QueryOptions::default() }).await?;
     if remote.meta.results_filtered_by_acls {
         return Err(Error::new("the replication token may not read all config entries"));
     }
     let local = server.store().snapshot().config_entries(&mut WatchSet::none(), None).1;
     let loses_data = |highest| loses_data(&local, &remote.entries, highest);
     rollback::verify(server, Replicated::ConfigEntries, remote.meta.index, loses_data).await?;
-    apply_changes(server, difference(&local, &remote.entries), apply).await?;
+    apply_changes(server, difference(&local, &remote.entries), apply_limiter).await?;
     Ok(remote.meta.index)
 }
 
@@ -94,9 +94,9 @@ fn by_name(entries: &[Arc<ConfigEntry>]) -> BTreeMap<(Kind, String), &Arc<Config
 /// Returns the writes that bring the local entries in line with the primary's.
 fn difference(local: &[Arc<ConfigEntry>], remote: &[Arc<ConfigEntry>]) -> Vec<ConfigEntryRequest> {
     let (local, remote) = (by_name(local), by_name(remote));
-    let gone = local.iter().filter(|(name, _)| !remote.contains_key(*name));
-    let gone = gone.map(|(_, entry)| ConfigEntryRequest::new(ConfigEntryOp::Delete, ConfigEntry::clone(entry)));
-    let changed = remote.iter().filter_map(|(name, entry)| {
+    let deletes = local.iter().filter(|(name, _)| !remote.contains_key(*name));
+    let deletes = deletes.map(|(_, entry)| ConfigEntryRequest::new(ConfigEntryOp::Delete, ConfigEntry::clone(entry)));
+    let upserts = remote.iter().filter_map(|(name, entry)| {
         let copy = local.get(name).map(|copy| copy.as_ref());
         let mut entry = ConfigEntry::clone(entry);
         entry.update_hash();
@@ -108,16 +108,20 @@ fn difference(local: &[Arc<ConfigEntry>], remote: &[Arc<ConfigEntry>]) -> Vec<Co
         entry.set_indexes(0, copy.map_or(0, ConfigEntry::modify_index));
         Some(ConfigEntryRequest::new(op, entry))
     });
-    gone.chain(changed).collect()
+    deletes.chain(upserts).collect()
 }
 
 /// Applies the changes. One may depend on another, so rejected changes are retried as long as any
 /// succeeds.
-async fn apply_changes(server: &Server, mut changes: Vec<ConfigEntryRequest>, apply: &mut TokenBucket) -> Result<()> {
+async fn apply_changes(
+    server: &Server,
+    mut changes: Vec<ConfigEntryRequest>,
+    apply_limiter: &mut TokenBucket,
+) -> Result<()> {
     while !changes.is_empty() {
         let (before, mut rejected, mut last_error) = (changes.len(), Vec::new(), None);
         for change in changes {
-            apply.acquire().await;
+            apply_limiter.acquire().await;
             if let Err(error) = server.apply(Command::ConfigEntry(Box::new(change.clone())), "").await {
                 rejected.push(change);
                 last_error = Some(error);

@@ -39,7 +39,7 @@ struct Candidate {
     /// Node name, if gossip still knows the server.
     name: Option<String>,
     /// Time since it last responded to this leader, or since the election if it never did.
-    silence: Duration,
+    contact_age: Duration,
 }
 
 /// The inputs of the voter target.
@@ -103,8 +103,8 @@ impl MissingServers {
         self.since.retain(|id, _| missed.contains(id.as_str()));
         self.removed.retain(|id| missed.contains(id.as_str()));
         for candidate in candidates {
-            let heard = now.checked_sub(candidate.silence).unwrap_or(now);
-            self.since.entry(candidate.id.clone()).or_insert(heard);
+            let last_contact = now.checked_sub(candidate.contact_age).unwrap_or(now);
+            self.since.entry(candidate.id.clone()).or_insert(last_contact);
         }
     }
 
@@ -123,14 +123,14 @@ impl MissingServers {
     ) -> Vec<Candidate> {
         let mut sorted: Vec<&Candidate> = candidates.iter().collect();
         sorted.sort_by_key(|candidate| (self.since.get(&candidate.id).unwrap_or(&now), &candidate.id));
-        let gone = sorted.into_iter().filter(|candidate| {
+        let removable = sorted.into_iter().filter(|candidate| {
             if candidate.voter && surplus > 0 {
                 surplus -= 1;
                 return true;
             }
             timeout.is_some_and(|timeout| self.is_overdue(now, &candidate.id, timeout))
         });
-        gone.cloned().collect()
+        removable.cloned().collect()
     }
 
     fn cluster_size(&mut self, server: &Server) -> ClusterSize {
@@ -139,8 +139,8 @@ impl MissingServers {
         if index != self.configuration.0 {
             self.configuration = (index, Instant::now());
         }
-        let known = server.inner.directory.servers();
-        let expect = voters.iter().filter_map(|peer| Some(known.get(&peer.id)?.server.as_ref()?.expect)).max();
+        let members = server.inner.directory.servers();
+        let expect = voters.iter().filter_map(|peer| Some(members.get(&peer.id)?.server.as_ref()?.expect)).max();
         let (_, summary) = server.store().snapshot().servers(&mut WatchSet::none());
         ClusterSize {
             stored: summary.map_or(0, |summary| usize::try_from(summary.voter_target).unwrap_or(usize::MAX)),
@@ -185,19 +185,20 @@ fn select_removals(mut candidates: Vec<Candidate>, mut voters: usize, min_quorum
 /// Returns the Raft peers that are failed or unknown in gossip and do not respond to this leader.
 fn candidates(server: &Server, elected: Instant) -> Vec<Candidate> {
     let (_, peers) = server.raft().configuration();
-    let known = server.inner.directory.servers();
+    let members = server.inner.directory.servers();
     let contacts = server.raft().peer_contacts();
-    let silence = |id: &String| contacts.get(id).copied().unwrap_or_else(|| elected.elapsed());
-    let others = peers.iter().filter(|peer| peer.id != server.config().node_id && silence(&peer.id) > MAX_CONTACT_AGE);
+    let contact_age = |id: &String| contacts.get(id).copied().unwrap_or_else(|| elected.elapsed());
+    let others =
+        peers.iter().filter(|peer| peer.id != server.config().node_id && contact_age(&peer.id) > MAX_CONTACT_AGE);
     let candidates = others.filter_map(|peer| {
-        let name = match known.get(&peer.id) {
+        let name = match members.get(&peer.id) {
             Some(member) if member.status.is_active() => return None,
             // Reconciliation removes servers that left.
             Some(member) if member.status == MemberStatus::Left => return None,
             Some(member) => Some(member.name.clone()),
             None => None,
         };
-        Some(Candidate { id: peer.id.clone(), voter: peer.voter, name, silence: silence(&peer.id) })
+        Some(Candidate { id: peer.id.clone(), voter: peer.voter, name, contact_age: contact_age(&peer.id) })
     });
     candidates.collect()
 }
@@ -206,12 +207,12 @@ fn candidates(server: &Server, elected: Instant) -> Vec<Candidate> {
 /// never added.
 fn failed_non_peers(server: &Server) -> Vec<Candidate> {
     let (_, peers) = server.raft().configuration();
-    let known = server.inner.directory.servers();
-    let failed = known.values().filter(|member| member.status == MemberStatus::Failed);
+    let members = server.inner.directory.servers();
+    let failed = members.values().filter(|member| member.status == MemberStatus::Failed);
     let outside = failed.filter(|member| !peers.iter().any(|peer| peer.id == member.id));
     let candidate = |member: &std::sync::Arc<_>| {
         let member: &crate::membership::members::Member = member;
-        Candidate { id: member.id.clone(), voter: false, name: Some(member.name.clone()), silence: Duration::ZERO }
+        Candidate { id: member.id.clone(), voter: false, name: Some(member.name.clone()), contact_age: Duration::ZERO }
     };
     outside.map(candidate).collect()
 }
@@ -229,9 +230,9 @@ pub(super) async fn remove(
     server: &Server,
     settings: &AutopilotConfig,
     missing: &mut MissingServers,
-    overdue_too: bool,
+    include_overdue: bool,
 ) {
-    let timeout = overdue_too.then(|| server.config().dead_server_timeout);
+    let timeout = include_overdue.then(|| server.config().dead_server_timeout);
     let size = missing.cluster_size(server);
     let surplus = size.voters.saturating_sub(size.target());
     let min_quorum = usize::try_from(settings.min_quorum).unwrap_or(usize::MAX);
@@ -300,7 +301,7 @@ mod tests {
         let parse = |word: &&str| {
             let (kind, id) = word.split_at(1);
             let name = (kind != "s" && kind != "t").then(|| id.to_owned());
-            Candidate { id: id.to_owned(), voter: kind == "v" || kind == "s", name, silence: Duration::ZERO }
+            Candidate { id: id.to_owned(), voter: kind == "v" || kind == "s", name, contact_age: Duration::ZERO }
         };
         specs.iter().map(parse).collect()
     }

@@ -28,28 +28,28 @@ const MAX_FAULTS: usize = 20;
 /// Leader task: checks for faults periodically.
 pub(super) async fn run(server: Server) {
     let read =
-        || server.store().read(|state, watch| (gateways(&server, state, watch), dead_ends(&server, state, watch)));
-    let ((mut gateways, mut dead_ends), mut watch) = read();
+        || server.store().read(|state, watch| (gateways(&server, state, watch), routing_faults(&server, state, watch)));
+    let ((mut gateways, mut routing_faults), mut watch) = read();
     loop {
         if !watch.is_current() {
-            ((gateways, dead_ends), watch) = read();
+            ((gateways, routing_faults), watch) = read();
         }
-        let mut found: Vec<Fault> = check_own_certificate(&server).into_iter().collect();
-        found.extend(crate::cluster_version::faults(&server));
-        found.extend(cluster_tag::conflicts(&server));
-        found.extend(server.replication_pauses().faults());
-        found.extend(primary(&server).await);
+        let mut faults: Vec<Fault> = check_own_certificate(&server).into_iter().collect();
+        faults.extend(crate::cluster_version::faults(&server));
+        faults.extend(cluster_tag::conflicts(&server));
+        faults.extend(server.replication_pauses().faults());
+        faults.extend(check_primary(&server).await);
         let others = server.router().other_datacenters();
-        found.extend(
+        faults.extend(
             join_all(others.iter().map(|other| check_reachability(&server, other))).await.into_iter().flatten(),
         );
-        found.extend(gateways.clone());
+        faults.extend(gateways.clone());
         let is_known =
             |datacenter: &Option<String>| datacenter.as_ref().is_some_and(|name| server.router().knows(name));
-        let lost = dead_ends.iter().filter(|(datacenter, _)| !is_known(datacenter));
-        found.extend(lost.take(MAX_FAULTS).map(|(_, fault)| fault.clone()));
-        found.truncate(MAX_FAULTS);
-        server.inner.health.set_faults(found);
+        let unreachable = routing_faults.iter().filter(|(datacenter, _)| !is_known(datacenter));
+        faults.extend(unreachable.take(MAX_FAULTS).map(|(_, fault)| fault.clone()));
+        faults.truncate(MAX_FAULTS);
+        server.inner.health.set_faults(faults);
         sleep(CHECK_INTERVAL).await;
     }
 }
@@ -77,7 +77,7 @@ fn check_own_certificate(server: &Server) -> Option<Fault> {
 }
 
 /// Reports a fault if the primary datacenter is unknown.
-async fn primary(server: &Server) -> Option<Fault> {
+async fn check_primary(server: &Server) -> Option<Fault> {
     let config = server.config();
     let primary = &config.acl.primary_datacenter;
     if server.acl().is_primary() || server.router().knows(primary) {
@@ -136,8 +136,8 @@ fn gateways(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Option<F
     let reason = match gateways.first() {
         None => "there is no mesh gateway".to_owned(),
         Some(_) if gateways.iter().any(|gateway| exposes_servers(&gateway.service)) => return None,
-        Some(one) => {
-            format!("the mesh gateway {} on {} does not expose the servers", one.service.service, one.node.node)
+        Some(gateway) => {
+            format!("the mesh gateway {} on {} does not expose the servers", gateway.service.service, gateway.node.node)
         }
     };
     let remedy = "register a mesh gateway with -expose-servers, or with consul-wan-federation = \"1\" in its meta";
@@ -146,48 +146,51 @@ fn gateways(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Option<F
 
 /// Finds upstreams and gateway services that cannot be reached. A fault paired with a datacenter
 /// applies only while that datacenter is unknown.
-fn dead_ends(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Vec<(Option<String>, Fault)> {
-    let own = &server.config().datacenter;
-    let to_fault = |used: &UpstreamUse| {
-        let (datacenter, fault) = upstream(state, own, used)?;
-        Some((datacenter, Fault { services: affected_services(used), ..fault }))
+fn routing_faults(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Vec<(Option<String>, Fault)> {
+    let local_datacenter = &server.config().datacenter;
+    let to_fault = |usage: &UpstreamUse| {
+        let (datacenter, fault) = check_upstream(state, local_datacenter, usage)?;
+        Some((datacenter, Fault { services: affected_services(usage), ..fault }))
     };
-    let broken = state.upstreams(watch).into_iter().filter(|used| upstream(state, own, used).is_some());
-    let mut found: Vec<_> =
-        broken.flat_map(|used| state.users_by_service(&used, MAX_FAULTS)).filter_map(|used| to_fault(&used)).collect();
-    found.extend(state.unreachable_gateway_services(own).into_iter().map(
+    let broken =
+        state.upstreams(watch).into_iter().filter(|usage| check_upstream(state, local_datacenter, usage).is_some());
+    let mut faults: Vec<_> = broken
+        .flat_map(|usage| state.users_by_service(&usage, MAX_FAULTS))
+        .filter_map(|usage| to_fault(&usage))
+        .collect();
+    faults.extend(state.unreachable_gateway_services(local_datacenter).into_iter().map(
         |UnreachableService { kind, gateway, service, reason }| {
             let subject = format!("the {kind} {gateway} routes to {service}");
-            let outside = kind == TERMINATING_GATEWAY;
+            let is_terminating = kind == TERMINATING_GATEWAY;
             let remedy =
                 || format!("correct the entry of the gateway, or register {service} with its address and port");
             let base = unreachable_service(&subject, &service, &reason);
-            let remedy = if outside { remedy() } else { base.remedy };
+            let remedy = if is_terminating { remedy() } else { base.remedy };
             (None, Fault { remedy, services: vec![gateway, service], ..base })
         },
     ));
-    found
+    faults
 }
 
 /// Returns the services that a fault affects: the proxy's service, the proxy, and the upstream if
 /// it is local.
-fn affected_services(used: &UpstreamUse) -> Vec<String> {
-    let Upstream { destination_name, destination_peer, datacenter, .. } = &used.upstream;
-    let is_near = used.upstream.is_service() && destination_peer.is_empty() && datacenter.is_empty();
-    let own = [&used.proxy.proxy.destination_service_name, &used.proxy.service];
-    own.into_iter().chain(is_near.then_some(destination_name)).cloned().collect()
+fn affected_services(usage: &UpstreamUse) -> Vec<String> {
+    let Upstream { destination_name, destination_peer, datacenter, .. } = &usage.upstream;
+    let is_local = usage.upstream.is_service() && destination_peer.is_empty() && datacenter.is_empty();
+    let proxy_names = [&usage.proxy.proxy.destination_service_name, &usage.proxy.service];
+    proxy_names.into_iter().chain(is_local.then_some(destination_name)).cloned().collect()
 }
 
 /// Returns the fault of a proxy's upstream, if it has one.
-fn upstream(state: &Snapshot, own: &str, used: &UpstreamUse) -> Option<(Option<String>, Fault)> {
-    let Upstream { destination_name: name, destination_peer: peer, datacenter, .. } = &used.upstream;
-    let subject = format!("{} on {} uses", used.proxy.id, used.node.node);
-    if !datacenter.is_empty() && datacenter != own {
+fn check_upstream(state: &Snapshot, local_datacenter: &str, usage: &UpstreamUse) -> Option<(Option<String>, Fault)> {
+    let Upstream { destination_name: name, destination_peer: peer, datacenter, .. } = &usage.upstream;
+    let subject = format!("{} on {} uses", usage.proxy.id, usage.node.node);
+    if !datacenter.is_empty() && datacenter != local_datacenter {
         let text = format!("{subject} {name} in the datacenter {datacenter}, which is unknown here");
         let remedy = "correct the datacenter of the upstream, or join one of its servers: join -wan ADDRESS";
         return Some((Some(datacenter.clone()), fault(text, remedy)));
     }
-    let found = if !peer.is_empty() {
+    let upstream_fault = if !peer.is_empty() {
         if state.is_imported(peer, name) {
             return None;
         }
@@ -203,15 +206,15 @@ fn upstream(state: &Snapshot, own: &str, used: &UpstreamUse) -> Option<(Option<S
             );
             fault(format!("{subject} {name} of the peer {peer}, which is unknown here"), remedy)
         }
-    } else if used.upstream.is_service() {
-        unreachable_service(&format!("{subject} {name}"), name, &state.unreachable_reason(name, own)?)
+    } else if usage.upstream.is_service() {
+        unreachable_service(&format!("{subject} {name}"), name, &state.unreachable_reason(name, local_datacenter)?)
     } else if matches!(state.resolve_query(name, ""), Ok(None)) {
         let remedy = "correct destination_name of the upstream, or create the query: PUT /v1/query";
         fault(format!("{subject} the prepared query {name}, which does not exist"), remedy)
     } else {
         return None;
     };
-    Some((None, found))
+    Some((None, upstream_fault))
 }
 
 /// Builds the fault for a service, or the target that config entries redirect it to, that is

@@ -34,7 +34,7 @@ pub(super) const REPLICATOR: Replicator = Replicator {
     kind: Replicated::FederationStates,
     status: &STATUS,
     index: &INDEX,
-    round: |server, last, apply| Box::pin(round(server, last, apply)),
+    round: |server, last_index, apply| Box::pin(round(server, last_index, apply)),
     is_used: are_used,
 };
 
@@ -61,12 +61,12 @@ pub(super) async fn sync_federation_state(server: Server) {
             sleep(TOKEN_POLL_INTERVAL).await;
             continue;
         }
-        let (changed, watch) = server.store().read(|state, watch| {
-            let known = state.federation_state(watch, datacenter).1;
+        let (changed_gateways, watch) = server.store().read(|state, watch| {
+            let stored = state.federation_state(watch, datacenter).1;
             let gateways = state.service_dump(watch, Some(MESH_GATEWAY)).1;
-            known.is_none_or(|known| !known.has_same_gateways(&gateways)).then_some(gateways)
+            stored.is_none_or(|stored| !stored.has_same_gateways(&gateways)).then_some(gateways)
         });
-        let Some(gateways) = changed else {
+        let Some(gateways) = changed_gateways else {
             watch.changed().await;
             continue;
         };
@@ -102,10 +102,10 @@ async fn sync_once(server: &Server, mesh_gateways: Vec<CheckServiceNode>) -> Res
 }
 
 /// Runs one replication round and returns the replicated index.
-async fn round(server: &Server, last: Index, limiter: &mut TokenBucket) -> Result<Index> {
+async fn round(server: &Server, last_index: Index, limiter: &mut TokenBucket) -> Result<Index> {
     let acl = &server.config().acl;
     let token = acl.tokens.replication();
-    let query = QueryOptions { token, min_query_index: last, ..QueryOptions::default() };
+    let query = QueryOptions { token, min_query_index: last_index, ..QueryOptions::default() };
     let args = DcRequest { datacenter: acl.primary_datacenter.clone(), query, ..DcRequest::default() };
     let remote = server.call_datacenter::<FederationStateList>(acl.primary_datacenter.clone(), &args).await?;
     let local = server.store().snapshot().federation_states(&mut WatchSet::none()).1;
@@ -128,18 +128,18 @@ fn difference(
         states.iter().map(|state| (state.datacenter.to_lowercase(), state.clone())).collect()
     };
     let (local, remote) = (by_name(local), by_name(remote));
-    let gone = local.iter().filter(|(name, _)| !remote.contains_key(*name));
-    let gone = gone.map(|(_, state)| {
+    let deletes = local.iter().filter(|(name, _)| !remote.contains_key(*name));
+    let deletes = deletes.map(|(_, state)| {
         let datacenter = state.datacenter.clone();
         (FederationStateOp::Delete, FederationState { datacenter, ..FederationState::default() })
     });
     let version = |copy: &FederationState| (copy.primary_modify_index, copy.updated_at);
-    let changed = remote.iter().filter_map(|(name, state)| {
+    let upserts = remote.iter().filter_map(|(name, state)| {
         let fresh = FederationState { primary_modify_index: state.modify_index, ..FederationState::clone(state) };
-        let known = local.get(name).is_some_and(|copy| version(copy) == version(&fresh));
-        (!known).then_some((FederationStateOp::Upsert, fresh))
+        let is_current = local.get(name).is_some_and(|copy| version(copy) == version(&fresh));
+        (!is_current).then_some((FederationStateOp::Upsert, fresh))
     });
-    gone.chain(changed).collect()
+    deletes.chain(upserts).collect()
 }
 
 /// Leader task in the primary datacenter: deletes the states of datacenters that no longer exist.
@@ -153,8 +153,8 @@ pub(super) async fn prune(server: Server) {
         for state in states.iter().filter(|state| !server.router().knows(&state.datacenter)) {
             let datacenter = state.datacenter.clone();
             tracing::info!(target: "agent.server", %datacenter, "pruning stale federation state");
-            let gone = FederationState { datacenter, ..FederationState::default() };
-            if let Err(error) = apply(&server, FederationStateOp::Delete, gone).await {
+            let stale = FederationState { datacenter, ..FederationState::default() };
+            if let Err(error) = apply(&server, FederationStateOp::Delete, stale).await {
                 tracing::error!(target: "agent.server", error = %error.message, "error pruning stale federation states");
             }
         }

@@ -71,7 +71,7 @@ impl Health {
     }
 
     /// Records that this server has become leader.
-    pub(super) fn lead(&self) {
+    pub(super) fn record_election(&self) {
         *self.leads_since.lock() = Timestamp::now().to_second();
     }
 
@@ -95,9 +95,9 @@ impl Health {
         let port = |word: &str| word.trim_end_matches(':').rsplit_once(':')?.1.parse::<u16>().ok();
         let without_addresses =
             |fault: &Fault| fault.text.split(' ').filter(|word| port(word).is_none()).collect::<String>();
-        let mut known = self.faults.lock();
-        if !known.iter().map(without_addresses).eq(faults.iter().map(without_addresses)) {
-            *known = faults;
+        let mut current = self.faults.lock();
+        if !current.iter().map(without_addresses).eq(faults.iter().map(without_addresses)) {
+            *current = faults;
         }
     }
 
@@ -131,10 +131,10 @@ pub(super) async fn fetch_progress(server: &Server, last: &mut HashMap<String, P
     let (_, peers) = server.raft().configuration();
     last.retain(|id, _| peers.iter().any(|peer| peer.id == *id));
     let limit = server.config().server_health_interval / 2;
-    let own = &server.config().node_id;
+    let local_id = &server.config().node_id;
     let targets = peers
         .iter()
-        .filter(|peer| peer.id != *own)
+        .filter(|peer| peer.id != *local_id)
         .filter_map(|peer| Some((peer.id.clone(), server.inner.directory.address(&peer.id)?)));
     let responses = join_all(targets.map(|(id, address)| async move {
         let call = server.connections().call::<StatusRaftStats>(address, &Empty {}, limit);
@@ -147,7 +147,7 @@ pub(super) async fn fetch_progress(server: &Server, last: &mut HashMap<String, P
     }
     let raft = server.raft();
     let own_progress = Progress { contact: GoDuration::ZERO, term: raft.last_log_term(), index: raft.last_log_index() };
-    last.insert(own.clone(), own_progress);
+    last.insert(local_id.clone(), own_progress);
 }
 
 /// Computes the health of every Raft peer.
@@ -157,14 +157,14 @@ pub(super) fn assess(
     progress: &HashMap<String, Progress>,
     before: &ClusterHealth,
 ) -> ClusterHealth {
-    let known = server.inner.directory.servers();
+    let members = server.inner.directory.servers();
     let (_, peers) = server.raft().configuration();
     let servers = peers.into_iter().map(|mut peer| {
         peer.address = server.address_of(&peer);
-        let member = known.get(&peer.id).map(|member| &**member);
-        let was = before.servers.iter().find(|was| was.id == peer.id);
+        let member = members.get(&peer.id).map(|member| &**member);
+        let previous = before.servers.iter().find(|previous| previous.id == peer.id);
         let progress = progress.get(&peer.id).copied();
-        server_health(server, peer, member, settings, progress, was)
+        server_health(server, peer, member, settings, progress, previous)
     });
     summarize(servers.collect())
 }
@@ -175,7 +175,7 @@ fn server_health(
     member: Option<&Member>,
     settings: &AutopilotConfig,
     progress: Option<Progress>,
-    was: Option<&ServerHealth>,
+    previous: Option<&ServerHealth>,
 ) -> ServerHealth {
     let raft = server.raft();
     let status = member.map_or(MemberStatus::Left, |member| member.status);
@@ -185,8 +185,8 @@ fn server_health(
         && (GoDuration::ZERO..=settings.last_contact_threshold).contains(&contact)
         && term == raft.last_log_term()
         && index + settings.max_trailing_logs >= raft.last_log_index();
-    let stable_since = match was {
-        Some(was) if was.healthy == healthy => was.stable_since.clone(),
+    let stable_since = match previous {
+        Some(previous) if previous.healthy == healthy => previous.stable_since.clone(),
         _ => DateTime::<Utc>::from(tribune_env::now()).to_rfc3339_opts(SecondsFormat::Secs, true),
     };
     ServerHealth {
@@ -226,14 +226,14 @@ mod tests {
         let servers = |healthy: &[bool]| {
             healthy.iter().map(|&healthy| ServerHealth { healthy, voter: true, ..ServerHealth::default() }).collect()
         };
-        let sum = |healthy: &[bool]| {
+        let summary = |healthy: &[bool]| {
             let health = summarize(servers(healthy));
             (health.healthy, health.failure_tolerance)
         };
-        assert_eq!(sum(&[true]), (true, 0));
-        assert_eq!(sum(&[true, true, true]), (true, 1));
-        assert_eq!(sum(&[true, false, true]), (false, 0));
-        assert_eq!(sum(&[]), (false, 0));
+        assert_eq!(summary(&[true]), (true, 0));
+        assert_eq!(summary(&[true, true, true]), (true, 1));
+        assert_eq!(summary(&[true, false, true]), (false, 0));
+        assert_eq!(summary(&[]), (false, 0));
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub(super) async fn watch_leadership(server: Server) {
         }
         tracing::info!(target: "agent.server", "cluster leadership acquired");
         IS_LEADER.set(1.0);
-        server.inner.health.lead();
+        server.inner.health.record_election();
         let ended = loop {
             tokio::select! {
                 changed = leadership.changed() => break changed.is_err(),

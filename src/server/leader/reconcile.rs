@@ -29,31 +29,31 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 const GOSSIP_GRACE: Duration = Duration::from_secs(30);
 
 /// The members at the previous pass, by name.
-type Seen = BTreeMap<String, Arc<Member>>;
+type MembersByName = BTreeMap<String, Arc<Member>>;
 
 /// Leader task: reconciles all members at the start and periodically, and changed members
 /// immediately.
 pub(super) async fn run(server: Server) {
     let mut changes = server.members().changes();
-    let mut seen = Seen::new();
-    let mut full = Instant::now();
+    let mut previous = MembersByName::new();
+    let mut next_full_pass = Instant::now();
     loop {
         changes.borrow_and_update();
         let members = server.members().list();
-        let complete = if Instant::now() >= full {
+        let complete = if Instant::now() >= next_full_pass {
             let complete = reconcile_all(&server, &members).await;
-            full = Instant::now() + next_pass(&server, complete);
+            next_full_pass = Instant::now() + next_pass(&server, complete);
             complete
         } else {
-            reconcile_changed(&server, &members, &seen).await
+            reconcile_changed(&server, &members, &previous).await
         };
         if !complete {
-            full = full.min(Instant::now() + RETRY_DELAY);
+            next_full_pass = next_full_pass.min(Instant::now() + RETRY_DELAY);
         }
-        seen = members.into_iter().map(|member| (member.name.clone(), member)).collect();
+        previous = members.into_iter().map(|member| (member.name.clone(), member)).collect();
         tokio::select! {
             Ok(()) = changes.changed() => {}
-            () = sleep(full.saturating_duration_since(Instant::now())) => {}
+            () = sleep(next_full_pass.saturating_duration_since(Instant::now())) => {}
         }
     }
 }
@@ -91,25 +91,25 @@ async fn reconcile_all(server: &Server, members: &[Arc<Member>]) -> bool {
 }
 
 /// Reconciles the members that changed or disappeared since the previous pass.
-async fn reconcile_changed(server: &Server, members: &[Arc<Member>], seen: &Seen) -> bool {
+async fn reconcile_changed(server: &Server, members: &[Arc<Member>], previous: &MembersByName) -> bool {
     let mut complete = true;
-    let mut known = HashSet::with_capacity(members.len());
-    let mut free = HashSet::new();
+    let mut names = HashSet::with_capacity(members.len());
+    let mut freed_ids = HashSet::new();
     for member in members {
-        known.insert(member.name.as_str());
-        if seen.get(&member.name).is_none_or(|before| !Arc::ptr_eq(before, member) && before != member) {
+        names.insert(member.name.as_str());
+        if previous.get(&member.name).is_none_or(|before| !Arc::ptr_eq(before, member) && before != member) {
             complete &= reconcile_member(server, member).await;
             if !member.status.is_active() {
-                free.insert(member.id.as_str());
+                freed_ids.insert(member.id.as_str());
             }
         }
     }
-    for (name, member) in seen.iter().filter(|(name, _)| !known.contains(name.as_str())) {
+    for (name, member) in previous.iter().filter(|(name, _)| !names.contains(name.as_str())) {
         complete &= reap(server, name).await;
-        free.insert(&member.id);
+        freed_ids.insert(&member.id);
     }
     // A member that was waiting for a departed member's node ID can register now.
-    for member in members.iter().filter(|member| member.status.is_active() && free.contains(member.id.as_str())) {
+    for member in members.iter().filter(|member| member.status.is_active() && freed_ids.contains(member.id.as_str())) {
         complete &= reconcile_member(server, member).await;
     }
     complete
@@ -119,7 +119,7 @@ async fn reconcile_member(server: &Server, member: &Member) -> bool {
     let start = Instant::now();
     let result = reconcile(server, member).await;
     RECONCILE_MEMBER.since(start);
-    logged(&member.name, result)
+    log_outcome(&member.name, result)
 }
 
 /// Deregisters a node that gossip no longer knows, and removes it from Raft if it is a server.
@@ -136,18 +136,18 @@ async fn reap(server: &Server, node: &str) -> bool {
         return false;
     }
     let (_, found) = state.node_services(&mut WatchSet::none(), node);
-    let serves = found.is_some_and(|(_, services)| services.iter().any(|service| service.id == CONSUL_SERVICE));
+    let is_server = found.is_some_and(|(_, services)| services.iter().any(|service| service.id == CONSUL_SERVICE));
     tracing::info!(target: "agent.server", member = %node, reason = "reaped", "deregistering member");
     let result = async {
-        if serves {
+        if is_server {
             servers::remove(server, &row.id).await?;
         }
         deregister(server, node).await
     };
-    logged(node, result.await)
+    log_outcome(node, result.await)
 }
 
-fn logged(member: &str, result: Result<()>) -> bool {
+fn log_outcome(member: &str, result: Result<()>) -> bool {
     match result {
         Ok(()) => true,
         // Retrying cannot fix a permission error; only an operator can.
@@ -172,7 +172,7 @@ async fn reconcile(server: &Server, member: &Member) -> Result<()> {
     match member.status {
         MemberStatus::Alive | MemberStatus::Leaving => {
             if let Some(node) = former_name(server, member) {
-                if is_here(server, &node) {
+                if has_live_member(server, &node) {
                     let (name, owner) = (&member.name, &node.node);
                     tracing::warn!(
                         target: "agent.server",
@@ -187,11 +187,11 @@ async fn reconcile(server: &Server, member: &Member) -> Result<()> {
             }
             // Register the member in the catalog even if adding it to Raft fails.
             let added = servers::ensure(server, member).await;
-            alive(server, member).await?;
+            handle_alive(server, member).await?;
             added
         }
-        MemberStatus::Failed => failed(server, member).await,
-        MemberStatus::Left => left(server, member).await,
+        MemberStatus::Failed => handle_failed(server, member).await,
+        MemberStatus::Left => handle_left(server, member).await,
         MemberStatus::None => Ok(()),
     }
 }
@@ -203,9 +203,10 @@ fn former_name(server: &Server, member: &Member) -> Option<Arc<Node>> {
 }
 
 /// Returns true if the agent of a catalog node is a live member.
-fn is_here(server: &Server, node: &Node) -> bool {
-    let is = |member: &Member| member.name.eq_ignore_ascii_case(&node.node) && !has_different_id(node, member);
-    server.members().list().iter().any(|member| member.status.is_active() && is(member))
+fn has_live_member(server: &Server, node: &Node) -> bool {
+    let is_same_node =
+        |member: &Member| member.name.eq_ignore_ascii_case(&node.node) && !has_different_id(node, member);
+    server.members().list().iter().any(|member| member.status.is_active() && is_same_node(member))
 }
 
 /// Returns a member's catalog node and its `serfHealth` check.
@@ -226,7 +227,7 @@ fn serf_check(member: &Member, status: CheckStatus, output: &str) -> Arc<HealthC
     })
 }
 
-async fn alive(server: &Server, member: &Member) -> Result<()> {
+async fn handle_alive(server: &Server, member: &Member) -> Result<()> {
     let service = member.server.as_ref().map(|details| NodeService {
         id: CONSUL_SERVICE.into(),
         service: CONSUL_SERVICE.into(),
@@ -321,7 +322,7 @@ fn is_stored(server: &Server, member: &Member, service: &NodeService) -> bool {
     row.is_some_and(|row| row.meta.iter().flatten().eq(service.meta.iter().flatten()))
 }
 
-async fn failed(server: &Server, member: &Member) -> Result<()> {
+async fn handle_failed(server: &Server, member: &Member) -> Result<()> {
     let (node, check) = stored(server, &member.name);
     let Some(node) = node else { return Ok(()) };
     let critical = check.is_some_and(|check| check.known_status() == Some(CheckStatus::Critical));
@@ -335,7 +336,7 @@ async fn failed(server: &Server, member: &Member) -> Result<()> {
 
 /// Deregisters a member that left, and removes it from Raft if it is a server. A leaving leader is
 /// removed by its successor.
-async fn left(server: &Server, member: &Member) -> Result<()> {
+async fn handle_left(server: &Server, member: &Member) -> Result<()> {
     if member.id == server.config().node_id || member.name == server.config().node_name {
         return Ok(());
     }

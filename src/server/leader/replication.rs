@@ -39,24 +39,24 @@ impl Replicator {
         if server.acl().is_primary() {
             return std::future::pending().await;
         }
-        let (mut rounds, mut apply) = (TokenBucket::new(ROUND_RATE), TokenBucket::new(APPLY_RATE));
-        let (mut last, mut backoff) = (0, ROUND_BACKOFF);
+        let (mut rounds, mut apply_limiter) = (TokenBucket::new(ROUND_RATE), TokenBucket::new(APPLY_RATE));
+        let (mut last_index, mut backoff) = (0, ROUND_BACKOFF);
         loop {
             if lacks_replication_token(&server) {
-                last = 0;
+                last_index = 0;
                 sleep(TOKEN_POLL_INTERVAL).await;
                 continue;
             }
             rounds.acquire().await;
-            match (self.round)(&server, last, &mut apply).await {
+            match (self.round)(&server, last_index, &mut apply_limiter).await {
                 Ok(index) => {
-                    last = index;
+                    last_index = index;
                     backoff.reset();
                     self.status.set(1.0);
                     self.index.set(index as f64);
                 }
                 Err(error) => {
-                    last = 0;
+                    last_index = 0;
                     self.status.set(0.0);
                     if rollback::wait_if_paused(&server, self.kind).await {
                         continue;

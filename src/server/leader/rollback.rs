@@ -129,13 +129,13 @@ fn key(server: &Server, name: &str) -> String {
     format!("replication/{}/{name}", server.acl().primary_datacenter)
 }
 
-fn recorded(server: &Server, name: &str) -> Option<String> {
+fn read_record(server: &Server, name: &str) -> Option<String> {
     server.store().snapshot().system_metadata(&key(server, name)).map(|entry| entry.value.clone())
 }
 
 /// Stores or deletes a record, unless it already has this value.
-async fn record(server: &Server, name: &str, value: Option<String>) -> Result<()> {
-    if recorded(server, name) == value {
+async fn write_record(server: &Server, name: &str, value: Option<String>) -> Result<()> {
+    if read_record(server, name) == value {
         return Ok(());
     }
     let op = if value.is_some() { SystemMetadataOp::Upsert } else { SystemMetadataOp::Delete };
@@ -153,7 +153,7 @@ async fn trust_domain(server: &Server) -> Result<Option<String>> {
     // No token is sent, because an empty primary does not know the replication token.
     match server.call_primary::<ConnectCaRoots>(DcRequest::default()).await {
         Ok(roots) if !roots.trust_domain.is_empty() => Ok(Some(roots.trust_domain)),
-        Ok(_) if expected(server, TRUST_DOMAIN).is_some() => {
+        Ok(_) if expected_identity(server, TRUST_DOMAIN).is_some() => {
             Err(Error::new("the CA of the primary datacenter is not ready"))
         }
         Ok(_) => Ok(None),
@@ -189,13 +189,13 @@ async fn anonymous_token_time(server: &Server) -> Result<Option<String>> {
 }
 
 /// Queries the primary for an identifying value.
-async fn current(server: &Server, name: &str) -> Result<Option<String>> {
+async fn query_identity(server: &Server, name: &str) -> Result<Option<String>> {
     if name == TRUST_DOMAIN { trust_domain(server).await } else { anonymous_token_time(server).await }
 }
 
 /// Returns an identifying value as the replicated data has it. This covers data from a version that
 /// stored no records.
-fn replicated(server: &Server, name: &str) -> Option<String> {
+fn replicated_identity(server: &Server, name: &str) -> Option<String> {
     let domain = ca::adopted_trust_domain(server);
     if name == TRUST_DOMAIN {
         return domain;
@@ -208,8 +208,8 @@ fn replicated(server: &Server, name: &str) -> Option<String> {
 
 /// Returns the value that the primary must have. An empty record means that an operator accepted a
 /// primary without one.
-fn expected(server: &Server, name: &str) -> Option<String> {
-    recorded(server, name).or_else(|| replicated(server, name)).filter(|value| !value.is_empty())
+fn expected_identity(server: &Server, name: &str) -> Option<String> {
+    read_record(server, name).or_else(|| replicated_identity(server, name)).filter(|value| !value.is_empty())
 }
 
 /// How the primary's state compares with the recorded one.
@@ -223,8 +223,8 @@ enum Identity {
 async fn identify(server: &Server) -> Result<Identity> {
     let mut values = Vec::new();
     for name in [TRUST_DOMAIN, ANONYMOUS_TOKEN] {
-        let Some(value) = current(server, name).await? else { continue };
-        if expected(server, name).is_some_and(|old| old != value) {
+        let Some(value) = query_identity(server, name).await? else { continue };
+        if expected_identity(server, name).is_some_and(|old| old != value) {
             return Ok(Identity::Changed(name));
         }
         values.push((name, value));
@@ -234,7 +234,7 @@ async fn identify(server: &Server) -> Result<Identity> {
 
 /// Pauses a kind, and returns the error that ends its round.
 async fn pause(server: &Server, kind: Replicated, reason: String) -> Error {
-    let stored = record(server, &kind.pause_record(), Some(true.to_string())).await;
+    let stored = write_record(server, &kind.pause_record(), Some(true.to_string())).await;
     let previous = server.replication_pauses().reasons.lock().insert(kind, reason.clone());
     if previous.as_ref() != Some(&reason) {
         let what = kind.name();
@@ -244,7 +244,8 @@ async fn pause(server: &Server, kind: Replicated, reason: String) -> Error {
 }
 
 fn is_paused(server: &Server, kind: Replicated) -> bool {
-    recorded(server, &kind.pause_record()).is_some() || server.replication_pauses().reasons.lock().contains_key(&kind)
+    read_record(server, &kind.pause_record()).is_some()
+        || server.replication_pauses().reasons.lock().contains_key(&kind)
 }
 
 async fn pause_for_new_state(server: &Server, kind: Replicated, changed: &str) -> Error {
@@ -275,19 +276,19 @@ pub(crate) async fn verify(
         Identity::Changed(name) => return Err(pause_for_new_state(server, kind, name).await),
         Identity::Consistent(values) => values,
     };
-    let seen = recorded(server, kind.name()).and_then(|index| index.parse::<Index>().ok());
-    let highest = seen.unwrap_or(0);
+    let recorded_index = read_record(server, kind.name()).and_then(|index| index.parse::<Index>().ok());
+    let highest = recorded_index.unwrap_or(0);
     if pauses.in_flight.lock().remove(&kind) && index < highest {
         return Err(Error::new("the response may be older than the state that an operator accepted"));
     }
     // Every datacenter reports its federation state again, so an older snapshot of the same primary
     // loses none.
     let is_exempt = kind == Replicated::FederationStates
-        && (seen.is_none() || values.iter().any(|(name, _)| expected(server, name).is_some()));
+        && (recorded_index.is_none() || values.iter().any(|(name, _)| expected_identity(server, name).is_some()));
     // Without an index, only the replicated data shows where it came from: another kind may have
     // just written the records.
-    let is_unverified =
-        seen.is_none() && !values.iter().any(|(name, value)| replicated(server, name).as_ref() == Some(value));
+    let is_unverified = recorded_index.is_none()
+        && !values.iter().any(|(name, value)| replicated_identity(server, name).as_ref() == Some(value));
     if !is_exempt && (index < highest || is_unverified || is_paused(server, kind)) && loses_data(highest) {
         let primary = &server.acl().primary_datacenter;
         let reason = match index < highest {
@@ -297,10 +298,10 @@ pub(crate) async fn verify(
         return Err(pause(server, kind, reason).await);
     }
     for (name, value) in values {
-        record(server, name, Some(value)).await?;
+        write_record(server, name, Some(value)).await?;
     }
-    record(server, kind.name(), Some(index.to_string())).await?;
-    record(server, &kind.pause_record(), None).await?;
+    write_record(server, kind.name(), Some(index.to_string())).await?;
+    write_record(server, &kind.pause_record(), None).await?;
     if pauses.reasons.lock().remove(&kind).is_some() {
         tracing::info!(target: "agent.server.replication", what = kind.name(), "replication resumed");
     }
@@ -359,7 +360,7 @@ async fn current_records(server: &Server) -> Result<Vec<(&'static str, String)>>
     // replication pauses again.
     let mut records = Vec::new();
     for name in [TRUST_DOMAIN, ANONYMOUS_TOKEN] {
-        records.push((name, current(server, name).await?.unwrap_or_default()));
+        records.push((name, query_identity(server, name).await?.unwrap_or_default()));
     }
     for kind in Replicated::ALL {
         records.push((kind.name(), current_index(server, kind).await?.to_string()));
@@ -385,10 +386,10 @@ impl Endpoint for OperatorResumeReplication {
             tracing::warn!(target: "agent.server.replication", "an operator accepted the primary datacenter's state");
             pauses.in_flight.lock().extend(Replicated::ALL);
             for (name, value) in records {
-                record(server, name, Some(value)).await?;
+                write_record(server, name, Some(value)).await?;
             }
             for kind in Replicated::ALL {
-                record(server, &kind.pause_record(), None).await?;
+                write_record(server, &kind.pause_record(), None).await?;
             }
             pauses.clear();
             Ok(true)

@@ -112,8 +112,8 @@ fn is_gone(server: &Server, peer: &Peer) -> bool {
 /// Removes a server that left from the Raft configuration, unless it has rejoined under another
 /// name.
 pub(super) async fn remove(server: &Server, id: &str) -> Result<()> {
-    let back = server.inner.directory.server(id).is_some_and(|member| member.status != MemberStatus::Left);
-    if back || !server.raft().configuration().1.iter().any(|peer| peer.id == id) {
+    let has_rejoined = server.inner.directory.server(id).is_some_and(|member| member.status != MemberStatus::Left);
+    if has_rejoined || !server.raft().configuration().1.iter().any(|peer| peer.id == id) {
         return Ok(());
     }
     tracing::info!(target: "agent.server", %id, "removing server");

@@ -44,8 +44,8 @@ struct Timers {
 impl Timers {
     /// Sets a deadline and returns true if it is now the earliest.
     fn set(&mut self, id: &str, deadline: Instant) -> bool {
-        if let Some(known) = self.deadlines.get_mut(id) {
-            *known = deadline;
+        if let Some(existing) = self.deadlines.get_mut(id) {
+            *existing = deadline;
             return false;
         }
         self.deadlines.insert(id.to_owned(), deadline);
@@ -82,7 +82,7 @@ impl Timers {
 #[derive(Default)]
 pub(crate) struct SessionTimers {
     timers: Mutex<Option<Timers>>,
-    sooner: Notify,
+    earlier_deadline: Notify,
 }
 
 impl SessionTimers {
@@ -106,7 +106,7 @@ impl SessionTimers {
         if let Some(timers) = &mut *self.timers.lock()
             && timers.set(&session.id, Instant::now() + lifetime)
         {
-            self.sooner.notify_one();
+            self.earlier_deadline.notify_one();
         }
     }
 
@@ -129,22 +129,22 @@ impl SessionTimers {
 /// Leader task: destroys sessions when they expire.
 pub(super) async fn expire(server: Server) {
     let timers = &server.inner.session_timers;
-    let mut ending = JoinSet::new();
+    let mut destroy_tasks = JoinSet::new();
     loop {
         let (due, next) = timers.due();
         for id in due {
-            ending.spawn(end(server.clone(), id));
+            destroy_tasks.spawn(destroy_session(server.clone(), id));
         }
-        while ending.try_join_next().is_some() {}
+        while destroy_tasks.try_join_next().is_some() {}
         tokio::select! {
             () = sleep_until(next.unwrap_or_else(|| Instant::now() + IDLE)) => {}
-            () = timers.sooner.notified() => {}
+            () = timers.earlier_deadline.notified() => {}
         }
     }
 }
 
 /// Destroys an expired session, retrying with exponential backoff.
-async fn end(server: Server, id: String) {
+async fn destroy_session(server: Server, id: String) {
     for attempt in 0..ATTEMPTS {
         if server.store().snapshot().session(&mut WatchSet::none(), &id).1.is_none() {
             return;

@@ -15,19 +15,19 @@ static REAP: Sample = Sample::new("leader.reapTombstones");
 struct Schedule {
     ttl: Duration,
     slots: VecDeque<(Instant, Index)>,
-    last: Index,
+    last_index: Index,
 }
 
 impl Schedule {
     fn new(ttl: Duration) -> Self {
-        Schedule { ttl, slots: VecDeque::new(), last: 0 }
+        Schedule { ttl, slots: VecDeque::new(), last_index: 0 }
     }
 
     /// Records that keys were deleted up to index `deleted`. Returns the index to reap up to, if
     /// one is due.
     fn tick(&mut self, now: Instant, deleted: Index) -> Option<Index> {
-        if deleted > self.last {
-            self.last = deleted;
+        if deleted > self.last_index {
+            self.last_index = deleted;
             self.slots.push_back((now + self.ttl, deleted));
         }
         let mut due = None;

@@ -24,7 +24,7 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before retrying a round that failed for a reason other than the member list.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a server waits for each server ahead of it to bootstrap the cluster.
-const TURN_DELAY: Duration = Duration::from_secs(10);
+const DELAY_PER_RANK: Duration = Duration::from_secs(10);
 
 /// Interval at which the reason for waiting is logged again.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
@@ -51,7 +51,7 @@ enum BootstrapBlocker {
 /// The outcome of one bootstrap attempt.
 enum Round {
     /// A cluster exists, or another server will create it.
-    Over,
+    Done,
     /// The member list must change first.
     Wait(BootstrapBlocker),
     /// Retry after this delay, because another server goes first or one did not respond.
@@ -67,7 +67,7 @@ pub(crate) async fn expect(server: Server) {
     loop {
         changes.borrow_and_update();
         match round(&server, waited).await {
-            Round::Over => return,
+            Round::Done => return,
             Round::Wait(blocker) => {
                 waited = Duration::ZERO;
                 let remind = log_blocker(blocker, &mut last_logged, Instant::now());
@@ -212,16 +212,16 @@ async fn sleep_or_change(changes: &mut watch::Receiver<u64>, delay: Duration) {
 async fn round(server: &Server, waited: Duration) -> Round {
     if server.raft().has_state().await {
         tracing::info!(target: "agent.server", "Raft data found, disabling bootstrap mode");
-        return Round::Over;
+        return Round::Done;
     }
     let config = server.config();
     let servers = match compatible_servers(server.members().list(), config.bootstrap_expect) {
         Ok(servers) => servers,
         Err(conflict) => return Round::Wait(BootstrapBlocker::Conflict(conflict)),
     };
-    let voters: Vec<&Arc<Member>> = servers.iter().filter(|member| votes(member)).collect();
+    let voters: Vec<&Arc<Member>> = servers.iter().filter(|member| is_voter(member)).collect();
     if voters.len() < config.bootstrap_expect as usize {
-        return Round::Wait(BootstrapBlocker::TooFewServers(missing(&voters, config.bootstrap_expect)));
+        return Round::Wait(BootstrapBlocker::TooFewServers(too_few_servers_message(&voters, config.bootstrap_expect)));
     }
     for member in servers.iter().filter(|member| member.id != config.node_id) {
         match has_peers(server, member).await {
@@ -233,29 +233,29 @@ async fn round(server: &Server, waited: Duration) -> Round {
                     server = %name,
                     "Existing Raft peers reported by server, disabling bootstrap mode",
                 );
-                return Round::Over;
+                return Round::Done;
             }
             None => return Round::Later(RETRY_DELAY),
         }
     }
     // Only one server bootstraps, because two with different member lists would create different
     // clusters.
-    let turn = voters.iter().filter(|member| member.id < config.node_id).count() as u32;
-    if waited < TURN_DELAY * turn {
-        return Round::Later(TURN_DELAY * turn - waited);
+    let rank = voters.iter().filter(|member| member.id < config.node_id).count() as u32;
+    if waited < DELAY_PER_RANK * rank {
+        return Round::Later(DELAY_PER_RANK * rank - waited);
     }
     if may_find_cluster(server, &servers) {
         return Round::Later(DISCOVERY_POLL_INTERVAL);
     }
-    form(server, &servers).await
+    form_cluster(server, &servers).await
 }
 
-fn votes(member: &Member) -> bool {
+fn is_voter(member: &Member) -> bool {
     member.server.as_ref().is_some_and(|details| !details.non_voter)
 }
 
 /// Returns a message that lists the known servers and explains how to join the rest.
-fn missing(voters: &[&Arc<Member>], expected: u32) -> String {
+fn too_few_servers_message(voters: &[&Arc<Member>], expected: u32) -> String {
     let names: Vec<&str> = voters.iter().map(|member| member.name.as_str()).collect();
     format!(
         "{} of {expected} servers known ({}), no cluster is formed yet; join the others with the command join or with retry_join",
@@ -315,8 +315,8 @@ async fn has_peers(server: &Server, member: &Member) -> Option<bool> {
     None
 }
 
-async fn form(server: &Server, servers: &[Arc<Member>]) -> Round {
-    let peers: Vec<Peer> = servers.iter().filter_map(|member| peer(member, votes(member))).collect();
+async fn form_cluster(server: &Server, servers: &[Arc<Member>]) -> Round {
+    let peers: Vec<Peer> = servers.iter().filter_map(|member| peer(member, is_voter(member))).collect();
     let addresses: Vec<&str> = peers.iter().map(|peer| peer.address.as_str()).collect();
     tracing::info!(
         target: "agent.server",
@@ -324,7 +324,7 @@ async fn form(server: &Server, servers: &[Arc<Member>]) -> Round {
         "Found expected number of peers, attempting bootstrap",
     );
     match server.raft().bootstrap(&peers).await {
-        Ok(()) => Round::Over,
+        Ok(()) => Round::Done,
         Err(error) => {
             tracing::error!(target: "agent.server", error = %error.message, "Failed to bootstrap cluster");
             Round::Later(RETRY_DELAY)
@@ -354,7 +354,7 @@ mod tests {
     fn messages_name_known_servers_and_conflicts() {
         let few =
             compatible_servers(vec![server("s1", 3, false), server("s2", 0, false)], 3).expect("they fit together");
-        let message = missing(&few.iter().collect::<Vec<_>>(), 3);
+        let message = too_few_servers_message(&few.iter().collect::<Vec<_>>(), 3);
         assert!(message.starts_with("2 of 3 servers known (s1, s2)"), "{message}");
         let other =
             compatible_servers(vec![server("s1", 3, false), server("s2", 5, false)], 3).expect_err("they do not");

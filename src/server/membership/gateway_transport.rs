@@ -17,12 +17,12 @@ use tribune_types::wan::instance_endpoint;
 pub struct ThroughGateways(pub Arc<Gateways>);
 
 impl GatewayTransport for ThroughGateways {
-    fn leads_to(&self, member: &str) -> bool {
+    fn routes_to(&self, member: &str) -> bool {
         member.rsplit_once('.').is_some_and(|(_, datacenter)| self.0.routes_to(datacenter))
     }
 
-    fn connect<'a>(&'a self, member: &'a str, carried: TrafficKind) -> BoxFuture<'a, io::Result<AnyStream>> {
-        let kind = match carried {
+    fn connect<'a>(&'a self, member: &'a str, traffic: TrafficKind) -> BoxFuture<'a, io::Result<AnyStream>> {
+        let kind = match traffic {
             TrafficKind::Packets => GOSSIP_PACKETS,
             TrafficKind::Stream => GOSSIP_STREAM,
         };
@@ -55,11 +55,15 @@ pub(crate) async fn follow(server: Server, gateways: Arc<Gateways>) {
 /// Returns the local and primary gateway addresses from the federation states.
 fn gateway_addresses(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> GatewayAddresses {
     let mut addresses = |datacenter: &str, use_wan: bool| {
-        let known = state.federation_state(watch, datacenter).1;
-        known.iter().flat_map(|known| known.usable_gateways()).map(|gateway| address(gateway, use_wan)).collect()
+        let federation_state = state.federation_state(watch, datacenter).1;
+        federation_state
+            .iter()
+            .flat_map(|state| state.usable_gateways())
+            .map(|gateway| address(gateway, use_wan))
+            .collect()
     };
-    let (own, primary) = (&server.config().datacenter, &server.acl().primary_datacenter);
-    GatewayAddresses { local: addresses(own, false), primary: addresses(primary, true) }
+    let (local, primary) = (&server.config().datacenter, &server.acl().primary_datacenter);
+    GatewayAddresses { local: addresses(local, false), primary: addresses(primary, true) }
 }
 
 /// `host:port` of a gateway.

@@ -21,12 +21,12 @@ pub struct Gossip {
 
 impl Gossip {
     /// Creates a fixed membership without gossip pools.
-    pub fn alone(members: Arc<dyn Members>) -> Gossip {
+    pub fn standalone(members: Arc<dyn Members>) -> Gossip {
         Gossip { members, lan: None, wan: None }
     }
 
     /// Creates a membership backed by these pools.
-    pub fn pools(datacenter: &str, lan: Pool, wan: Option<Pool>) -> Gossip {
+    pub fn from_pools(datacenter: &str, lan: Pool, wan: Option<Pool>) -> Gossip {
         Gossip { members: Arc::new(GossipMembers::new(datacenter, lan.clone())), lan: Some(lan), wan }
     }
 }
@@ -39,13 +39,13 @@ pub struct GossipMembers {
     datacenter: String,
     pool: Pool,
     /// Parsed members by name, cached so that unchanged ones are not parsed again.
-    known: Mutex<HashMap<String, Translated>>,
+    cache: Mutex<HashMap<String, Translated>>,
 }
 
 impl GossipMembers {
     /// Creates a view of the pool's members in `datacenter`.
     pub fn new(datacenter: &str, pool: Pool) -> GossipMembers {
-        GossipMembers { datacenter: datacenter.to_owned(), pool, known: Mutex::default() }
+        GossipMembers { datacenter: datacenter.to_owned(), pool, cache: Mutex::default() }
     }
 
     fn translate(&self, member: &serf::Member) -> Option<Arc<Member>> {
@@ -57,22 +57,22 @@ impl GossipMembers {
 impl Members for GossipMembers {
     fn list(&self) -> Vec<Arc<Member>> {
         let members = self.pool.members();
-        let mut known = self.known.lock();
+        let mut cache = self.cache.lock();
         let mut next = HashMap::with_capacity(members.len());
         for member in members.iter() {
-            let translated = match known.remove(&member.name) {
+            let translated = match cache.remove(&member.name) {
                 Some((before, translated)) if Arc::ptr_eq(&before, member) || before == *member => translated,
                 _ => self.translate(member),
             };
             next.insert(member.name.clone(), (Arc::clone(member), translated));
         }
-        *known = next;
+        *cache = next;
         // Members of another cluster may have been admitted before this server knew its own.
         let local = self.pool.local();
         members
             .iter()
             .filter(|member| !member.is_foreign_to(&local))
-            .filter_map(|member| known[&member.name].1.clone())
+            .filter_map(|member| cache[&member.name].1.clone())
             .collect()
     }
 

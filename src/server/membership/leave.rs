@@ -75,27 +75,27 @@ impl Server {
     /// Waits until this server is removed from the Raft configuration. It may never receive the
     /// entry that removes it, so it also queries the other servers.
     async fn await_removal(&self) {
-        let (limit, pause) = REMOVAL;
+        let (limit, poll_interval) = REMOVAL;
         let deadline = Instant::now() + limit;
         while Instant::now() < deadline {
             let (_, peers) = self.raft().configuration();
             if !peers.iter().any(|peer| peer.id == self.config().node_id) || self.is_removed().await {
                 return;
             }
-            sleep(pause).await;
+            sleep(poll_interval).await;
         }
         tracing::warn!(target: "agent.server", "failed to leave Raft configuration gracefully, timeout");
     }
 
     /// Returns true if another server's Raft configuration lacks this server.
     async fn is_removed(&self) -> bool {
-        let own = self.config().address.to_string();
+        let local_address = self.config().address.to_string();
         let servers = self.inner.directory.servers();
         let others = servers.values().filter(|member| member.id != self.config().node_id && member.status.is_active());
         let calls = others.filter_map(|member| member.server_address()).map(|address| async move {
             self.connections().call::<StatusPeers>(address, &DcRequest::default(), Duration::from_secs(1)).await
         });
-        let lists_others = |peers: &Vec<String>| !peers.is_empty() && !peers.contains(&own);
+        let lists_others = |peers: &Vec<String>| !peers.is_empty() && !peers.contains(&local_address);
         futures::future::join_all(calls).await.into_iter().flatten().any(|peers| lists_others(&peers))
     }
 

@@ -50,7 +50,7 @@ fn short_name<'a>(name: &'a str, datacenter: &str) -> &'a str {
 }
 
 /// Extracts the version from a build tag, such as `1.21.4` from `1.21.4:9e7a5a6b`.
-fn version_of(build: &str) -> Option<String> {
+fn parse_version(build: &str) -> Option<String> {
     let starts = build.char_indices().filter(|(_, letter)| letter.is_ascii_digit()).map(|(at, _)| at);
     for start in starts {
         let mut parts = build[start..].splitn(3, '.');
@@ -84,7 +84,7 @@ impl Member {
             datacenter: tag("dc").to_owned(),
             address: member.address,
             status: member.status,
-            version: version_of(build).unwrap_or_else(|| build.split(':').next().unwrap_or_default().to_owned()),
+            version: parse_version(build).unwrap_or_else(|| build.split(':').next().unwrap_or_default().to_owned()),
             server,
         })
     }
@@ -121,7 +121,7 @@ impl ServerDetails {
         if flags.map(|(_, text)| text.parse::<u32>()).any(|parsed| parsed.is_err()) {
             return None;
         }
-        let version = version_of(tags.get("build")?)?;
+        let version = parse_version(tags.get("build")?)?;
         let non_voter = tags.contains_key("nonvoter") || tags.contains_key("read_replica");
         let mut meta: BTreeMap<String, String> = [
             ("non_voter", non_voter.to_string()),

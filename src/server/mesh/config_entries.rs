@@ -148,7 +148,7 @@ impl Borrow<ServiceDefaults> for Defaults {
 }
 
 /// Drops the entries that the caller may not see.
-fn permit(cx: &mut ReadContext<'_>, entries: &mut Vec<Arc<ConfigEntry>>) {
+fn filter_entries(cx: &mut ReadContext<'_>, entries: &mut Vec<Arc<ConfigEntry>>) {
     let all = entries.iter().all(|entry| check_read(cx.authorizer, entry.kind(), entry.name()).is_ok());
     cx.filter_by_acl(entries, all, |authorizer, entry| check_read(authorizer, entry.kind(), entry.name()).is_ok());
 }
@@ -161,7 +161,7 @@ impl ReadEndpoint for ConfigEntryList {
             return Err(Error::new(format!("filtering not supported for config entry kind={}", args.kind)));
         }
         let (index, mut entries) = cx.state.config_entries(cx.watch, kind);
-        permit(cx, &mut entries);
+        filter_entries(cx, &mut entries);
         if !filter.is_empty() {
             let mut rows: Vec<Defaults> = entries.into_iter().map(Defaults).collect();
             cx.filter::<ServiceDefaults, _>(filter, &mut rows)?;
@@ -177,7 +177,7 @@ impl ReadEndpoint for ConfigEntryList {
 impl ReadEndpoint for ConfigEntryListAll {
     fn read(cx: &mut ReadContext<'_>, args: &ConfigEntryListAllRequest) -> Result<IndexedGenericConfigEntries> {
         let (index, mut entries) = cx.state.config_entries(cx.watch, None);
-        permit(cx, &mut entries);
+        filter_entries(cx, &mut entries);
         let is_requested = |kind: Kind| match args.kinds.is_empty() {
             true => LEGACY_KINDS.contains(&kind),
             false => args.kinds.iter().any(|name| name == kind.name()),

@@ -26,31 +26,31 @@ pub(crate) fn exported(
 ) -> (Index, BTreeMap<String, (String, BTreeSet<String>)>) {
     let (mut index, entry) = state.config_entry(watch, Kind::ExportedServices, DEFAULT);
     let exports = entry.as_deref().and_then(ExportedServices::of).map(|entry| entry.services.as_slice());
-    let mut found: BTreeMap<String, (String, BTreeSet<String>)> = BTreeMap::new();
+    let mut by_name: BTreeMap<String, (String, BTreeSet<String>)> = BTreeMap::new();
     for export in exports.unwrap_or_default() {
         let mut names = vec![export.name.clone()];
         if export.name == WILDCARD {
-            let (changed, all) = state.names_of_kind(watch, "");
-            index = index.max(changed);
+            let (names_index, all) = state.names_of_kind(watch, "");
+            index = index.max(names_index);
             names = all.into_iter().filter(|name| name != CONSUL_SERVICE).collect();
         }
         let peers = export.consumers.iter().map(|consumer| &consumer.peer_name).filter(|peer| !peer.is_empty());
         for name in names {
-            let (_, consumers) = found.entry(folded(&name).into_owned()).or_insert((name, BTreeSet::new()));
+            let (_, consumers) = by_name.entry(folded(&name).into_owned()).or_insert((name, BTreeSet::new()));
             consumers.extend(peers.clone().cloned());
         }
     }
-    (index, found)
+    (index, by_name)
 }
 
 impl ReadEndpoint for ConfigEntryResolvedExports {
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<ResolvedExports> {
         cx.authorizer.check(Resource::Mesh, Access::Read, "")?;
-        let (index, found) = exported(cx.state, cx.watch);
+        let (index, exports) = exported(cx.state, cx.watch);
         let export = |(service, peers): (String, BTreeSet<String>)| ResolvedExport {
             service,
             consumers: ExportConsumers { peers: peers.into_iter().collect() },
         };
-        Ok(ResolvedExports { services: found.into_values().map(export).collect(), meta: meta_at(index) })
+        Ok(ResolvedExports { services: exports.into_values().map(export).collect(), meta: meta_at(index) })
     }
 }

@@ -46,15 +46,19 @@ impl ReadEndpoint for InternalGatewayServiceDump {
         let all = cx.reads_all(Resource::Node);
         for row in rows {
             let name = &row.service.name;
-            let (changed, mut instances) = cx.state.check_service_nodes(cx.watch, name, &[], &MetaFilter::new());
-            index = index.max(changed);
+            let (service_index, mut instances) = cx.state.check_service_nodes(cx.watch, name, &[], &MetaFilter::new());
+            index = index.max(service_index);
             cx.filter_by_acl(&mut instances, all, may_see_instance);
             let info =
                 |node, service, checks| ServiceInfo { node, service, checks, gateway_service: Some(row.clone()) };
             match instances.is_empty() {
                 true => dump.push(info(None, None, Vec::new())),
                 false => {
-                    dump.extend(instances.into_iter().map(|one| info(Some(one.node), Some(one.service), one.checks)));
+                    dump.extend(
+                        instances
+                            .into_iter()
+                            .map(|instance| info(Some(instance.node), Some(instance.service), instance.checks)),
+                    );
                 }
             }
         }
@@ -86,17 +90,18 @@ impl ReadEndpoint for InternalGatewayIntentions {
             return Err(Error::new(format!("Expected 1 gateway name, got {}", names.len())));
         };
         let (index, rows) = linked_services(cx, &gateway.name)?;
-        let (changed, mut intentions) = cx.state.with_config_entries(cx.watch, |entries| {
+        let (entries_index, mut intentions) = cx.state.with_config_entries(cx.watch, |entries| {
             let mut seen = BTreeSet::new();
-            let found = rows.iter().flat_map(|row| by_destination(entries, &row.service.name));
-            let names = |one: &Intention| {
-                [&one.source_peer, &one.source_name, &one.destination_name].map(|name| name.to_lowercase())
+            let candidates = rows.iter().flat_map(|row| by_destination(entries, &row.service.name));
+            let names = |intention: &Intention| {
+                [&intention.source_peer, &intention.source_name, &intention.destination_name]
+                    .map(|name| name.to_lowercase())
             };
-            found.filter(|one| seen.insert(names(one))).collect::<Vec<_>>()
+            candidates.filter(|intention| seen.insert(names(intention))).collect::<Vec<_>>()
         });
         let all = cx.reads_all(Resource::Intention);
         cx.filter_by_acl(&mut intentions, all, super::intentions::may_see);
-        Ok(IndexedIntentions { intentions, data_origin: String::new(), meta: meta_at(index.max(changed)) })
+        Ok(IndexedIntentions { intentions, data_origin: String::new(), meta: meta_at(index.max(entries_index)) })
     }
 }
 

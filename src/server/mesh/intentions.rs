@@ -32,8 +32,8 @@ const ORIGIN: &str = "config";
 
 /// Returns true if the caller may read intentions of the source or the destination.
 pub(super) fn may_see(authorizer: &Authorizer, intention: &Intention) -> bool {
-    let sees = |name: &str| !name.is_empty() && authorizer.allows(Resource::Intention, Access::Read, name);
-    (intention.source_peer.is_empty() && sees(&intention.source_name)) || sees(&intention.destination_name)
+    let may_read = |name: &str| !name.is_empty() && authorizer.allows(Resource::Intention, Access::Read, name);
+    (intention.source_peer.is_empty() && may_read(&intention.source_name)) || may_read(&intention.destination_name)
 }
 
 /// Requires `intention:write` on the destination. The error does not name the missing permission.
@@ -55,12 +55,12 @@ fn check_id(id: &str) -> Result<()> {
 }
 
 /// Looks up an intention by ID and checks that the caller may modify it.
-fn with_id(server: &Server, authorizer: &Authorizer, id: &str, what: &str) -> Result<Intention> {
+fn writable_intention(server: &Server, authorizer: &Authorizer, id: &str, what: &str) -> Result<Intention> {
     check_id(id).map_err(|error| error.prefixed("Intention lookup failed: "))?;
-    let found = server.store().snapshot().intention(&mut WatchSet::none(), id).1;
-    let found = found.ok_or_else(|| Error::new(format!("Cannot {what} non-existent intention: '{id}'")))?;
-    check_write(authorizer, &found.destination_name)?;
-    Ok(found)
+    let intention = server.store().snapshot().intention(&mut WatchSet::none(), id).1;
+    let intention = intention.ok_or_else(|| Error::new(format!("Cannot {what} non-existent intention: '{id}'")))?;
+    check_write(authorizer, &intention.destination_name)?;
+    Ok(intention)
 }
 
 /// Generates an unused intention ID. This happens before the Raft apply because the FSM must be
@@ -109,7 +109,7 @@ fn mutation(
             }))
         }
         IntentionOp::Update => {
-            let before = with_id(server, authorizer, &intention.id, "modify")?;
+            let before = writable_intention(server, authorizer, &intention.id, "modify")?;
             if before.destination_name != intention.destination_name {
                 return Err(Error::new(
                     "Cannot modify Destination partition/namespace/name for an intention once it exists.",
@@ -134,7 +134,7 @@ fn mutation(
             Ok(entry.map(|_| Mutation { source, destination, ..Mutation::default() }))
         }
         IntentionOp::Delete => {
-            with_id(server, authorizer, &intention.id, "delete")?;
+            writable_intention(server, authorizer, &intention.id, "delete")?;
             Ok(Some(Mutation { id: intention.id, ..Mutation::default() }))
         }
     }
@@ -172,10 +172,10 @@ impl Endpoint for IntentionApply {
                     "SourcePeer field is not supported on this endpoint. Use config entries instead",
                 ));
             }
-            let wrong =
+            let name_error =
                 |(side, name): (&str, &String)| Some(Error::bad_request(format!("{side} {}", entry_name_error(name)?)));
             let names = [("SourceName", &intention.source_name), ("DestinationName", &intention.destination_name)];
-            if let Some(error) = names.into_iter().find_map(wrong).filter(|_| args.op != IntentionOp::Delete) {
+            if let Some(error) = names.into_iter().find_map(name_error).filter(|_| args.op != IntentionOp::Delete) {
                 return Err(error);
             }
             let authorizer = server.resolve(&args.token).await?;
@@ -199,21 +199,21 @@ impl Endpoint for IntentionApply {
 impl ReadEndpoint for IntentionGet {
     fn read(cx: &mut ReadContext<'_>, args: &IntentionQueryRequest) -> Result<IndexedIntentions> {
         cx.server.ca_settings()?;
-        let (index, found) = match &args.exact {
+        let (index, intention) = match &args.exact {
             Some(names) if args.intention_id.is_empty() => {
-                let (index, found) = cx.state.with_config_entries(cx.watch, |entries| exact(entries, names));
-                (index, found.map_err(validation_error)?)
+                let (index, intention) = cx.state.with_config_entries(cx.watch, |entries| exact(entries, names));
+                (index, intention.map_err(validation_error)?)
             }
             _ => {
                 check_id(&args.intention_id)?;
                 cx.state.intention(cx.watch, &args.intention_id)
             }
         };
-        let found = found.ok_or_else(Error::intention_not_found)?;
-        if !may_see(cx.authorizer, &found) {
+        let intention = intention.ok_or_else(Error::intention_not_found)?;
+        if !may_see(cx.authorizer, &intention) {
             return Err(Error::denied(""));
         }
-        Ok(IndexedIntentions { intentions: vec![found], data_origin: String::new(), meta: meta_at(index) })
+        Ok(IndexedIntentions { intentions: vec![intention], data_origin: String::new(), meta: meta_at(index) })
     }
 }
 
@@ -259,9 +259,9 @@ impl ReadEndpoint for IntentionMatch {
                 if bytes > MAX_REPEATED_BYTES {
                     return Err(Exceeded::Repeated("the intentions for each name"));
                 }
-                let found = find(entries, &entry.name);
-                bytes += found.iter().map(size).sum::<usize>();
-                matches.push(found);
+                let intentions = find(entries, &entry.name);
+                bytes += intentions.iter().map(size).sum::<usize>();
+                matches.push(intentions);
             }
             Ok(matches)
         });
@@ -286,11 +286,11 @@ impl Endpoint for IntentionCheck {
                 authorizer.check(Resource::Service, Access::Read, &query.destination_name)?;
             }
             let state = server.store().snapshot();
-            let (_, found) = state.with_config_entries(&mut WatchSet::none(), |entries| {
+            let (_, best) = state.with_config_entries(&mut WatchSet::none(), |entries| {
                 best_match(entries, &query.source_name, &query.destination_name)
             });
             // An L7 intention is decided per request and does not count as allowed.
-            let allowed = found.map_or_else(|| server.allows_by_default(), |found| found.action == "allow");
+            let allowed = best.map_or_else(|| server.allows_by_default(), |intention| intention.action == "allow");
             Ok(IntentionQueryCheckResponse { allowed })
         })
     }

@@ -16,14 +16,14 @@ pub(crate) trait Registered {
     /// Returns the registration if it is a proxy or gateway.
     fn proxy(&self) -> Option<NodeService>;
     /// Replaces the registration with the merged one.
-    fn complete(&mut self, service: NodeService);
+    fn set_merged(&mut self, service: NodeService);
 }
 
 impl Registered for Arc<NodeService> {
     fn proxy(&self) -> Option<NodeService> {
         (!self.kind.is_empty()).then(|| NodeService::clone(self))
     }
-    fn complete(&mut self, service: NodeService) {
+    fn set_merged(&mut self, service: NodeService) {
         *self = Arc::new(service);
     }
 }
@@ -32,8 +32,8 @@ impl Registered for CheckServiceNode {
     fn proxy(&self) -> Option<NodeService> {
         self.service.proxy()
     }
-    fn complete(&mut self, service: NodeService) {
-        self.service.complete(service);
+    fn set_merged(&mut self, service: NodeService) {
+        self.service.set_merged(service);
     }
 }
 
@@ -47,7 +47,7 @@ impl Registered for ServiceNode {
             ..NodeService::default()
         })
     }
-    fn complete(&mut self, service: NodeService) {
+    fn set_merged(&mut self, service: NodeService) {
         self.service_proxy = service.proxy;
     }
 }
@@ -69,9 +69,9 @@ pub(crate) fn merge_central_config<T: Registered>(
         }
         let bytes = cx.state.with_config_entries(cx.watch, |entries| check_size(entries, &request)).1?;
         repeated_bytes += bytes.saturating_sub(FREE_BYTES_PER_PROXY);
-        let (changed, (config, _)) = cx.state.with_config_entries(cx.watch, |entries| resolve(entries, &request));
-        *index = changed.max(*index);
-        row.complete(merge(&config, &proxy));
+        let (entries_index, (config, _)) = cx.state.with_config_entries(cx.watch, |entries| resolve(entries, &request));
+        *index = entries_index.max(*index);
+        row.set_merged(merge(&config, &proxy));
     }
     Ok(())
 }

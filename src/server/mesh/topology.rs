@@ -21,16 +21,16 @@ const INGRESS_KINDS: [&str; 2] = ["ingress-gateway", "api-gateway"];
 /// Instances of a service and its proxies that the caller may see.
 fn instances(cx: &mut ReadContext<'_>, index: &mut Index, name: &str) -> Vec<CheckServiceNode> {
     let none = MetaFilter::new();
-    let (own, mut found) = cx.state.check_service_nodes(cx.watch, name, &[], &none);
-    let (proxies, more) = cx.state.connect_check_service_nodes(cx.watch, name, &[], &none);
-    *index = own.max(proxies).max(*index);
+    let (service_index, mut rows) = cx.state.check_service_nodes(cx.watch, name, &[], &none);
+    let (proxy_index, connect_rows) = cx.state.connect_check_service_nodes(cx.watch, name, &[], &none);
+    *index = service_index.max(proxy_index).max(*index);
     // Connect-native instances appear in both lists. Gateways that route to the service are
     // excluded.
     let is_proxy = |row: &CheckServiceNode| is_same(&row.service.proxy.destination_service_name, name);
-    found.extend(more.into_iter().filter(is_proxy));
+    rows.extend(connect_rows.into_iter().filter(is_proxy));
     let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
-    cx.filter_by_acl(&mut found, all, may_see_instance);
-    found
+    cx.filter_by_acl(&mut rows, all, may_see_instance);
+    rows
 }
 
 /// Returns the instances of the linked services, and the services to display: those with instances
@@ -42,18 +42,18 @@ fn with_instances(
 ) -> (Vec<CheckServiceNode>, Vec<RelatedService>) {
     let (mut rows, mut visible) = (Vec::new(), Vec::new());
     for mut link in links {
-        let found = instances(cx, index, &link.name);
-        if found.is_empty() && !link.is_routed {
+        let link_rows = instances(cx, index, &link.name);
+        if link_rows.is_empty() && !link.is_routed {
             continue;
         }
-        if found.is_empty() {
+        if link_rows.is_empty() {
             link.source = Source::Routing;
         }
         // Proxies may use a different case, so take the service's own name.
-        if let Some(own) = found.iter().find(|row| row.service.kind != CONNECT_PROXY) {
-            link.name.clone_from(&own.service.service);
+        if let Some(instance) = link_rows.iter().find(|row| row.service.kind != CONNECT_PROXY) {
+            link.name.clone_from(&instance.service.service);
         }
-        rows.extend(found);
+        rows.extend(link_rows);
         visible.push(link);
     }
     (rows, visible)
@@ -70,23 +70,24 @@ impl ReadEndpoint for InternalServiceTopology {
         }
         cx.authorizer.check(Resource::Service, Access::Read, name)?;
         let (datacenter, default_allow) = (cx.server.config().datacenter.clone(), cx.server.allows_by_default());
-        let (mut index, callers) = cx.state.callers(cx.watch);
+        let (mut index, callers) = cx.state.topology_inputs(cx.watch);
         let query = TopologyQuery { service: name, kind, datacenter: &datacenter, default_allow };
-        let (changed, mut found) =
+        let (entries_index, mut related) =
             cx.state.with_config_entries(cx.watch, |entries| topology(entries, &callers, &query));
-        index = index.max(changed);
+        index = index.max(entries_index);
         let all = cx.reads_all(Resource::Service);
-        for side in [&mut found.upstreams, &mut found.downstreams] {
+        for side in [&mut related.upstreams, &mut related.downstreams] {
             cx.filter_by_acl(side, all, |authorizer, link| {
                 authorizer.allows(Resource::Service, Access::Read, &link.name)
             });
         }
-        let (upstreams, upstream_links) = with_instances(cx, &mut index, found.upstreams);
-        let (downstreams, downstream_links) = with_instances(cx, &mut index, found.downstreams);
-        let sources =
-            |side: &[RelatedService]| side.iter().map(|one| (one.name.clone(), one.source.name().to_owned())).collect();
+        let (upstreams, upstream_links) = with_instances(cx, &mut index, related.upstreams);
+        let (downstreams, downstream_links) = with_instances(cx, &mut index, related.downstreams);
+        let sources = |side: &[RelatedService]| {
+            side.iter().map(|link| (link.name.clone(), link.source.name().to_owned())).collect()
+        };
         let decisions =
-            |side: &[RelatedService]| side.iter().map(|one| (one.name.clone(), one.decision.clone())).collect();
+            |side: &[RelatedService]| side.iter().map(|link| (link.name.clone(), link.decision.clone())).collect();
         let topology = ServiceTopology {
             upstream_sources: sources(&upstream_links),
             downstream_sources: sources(&downstream_links),
@@ -94,8 +95,8 @@ impl ReadEndpoint for InternalServiceTopology {
             downstream_decisions: decisions(&downstream_links),
             upstreams,
             downstreams,
-            metrics_protocol: found.protocol,
-            transparent_proxy: found.transparent,
+            metrics_protocol: related.protocol,
+            transparent_proxy: related.transparent,
         };
         let (filtered_by_acls, meta) = (cx.filtered, meta_at(index));
         Ok(IndexedServiceTopology { filtered_by_acls, service_topology: Some(topology), meta })
@@ -110,13 +111,13 @@ impl ReadEndpoint for InternalIntentionUpstreams {
         }
         cx.authorizer.check(Resource::Service, Access::Read, &args.service_name)?;
         let (datacenter, default_allow) = (cx.server.config().datacenter.clone(), cx.server.allows_by_default());
-        let (index, callers) = cx.state.callers(cx.watch);
+        let (index, callers) = cx.state.topology_inputs(cx.watch);
         let query = TopologyQuery { service: &args.service_name, kind: "", datacenter: &datacenter, default_allow };
-        let (changed, mut names) =
+        let (entries_index, mut names) =
             cx.state.with_config_entries(cx.watch, |entries| allowed_upstreams(entries, &callers, &query));
         let all = cx.reads_all(Resource::Service);
         cx.filter_by_acl(&mut names, all, |authorizer, name| authorizer.allows(Resource::Service, Access::Read, name));
         let services = names.into_iter().map(|name| ServiceName { name }).collect();
-        Ok(IndexedServiceList { services, meta: meta_at(index.max(changed)) })
+        Ok(IndexedServiceList { services, meta: meta_at(index.max(entries_index)) })
     }
 }

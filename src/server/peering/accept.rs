@@ -35,8 +35,8 @@ fn to_peer_error(error: Error) -> PeerError {
 }
 
 /// Compares secrets in constant time. An empty stored secret never matches.
-fn is_same(stored: &str, given: &str) -> bool {
-    !stored.is_empty() && stored.as_bytes().ct_eq(given.as_bytes()).into()
+fn secret_matches(stored: &str, presented: &str) -> bool {
+    !stored.is_empty() && stored.as_bytes().ct_eq(presented.as_bytes()).into()
 }
 
 impl Server {
@@ -78,7 +78,7 @@ impl Server {
             return Err(Error::not_found(format!("unknown peering {peer_id:?} for secret")));
         }
         let stored = state.peering_secrets(peer_id).and_then(|secrets| secrets.establishment.clone());
-        match stored.is_some_and(|stored| is_same(&stored.secret_id, secret)) {
+        match stored.is_some_and(|stored| secret_matches(&stored.secret_id, secret)) {
             true => Ok(()),
             false => Err(Error::denied("invalid peering establishment secret")),
         }
@@ -100,8 +100,10 @@ impl Server {
             return Err(PeerError::new(PeerReason::Gone, format!("peering is marked as deleted: {id}")));
         }
         let secrets = state.peering_secrets(id).and_then(|secrets| secrets.stream.clone()).unwrap_or_default();
-        let (active, pending) =
-            (is_same(&secrets.active, &open.stream_secret), is_same(&secrets.pending, &open.stream_secret));
+        let (active, pending) = (
+            secret_matches(&secrets.active, &open.stream_secret),
+            secret_matches(&secrets.pending, &open.stream_secret),
+        );
         let change = match (active, pending) {
             (true, _) => None,
             (_, true) => Some(SecretsChange {

@@ -23,7 +23,7 @@ pub async fn keep(server: Server) {
         });
         let installed = server_name.and_then(|name| {
             let (chain, key) = ca::server_certificate(&server, &name)?;
-            let identity = pem::identity_of(chain.as_bytes(), key.as_bytes())?;
+            let identity = pem::parse_identity(chain.as_bytes(), key.as_bytes())?;
             let ttl = remaining_lifetime(&identity);
             let tls = &server.config().tls;
             tls.serve_peers(&name, identity)?;

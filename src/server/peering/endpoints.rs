@@ -48,25 +48,25 @@ impl Server {
     /// Returns the peering to generate or use a token for. An existing one is reused with its ID.
     fn peering_for(&self, name: &str, dials: bool, meta: Option<BTreeMap<String, String>>) -> Result<Peering> {
         let state = self.store().snapshot();
-        let known = state.peering(&mut WatchSet::none(), name).1;
-        let Some(known) = known else {
+        let existing = state.peering(&mut WatchSet::none(), name).1;
+        let Some(existing) = existing else {
             if state.peerings(&mut WatchSet::none()).1.len() >= MAX_PEERINGS {
                 return Err(Error::new(format!("cannot create more than {MAX_PEERINGS} peerings")));
             }
             let id = tribune_env::uuid().to_string();
             return Ok(Peering { id, name: name.to_owned(), meta: meta.unwrap_or_default(), ..Peering::default() });
         };
-        if known.dials() != dials {
+        if existing.dials() != dials {
             let reason = match dials {
                 true => "there is an existing peering expecting to be dialed",
                 false => "there is already an established peering",
             };
             return Err(Error::new(format!("cannot create peering with name: {name:?}; {reason}")));
         }
-        if known.state() == PeeringState::Deleting {
+        if existing.state() == PeeringState::Deleting {
             return Err(Error::new(format!("cannot create peering with name: {name:?}; it is being deleted")));
         }
-        let mut row = Peering::clone(&known);
+        let mut row = Peering::clone(&existing);
         row.meta = meta.unwrap_or(row.meta);
         Ok(row)
     }
@@ -122,7 +122,7 @@ impl Endpoint for PeeringGenerateToken {
 fn exchange_error(error: PeerError) -> Error {
     match error.reason {
         PeerReason::Denied => {
-            Error::of(ErrorKind::PermissionDenied, format!("{REJECTED_TOKEN_PREFIX}{}", error.message))
+            Error::with_kind(ErrorKind::PermissionDenied, format!("{REJECTED_TOKEN_PREFIX}{}", error.message))
         }
         _ => Error::with_status(503, format!("the other cluster has not accepted the token: {}", error.message)),
     }
@@ -172,9 +172,10 @@ impl Endpoint for PeeringDelete {
         Box::pin(async move {
             server.require_peering()?;
             server.resolve(&args.token).await?.check(Resource::Peering, Access::Write, "")?;
-            let known = server.store().snapshot().peering(&mut WatchSet::none(), &args.name).1;
-            let Some(known) = known.filter(|row| row.state() != PeeringState::Deleting) else { return Ok(()) };
-            let mut peering = Peering { deleted_at: Some(Instant::from(Timestamp::now())), ..Peering::clone(&known) };
+            let existing = server.store().snapshot().peering(&mut WatchSet::none(), &args.name).1;
+            let Some(existing) = existing.filter(|row| row.state() != PeeringState::Deleting) else { return Ok(()) };
+            let mut peering =
+                Peering { deleted_at: Some(Instant::from(Timestamp::now())), ..Peering::clone(&existing) };
             peering.set_state(PeeringState::Deleting);
             server.apply(Command::Peering(Box::new(PeeringWrite { peering, secrets: None })), "").await.map(drop)
         })

@@ -152,15 +152,15 @@ impl Exports {
         });
         let (_, gateways) = state.service_dump(watch, Some(MESH_GATEWAY));
         let proxy = |(number, gateway): (usize, CheckServiceNode)| {
-            let from = &gateway.service;
+            let source = &gateway.service;
             let mut row = NodeService {
                 kind: CONNECT_PROXY.into(),
                 id: format!("{service}{PROXY_SUFFIX}-instance-{number}"),
                 service: format!("{service}{PROXY_SUFFIX}"),
-                address: from.address.clone(),
-                tagged_addresses: from.tagged_addresses.clone(),
-                port: from.port,
-                weights: from.weights,
+                address: source.address.clone(),
+                tagged_addresses: source.tagged_addresses.clone(),
+                port: source.port,
+                weights: source.weights,
                 connect: ServiceConnect { peer_meta: Some(Box::new(meta.clone())), ..ServiceConnect::default() },
                 ..NodeService::default()
             };
@@ -201,21 +201,21 @@ fn instances(state: &Snapshot, watch: &mut WatchSet, service: &str) -> Vec<Check
     let (_, rows) = state.check_service_nodes(watch, service, &[], &MetaFilter::new());
     let typical = rows.iter().filter(|row| row.service.kind.is_empty());
     let stripped = typical.map(|row| {
-        let from = &row.service;
-        let mut tagged_addresses = from.tagged_addresses.clone();
+        let source = &row.service;
+        let mut tagged_addresses = source.tagged_addresses.clone();
         tagged_addresses.iter_mut().for_each(|tagged| drop(tagged.remove(TAGGED)));
         let service = NodeService {
-            id: from.id.clone(),
-            service: from.service.clone(),
-            tags: from.tags.clone(),
-            address: from.address.clone(),
+            id: source.id.clone(),
+            service: source.service.clone(),
+            tags: source.tags.clone(),
+            address: source.address.clone(),
             tagged_addresses,
-            meta: from.meta.clone(),
-            port: from.port,
-            socket_path: from.socket_path.clone(),
-            weights: from.weights,
-            enable_tag_override: from.enable_tag_override,
-            locality: from.locality.clone(),
+            meta: source.meta.clone(),
+            port: source.port,
+            socket_path: source.socket_path.clone(),
+            weights: source.weights,
+            enable_tag_override: source.enable_tag_override,
+            locality: source.locality.clone(),
             ..NodeService::default()
         };
         exported_instance(row, service)

@@ -87,7 +87,7 @@ fn check_domain(name: &str) -> Result<(), String> {
 impl Imports {
     /// Creates a tracker. Data imported over earlier streams counts towards the limits.
     pub async fn new(server: Server, peering: Peering) -> Imports {
-        let catalog = server.store().snapshot().of_peer(&mut WatchSet::none(), &peering.name);
+        let catalog = server.store().snapshot().peer_catalog(&mut WatchSet::none(), &peering.name);
         let names = catalog.service_names(&mut WatchSet::none()).1;
         // Each node is stored once, so it counts once, however many instances and services it has.
         let mut counted = BTreeSet::new();
@@ -114,13 +114,13 @@ impl Imports {
     pub async fn handle_update(&mut self, response: &Response) -> Result<(), String> {
         let bytes = response.resource.as_ref().map_or(&[][..], |any| &any.value);
         let fingerprint = (bytes.len(), self.hasher.hash_one(bytes));
-        let read = || Resource::read(response);
+        let read = || Resource::from_response(response);
         let resource = if bytes.len() > INLINE_BYTES { run_offloaded(read).await } else { read() };
         match resource? {
-            Resource::Service(instances) => self.service(&response.id, instances, fingerprint).await,
-            Resource::Services(names) => self.services(names).await,
-            Resource::Roots(bundle) => self.roots(bundle).await,
-            Resource::Addresses(addresses) => self.addresses(addresses).await,
+            Resource::Service(instances) => self.import_service(&response.id, instances, fingerprint).await,
+            Resource::Services(names) => self.retain_services(names).await,
+            Resource::Roots(bundle) => self.import_roots(bundle).await,
+            Resource::Addresses(addresses) => self.import_addresses(addresses).await,
         }
     }
 
@@ -128,7 +128,7 @@ impl Imports {
         self.server.apply(command, "").await.map(drop).map_err(|error| error.message)
     }
 
-    async fn service(
+    async fn import_service(
         &mut self,
         name: &str,
         instances: Vec<CheckServiceNode>,
@@ -148,12 +148,12 @@ impl Imports {
         let mut instances = instances.collect::<Result<Vec<_>, _>>()?;
         check_limit("bytes of tags in checks", instances.iter().map(copied_tag_bytes).sum(), MAX_COPIED_TAG_BYTES)?;
         deduplicate_nodes(&mut instances);
-        let is_gone = instances.is_empty();
-        if is_gone && !self.imported.contains_key(&key) {
+        let is_removed = instances.is_empty();
+        if is_removed && !self.imported.contains_key(&key) {
             return Ok(());
         }
         self.import(name, instances).await?;
-        match is_gone {
+        match is_removed {
             true => drop(self.imported.remove(&key)),
             false => drop(self.imported.insert(key, fingerprint)),
         }
@@ -168,14 +168,14 @@ impl Imports {
     }
 
     /// Deletes the imported services that are not in `names`, along with their proxies.
-    async fn services(&mut self, names: Vec<String>) -> Result<(), String> {
+    async fn retain_services(&mut self, names: Vec<String>) -> Result<(), String> {
         check_limit("services", names.len(), MAX_SERVICES)?;
         let listed: BTreeSet<String> = names.iter().map(|name| folded(name).into_owned()).collect();
         let is_listed = |name: &String| {
             listed.contains(name) || name.strip_suffix(PROXY_SUFFIX).is_some_and(|service| listed.contains(service))
         };
-        let gone: Vec<String> = self.imported.keys().filter(|name| !is_listed(name)).cloned().collect();
-        for name in gone {
+        let unlisted: Vec<String> = self.imported.keys().filter(|name| !is_listed(name)).cloned().collect();
+        for name in unlisted {
             self.import(&name, Vec::new()).await?;
             self.imported.remove(&name);
         }
@@ -194,7 +194,7 @@ impl Imports {
         self.apply(Command::Peering(Box::new(PeeringWrite { peering: row, secrets: None }))).await
     }
 
-    async fn roots(&mut self, bundle: TrustBundle) -> Result<(), String> {
+    async fn import_roots(&mut self, bundle: TrustBundle) -> Result<(), String> {
         check_limit("roots", bundle.root_pems.len(), MAX_ENTRIES)?;
         check_domain(&bundle.trust_domain)?;
         if bundle.root_pems.is_empty() || bundle.root_pems.iter().any(|pem| pem::certificates(pem.as_bytes()).is_err())
@@ -209,7 +209,7 @@ impl Imports {
         // Normalize the case, so that later comparisons match.
         let trust_domain = bundle.trust_domain.to_ascii_lowercase();
         let bundle = TrustBundle { peer_name, exported_partition, trust_domain, ..bundle };
-        let known = self.server.store().snapshot().trust_bundles(&mut WatchSet::none()).1;
+        let stored = self.server.store().snapshot().trust_bundles(&mut WatchSet::none()).1;
         // One cluster may be peered under two names, but no other cluster may claim its trust
         // domain.
         let is_claimed = |row: &Arc<TrustBundle>| {
@@ -217,7 +217,7 @@ impl Imports {
                 && row.trust_domain.eq_ignore_ascii_case(&bundle.trust_domain)
                 && !row.root_pems.iter().any(|root| bundle.root_pems.contains(root))
         };
-        if let Some(other) = known.iter().find(|row| is_claimed(row)) {
+        if let Some(other) = stored.iter().find(|row| is_claimed(row)) {
             return Err(format!("trust domain {} belongs to peer {}", bundle.trust_domain, other.peer_name));
         }
         let is_known = |row: &Arc<TrustBundle>| {
@@ -225,7 +225,7 @@ impl Imports {
                 && row.trust_domain == bundle.trust_domain
                 && row.root_pems == bundle.root_pems
         };
-        if !known.iter().any(is_known) {
+        if !stored.iter().any(is_known) {
             self.apply(Command::TrustBundle(Box::new(bundle))).await?;
         }
         self.update(|row| row.peer_ca_pems = pems).await
@@ -235,13 +235,13 @@ impl Imports {
         self.server.local_trust_domain(&self.server.store().snapshot()).map_err(|error| error.message)
     }
 
-    async fn addresses(&mut self, addresses: Vec<String>) -> Result<(), String> {
-        check_limit("addresses", addresses.len(), MAX_ENTRIES)?;
-        addresses.iter().try_for_each(|address| check_address(address)).map_err(|error| error.to_string())?;
-        if !self.peering.dials() || addresses.is_empty() {
+    async fn import_addresses(&mut self, import_addresses: Vec<String>) -> Result<(), String> {
+        check_limit("addresses", import_addresses.len(), MAX_ENTRIES)?;
+        import_addresses.iter().try_for_each(|address| check_address(address)).map_err(|error| error.to_string())?;
+        if !self.peering.dials() || import_addresses.is_empty() {
             return Ok(());
         }
-        self.update(|row| row.peer_server_addresses = addresses).await
+        self.update(|row| row.peer_server_addresses = import_addresses).await
     }
 }
 
@@ -276,34 +276,37 @@ fn node_bytes(node: &Node) -> usize {
 }
 
 /// Validates and sanitizes an instance received from a peer.
-fn sanitize(service: &str, from: &CheckServiceNode) -> Result<CheckServiceNode, String> {
-    let row = &*from.service;
+fn sanitize(service: &str, received: &CheckServiceNode) -> Result<CheckServiceNode, String> {
+    let row = &*received.service;
     if !is_same(&row.service, service) {
         return Err(format!("an instance of {:?} among those of {service:?}", row.service));
     }
     if !matches!(row.kind.as_str(), "" | CONNECT_PROXY) {
         return Err(format!("unexpected kind of service {:?}", row.kind));
     }
-    validate_name("node", &from.node.node)?;
-    check_limit("bytes of a node", node_bytes(&from.node), REPEATED_BYTES)?;
+    validate_name("node", &received.node.node)?;
+    check_limit("bytes of a node", node_bytes(&received.node), REPEATED_BYTES)?;
     validate_name("service", &row.id)?;
-    check_limit("checks of an instance", from.checks.len(), MAX_CHECKS)?;
+    check_limit("checks of an instance", received.checks.len(), MAX_CHECKS)?;
     // Drop an invalid node ID, which the state store would otherwise treat as a real one.
-    let id =
-        if tribune_types::validate::check_uuid(&from.node.id).is_ok() { from.node.id.clone() } else { String::new() };
+    let id = if tribune_types::validate::check_uuid(&received.node.id).is_ok() {
+        received.node.id.clone()
+    } else {
+        String::new()
+    };
     let port = if (0..=65535).contains(&row.port) { row.port } else { 0 };
     let check = |check: &Arc<HealthCheck>| -> Result<Arc<HealthCheck>, String> {
         validate_name("check", &check.check_id)?;
         Ok(Arc::new(HealthCheck {
-            node: from.node.node.clone(),
+            node: received.node.node.clone(),
             service_id: row.id.clone(),
             ..HealthCheck::clone(check)
         }))
     };
     Ok(CheckServiceNode {
-        node: Arc::new(Node { id, ..Node::clone(&from.node) }),
+        node: Arc::new(Node { id, ..Node::clone(&received.node) }),
         service: Arc::new(NodeService { port, ..row.clone() }),
-        checks: from.checks.iter().map(check).collect::<Result<_, String>>()?,
+        checks: received.checks.iter().map(check).collect::<Result<_, String>>()?,
     })
 }
 

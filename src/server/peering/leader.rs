@@ -82,7 +82,7 @@ impl Drop for ClearLinksOnDrop<'_> {
 
 /// Deletes a peering once the peer has been notified or the wait times out.
 async fn remove(server: &Server, row: &Peering) {
-    let _ = tokio::time::timeout(TERMINATION_TIMEOUT, server.inner.peers.of(&row.id).closed()).await;
+    let _ = tokio::time::timeout(TERMINATION_TIMEOUT, server.inner.peers.for_peering(&row.id).closed()).await;
     while let Err(error) = server.apply(Command::PeeringDelete(row.id.clone()), "").await {
         tracing::warn!(target: "agent.server.peering", peer = %row.name, error = %error.message, "failed to remove a peering");
         sleep(RETRY_DELAY).await;
@@ -109,41 +109,41 @@ fn shuffled(peering: &Peering) -> Vec<String> {
 pub async fn exchange(peering: &Peering, establishment: &str) -> Result<String, PeerError> {
     let mut addresses = shuffled(peering);
     addresses.reverse();
-    let mut last = PeerError::new(PeerReason::Unavailable, "there is no address");
+    let mut last_error = PeerError::new(PeerReason::Unavailable, "there is no address");
     for _ in 0..MAX_ATTEMPTS {
         let Some(address) = addresses.pop() else { break };
         let attempt = async { client(peering, &address).await?.exchange(&peering.peer_id, establishment).await };
-        last = match attempt.await {
+        last_error = match attempt.await {
             Ok(secret) => return Ok(secret),
             Err(error) if matches!(error.reason, PeerReason::Denied | PeerReason::Invalid | PeerReason::Gone) => {
                 return Err(error);
             }
             Err(error) => error,
         };
-        if let PeerReason::NotLeader(Some(leader)) = &last.reason {
+        if let PeerReason::NotLeader(Some(leader)) = &last_error.reason {
             addresses.push(leader.clone());
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// Keeps a stream to the peer open until the peering ends, reconnecting with backoff.
 async fn dial(server: Server, id: String) {
     let (mut fast, mut slow) = (FAST_BACKOFF, SLOW_BACKOFF);
-    let (mut leader, mut turn) = (None, 0);
+    let (mut leader, mut attempt) = (None, 0);
     loop {
         let state = server.store().snapshot();
         let Some(peering) = state.peering_with_id(&id).filter(|row| row.is_active()) else { return };
         let addresses = peering.addresses();
-        let address = leader.take().unwrap_or_else(|| addresses[turn % addresses.len()].clone());
-        turn += 1;
+        let address = leader.take().unwrap_or_else(|| addresses[attempt % addresses.len()].clone());
+        attempt += 1;
         let started = tokio::time::Instant::now();
         let error = match connect(&server, &peering, &address).await {
             Ok(End::Deleted | End::Terminated | End::Replaced) => return,
             Ok(End::Lost(reason)) => PeerError::new(PeerReason::Unavailable, reason),
             Err(error) => error,
         };
-        server.inner.peers.of(&id).failed();
+        server.inner.peers.for_peering(&id).record_failure();
         if started.elapsed() > STABLE_STREAM_TIME {
             (fast, slow) = (FAST_BACKOFF, SLOW_BACKOFF);
         }

@@ -15,7 +15,7 @@ pub struct Links(Mutex<HashMap<String, Arc<Link>>>);
 /// The connection status of one peering. It outlives individual streams.
 #[derive(Default)]
 pub struct Link {
-    seen: Mutex<Seen>,
+    activity: Mutex<Activity>,
     streams: watch::Sender<Streams>,
 }
 
@@ -28,7 +28,7 @@ struct Streams {
 }
 
 #[derive(Clone, Default)]
-struct Seen {
+struct Activity {
     /// Whether a stream was ever opened or attempted.
     tried: bool,
     exported: Vec<String>,
@@ -39,13 +39,13 @@ struct Seen {
 
 impl Links {
     /// Returns the link of a peering, creating it if necessary.
-    pub fn of(&self, id: &str) -> Arc<Link> {
+    pub fn for_peering(&self, id: &str) -> Arc<Link> {
         self.0.lock().entry(id.to_owned()).or_default().clone()
     }
 
     /// Removes the links of peerings that are not in `peerings`.
-    pub fn retain(&self, known: &[Arc<Peering>]) {
-        self.0.lock().retain(|id, _| known.iter().any(|row| row.id == *id));
+    pub fn retain(&self, peerings: &[Arc<Peering>]) {
+        self.0.lock().retain(|id, _| peerings.iter().any(|row| row.id == *id));
     }
 
     /// Removes all links after a loss of leadership.
@@ -57,8 +57,8 @@ impl Links {
     pub fn describe(&self, row: &Arc<Peering>, imported_services: Vec<String>) -> PeeringInfo {
         let link = self.0.lock().get(&row.id).cloned();
         let is_open = link.as_ref().is_some_and(|link| link.streams.borrow().open.is_some());
-        let seen = link.map(|link| link.seen.lock().clone()).unwrap_or_default();
-        let state = match (row.is_active(), is_open, seen.tried) {
+        let activity = link.map(|link| link.activity.lock().clone()).unwrap_or_default();
+        let state = match (row.is_active(), is_open, activity.tried) {
             (true, true, _) => PeeringState::Active,
             (true, false, true) => PeeringState::Failing,
             _ => row.state(),
@@ -71,10 +71,10 @@ impl Links {
             peering,
             stream: StreamStatus {
                 imported_services,
-                exported_services: seen.exported,
-                last_heartbeat: seen.heartbeat,
-                last_receive: seen.received,
-                last_send: seen.sent,
+                exported_services: activity.exported,
+                last_heartbeat: activity.heartbeat,
+                last_receive: activity.received,
+                last_send: activity.sent,
             },
         }
     }
@@ -89,7 +89,7 @@ impl Link {
             number = streams.newest;
             streams.open = Some(number);
         });
-        self.seen.lock().tried = true;
+        self.activity.lock().tried = true;
         StreamGuard { link: self, number }
     }
 
@@ -99,27 +99,27 @@ impl Link {
     }
 
     /// Records a failed connection attempt.
-    pub fn failed(&self) {
-        self.seen.lock().tried = true;
+    pub fn record_failure(&self) {
+        self.activity.lock().tried = true;
     }
 
     /// Records that a message was received.
-    pub fn received(&self, heartbeat: bool) {
-        let (mut seen, now) = (self.seen.lock(), Some(Timestamp::now()));
-        seen.received = now;
+    pub fn record_received(&self, heartbeat: bool) {
+        let (mut activity, now) = (self.activity.lock(), Some(Timestamp::now()));
+        activity.received = now;
         if heartbeat {
-            seen.heartbeat = now;
+            activity.heartbeat = now;
         }
     }
 
     /// Records that a message was sent.
-    pub fn sent(&self) {
-        self.seen.lock().sent = Some(Timestamp::now());
+    pub fn record_sent(&self) {
+        self.activity.lock().sent = Some(Timestamp::now());
     }
 
     /// Records the services exported to the peer.
-    pub fn exports(&self, services: &[String]) {
-        self.seen.lock().exported = services.to_vec();
+    pub fn record_exports(&self, services: &[String]) {
+        self.activity.lock().exported = services.to_vec();
     }
 }
 
@@ -139,11 +139,11 @@ impl StreamGuard<'_> {
 impl Drop for StreamGuard<'_> {
     fn drop(&mut self) {
         self.link.streams.send_if_modified(|streams| {
-            let own = streams.open == Some(self.number);
-            if own {
+            let is_open_stream = streams.open == Some(self.number);
+            if is_open_stream {
                 streams.open = None;
             }
-            own
+            is_open_stream
         });
     }
 }
@@ -159,7 +159,7 @@ mod tests {
         let (row, links) = (Arc::new(row), Links::default());
         let state = || links.describe(&row, Vec::new()).peering.state();
         assert_eq!(state(), PeeringState::Establishing);
-        let link = links.of("p");
+        let link = links.for_peering("p");
         let first = link.begin();
         let second = link.begin();
         drop(first);

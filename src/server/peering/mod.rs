@@ -29,7 +29,7 @@ pub(super) use certificate::keep as keep_certificate;
 pub use endpoints::REJECTED_TOKEN_PREFIX;
 pub(super) use leader::run;
 pub(super) use links::Links;
-pub(super) use scope::{of_peer, peer_authorizer};
+pub(super) use scope::{peer_authorizer, read_peer_catalog};
 
 use crate::{Server, ca};
 use std::collections::BTreeSet;
@@ -87,8 +87,8 @@ fn address_for_peers(server: &ServiceNode) -> Option<String> {
 /// Returns the addresses at which peers can reach the local servers.
 fn server_addresses(state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
     let (_, rows) = state.service_nodes(watch, CONSUL_SERVICE, &[], &MetaFilter::new());
-    let found: BTreeSet<String> = rows.iter().filter_map(address_for_peers).collect();
-    found.into_iter().collect()
+    let addresses: BTreeSet<String> = rows.iter().filter_map(address_for_peers).collect();
+    addresses.into_iter().collect()
 }
 
 /// Returns the local CA roots as PEM.

@@ -26,12 +26,12 @@ impl ReadEndpoint for InternalMeshPeers {
         let datacenter = &cx.server.config().datacenter;
         let mut peers = Vec::with_capacity(bundles.len());
         for bundle in bundles {
-            let (changed, mut exported) = services_for(cx.state, cx.watch, &bundle.peer_name);
-            index = index.max(changed);
+            let (exports_index, mut exported) = services_for(cx.state, cx.watch, &bundle.peer_name);
+            index = index.max(exports_index);
             let mut reached = BTreeSet::new();
             for service in &exported {
-                let (changed, names) = callees(cx.state, cx.watch, datacenter, service);
-                index = index.max(changed);
+                let (chain_index, names) = callees(cx.state, cx.watch, datacenter, service);
+                index = index.max(chain_index);
                 reached.extend(names);
             }
             let mut reached: Vec<String> = reached.into_iter().collect();
@@ -60,19 +60,19 @@ impl ReadEndpoint for PeeringTrustBundles {
             "" => authorizer.check_any(Resource::Service, Access::Write)?,
             service => authorizer.check(Resource::Service, Access::Write, service)?,
         }
-        let (mut index, known) = cx.state.trust_bundles(cx.watch);
+        let (mut index, stored) = cx.state.trust_bundles(cx.watch);
         let datacenter = &cx.server.config().datacenter;
         let mut bundles = Vec::new();
-        for bundle in known {
+        for bundle in stored {
             let is_needed = match args.service.as_str() {
                 "" => bundle.peer_name == args.name,
                 _ if args.kind == MESH_GATEWAY => true,
                 service => {
-                    let (changed, exported) = services_for(cx.state, cx.watch, &bundle.peer_name);
-                    index = index.max(changed);
+                    let (exports_index, exported) = services_for(cx.state, cx.watch, &bundle.peer_name);
+                    index = index.max(exports_index);
                     exported.iter().any(|name| {
-                        let (changed, reached) = callees(cx.state, cx.watch, datacenter, name);
-                        index = index.max(changed);
+                        let (chain_index, reached) = callees(cx.state, cx.watch, datacenter, name);
+                        index = index.max(chain_index);
                         name == service || reached.contains(service)
                     })
                 }

@@ -7,7 +7,7 @@ use tribune_messages::requests::*;
 use tribune_types::Result;
 
 /// A request with a peer name, which selects that peer's imported catalog instead of the local one.
-pub trait OfPeer: Clone {
+pub trait PeerScoped: Clone {
     /// Returns the peer name, which is empty for the local cluster.
     fn peer(&self) -> &str;
     /// Returns a mutable reference to the peer name.
@@ -16,7 +16,7 @@ pub trait OfPeer: Clone {
 
 macro_rules! of_peer {
     ($($name:ident)*) => {$(
-        impl OfPeer for $name {
+        impl PeerScoped for $name {
             fn peer(&self) -> &str {
                 &self.peer_name
             }
@@ -33,24 +33,24 @@ of_peer!(DcRequest ServiceRequest NodeRequest StateRequest ServiceDumpRequest);
 /// need them as upstreams.
 pub fn peer_authorizer(authorizer: &Authorizer) -> Authorizer {
     let reads_all = |resource| authorizer.allows_all(resource, Access::Read);
-    let sees = authorizer.allows_any(Resource::Service, Access::Write)
+    let may_read = authorizer.allows_any(Resource::Service, Access::Write)
         || (reads_all(Resource::Service) && reads_all(Resource::Node));
-    Authorizer::of_base(authorizer.accessor(), if sees { Base::Allow } else { Base::Deny })
+    Authorizer::from_base(authorizer.accessor(), if may_read { Base::Allow } else { Base::Deny })
 }
 
 /// Evaluates a read against a peer's catalog. Returns `None` if the request is for the local
 /// cluster.
-pub fn of_peer<M>(cx: &mut ReadContext<'_>, args: &M::Args) -> Option<Result<M::Reply>>
+pub fn read_peer_catalog<M>(cx: &mut ReadContext<'_>, args: &M::Args) -> Option<Result<M::Reply>>
 where
     M: ReadEndpoint,
-    M::Args: OfPeer,
+    M::Args: PeerScoped,
 {
     if args.peer().is_empty() {
         return None;
     }
     let mut args = args.clone();
     let peer = std::mem::take(args.peer_mut());
-    let (catalog, authorizer) = (cx.state.of_peer(cx.watch, &peer), peer_authorizer(cx.authorizer));
+    let (catalog, authorizer) = (cx.state.peer_catalog(cx.watch, &peer), peer_authorizer(cx.authorizer));
     let mut peer_cx = ReadContext {
         server: cx.server,
         state: &catalog,

@@ -65,14 +65,14 @@ pub async fn run(
     incoming: Incoming,
     outgoing: mpsc::Sender<ReplicationMessage>,
 ) -> End {
-    let link = server.inner.peers.of(&peering.id);
+    let link = server.inner.peers.for_peering(&peering.id);
     let guard = link.begin();
     tracing::info!(target: "agent.server.peering", peer = %peering.name, ?side, "connected to another cluster");
     let (acks, queue) = mpsc::channel(ACK_QUEUE_CAPACITY);
     let (subscribed, subscriptions) = watch::channel(BTreeSet::new());
     let mut readiness = server.readiness();
     let reader = Reader { server, peering: &peering, incoming, acks, subscribed };
-    let renewed = until(server, &peering, |row| row.is_some_and(|row| row.peer_id != peering.peer_id));
+    let renewed = wait_for_peering(server, &peering, |row| row.is_some_and(|row| row.peer_id != peering.peer_id));
     let writer = Writer { server, peering: &peering, side, outgoing, queue, subscriptions };
     let span = tracing::error_span!(target: "agent.server.peering", "stream", peer = %peering.name);
     let end = tokio::select! {
@@ -91,7 +91,7 @@ pub async fn run(
 }
 
 /// Waits until the stored peering satisfies `is_over`.
-async fn until(server: &Server, peering: &Peering, is_over: impl Fn(Option<&Peering>) -> bool) {
+async fn wait_for_peering(server: &Server, peering: &Peering, is_over: impl Fn(Option<&Peering>) -> bool) {
     loop {
         let (row, watch) = server.store().read(|state, watch| {
             state.peerings(watch);
@@ -115,7 +115,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     async fn run(mut self) -> End {
-        let link = self.server.inner.peers.of(&self.peering.id);
+        let link = self.server.inner.peers.for_peering(&self.peering.id);
         let mut imports = Imports::new(self.server.clone(), self.peering.clone()).await;
         loop {
             let message = match timeout(HEARTBEAT_TIMEOUT, self.incoming.next()).await {
@@ -124,21 +124,21 @@ impl Reader<'_> {
                 Ok(Some(Err(error))) => return End::Lost(error.message),
                 Ok(Some(Ok(message))) => message,
             };
-            link.received(matches!(message.payload, Some(Payload::Heartbeat(_))));
+            link.record_received(matches!(message.payload, Some(Payload::Heartbeat(_))));
             match message.payload {
-                Some(Payload::Request(request)) => self.request(&request),
+                Some(Payload::Request(request)) => self.handle_request(&request),
                 Some(Payload::Response(response)) => {
-                    let taken = imports.handle_update(&response).await;
-                    if let Err(reason) = &taken {
+                    let result = imports.handle_update(&response).await;
+                    if let Err(reason) = &result {
                         tracing::warn!(target: "agent.server.peering", resource = ?response.id, error = %reason, "rejected a resource from peer");
                     }
-                    let error = taken.err().map(|message| Rejection { code: UNKNOWN, message });
+                    let error = result.err().map(|message| Rejection { code: UNKNOWN, message });
                     let ack = Request { peer_id: String::new(), nonce: response.nonce, url: response.url, error };
                     if self.acks.send(ack).await.is_err() {
                         return End::Lost("failed to send on the stream".into());
                     }
                 }
-                Some(Payload::Terminated(_)) => return terminated(self.server, self.peering).await,
+                Some(Payload::Terminated(_)) => return record_termination(self.server, self.peering).await,
                 Some(Payload::Heartbeat(_)) => {}
                 Some(Payload::Open(_)) | None => return End::Lost("unexpected message".into()),
             }
@@ -146,9 +146,9 @@ impl Reader<'_> {
     }
 
     /// Handles a subscription, ACK or NACK from the peer.
-    fn request(&self, request: &Request) {
-        let Some(topic) = Topic::of(&request.url) else { return };
-        if let Some(error) = &request.error {
+    fn handle_request(&self, handle_request: &Request) {
+        let Some(topic) = Topic::from_url(&handle_request.url) else { return };
+        if let Some(error) = &handle_request.error {
             tracing::warn!(target: "agent.server.peering", ?topic, error = ?error.message, "peer rejected a resource");
         }
         self.subscribed.send_if_modified(|subscribed| subscribed.insert(topic));
@@ -156,7 +156,7 @@ impl Reader<'_> {
 }
 
 /// Records that the peer has terminated the peering.
-async fn terminated(server: &Server, peering: &Peering) -> End {
+async fn record_termination(server: &Server, peering: &Peering) -> End {
     tracing::info!(target: "agent.server.peering", "the other cluster has removed the peering");
     match server.apply(Command::PeeringTerminate(peering.id.clone()), "").await {
         Ok(_) => End::Terminated,
@@ -187,7 +187,7 @@ impl Writer<'_> {
 
     async fn send(&self, payload: Payload) -> Result<(), ()> {
         self.outgoing.send(payload.into()).await.map_err(drop)?;
-        self.server.inner.peers.of(&self.peering.id).sent();
+        self.server.inner.peers.for_peering(&self.peering.id).record_sent();
         Ok(())
     }
 
@@ -205,11 +205,11 @@ impl Writer<'_> {
         let mut heartbeat = interval(HEARTBEAT_INTERVAL);
         heartbeat.reset();
         let is_removed = |row: Option<&Peering>| row.is_none_or(|row| row.state() == PeeringState::Deleting);
-        let mut removed = pin!(until(self.server, self.peering, is_removed));
+        let mut removed = pin!(wait_for_peering(self.server, self.peering, is_removed));
         loop {
             let topics = self.subscriptions.borrow_and_update().clone();
             let (items, changes, services) = exports.items(&topics);
-            self.server.inner.peers.of(&self.peering.id).exports(&services);
+            self.server.inner.peers.for_peering(&self.peering.id).record_exports(&services);
             for item in items {
                 if let Some(response) = exports.next_update(&item) {
                     self.send(Payload::Response(response)).await?;

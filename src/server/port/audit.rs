@@ -12,7 +12,7 @@ use tribune_telemetry::audit::{self, AuditedOperation, Auditor, EventType, Reque
 use tribune_types::{Error, Result};
 
 /// Returns the caller's identity for the audit log.
-pub fn owner(resolved: Result<Authorizer>) -> String {
+pub fn caller_identity(resolved: Result<Authorizer>) -> String {
     match resolved {
         Ok(authorizer) if authorizer.accessor().is_empty() => "anonymous".to_owned(),
         Ok(authorizer) => authorizer.accessor().to_owned(),
@@ -29,7 +29,7 @@ pub struct Audited<'a> {
     secret: String,
     from: SocketAddr,
     /// Set if the start of the call has been logged.
-    trail: Option<AuditedOperation>,
+    operation: Option<AuditedOperation>,
 }
 
 impl<'a> Audited<'a> {
@@ -43,9 +43,9 @@ impl<'a> Audited<'a> {
         from: SocketAddr,
     ) -> Option<Audited<'a>> {
         let auditor = audit::current().filter(|auditor| auditor.covers(EventType::Rpc))?;
-        let mut audited = Audited { auditor, server, method, write, secret: secret(), from, trail: None };
+        let mut audited = Audited { auditor, server, method, write, secret: secret(), from, operation: None };
         if audited.auditor.logs_start(EventType::Rpc, write) {
-            audited.trail = Some(audited.trail().await.begin());
+            audited.operation = Some(audited.new_operation().await.begin());
         }
         Some(audited)
     }
@@ -58,17 +58,17 @@ impl<'a> Audited<'a> {
     /// Logs the outcome. `error` is empty on success, and `denied` marks an ACL denial, which is
     /// always logged.
     async fn end_with(mut self, error: &str, denied: bool) {
-        let trail = match self.trail.take() {
-            None if denied => self.trail().await,
+        let operation = match self.operation.take() {
+            None if denied => self.new_operation().await,
             None => return,
-            Some(trail) => trail,
+            Some(operation) => operation,
         };
-        trail.end(if error.is_empty() { "ok" } else { "error" }, error);
+        operation.end(if error.is_empty() { "ok" } else { "error" }, error);
     }
 
     /// Logs the outcome of a call that was served.
-    pub async fn end_called(self, called: &CallOutcome) {
-        match called {
+    pub async fn end_with_outcome(self, outcome: &CallOutcome) {
+        match outcome {
             CallOutcome::Reply(_) => self.end(None).await,
             CallOutcome::Failed(error) => self.end(Some(error)).await,
             CallOutcome::Undecodable(message) => self.end_with(message, false).await,
@@ -76,7 +76,7 @@ impl<'a> Audited<'a> {
         }
     }
 
-    async fn trail(&self) -> AuditedOperation {
+    async fn new_operation(&self) -> AuditedOperation {
         let request = Request {
             operation: if self.write { "write" } else { "read" }.to_owned(),
             endpoint: self.method.to_owned(),
@@ -90,7 +90,7 @@ impl<'a> Audited<'a> {
 }
 
 /// Extracts the token from an encoded request. Returns an empty string if there is none.
-pub fn secret(body: &[u8]) -> String {
+pub fn extract_token(body: &[u8]) -> String {
     let Some((fields, mut at)) = map_header(body) else { return String::new() };
     for _ in 0..fields {
         let Ok((name, len)) = msgpack::from_prefix::<String>(&body[at..]) else { break };
@@ -115,11 +115,11 @@ mod tests {
         let query = QueryOptions { token: "some secret".into(), ..QueryOptions::default() };
         let read = msgpack::to_vec(&KeyRequest { key: "a".into(), query, ..KeyRequest::default() }).expect("encoded");
         let write = msgpack::to_vec(&KvRequest { token: "another".into(), ..KvRequest::default() }).expect("encoded");
-        assert_eq!((secret(&read).as_str(), secret(&write).as_str()), ("some secret", "another"));
+        assert_eq!((extract_token(&read).as_str(), extract_token(&write).as_str()), ("some secret", "another"));
         for cut in 0..write.len() {
-            let found = secret(&write[..cut]);
+            let found = extract_token(&write[..cut]);
             assert!(found.is_empty() || found == "another");
         }
-        assert_eq!(secret(&[0xdf, 0xff, 0xff, 0xff, 0xff, 0xa1, b'x']), "");
+        assert_eq!(extract_token(&[0xdf, 0xff, 0xff, 0xff, 0xff, 0xa1, b'x']), "");
     }
 }

@@ -26,7 +26,7 @@ const EXEMPT: [&str; 3] = ["Status.", "Operator.", "Internal.KeyringOperation"];
 
 impl Class {
     /// Classifies a method. `read` is true if the method changes nothing.
-    pub fn of(method: &str, read: bool) -> Class {
+    pub fn for_method(method: &str, read: bool) -> Class {
         match read {
             _ if EXEMPT.iter().any(|exempt| method.starts_with(exempt)) => Class::Exempt,
             true => Class::Read,
@@ -80,7 +80,7 @@ fn bucket(rate: f64) -> Option<TokenBucket> {
     (rate >= 0.0).then(|| TokenBucket::with_tokens(RateLimit { per_second: rate, burst: rate.max(1.0) }, rate))
 }
 
-fn pass(bucket: &mut Option<TokenBucket>, now: Instant) -> bool {
+fn try_acquire(bucket: &mut Option<TokenBucket>, now: Instant) -> bool {
     bucket.as_mut().is_none_or(|bucket| bucket.try_acquire(now))
 }
 
@@ -120,8 +120,8 @@ impl Limiter {
         }
         let passes = match class {
             Class::Exempt => true,
-            Class::Read => pass(read, now),
-            Class::Write => pass(write, now),
+            Class::Read => try_acquire(read, now),
+            Class::Write => try_acquire(write, now),
         };
         (!passes).then_some(limits.mode)
     }
@@ -144,7 +144,7 @@ impl Server {
         if !self.inner.limiter.active.load(Relaxed) {
             return Ok(());
         }
-        let class = Class::of(method, wire::is_read(method));
+        let class = Class::for_method(method, wire::is_read(method));
         let Some(mode) = self.inner.limiter.exceeded(class, Instant::now()) else { return Ok(()) };
         let limit_type = if class == Class::Write { "global/write" } else { "global/read" };
         let from = from.unwrap_or(self.config().address);
@@ -178,7 +178,7 @@ mod tests {
         // Rate, how many of 20 pass immediately, and how many after two seconds.
         for (rate, burst, later) in [(10.0, 10, 10), (-1.0, 20, 20), (0.0, 0, 0), (0.5, 0, 1)] {
             let mut bucket = bucket(rate);
-            let mut passed = |now| (0..20).filter(|_| pass(&mut bucket, now)).count();
+            let mut passed = |now| (0..20).filter(|_| try_acquire(&mut bucket, now)).count();
             assert_eq!((passed(start), passed(start + Duration::from_secs(2))), (burst, later), "{rate}");
         }
     }
@@ -195,7 +195,7 @@ mod tests {
         limiter.configure(RequestLimits { mode: Mode::Disabled, ..limits });
         assert!(limiter.exceeded(Class::Read, now).is_none());
         let classes = ["Status.Leader", "Operator.RaftRemovePeerByID", "KVS.Get", "KVS.Apply"]
-            .map(|method| Class::of(method, method == "KVS.Get"));
+            .map(|method| Class::for_method(method, method == "KVS.Get"));
         assert_eq!(classes, [Class::Exempt, Class::Exempt, Class::Read, Class::Write]);
     }
 }

@@ -5,7 +5,7 @@ use crate::Server;
 use crate::endpoint::{Encoding, Endpoint, ReadEndpoint};
 use crate::port::audit::{self, Audited};
 use crate::reads::{AnyRead, any_read};
-use crate::routing::forward::{Addressed, Attempt, CallResponse, Failure, Target};
+use crate::routing::forward::{Attempt, CallResponse, Failure, Routing, Target};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -318,13 +318,13 @@ impl Server {
             Ok(read) => read,
             Err(failure) => return failure,
         };
-        if read.address(self) {
+        if read.prepare_forwarding(self) {
             body = match read.encode() {
                 Ok(body) => body,
                 Err(error) => return CallOutcome::Failed(error),
             };
         }
-        called(self.route_read(read, body).await)
+        to_outcome(self.route_read(read, body).await)
     }
 
     async fn route_read(&self, read: Box<dyn AnyRead>, body: Bytes) -> Result<Bytes> {
@@ -338,7 +338,7 @@ impl Server {
                 self.relay_read(target, request.info().name, body, request.options(), attempt).await.map(Some)
             }
         };
-        if let Some(reply) = self.with_retries(Addressed::read(request), send).await? {
+        if let Some(reply) = self.with_retries(Routing::read(request), send).await? {
             return Ok(reply);
         }
         let response = self.read_local(read).await?;
@@ -382,7 +382,7 @@ impl Server {
             Ok(args) => args,
             Err(error) => return CallOutcome::Undecodable(error.to_string()),
         };
-        if self.address::<M>(&mut args) {
+        if self.prepare_forwarding::<M>(&mut args) {
             // Encoding writes out the fields that the caller omitted, so the result needs a limit
             // too.
             let bounds = Bounds { bytes: request_limit(M::NAME), ..Bounds::ANY };
@@ -392,7 +392,7 @@ impl Server {
             }
             body = addressed.into();
         }
-        called(match self.route_call::<M>(&args, Some(&body)).await {
+        to_outcome(match self.route_call::<M>(&args, Some(&body)).await {
             Ok(CallResponse::Local(reply)) => encode(&args, &reply),
             Ok(CallResponse::Forwarded(reply)) => Ok(reply),
             Err(error) => Err(error),
@@ -400,7 +400,7 @@ impl Server {
     }
 }
 
-fn called(result: Result<Bytes>) -> CallOutcome {
+fn to_outcome(result: Result<Bytes>) -> CallOutcome {
     match result {
         Ok(reply) => CallOutcome::Reply(reply),
         Err(error) => CallOutcome::Failed(error),
@@ -413,15 +413,15 @@ impl Service for Server {
         Box::pin(async move {
             REQUESTS.add(1);
             let start = Instant::now();
-            let audited = Audited::begin(self, row.name, !row.read, || audit::secret(&body), from).await;
-            let called = match self.limit(row.name, Some(from)) {
+            let audited = Audited::begin(self, row.name, !row.read, || audit::extract_token(&body), from).await;
+            let outcome = match self.limit(row.name, Some(from)) {
                 Ok(()) => (row.serve)(self, body).await,
                 Err(error) => CallOutcome::Failed(error),
             };
             if let Some(audited) = audited {
-                audited.end_called(&called).await;
+                audited.end_with_outcome(&outcome).await;
             }
-            let failed = !matches!(called, CallOutcome::Reply(_));
+            let failed = !matches!(outcome, CallOutcome::Reply(_));
             if failed {
                 FAILED.add(1);
             }
@@ -433,7 +433,7 @@ impl Service for Server {
                 ("leader", if self.raft().is_leader() { "true" } else { "false" }),
             ];
             measure_since_labels("rpc.server.call", start, &labels);
-            called
+            outcome
         })
     }
 
@@ -460,16 +460,16 @@ impl Service for Server {
     }
 
     fn gossip(&self, stream: AnyStream, from: SocketAddr, packets: bool) -> BoxFuture<'_, ()> {
-        let carried = if packets { TrafficKind::Packets } else { TrafficKind::Stream };
+        let traffic = if packets { TrafficKind::Packets } else { TrafficKind::Stream };
         Box::pin(async move {
             if let Some(wan) = &self.gossip().wan {
-                wan.serve(Box::new(stream), from, carried).await;
+                wan.serve(Box::new(stream), from, traffic).await;
             }
         })
     }
 
     fn on_server_connected(&self, id: &str, address: SocketAddr) {
-        self.inner.directory.met(id, address);
+        self.inner.directory.record_announced(id, address);
     }
 
     fn admit_subscription(&self, from: SocketAddr) -> Result<()> {

@@ -95,7 +95,7 @@ pub trait AnyRead: Any + Send + Sync {
 
     /// Sets the target datacenter and returns true if the request changed. See
     /// [`Server::prepare_forwarding`].
-    fn address(&mut self, server: &Server) -> bool;
+    fn prepare_forwarding(&mut self, server: &Server) -> bool;
 
     /// Evaluates the read against this server's latest state.
     ///
@@ -104,7 +104,7 @@ pub trait AnyRead: Any + Send + Sync {
     fn evaluate(&self, server: &Server, authorizer: &Authorizer, usage: Use) -> Result<Evaluated>;
 
     /// Records metrics for a served request.
-    fn count(&self, empty: bool);
+    fn record_metrics(&self, empty: bool);
 
     /// Encodes the request for the wire.
     ///
@@ -228,16 +228,16 @@ impl<M: ReadEndpoint> AnyRead for MethodRead<M> {
         M::shareable(&self.args)
     }
 
-    fn address(&mut self, server: &Server) -> bool {
-        server.address::<M>(&mut self.args)
+    fn prepare_forwarding(&mut self, server: &Server) -> bool {
+        server.prepare_forwarding::<M>(&mut self.args)
     }
 
     fn evaluate(&self, server: &Server, authorizer: &Authorizer, usage: Use) -> Result<Evaluated> {
         evaluate::<M>(server, &self.args, authorizer, usage, |reply| self.form.to_body(reply))
     }
 
-    fn count(&self, empty: bool) {
-        M::count(&self.args, empty);
+    fn record_metrics(&self, empty: bool) {
+        M::record_metrics(&self.args, empty);
     }
 
     fn encode(&self) -> Result<Bytes> {

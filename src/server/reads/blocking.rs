@@ -117,12 +117,12 @@ impl<F: FnMut() -> Result<Arc<Evaluated>> + Send> Evaluator for F {
 }
 
 /// Returns the current result, offloading the evaluation if it is expensive.
-async fn result(evaluator: &mut dyn Evaluator) -> Result<Arc<Evaluated>> {
+async fn current_result(evaluator: &mut dyn Evaluator) -> Result<Arc<Evaluated>> {
     if !evaluator.is_costly() {
         return evaluator.evaluate();
     }
-    if let Some(known) = evaluator.cached()? {
-        return Ok(known);
+    if let Some(cached) = evaluator.cached()? {
+        return Ok(cached);
     }
     run_offloaded(|| evaluator.evaluate()).await
 }
@@ -131,13 +131,13 @@ async fn result(evaluator: &mut dyn Evaluator) -> Result<Arc<Evaluated>> {
 /// snapshot is restored, the server stops, or the caller's permissions change. The request must
 /// already have passed the consistency check.
 pub async fn run(server: &Server, options: &QueryOptions, evaluator: &mut dyn Evaluator) -> Result<Arc<Evaluated>> {
-    let mut seen = options.min_query_index;
-    if seen == 0 {
-        return result(evaluator).await;
+    let mut min_index = options.min_query_index;
+    if min_index == 0 {
+        return current_result(evaluator).await;
     }
     let (before, mut acl_watch) = server.resolve_watched(&options.token)?;
-    let mut last = result(evaluator).await?;
-    if last.index > seen {
+    let mut last = current_result(evaluator).await?;
+    if last.index > min_index {
         return Ok(last);
     }
     let _waiting = Waiting::begin(&server.inner.blocked);
@@ -157,10 +157,10 @@ pub async fn run(server: &Server, options: &QueryOptions, evaluator: &mut dyn Ev
             _ = stopping.wait_for(|stopping| *stopping) => break,
         };
         if may_differ {
-            let now;
-            (now, acl_watch) = server.resolve_watched(&options.token)?;
-            if now != before {
-                return result(evaluator).await;
+            let current;
+            (current, acl_watch) = server.resolve_watched(&options.token)?;
+            if current != before {
+                return current_result(evaluator).await;
             }
             continue;
         }
@@ -168,18 +168,18 @@ pub async fn run(server: &Server, options: &QueryOptions, evaluator: &mut dyn Ev
             // Boxed to keep this future small for the many queries that do not need it.
             Box::pin(server.admit(options.into())).await?;
         }
-        let next = result(evaluator).await?;
+        let next = current_result(evaluator).await?;
         // A restored state may have a lower index. Without this, the caller would keep stale data
         // while waiting for a higher one.
         let replaced = last.watch.is_abandoned() && !next.watch.is_abandoned();
         last = next;
         if last.found == Found::Absent {
             if absent {
-                seen = last.index;
+                min_index = last.index;
             }
             absent = true;
         }
-        if replaced || last.index > seen {
+        if replaced || last.index > min_index {
             break;
         }
     }

@@ -56,7 +56,7 @@ impl Server {
     /// Serves a read from the shared result cache, evaluating it on a miss.
     pub(crate) async fn read_local(&self, mut read: Box<dyn AnyRead>) -> Result<ReadResponse<Body>> {
         let shareable = read.is_shareable();
-        let options = options_of(read.options_mut());
+        let options = take_options(read.options_mut());
         if !shareable {
             return self.read_unshared(&*read, &options).await;
         }
@@ -67,7 +67,7 @@ impl Server {
         if !shared_read.caller.is_unchanged(&options).await? {
             return self.retry_read(shared_read.entry.read(), options.clone()).await;
         }
-        shared_read.entry.read().count(result.empty);
+        shared_read.entry.read().record_metrics(result.empty);
         Ok(self.build_response(&result, &options))
     }
 
@@ -79,7 +79,7 @@ impl Server {
         if !unshared_read.caller.is_unchanged(options).await? {
             return self.retry_read(read, options.clone()).await;
         }
-        read.count(result.empty);
+        read.record_metrics(result.empty);
         Ok(self.build_response(&result, options))
     }
 
@@ -112,7 +112,7 @@ impl<M: ReadEndpoint> Endpoint for M {
     fn serve(server: &Server, args: Self::Args) -> BoxFuture<'_, Result<Self::Reply>> {
         Box::pin(async move {
             let mut read = any_read::typed::<M>(args);
-            let options = options_of(read.options_mut());
+            let options = take_options(read.options_mut());
             let response = server.read_unshared(&*read, &options).await?;
             let mut reply = Arc::unwrap_or_clone(response.body.into_reply::<M::Reply>());
             *reply.meta_mut() = response.meta;
@@ -122,7 +122,7 @@ impl<M: ReadEndpoint> Endpoint for M {
 }
 
 /// Takes the options out of a read request, all but the filter, which belongs to the query.
-fn options_of(options: &mut QueryOptions) -> QueryOptions {
+fn take_options(options: &mut QueryOptions) -> QueryOptions {
     let filter = std::mem::take(&mut options.filter);
     std::mem::replace(options, QueryOptions { filter, ..QueryOptions::default() })
 }
@@ -138,7 +138,7 @@ impl SharedQuery<'_> {
     /// Errors name this caller.
     fn refresh_entry(&mut self) -> Result<()> {
         let cache = &self.caller.server.inner.cache;
-        let authorizer = self.caller.now()?;
+        let authorizer = self.caller.current_authorizer()?;
         if authorizer != self.entry.authorizer() {
             self.entry = cache.entry(authorizer, self.entry.read().boxed());
         }
@@ -182,7 +182,7 @@ impl Evaluator for UnsharedQuery<'_> {
 
     fn evaluate(&mut self) -> Result<Arc<Evaluated>> {
         let server = self.caller.server;
-        self.read.evaluate(server, self.caller.now()?, self.usage).map(Arc::new)
+        self.read.evaluate(server, self.caller.current_authorizer()?, self.usage).map(Arc::new)
     }
 }
 
@@ -191,14 +191,14 @@ struct Caller<'a> {
     server: &'a Server,
     token: &'a str,
     authorizer: Authorizer,
-    resolved_now: bool,
+    just_resolved: bool,
 }
 
 impl<'a> Caller<'a> {
     async fn new(server: &'a Server, options: &'a QueryOptions) -> Result<Caller<'a>> {
         let authorizer = server.resolve(&options.token).await?;
         // A blocking query resolves the token again once the ACL watch is in place.
-        Ok(Caller { server, token: &options.token, authorizer, resolved_now: options.min_query_index == 0 })
+        Ok(Caller { server, token: &options.token, authorizer, just_resolved: options.min_query_index == 0 })
     }
 
     /// Returns whether remotely resolved permissions are unchanged after a wait. [`blocking::run`]
@@ -209,8 +209,8 @@ impl<'a> Caller<'a> {
     }
 
     /// Returns the current permissions. Remotely resolved ones are not refreshed during a wait.
-    fn now(&mut self) -> Result<&Authorizer> {
-        if !std::mem::take(&mut self.resolved_now)
+    fn current_authorizer(&mut self) -> Result<&Authorizer> {
+        if !std::mem::take(&mut self.just_resolved)
             && let Some(authorizer) = self.server.resolve_local(self.token)?
         {
             self.authorizer = authorizer;

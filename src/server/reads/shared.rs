@@ -48,7 +48,7 @@ pub struct Entry {
     current: ArcSwapOption<Evaluated>,
     gate: Mutex<()>,
     started: AtomicU64,
-    used: AtomicU64,
+    last_used: AtomicU64,
 }
 
 impl Entry {
@@ -74,7 +74,7 @@ impl Entry {
     /// Returns a result that is still valid or whose evaluation began after this call, and whether
     /// this call evaluated it.
     fn get(&self, evaluate: impl FnOnce() -> Result<Evaluated>) -> Result<(Arc<Evaluated>, bool)> {
-        let seen = self.started.load(Ordering::Acquire);
+        let generation_at_call = self.started.load(Ordering::Acquire);
         if let Some(version) = &*self.current.load()
             && version.watch.is_current()
         {
@@ -82,7 +82,7 @@ impl Entry {
         }
         let _evaluating = self.gate.lock();
         if let Some(version) = &*self.current.load()
-            && (version.generation > seen || version.watch.is_current())
+            && (version.generation > generation_at_call || version.watch.is_current())
         {
             return Ok((Arc::clone(version), false));
         }
@@ -121,7 +121,7 @@ struct Shard {
     /// All entries in use. There is one per watched query, so no single request may scan them.
     entries: HashMap<u64, Weak<Entry>, PassThrough>,
     /// Number of live entries after the last cleanup.
-    lived: usize,
+    live_after_cleanup: usize,
     retained: LruCache<u64, Retained, PassThrough>,
     bytes: usize,
 }
@@ -129,7 +129,7 @@ struct Shard {
 impl Default for Shard {
     fn default() -> Shard {
         let retained = LruCache::unbounded_with_hasher(PassThrough::default());
-        Shard { entries: HashMap::default(), lived: 0, retained, bytes: 0 }
+        Shard { entries: HashMap::default(), live_after_cleanup: 0, retained, bytes: 0 }
     }
 }
 
@@ -157,7 +157,7 @@ impl Shard {
 
     fn remove_dead(&mut self) {
         self.entries.retain(|_, entry| entry.strong_count() > 0);
-        self.lived = self.entries.len();
+        self.live_after_cleanup = self.entries.len();
     }
 }
 
@@ -195,7 +195,7 @@ impl Cache {
         let now = self.clock.load(Ordering::Relaxed);
         let found = self.shard(hash).lock().get(hash);
         if let Some(entry) = found.filter(|entry| entry.is_for(authorizer, &*read)) {
-            entry.used.store(now, Ordering::Relaxed);
+            entry.last_used.store(now, Ordering::Relaxed);
             return entry;
         }
         self.insert(Entry {
@@ -206,7 +206,7 @@ impl Cache {
             current: ArcSwapOption::empty(),
             gate: Mutex::new(()),
             started: AtomicU64::new(0),
-            used: AtomicU64::new(now),
+            last_used: AtomicU64::new(now),
         })
     }
 
@@ -217,7 +217,7 @@ impl Cache {
         if let Some(entry) = shard.entries.get(&new.hash).and_then(Weak::upgrade) {
             return if entry.is_for(&new.authorizer, &*new.read) { entry } else { Arc::new(new) };
         }
-        if shard.entries.len() > 2 * shard.lived + SHARD_ENTRIES {
+        if shard.entries.len() > 2 * shard.live_after_cleanup + SHARD_ENTRIES {
             shard.remove_dead();
         }
         let entry = Arc::new(new);
@@ -275,7 +275,7 @@ impl Cache {
             let mut shard = shard.lock();
             shard.retained.retain(|_, retained| {
                 Arc::strong_count(&retained.entry) > 1
-                    || now < retained.entry.used.load(Ordering::Relaxed) + IDLE_SWEEPS
+                    || now < retained.entry.last_used.load(Ordering::Relaxed) + IDLE_SWEEPS
             });
             shard.bytes = shard.retained.iter().map(|(_, retained)| retained.bytes).sum();
             shard.remove_dead();
@@ -308,7 +308,8 @@ mod tests {
     fn watched_entries_stay_shared_and_the_cache_is_bounded() {
         static LARGE: [u8; 100 << 10] = [0; _];
         let cache = Cache::default();
-        let max = |of: fn(&Shard) -> usize| cache.shards.iter().map(|shard| of(&shard.lock())).max().unwrap_or(0);
+        let max =
+            |measure: fn(&Shard) -> usize| cache.shards.iter().map(|shard| measure(&shard.lock())).max().unwrap_or(0);
         let waited = query(&cache, 0, b"");
         (1..30_000).for_each(|key| drop(query(&cache, key, b"")));
         assert_eq!(max(|shard| shard.retained.len()), SHARD_ENTRIES);

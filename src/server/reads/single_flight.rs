@@ -58,7 +58,7 @@ impl SingleFlight {
     pub async fn wait<K, V, E>(
         &self,
         key: K,
-        seen: Index,
+        min_index: Index,
         deadline: Instant,
         send: impl Fn(&K) -> BoxFuture<'static, Result<V, E>>,
         index: impl Fn(&V) -> Index,
@@ -78,7 +78,7 @@ impl SingleFlight {
                     Err(_) => return Ok(before),
                 },
             };
-            if index(&response) != seen || Instant::now() >= deadline {
+            if index(&response) != min_index || Instant::now() >= deadline {
                 return Ok(response);
             }
             last = Some(response);
@@ -92,19 +92,19 @@ impl SingleFlight {
     {
         let hash = self.hasher.hash_one(&key);
         // Dropping a `Flight` takes the lock, so `existing` must outlive the guard.
-        let found;
+        let existing;
         {
             let mut running = self.running.lock();
-            found = running.get(&hash).and_then(Weak::upgrade);
-            if found.is_none() {
+            existing = running.get(&hash).and_then(Weak::upgrade);
+            if existing.is_none() {
                 let response = send(&key).shared();
                 let call = Arc::new(Flight { key, response, hash, running: Arc::clone(&self.running) });
-                let known: Arc<dyn Any + Send + Sync> = call.clone();
-                running.insert(hash, Arc::downgrade(&known));
+                let erased: Arc<dyn Any + Send + Sync> = call.clone();
+                running.insert(hash, Arc::downgrade(&erased));
                 return call;
             }
         }
-        if let Some(Ok(call)) = found.map(Arc::downcast::<Flight<K, V>>)
+        if let Some(Ok(call)) = existing.map(Arc::downcast::<Flight<K, V>>)
             && call.key == key
         {
             return call;

@@ -19,7 +19,7 @@ const SHARDS: usize = 16;
 struct CachedToken {
     authorizer: Authorizer,
     /// When the token expires.
-    end: Option<Timestamp>,
+    expires_at: Option<Timestamp>,
     /// Watches on the rows that the authorizer was built from.
     watch: WatchSet,
 }
@@ -30,22 +30,22 @@ pub(super) struct LocalResolver {
     primary: bool,
     compiler: Arc<Compiler>,
     hasher: RandomState,
-    found: [Mutex<LruCache<Box<str>, CachedToken>>; SHARDS],
+    shards: [Mutex<LruCache<Box<str>, CachedToken>>; SHARDS],
 }
 
 impl LocalResolver {
-    pub(super) fn new(settings: &AclSettings, bounds: CacheSizes, compiler: Arc<Compiler>) -> LocalResolver {
+    pub(super) fn new(settings: &AclSettings, sizes: CacheSizes, compiler: Arc<Compiler>) -> LocalResolver {
         LocalResolver {
             datacenter: settings.datacenter.clone(),
             primary: settings.is_primary(),
             compiler,
             hasher: RandomState::new(),
-            found: std::array::from_fn(|_| lru_cache(bounds.identities / SHARDS)),
+            shards: std::array::from_fn(|_| lru_cache(sizes.identities / SHARDS)),
         }
     }
 
     fn shard(&self, secret: &str) -> &Mutex<LruCache<Box<str>, CachedToken>> {
-        &self.found[self.hasher.hash_one(secret) as usize % SHARDS]
+        &self.shards[self.hasher.hash_one(secret) as usize % SHARDS]
     }
 
     /// Resolves a secret ID. Returns `None` if the state store has no such token.
@@ -54,25 +54,25 @@ impl LocalResolver {
     /// Returns an error if the rules of a policy cannot be parsed.
     pub(super) fn resolve(&self, store: &Store, secret: &str) -> Result<Option<Authorizer>> {
         let shard = self.shard(secret);
-        if let Some(found) = shard.lock().get(secret)
-            && found.end.is_none_or(|end| Timestamp::now() < end)
-            && found.watch.is_current()
+        if let Some(cached) = shard.lock().get(secret)
+            && cached.expires_at.is_none_or(|end| Timestamp::now() < end)
+            && cached.watch.is_current()
         {
-            return Ok(Some(found.authorizer.clone()));
+            return Ok(Some(cached.authorizer.clone()));
         }
         let (result, watch) = store.read(|state, watch| self.lookup(state, watch, secret));
-        let Some((authorizer, end)) = result? else {
+        let Some((authorizer, expires_at)) = result? else {
             shard.lock().pop(secret);
             return Ok(None);
         };
-        shard.lock().put(secret.into(), CachedToken { authorizer: authorizer.clone(), end, watch });
+        shard.lock().put(secret.into(), CachedToken { authorizer: authorizer.clone(), expires_at, watch });
         Ok(Some(authorizer))
     }
 
     /// Returns the watches from the last resolution of `secret`, or an empty set if it is not
     /// cached.
     pub(super) fn watches(&self, secret: &str) -> WatchSet {
-        self.shard(secret).lock().get(secret).map_or_else(WatchSet::none, |found| found.watch.clone())
+        self.shard(secret).lock().get(secret).map_or_else(WatchSet::none, |cached| cached.watch.clone())
     }
 
     fn lookup(
@@ -87,7 +87,7 @@ impl LocalResolver {
             && !entry.value.is_empty()
             && same_secret(&entry.value, secret)
         {
-            return Ok(Some((Authorizer::of_base(SERVER_MANAGEMENT, Base::Manage), None)));
+            return Ok(Some((Authorizer::from_base(SERVER_MANAGEMENT, Base::Manage), None)));
         }
         let (_, token) = state.acl_token_by_secret(watch, secret);
         let Some(token) = token.filter(|token| !token.is_expired(Timestamp::now())) else {

@@ -103,8 +103,10 @@ fn recovery(node: &str) -> Authorizer {
         level,
         intentions: None,
     };
-    let rules =
-        Rules::of(vec![rule(Resource::Agent, false, node, Level::Write), rule(Resource::Node, true, "", Level::Read)]);
+    let rules = Rules::from_labelled(vec![
+        rule(Resource::Agent, false, node, Level::Write),
+        rule(Resource::Node, true, "", Level::Read),
+    ]);
     let permissions = Permissions::merged(Base::Deny, [&rules]);
     Authorizer::new(&format!("agent-recovery:{node}"), Arc::new(permissions))
 }
@@ -116,7 +118,7 @@ fn or_anonymous(secret: &str) -> &str {
 
 /// The resolver of a server.
 pub(super) struct Resolver {
-    fixed: StaticResolver,
+    static_resolver: StaticResolver,
     local: LocalResolver,
     remote: RemoteResolver,
 }
@@ -127,7 +129,7 @@ impl Resolver {
         Resolver {
             local: LocalResolver::new(&settings, CacheSizes::SERVER, Arc::clone(&compiler)),
             remote: RemoteResolver::with_compiler(settings.clone(), CacheSizes::SERVER, compiler),
-            fixed: StaticResolver::new(settings),
+            static_resolver: StaticResolver::new(settings),
         }
     }
 }
@@ -137,8 +139,8 @@ fn lru_cache<K: Hash + Eq, V>(capacity: usize) -> Mutex<LruCache<K, V>> {
     Mutex::new(LruCache::sparse(NonZeroUsize::new(capacity).unwrap_or(NonZeroUsize::MIN)))
 }
 
-fn compiler(settings: &AclSettings, bounds: CacheSizes) -> Compiler {
-    Compiler::new(settings.default_policy, bounds.parsed, bounds.authorizers)
+fn compiler(settings: &AclSettings, sizes: CacheSizes) -> Compiler {
+    Compiler::new(settings.default_policy, sizes.parsed, sizes.authorizers)
 }
 
 impl Server {
@@ -168,7 +170,7 @@ impl Server {
     /// Resolves a secret locally. Returns `None` if another server must be queried.
     pub(super) fn resolve_local(&self, secret: &str) -> Result<Option<Authorizer>> {
         let resolver = &self.inner.resolver;
-        if let StaticResolution::Decided(authorizer) = resolver.fixed.resolve(secret)? {
+        if let StaticResolution::Decided(authorizer) = resolver.static_resolver.resolve(secret)? {
             return Ok(Some(authorizer));
         }
         let secret = or_anonymous(secret);
@@ -178,7 +180,7 @@ impl Server {
             return Ok(None);
         }
         RESOLVE.since(start);
-        found.map(Some).ok_or_else(|| self.unknown(secret))
+        found.map(Some).ok_or_else(|| self.unknown_token_error(secret))
     }
 
     /// Resolves a secret locally, and returns a watch that fires when its permissions may have
@@ -199,9 +201,9 @@ impl Server {
     }
 
     /// Builds the error for an unknown secret.
-    fn unknown(&self, secret: &str) -> Error {
-        let unprepared = self.acl().is_primary() && self.store().snapshot().acl_bootstrap_index().is_none();
-        if unprepared && secret != ANONYMOUS_SECRET {
+    fn unknown_token_error(&self, secret: &str) -> Error {
+        let needs_bootstrap = self.acl().is_primary() && self.store().snapshot().acl_bootstrap_index().is_none();
+        if needs_bootstrap && secret != ANONYMOUS_SECRET {
             let what = "ACL system must be bootstrapped before making any requests that require authorization";
             return Error::acl_not_found(what);
         }

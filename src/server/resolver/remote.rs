@@ -60,7 +60,7 @@ impl<T> Cached<T> {
 struct CachedAuthorizer {
     authorizer: Authorizer,
     until: Instant,
-    end: Option<Timestamp>,
+    expires_at: Option<Timestamp>,
 }
 
 /// Why a token cannot be resolved.
@@ -75,7 +75,7 @@ enum ResolveError {
 }
 
 impl ResolveError {
-    fn of(error: Error) -> ResolveError {
+    fn from_rpc_error(error: Error) -> ResolveError {
         match error.kind {
             Some(ErrorKind::UnknownToken | ErrorKind::AclNotFound) => ResolveError::NotFound(Error::unknown_token()),
             Some(ErrorKind::AclDisabled) => ResolveError::Disabled,
@@ -95,9 +95,9 @@ pub struct RemoteResolver {
 }
 
 struct Inner {
-    fixed: StaticResolver,
+    static_resolver: StaticResolver,
     compiler: Arc<Compiler>,
-    ready: Mutex<LruCache<Box<str>, CachedAuthorizer>>,
+    authorizers: Mutex<LruCache<Box<str>, CachedAuthorizer>>,
     tokens: Mutex<LruCache<Box<str>, Cached<Arc<AclToken>>>>,
     policies: Mutex<LruCache<String, Cached<Arc<AclPolicy>>>>,
     roles: Mutex<LruCache<String, Cached<Arc<AclRole>>>>,
@@ -107,20 +107,20 @@ struct Inner {
 
 impl RemoteResolver {
     /// Creates a resolver with these cache sizes.
-    pub fn new(settings: AclSettings, bounds: CacheSizes) -> RemoteResolver {
-        let compiler = Arc::new(compiler(&settings, bounds));
-        RemoteResolver::with_compiler(settings, bounds, compiler)
+    pub fn new(settings: AclSettings, sizes: CacheSizes) -> RemoteResolver {
+        let compiler = Arc::new(compiler(&settings, sizes));
+        RemoteResolver::with_compiler(settings, sizes, compiler)
     }
 
-    pub(super) fn with_compiler(settings: AclSettings, bounds: CacheSizes, compiler: Arc<Compiler>) -> RemoteResolver {
+    pub(super) fn with_compiler(settings: AclSettings, sizes: CacheSizes, compiler: Arc<Compiler>) -> RemoteResolver {
         RemoteResolver {
             inner: Arc::new(Inner {
-                fixed: StaticResolver::new(settings),
+                static_resolver: StaticResolver::new(settings),
                 compiler,
-                ready: lru_cache(bounds.authorizers),
-                tokens: lru_cache(bounds.identities),
-                policies: lru_cache(bounds.policies),
-                roles: lru_cache(bounds.roles),
+                authorizers: lru_cache(sizes.authorizers),
+                tokens: lru_cache(sizes.identities),
+                policies: lru_cache(sizes.policies),
+                roles: lru_cache(sizes.roles),
                 disabled: Mutex::new(None),
                 shared_calls: SingleFlight::default(),
             }),
@@ -128,7 +128,7 @@ impl RemoteResolver {
     }
 
     fn settings(&self) -> &AclSettings {
-        &self.inner.fixed.settings
+        &self.inner.static_resolver.settings
     }
 
     /// Resolves a secret ID. If no server responds, the down policy applies.
@@ -136,7 +136,7 @@ impl RemoteResolver {
     /// # Errors
     /// Returns `ACL not found` for an unknown token, or the error with which the servers reject it.
     pub async fn resolve(&self, secret: &str, client: &dyn AclClient) -> Result<Authorizer> {
-        if let StaticResolution::Decided(authorizer) = self.inner.fixed.resolve(secret)? {
+        if let StaticResolution::Decided(authorizer) = self.inner.static_resolver.resolve(secret)? {
             return Ok(authorizer);
         }
         let _timer = RESOLVE.timer();
@@ -144,12 +144,12 @@ impl RemoteResolver {
         if self.inner.disabled.lock().is_some_and(|since| since.elapsed() < DISABLED_FOR) {
             return Ok(Authorizer::manage());
         }
-        if let Some(ready) = self.inner.ready.lock().get(secret)
-            && Instant::now() < ready.until
-            && ready.end.is_none_or(|end| Timestamp::now() < end)
+        if let Some(cached) = self.inner.authorizers.lock().get(secret)
+            && Instant::now() < cached.until
+            && cached.expires_at.is_none_or(|end| Timestamp::now() < end)
         {
             CACHE_HITS.add(1);
-            return Ok(ready.authorizer.clone());
+            return Ok(cached.authorizer.clone());
         }
         match self.lookup(secret, client).await {
             Ok(authorizer) => Ok(authorizer),
@@ -164,19 +164,19 @@ impl RemoteResolver {
             }
             Err(ResolveError::Unavailable(error)) => {
                 tracing::error!(target: "agent.acl", %error, "Error resolving token");
-                Ok(self.down())
+                Ok(self.down_policy_authorizer())
             }
         }
     }
 
     /// Returns the authorizer that the down policy gives an uncached token.
-    fn down(&self) -> Authorizer {
+    fn down_policy_authorizer(&self) -> Authorizer {
         let base = match self.settings().down_policy {
             DownPolicy::Allow => Base::Allow,
             DownPolicy::Deny => Base::Deny,
             DownPolicy::ExtendCache | DownPolicy::AsyncCache => self.settings().default_policy,
         };
-        Authorizer::of_base("", base)
+        Authorizer::from_base("", base)
     }
 
     /// Returns true if expired cache entries are used while the servers are unreachable.
@@ -191,7 +191,7 @@ impl RemoteResolver {
 
     fn evict(&self, secret: &str) {
         self.inner.tokens.lock().pop(secret);
-        self.inner.ready.lock().pop(secret);
+        self.inner.authorizers.lock().pop(secret);
     }
 
     async fn lookup(&self, secret: &str, client: &dyn AclClient) -> Result<Authorizer, ResolveError> {
@@ -214,38 +214,38 @@ impl RemoteResolver {
         }
         let texts = links::rule_sources(&settings.datacenter, &token, &roles, policies.iter().map(|policy| &**policy));
         let authorizer = authorizer(&self.inner.compiler, &token.accessor_id, texts).map_err(ResolveError::NotFound)?;
-        let end = token.expiration_time.filter(|end| !end.is_zero());
-        let ready = CachedAuthorizer { authorizer: authorizer.clone(), until, end };
-        self.inner.ready.lock().put(secret.into(), ready);
+        let expires_at = token.expiration_time.filter(|expires_at| !expires_at.is_zero());
+        let cached = CachedAuthorizer { authorizer: authorizer.clone(), until, expires_at };
+        self.inner.authorizers.lock().put(secret.into(), cached);
         Ok(authorizer)
     }
 
     /// Returns the token for a secret and when it was fetched.
     async fn token(&self, secret: &str, client: &dyn AclClient) -> Result<(Arc<AclToken>, Instant), ResolveError> {
-        let known = self.inner.tokens.lock().get(secret).cloned();
-        if let Some(known) = &known
-            && known.is_fresh(self.settings().token_ttl)
+        let cached = self.inner.tokens.lock().get(secret).cloned();
+        if let Some(cached) = &cached
+            && cached.is_fresh(self.settings().token_ttl)
         {
             CACHE_HITS.add(1);
-            return Ok((Arc::clone(&known.value), known.at));
+            return Ok((Arc::clone(&cached.value), cached.at));
         }
         CACHE_MISSES.add(1);
         let fetch = self.fetch_token(secret, client);
-        if let Some(known) = known.clone().filter(|_| self.refreshes_async()) {
+        if let Some(cached) = cached.clone().filter(|_| self.refreshes_async()) {
             let (remote, secret) = (self.clone(), secret.to_owned());
             tokio::spawn(async move {
                 if let Err(ResolveError::NotFound(_)) = fetch.await {
                     remote.evict(&secret);
                 }
             });
-            return Ok((known.value, Instant::now()));
+            return Ok((cached.value, Instant::now()));
         }
-        match (fetch.await, known) {
+        match (fetch.await, cached) {
             (Ok(token), _) => Ok((token, Instant::now())),
-            (Err(ResolveError::Unavailable(error)), Some(known)) if self.extends_cache() => {
+            (Err(ResolveError::Unavailable(error)), Some(cached)) if self.extends_cache() => {
                 tracing::warn!(target: "agent.acl", %error, "failed to refresh ACL token, using the expired cache entry");
-                let token = Arc::clone(&known.value);
-                self.inner.tokens.lock().put(secret.into(), Cached::now(known.value));
+                let token = Arc::clone(&cached.value);
+                self.inner.tokens.lock().put(secret.into(), Cached::now(cached.value));
                 Ok((token, Instant::now()))
             }
             (Err(error), _) => Err(error),
@@ -272,15 +272,15 @@ impl RemoteResolver {
             let shared_calls = remote.inner.shared_calls.clone();
             let response = shared_calls.share(key, |(_, secret)| {
                 let (remote, secret) = (remote.clone(), secret.clone());
-                async move { remote.take_token(&secret, request.await) }.boxed()
+                async move { remote.cache_token(&secret, request.await) }.boxed()
             });
             response.await
         }
         .boxed()
     }
 
-    fn take_token(&self, secret: &str, response: Result<AclTokenResponse>) -> Result<Arc<AclToken>, ResolveError> {
-        let response = response.map_err(ResolveError::of)?;
+    fn cache_token(&self, secret: &str, response: Result<AclTokenResponse>) -> Result<Arc<AclToken>, ResolveError> {
+        let response = response.map_err(ResolveError::from_rpc_error)?;
         let token = response.token.ok_or_else(|| ResolveError::NotFound(Error::unknown_token()))?;
         let elsewhere =
             !response.source_datacenter.is_empty() && response.source_datacenter != self.settings().datacenter;
@@ -332,45 +332,45 @@ impl RemoteResolver {
         id: impl Fn(&T) -> &String,
         fetch: impl FnOnce(Vec<String>) -> BoxFuture<'static, Result<Vec<Arc<T>>>>,
     ) -> Result<(Vec<Arc<T>>, Option<Instant>), ResolveError> {
-        let mut found: Vec<Cached<Arc<T>>> = Vec::new();
-        let (mut missing, mut old) = (Vec::new(), Vec::new());
+        let mut entries: Vec<Cached<Arc<T>>> = Vec::new();
+        let (mut missing, mut expired) = (Vec::new(), Vec::new());
         {
             let mut cache = cache.lock();
             for id in ids {
                 match cache.get(*id) {
-                    Some(entry) if entry.is_fresh(ttl) => found.push(entry.clone()),
-                    known => {
+                    Some(entry) if entry.is_fresh(ttl) => entries.push(entry.clone()),
+                    cached => {
                         missing.push((*id).to_owned());
-                        old.extend(known.cloned());
+                        expired.extend(cached.cloned());
                     }
                 }
             }
         }
         if !missing.is_empty() {
-            let known = missing.len() == old.len();
+            let all_cached = missing.len() == expired.len();
             let requested = missing.len();
-            match fetch(missing).await.map_err(ResolveError::of) {
+            match fetch(missing).await.map_err(ResolveError::from_rpc_error) {
                 Ok(fetched) => {
                     let mut cache = cache.lock();
                     for response in fetched.into_iter().take(requested) {
                         let entry = Cached::now(response);
                         cache.put(id(&entry.value).clone(), entry.clone());
-                        found.push(entry);
+                        entries.push(entry);
                     }
                 }
-                Err(ResolveError::Unavailable(error)) if self.extends_cache() && known => {
+                Err(ResolveError::Unavailable(error)) if self.extends_cache() && all_cached => {
                     tracing::warn!(target: "agent.acl", %error, "failed to refresh ACL policies or roles, using expired cache entries");
-                    found.extend(old.into_iter().map(|entry| Cached::now(entry.value)));
+                    entries.extend(expired.into_iter().map(|entry| Cached::now(entry.value)));
                     let mut cache = cache.lock();
-                    for entry in &found {
+                    for entry in &entries {
                         cache.put(id(&entry.value).clone(), entry.clone());
                     }
                 }
                 Err(error) => return Err(error),
             }
         }
-        let oldest = found.iter().map(|entry| entry.at).min();
-        Ok((found.into_iter().map(|entry| entry.value).collect(), oldest))
+        let oldest = entries.iter().map(|entry| entry.at).min();
+        Ok((entries.into_iter().map(|entry| entry.value).collect(), oldest))
     }
 }
 

@@ -60,7 +60,7 @@ impl Server {
 
     /// Waits until this server has caught up as the leader, and either holds the lease or has been
     /// confirmed by a quorum.
-    async fn confirm(&self, always: bool) -> Result<()> {
+    async fn confirm(&self, require_quorum: bool) -> Result<()> {
         let raft = self.raft();
         let deadline = Instant::now() + self.config().rpc_hold_timeout;
         let mut leadership = raft.leadership();
@@ -70,7 +70,7 @@ impl Server {
                 return Err(Error::no_leader());
             }
             if *ready.borrow_and_update() {
-                if !always && raft.has_lease() {
+                if !require_quorum && raft.has_lease() {
                     return Ok(());
                 }
                 let confirmed = tokio::select! {

@@ -17,22 +17,22 @@ pub(crate) struct Directory {
     changes: watch::Receiver<u64>,
     cached: Mutex<Option<(u64, Arc<ServersById>)>>,
     /// Addresses that servers announced when they opened a Raft connection.
-    met: Mutex<BTreeMap<String, SocketAddr>>,
+    announced: Mutex<BTreeMap<String, SocketAddr>>,
 }
 
 impl Directory {
     pub(crate) fn new(members: Arc<dyn Members>) -> Directory {
         let changes = members.changes();
-        Directory { members, changes, cached: Mutex::default(), met: Mutex::default() }
+        Directory { members, changes, cached: Mutex::default(), announced: Mutex::default() }
     }
 
     /// Returns all known servers. If two members share an ID, a live one wins, then the earlier
     /// one.
     pub(crate) fn servers(&self) -> Arc<ServersById> {
-        let now = *self.changes.borrow();
+        let version = *self.changes.borrow();
         let mut cached = self.cached.lock();
         if let Some((at, servers)) = &*cached
-            && *at == now
+            && *at == version
         {
             return Arc::clone(servers);
         }
@@ -51,7 +51,7 @@ impl Directory {
             }
         }
         let servers = Arc::new(servers);
-        *cached = Some((now, Arc::clone(&servers)));
+        *cached = Some((version, Arc::clone(&servers)));
         servers
     }
 
@@ -61,8 +61,8 @@ impl Directory {
     }
 
     /// Records the address that a server announced.
-    pub(crate) fn met(&self, id: &str, address: SocketAddr) {
-        self.met.lock().insert(id.to_owned(), address);
+    pub(crate) fn record_announced(&self, id: &str, address: SocketAddr) {
+        self.announced.lock().insert(id.to_owned(), address);
     }
 
     /// Returns a server's RPC address. Unless gossip has the server alive, its announced address
@@ -71,7 +71,7 @@ impl Directory {
         let member = self.server(id);
         match &member {
             Some(member) if member.status.is_active() => member.server_address(),
-            _ => self.met.lock().get(id).copied().or_else(|| member.and_then(|member| member.server_address())),
+            _ => self.announced.lock().get(id).copied().or_else(|| member.and_then(|member| member.server_address())),
         }
     }
 }
@@ -97,7 +97,7 @@ mod tests {
         let members = Arc::new(StaticMembers::new(vec![member(MemberStatus::Failed, 1)]));
         let directory = Directory::new(members.clone());
         assert_eq!(directory.address("a"), at(1));
-        directory.met("a", at(2).expect("an address"));
+        directory.record_announced("a", at(2).expect("an address"));
         assert_eq!(directory.address("a"), at(2));
         members.set(vec![member(MemberStatus::Alive, 3)]);
         assert_eq!(directory.address("a"), at(3));

@@ -42,7 +42,7 @@ pub(crate) enum Target {
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
     /// A local error.
-    Own(Error),
+    Local(Error),
     /// Another server returned an error or was unreachable.
     Call(CallError),
 }
@@ -50,7 +50,7 @@ pub(crate) enum Failure {
 impl Failure {
     fn is_retryable(&self, read: bool) -> bool {
         let kind = match self {
-            Failure::Own(error) => error.kind,
+            Failure::Local(error) => error.kind,
             Failure::Call(error @ CallError::Remote(_)) => error.kind(),
             Failure::Call(error) => return error.is_retryable(read),
         };
@@ -61,7 +61,7 @@ impl Failure {
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Error {
         match failure {
-            Failure::Own(error) => error,
+            Failure::Local(error) => error,
             Failure::Call(error) => error.into(),
         }
     }
@@ -69,7 +69,7 @@ impl From<Failure> for Error {
 
 /// The parts of a request that determine its routing.
 #[derive(Clone, Copy)]
-pub(crate) struct Addressed<'a> {
+pub(crate) struct Routing<'a> {
     /// Which server in the target datacenter handles the request.
     pub(crate) served_by: ServedBy,
     /// The target datacenter; empty for the local one.
@@ -78,16 +78,16 @@ pub(crate) struct Addressed<'a> {
     pub(crate) query: Option<&'a QueryOptions>,
 }
 
-impl<'a> Addressed<'a> {
+impl<'a> Routing<'a> {
     /// Returns the routing of a method call.
-    pub(crate) fn call<M: Endpoint>(args: &'a M::Args) -> Addressed<'a> {
-        Addressed { served_by: M::SERVED_BY, datacenter: args.datacenter(), query: args.query() }
+    pub(crate) fn call<M: Endpoint>(args: &'a M::Args) -> Routing<'a> {
+        Routing { served_by: M::SERVED_BY, datacenter: args.datacenter(), query: args.query() }
     }
 
     /// Returns the routing of a read.
-    pub(crate) fn read(read: &'a dyn AnyRead) -> Addressed<'a> {
+    pub(crate) fn read(read: &'a dyn AnyRead) -> Routing<'a> {
         let (served_by, query) = (read.info().served_by, Some(read.options()));
-        Addressed { served_by, datacenter: read.datacenter(), query }
+        Routing { served_by, datacenter: read.datacenter(), query }
     }
 
     /// Returns the required consistency mode, or `None` if the request does not read replicated
@@ -154,12 +154,12 @@ impl Attempts {
 
     /// Backs off before a retry, or returns false if there should be none. A leader change ends the
     /// backoff early.
-    async fn again(&mut self, failure: &Failure) -> bool {
+    async fn backoff_for_retry(&mut self, failure: &Failure) -> bool {
         if !failure.is_retryable(self.read) || *self.leaving.borrow() {
             return false;
         }
         tokio::select! {
-            more = self.retry.again() => more,
+            more = self.retry.wait_for_next_attempt() => more,
             changed = self.elections.changed() => changed.is_ok(),
             _ = self.leaving.wait_for(|leaving| *leaving) => false,
         }
@@ -179,8 +179,8 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if there is no leader or its address is unknown.
-    fn target(&self, request: Addressed<'_>) -> Result<Target> {
-        let Addressed { served_by, datacenter, query } = request;
+    fn target(&self, request: Routing<'_>) -> Result<Target> {
+        let Routing { served_by, datacenter, query } = request;
         if served_by == ServedBy::Here {
             return Ok(Target::Here);
         }
@@ -209,7 +209,7 @@ impl Server {
 
     /// Returns true if this server can handle the request without waiting. This fast path needs no
     /// retry state.
-    fn serves_immediately(&self, request: Addressed<'_>) -> bool {
+    fn serves_immediately(&self, request: Routing<'_>) -> bool {
         request.consistency().is_none_or(|mode| self.admits_immediately(mode))
             && matches!(self.target(request), Ok(Target::Here))
     }
@@ -224,20 +224,20 @@ impl Server {
     /// Prepares a request for forwarding. Redirects it to the primary datacenter if the method
     /// requires that, and strips a local token from a request that leaves this datacenter. Returns
     /// true if the request changed.
-    pub(crate) fn address<M: Endpoint>(&self, args: &mut M::Args) -> bool {
+    pub(crate) fn prepare_forwarding<M: Endpoint>(&self, args: &mut M::Args) -> bool {
         let config = self.config();
-        let own = args.datacenter().is_empty() || args.datacenter() == config.datacenter;
-        let concerned = !config.acl.is_primary() && (config.acl.enabled || M::WITHOUT_ACL);
-        let moves = own && concerned && M::for_primary(self, args);
-        if moves && let Some(datacenter) = args.datacenter_mut() {
+        let is_local = args.datacenter().is_empty() || args.datacenter() == config.datacenter;
+        let may_redirect = !config.acl.is_primary() && (config.acl.enabled || M::WITHOUT_ACL);
+        let redirect = is_local && may_redirect && M::for_primary(self, args);
+        if redirect && let Some(datacenter) = args.datacenter_mut() {
             config.acl.primary_datacenter.clone_into(datacenter);
             M::adjust_for_primary(args);
         }
-        let leaves = (moves || !own) && config.acl.enabled && self.is_local_token(args.token());
-        if leaves && let Some(token) = args.token_mut() {
+        let strip_token = (redirect || !is_local) && config.acl.enabled && self.is_local_token(args.token());
+        if strip_token && let Some(token) = args.token_mut() {
             token.clear();
         }
-        moves || leaves
+        redirect || strip_token
     }
 
     fn is_local_token(&self, secret: &str) -> bool {
@@ -261,7 +261,7 @@ impl Server {
     /// Returns the last failure.
     pub(crate) async fn with_retries<T, F>(
         &self,
-        request: Addressed<'_>,
+        request: Routing<'_>,
         mut send: impl FnMut(Target, Attempt) -> F,
     ) -> Result<T>
     where
@@ -288,7 +288,7 @@ impl Server {
     /// satisfied. Backs off first if the previous attempt failed.
     fn route<'a>(
         &'a self,
-        request: Addressed<'a>,
+        request: Routing<'a>,
         attempts: &'a mut Attempts,
         mut failure: Option<Failure>,
     ) -> BoxFuture<'a, Result<Target>> {
@@ -296,7 +296,7 @@ impl Server {
         Box::pin(async move {
             loop {
                 if let Some(failure) = failure.take()
-                    && !attempts.again(&failure).await
+                    && !attempts.backoff_for_retry(&failure).await
                 {
                     return Err(failure.into());
                 }
@@ -307,7 +307,7 @@ impl Server {
                 };
                 match target {
                     Ok(target) => return Ok(target),
-                    Err(error) => failure = Some(Failure::Own(error)),
+                    Err(error) => failure = Some(Failure::Local(error)),
                 }
             }
         })
@@ -321,17 +321,17 @@ impl Server {
     ) -> Result<CallResponse<M::Reply>> {
         let send = |target, attempt| async move {
             if target == Target::Here {
-                return M::serve(self, args.clone()).await.map(CallResponse::Local).map_err(Failure::Own);
+                return M::serve(self, args.clone()).await.map(CallResponse::Local).map_err(Failure::Local);
             }
-            let body = body.map_or_else(|| wire::encode(args), |body| Ok(body.clone())).map_err(Failure::Own)?;
+            let body = body.map_or_else(|| wire::encode(args), |body| Ok(body.clone())).map_err(Failure::Local)?;
             self.relay(&target, M::NAME, body, attempt).await.map(CallResponse::Forwarded)
         };
-        self.with_retries(Addressed::call::<M>(args), send).await
+        self.with_retries(Routing::call::<M>(args), send).await
     }
 
     /// Calls a method on whichever server should handle it.
     pub(crate) async fn call_anywhere<M: Endpoint>(&self, mut args: M::Args) -> Result<M::Reply> {
-        self.address::<M>(&mut args);
+        self.prepare_forwarding::<M>(&mut args);
         match self.route_call::<M>(&args, None).await? {
             CallResponse::Local(reply) => Ok(reply),
             CallResponse::Forwarded(reply) => wire::decode_reply::<M>(&reply),
@@ -340,8 +340,8 @@ impl Server {
 
     /// Serves a read on whichever server should handle it.
     pub(crate) fn read_anywhere(&self, mut read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<ReadResponse<Body>>> {
-        read.address(self);
-        let request = Addressed::read(&*read);
+        read.prepare_forwarding(self);
+        let request = Routing::read(&*read);
         if self.serves_immediately(request) {
             request.count();
             return Box::pin(self.read_local(read));
@@ -351,7 +351,7 @@ impl Server {
             let send = |target, attempt| async move {
                 if target == Target::Here { Ok(None) } else { self.fetch(target, request_ref, attempt).await.map(Some) }
             };
-            match self.with_retries(Addressed::read(request_ref), send).await? {
+            match self.with_retries(Routing::read(request_ref), send).await? {
                 Some(response) => Ok(response),
                 None => self.read_local(read).await,
             }
@@ -381,9 +381,9 @@ impl Server {
         read: &dyn AnyRead,
         attempt: Attempt,
     ) -> Result<ReadResponse<Body>, Failure> {
-        let body = read.encode().map_err(Failure::Own)?;
+        let body = read.encode().map_err(Failure::Local)?;
         let reply = self.relay(target, read.info().name, body, attempt).await?;
-        read.decode(&reply).map_err(Failure::Own)
+        read.decode(&reply).map_err(Failure::Local)
     }
 
     /// Calls a method in another datacenter, without waiting to retry.
@@ -430,12 +430,12 @@ impl Server {
         body: &Bytes,
         attempt: Attempt,
     ) -> Result<Bytes, Failure> {
-        let mut left = self.router().servers(datacenter).len();
-        if left > 0 {
+        let mut remaining = self.router().servers(datacenter).len();
+        if remaining > 0 {
             counter_labels("rpc.cross-dc", 1, &[("datacenter", datacenter)]);
         }
         loop {
-            let server = self.router().route(datacenter).map_err(Failure::Own)?;
+            let server = self.router().route(datacenter).map_err(Failure::Local)?;
             let error = match self.connections().call_bytes(server.destination(), method, body, attempt.timeout).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
@@ -453,10 +453,10 @@ impl Server {
                 %error,
                 "RPC failed to server in DC",
             );
-            self.router().failed(&server);
-            left = left.saturating_sub(1);
-            if left == 0 || !error.is_retryable(attempt.read) {
-                return Err(Failure::Own(error.into()));
+            self.router().record_failure(&server);
+            remaining = remaining.saturating_sub(1);
+            if remaining == 0 || !error.is_retryable(attempt.read) {
+                return Err(Failure::Local(error.into()));
             }
         }
     }

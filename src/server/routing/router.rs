@@ -67,11 +67,11 @@ impl Router {
     fn with_routes<T>(&self, f: impl FnOnce(&mut Routes) -> T) -> T {
         let mut routes = self.routes.lock();
         if let Some((pool, changes)) = &self.wan {
-            let now = *changes.borrow();
-            if routes.0 != Some(now) {
+            let version = *changes.borrow();
+            if routes.0 != Some(version) {
                 let old = std::mem::take(&mut routes.1);
-                routes.1 = update(old, present(pool));
-                routes.0 = Some(now);
+                routes.1 = update(old, wan_servers(pool));
+                routes.0 = Some(version);
             }
         }
         f(&mut routes.1)
@@ -81,10 +81,10 @@ impl Router {
     /// come last, by name.
     pub fn datacenters(&self) -> Vec<String> {
         let mut others: Vec<(f64, String)> = self
-            .known()
+            .all_routes()
             .into_iter()
             .filter(|(name, _)| *name != self.datacenter)
-            .map(|(name, servers)| (self.median(&servers), name))
+            .map(|(name, servers)| (self.median_rtt(&servers), name))
             .collect();
         others.sort_by(|a, b| a.0.total_cmp(&b.0).then_with(|| a.1.cmp(&b.1)));
         std::iter::once(self.datacenter.clone()).chain(others.into_iter().map(|(_, name)| name)).collect()
@@ -105,7 +105,7 @@ impl Router {
         self.with_routes(|routes| routes.get(datacenter).cloned().unwrap_or_default())
     }
 
-    fn known(&self) -> Routes {
+    fn all_routes(&self) -> Routes {
         self.with_routes(|routes| routes.clone())
     }
 
@@ -123,7 +123,7 @@ impl Router {
     }
 
     /// Moves a server to the end of its list after a failed call.
-    pub fn failed(&self, server: &RemoteServer) {
+    pub fn record_failure(&self, server: &RemoteServer) {
         self.with_routes(|routes| {
             let Some(servers) = routes.get_mut(&server.datacenter) else { return };
             if let Some(at) = servers.iter().position(|other| other.wan_name == server.wan_name) {
@@ -134,29 +134,29 @@ impl Router {
     }
 
     /// Returns the median round-trip time to the servers in seconds, or infinity if it is unknown.
-    fn median(&self, servers: &[Arc<RemoteServer>]) -> f64 {
+    fn median_rtt(&self, servers: &[Arc<RemoteServer>]) -> f64 {
         let Some((pool, _)) = &self.wan else { return f64::INFINITY };
-        let own = pool.coordinate();
-        let distance = |name: &str| pool.coordinate_of(name).map_or(f64::INFINITY, |remote| own.distance_to(&remote));
-        let mut trips: Vec<f64> = servers.iter().map(|server| distance(&server.wan_name)).collect();
-        trips.sort_by(f64::total_cmp);
-        trips.get(trips.len() / 2).copied().unwrap_or(f64::INFINITY)
+        let local = pool.coordinate();
+        let distance = |name: &str| pool.coordinate_of(name).map_or(f64::INFINITY, |remote| local.distance_to(&remote));
+        let mut rtts: Vec<f64> = servers.iter().map(|server| distance(&server.wan_name)).collect();
+        rtts.sort_by(f64::total_cmp);
+        rtts.get(rtts.len() / 2).copied().unwrap_or(f64::INFINITY)
     }
 
     /// Coordinates of the servers by datacenter, in the order of [`Router::datacenters`].
     pub fn coordinates(&self) -> Vec<DatacenterMap> {
-        let known = self.known();
+        let routes = self.all_routes();
         let row = |node: String, coordinate: Coordinate| NodeCoordinate {
             node,
             segment: String::new(),
             coord: Some(Arc::new(coordinate)),
         };
-        let of_datacenter = |datacenter: String| {
+        let datacenter_map = |datacenter: String| {
             let Some((pool, _)) = &self.wan else {
                 let coordinates = vec![row(self.node.clone(), Coordinate::default())];
                 return DatacenterMap { datacenter, area_id: "wan".into(), coordinates };
             };
-            let servers = known.get(&datacenter).map(Vec::as_slice).unwrap_or_default();
+            let servers = routes.get(&datacenter).map(Vec::as_slice).unwrap_or_default();
             let located = |server: &Arc<RemoteServer>| {
                 pool.coordinate_of(&server.wan_name).map(|coordinate| row(server.name.clone(), coordinate))
             };
@@ -164,12 +164,12 @@ impl Router {
             coordinates.sort_by(|a, b| a.node.cmp(&b.node));
             DatacenterMap { datacenter, area_id: "wan".into(), coordinates }
         };
-        self.datacenters().into_iter().map(of_datacenter).collect()
+        self.datacenters().into_iter().map(datacenter_map).collect()
     }
 }
 
 /// The servers of the WAN pool that have not left.
-fn present(pool: &Pool) -> Vec<RemoteServer> {
+fn wan_servers(pool: &Pool) -> Vec<RemoteServer> {
     let (servers, local) = (pool.members(), pool.local());
     let servers = servers.iter().filter(|gossiped| !gossiped.is_foreign_to(&local)).filter_map(|gossiped| {
         let member = Member::from_gossip(gossiped).filter(|member| member.status != MemberStatus::Left)?;

@@ -299,33 +299,39 @@ async fn invalid_tokens_fail_with_consul_error_messages() {
     for (token, message) in creates {
         assert_eq!(error_message(set_token(&server, token, true).await), message);
     }
-    let of = |token: AclToken| AclToken { accessor_id: accessor.clone(), ..token };
+    let with_accessor = |token: AclToken| AclToken { accessor_id: accessor.clone(), ..token };
     let updates = [
         (AclToken { accessor_id: "x".into(), ..Default::default() }, "AccessorID is not a valid UUID".to_owned()),
         (
             AclToken { accessor_id: UNKNOWN_ID.into(), ..Default::default() },
             format!("Cannot find token \"{UNKNOWN_ID}\""),
         ),
-        (of(new(|token| token.secret_id = UNKNOWN_ID.into())), "Changing a token's SecretID is not permitted".into()),
-        (of(new(|token| token.local = true)), format!("Cannot toggle local mode of {accessor}")),
-        (of(new(|token| token.auth_method = "m".into())), format!("Cannot change AuthMethod of {accessor}")),
         (
-            of(new(|token| token.expiration_ttl = GoDuration::secs(90))),
+            with_accessor(new(|token| token.secret_id = UNKNOWN_ID.into())),
+            "Changing a token's SecretID is not permitted".into(),
+        ),
+        (with_accessor(new(|token| token.local = true)), format!("Cannot toggle local mode of {accessor}")),
+        (with_accessor(new(|token| token.auth_method = "m".into())), format!("Cannot change AuthMethod of {accessor}")),
+        (
+            with_accessor(new(|token| token.expiration_ttl = GoDuration::secs(90))),
             format!("Cannot change expiration time of {accessor}"),
         ),
         (
-            of(new(|token| token.expiration_time = Some(Timestamp::now()))),
+            with_accessor(new(|token| token.expiration_time = Some(Timestamp::now()))),
             format!("Cannot change expiration time of {accessor}"),
         ),
         (
-            of(AclToken {
+            with_accessor(AclToken {
                 policies: vec![AclLink { id: UNKNOWN_ID.into(), name: String::new() }],
                 ..Default::default()
             }),
             format!("No such ACL policy with ID \"{UNKNOWN_ID}\""),
         ),
         (
-            of(AclToken { policies: vec![AclLink { id: "nope".into(), name: String::new() }], ..Default::default() }),
+            with_accessor(AclToken {
+                policies: vec![AclLink { id: "nope".into(), name: String::new() }],
+                ..Default::default()
+            }),
             "Error looking up policy for ID: \"nope\": uuid string is wrong length".into(),
         ),
     ];

@@ -150,7 +150,7 @@ async fn requests_fail_after_hold_timeout_without_a_leader() {
     let mut config = ServerConfig::new("dc1", "n1", NODE_ID, address);
     config.dev = true;
     config.rpc_hold_timeout = Duration::from_millis(20);
-    let server = Server::start(config, Gossip::alone(members), None).await.expect("starts without a cluster");
+    let server = Server::start(config, Gossip::standalone(members), None).await.expect("starts without a cluster");
     assert_eq!(error_message(server.call::<KvsGet>(key("k")).await), "No cluster leader");
     assert_eq!(error_message(kv(&server, KvOp::Set, "k", |_| {}).await), "No cluster leader");
     let mut stale = key("k");

@@ -46,7 +46,7 @@ struct Cluster {
 
 impl Cluster {
     /// `count` servers that wait for each other and elect a leader.
-    async fn of(count: u8) -> Cluster {
+    async fn new(count: u8) -> Cluster {
         Cluster::with(count, false, |_| {}).await
     }
 
@@ -83,7 +83,7 @@ impl Cluster {
             if let Some(dir) = &config.data_dir {
                 std::fs::create_dir_all(dir).expect("a directory");
             }
-            let gossip = Gossip::alone(members.clone());
+            let gossip = Gossip::standalone(members.clone());
             let server = Server::start(config, gossip, Some(port)).await.expect("starts");
             self.nodes.push(Node { number, server, members, address });
         }
@@ -170,7 +170,7 @@ async fn value(server: &Server, name: &str) -> Option<Blob> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_servers_elect_a_leader_and_all_of_them_take_writes_and_reads() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::new(3).await;
     for (at, node) in cluster.nodes.iter().enumerate() {
         put(&node.server, &format!("k{at}"), "1").await;
     }
@@ -196,7 +196,7 @@ async fn three_servers_elect_a_leader_and_all_of_them_take_writes_and_reads() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn identical_blocking_queries_share_one_forwarded_call() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::new(3).await;
     let follower = cluster.follower().await;
     let leader = &cluster.await_leader().await.server;
     put(leader, "k", "1").await;
@@ -222,7 +222,7 @@ async fn identical_blocking_queries_share_one_forwarded_call() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocking_query_survives_leader_failover() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::new(3).await;
     let leader = cluster.await_leader().await.number;
     let follower = cluster.follower().await.server.clone();
     put(&follower, "k", "1").await;
@@ -269,7 +269,7 @@ async fn cluster_recovers_after_all_addresses_change() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_are_added_and_removed() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::new(3).await;
     put(&cluster.nodes[0].server, "k", "1").await;
     cluster.start(&[4, 5]).await;
     cluster.await_voters(&[1, 2, 3, 4, 5]).await;
@@ -292,7 +292,7 @@ async fn servers_are_added_and_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_transfer_works_through_any_server() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::new(3).await;
     let follower = cluster.follower().await;
     let request = TransferLeaderRequest { id: id(follower.number), ..Default::default() };
     follower.server.call::<OperatorRaftTransferLeader>(request).await.expect("transferred");
@@ -340,7 +340,7 @@ async fn bootstrap_server_adds_servers_with_bootstrap_expect() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rpc_responses_match_consul() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::new(3).await;
     let connections = Connections::new(ConnectionSettings::default());
     let second = Duration::from_secs(5);
     for node in &cluster.nodes {
@@ -430,7 +430,7 @@ async fn a_snapshot_is_taken_and_restored_through_a_follower() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn briefly_unresponsive_server_is_not_removed() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::new(3).await;
     let silent = cluster.follower().await.number;
     cluster.stop(silent).await;
     cluster.set_status(silent, Some(MemberStatus::Failed));
@@ -478,7 +478,7 @@ async fn the_cluster_version_waits_for_old_and_unreachable_servers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_is_too_old_is_not_added_and_stops() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::new(1).await;
     (cluster.expect, cluster.change) = (0, base_version_only);
     cluster.start(&[2]).await;
     let (leader, old) = (&cluster.nodes[0].server, &cluster.nodes[1].server);

@@ -20,7 +20,7 @@ pub(super) struct Node {
     pub(super) wan: Pool,
 }
 
-fn free(name: &str) -> PoolConfig {
+fn pool_config(name: &str) -> PoolConfig {
     PoolConfig {
         timing: Timing { probe_interval: Duration::from_millis(200), ..Timing::local() },
         leave_propagate_delay: Duration::from_millis(200),
@@ -56,9 +56,10 @@ impl Node {
         ];
         let tags: BTreeMap<String, String> =
             tags.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let wan = PoolConfig { tags: tags.clone(), log: Logger::ServerWan, ..free(&format!("{name}.{datacenter}")) };
+        let wan =
+            PoolConfig { tags: tags.clone(), log: Logger::ServerWan, ..pool_config(&format!("{name}.{datacenter}")) };
         let wan = Pool::start(wan).await.expect("starts");
-        let mut lan = PoolConfig { tags, ..free(&name) };
+        let mut lan = PoolConfig { tags, ..pool_config(&name) };
         lan.tags.insert("wan_join_port".into(), wan.address().port().to_string());
         let lan = Pool::start(lan).await.expect("starts");
         let mut config = ServerConfig::new(datacenter, &name, &id, port.address());
@@ -69,7 +70,7 @@ impl Node {
         config.server_health_interval = Duration::from_millis(100);
         config.rpc_hold_timeout = Duration::from_secs(2);
         change(&mut config);
-        let gossip = Gossip::pools(datacenter, lan.clone(), Some(wan.clone()));
+        let gossip = Gossip::from_pools(datacenter, lan.clone(), Some(wan.clone()));
         Node { server: Server::start(config, gossip, Some(port)).await.expect("starts"), lan, wan }
     }
 

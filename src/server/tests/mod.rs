@@ -40,7 +40,8 @@ async fn server_with(change: impl FnOnce(&mut ServerConfig)) -> (Server, Arc<Sta
     config.dev = true;
     config.bootstrap = true;
     change(&mut config);
-    let server = Server::start(config, Gossip::alone(members.clone()), None).await.expect("a server in memory starts");
+    let server =
+        Server::start(config, Gossip::standalone(members.clone()), None).await.expect("a server in memory starts");
     server.readiness().wait_for(|ready| *ready).await.expect("it becomes ready");
     // Wait for the new leader's own writes, so that the test's writes are the only ones.
     until(&server, |state, watch| state.node(watch, "n1").1).await;

@@ -10,7 +10,7 @@ use tribune_types::acl::{AclPolicy, AclToken};
 async fn server_with_victim() -> (Server, String) {
     let server = server_with_acls().await;
     let service = NodeService { id: "pay-1".into(), service: "payments".into(), port: 80, ..Default::default() };
-    let of = |id: &str, service: &str| {
+    let passing_check = |id: &str, service: &str| {
         let (check_id, service_id) = (id.into(), service.into());
         Arc::new(HealthCheck { check_id, service_id, status: "passing".into(), ..Default::default() })
     };
@@ -19,7 +19,7 @@ async fn server_with_victim() -> (Server, String) {
         id: OTHER_ID.into(),
         address: "10.0.0.9".into(),
         service: Some(Arc::new(service)),
-        checks: Some(vec![of("disk", ""), of("pay-check", "pay-1")]),
+        checks: Some(vec![passing_check("disk", ""), passing_check("pay-check", "pay-1")]),
         token: MANAGER.into(),
         ..Default::default()
     };
@@ -58,7 +58,8 @@ const MINE: &str =
 async fn a_registration_needs_the_permission_for_what_it_replaces() {
     let (server, session) = server_with_victim().await;
     let mine = caller(&server, MINE).await;
-    let own = |id: &str| Some(Arc::new(NodeService { id: id.into(), service: "mine".into(), ..Default::default() }));
+    let my_service =
+        |id: &str| Some(Arc::new(NodeService { id: id.into(), service: "mine".into(), ..Default::default() }));
     let check = |id: &str, service_id: &str| {
         let (check_id, service_id, service_name) = (id.into(), service_id.into(), "mine".into());
         Some(Arc::new(HealthCheck { check_id, service_id, service_name, ..Default::default() }))
@@ -81,14 +82,17 @@ async fn a_registration_needs_the_permission_for_what_it_replaces() {
                 ..Default::default()
             },
         ),
-        ("an instance in the place of another", RegisterRequest { service: own("pay-1"), ..on_victim.clone() }),
-        ("the same in a different case", RegisterRequest { service: own("PAY-1"), ..on_victim.clone() }),
+        ("an instance in the place of another", RegisterRequest { service: my_service("pay-1"), ..on_victim.clone() }),
+        ("the same in a different case", RegisterRequest { service: my_service("PAY-1"), ..on_victim.clone() }),
         ("a proxy for another service", RegisterRequest { service: Some(Arc::new(proxy)), ..on_victim.clone() }),
         (
             "the check of another service",
-            RegisterRequest { service: own("m"), check: check("Pay-Check", "m"), ..on_victim.clone() },
+            RegisterRequest { service: my_service("m"), check: check("Pay-Check", "m"), ..on_victim.clone() },
         ),
-        ("the check of a node", RegisterRequest { service: own("m"), check: check("disk", "m"), ..on_victim.clone() }),
+        (
+            "the check of a node",
+            RegisterRequest { service: my_service("m"), check: check("disk", "m"), ..on_victim.clone() },
+        ),
         ("a new check of a node, by name", RegisterRequest { check: check("new", ""), ..on_victim.clone() }),
     ];
     for (what, request) in cases {
@@ -97,7 +101,7 @@ async fn a_registration_needs_the_permission_for_what_it_replaces() {
         assert!(error.is_denial(), "{what}: {}", error.message);
         assert_untouched(&server, &session, what);
     }
-    let allowed = RegisterRequest { service: own("m"), check: check("m", "m"), token: mine, ..on_victim };
+    let allowed = RegisterRequest { service: my_service("m"), check: check("m", "m"), token: mine, ..on_victim };
     server.call::<CatalogRegister>(allowed).await.expect("an instance of the caller's service may be on any node");
 }
 

@@ -165,14 +165,14 @@ impl Cluster {
     /// Applies `fault` to the link from each machine in `side` to each of the other members.
     pub fn disturb_links(&mut self, side: &[usize], fault: LinkFault) {
         self.network_is_faulty = true;
-        for near in side.iter().map(|number| address(*number)) {
-            for far in self.members.iter().filter(|number| !side.contains(number)).map(|number| address(*number)) {
+        for source in side.iter().map(|number| address(*number)) {
+            for target in self.members.iter().filter(|number| !side.contains(number)).map(|number| address(*number)) {
                 match fault {
-                    LinkFault::Drop => self.sim.partition(near, far),
-                    LinkFault::DropOutbound => self.sim.partition_oneway(near, far),
-                    LinkFault::DropInbound => self.sim.partition_oneway(far, near),
-                    LinkFault::Stall => self.sim.hold(near, far),
-                    LinkFault::Delay(maximum) => self.sim.set_link_max_message_latency(near, far, maximum),
+                    LinkFault::Drop => self.sim.partition(source, target),
+                    LinkFault::DropOutbound => self.sim.partition_oneway(source, target),
+                    LinkFault::DropInbound => self.sim.partition_oneway(target, source),
+                    LinkFault::Stall => self.sim.hold(source, target),
+                    LinkFault::Delay(maximum) => self.sim.set_link_max_message_latency(source, target, maximum),
                 }
             }
         }

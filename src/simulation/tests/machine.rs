@@ -112,7 +112,7 @@ impl Machine {
         let _process = platform::start_process(self.number);
         let port = tribune_rpc::listen(SocketAddr::new(address(self.number), RPC_PORT), PortLimits::default()).await?;
         let pool = Pool::start(self.pool_config()).await?;
-        let gossip = Gossip::pools(DATACENTER, pool.clone(), None);
+        let gossip = Gossip::from_pools(DATACENTER, pool.clone(), None);
         let server = Server::start(self.server_config(), gossip, Some(port)).await?;
         let history = &self.shared.history;
         let clients = async {

@@ -1,6 +1,6 @@
 //! State store for ACL auth methods and their binding rules.
 
-use super::{created, link_row, unlink_row};
+use super::{create_index_for, link_row, unlink_row};
 use crate::storage::index::Table;
 use crate::storage::key::{Key, join, lower};
 use crate::storage::radix::Slot;
@@ -34,7 +34,8 @@ impl Writer {
             if method.kind.is_empty() {
                 return Err(AuthMethodError::MissingType);
             }
-            let create_index = created(self.tables.method(&method.name).map(|stored| stored.create_index), self.index);
+            let create_index =
+                create_index_for(self.tables.method(&method.name).map(|stored| stored.create_index), self.index);
             self.put_method(AuthMethod { create_index, modify_index: self.index, ..method.clone() });
         }
         Ok(Outcome::Done)
@@ -83,7 +84,8 @@ impl Writer {
             if self.tables.method(&rule.auth_method).is_none() {
                 return Err(BindingRuleError::UnknownAuthMethod(rule.auth_method.clone()));
             }
-            let create_index = created(self.tables.rule(&rule.id).map(|stored| stored.create_index), self.index);
+            let create_index =
+                create_index_for(self.tables.rule(&rule.id).map(|stored| stored.create_index), self.index);
             self.put_rule(BindingRule { create_index, modify_index: self.index, ..rule.clone() });
         }
         Ok(Outcome::Done)

@@ -28,8 +28,8 @@ use tribune_types::acl::{AclLink, AclPolicy, AclRole, AclToken, AuthMethod, Bind
 /// Iterates over the distinct IDs of a batch read, in order. A repeated ID would repeat its row in
 /// the response.
 fn distinct(ids: &[String]) -> impl Iterator<Item = &String> {
-    let mut seen = HashSet::new();
-    ids.iter().filter(move |id| seen.insert(lower(id)))
+    let mut seen_ids = HashSet::new();
+    ids.iter().filter(move |id| seen_ids.insert(lower(id)))
 }
 
 /// The ACL tables and their secondary indexes.
@@ -73,7 +73,7 @@ pub struct AclTables {
 pub const BOOTSTRAP: &[u8] = b"acl-token-bootstrap";
 
 /// Returns the create index for a write: that of the stored row, or `now` for a new row.
-fn created(stored: Option<Index>, now: Index) -> Index {
+fn create_index_for(stored: Option<Index>, now: Index) -> Index {
     stored.unwrap_or(now)
 }
 

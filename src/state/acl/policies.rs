@@ -1,6 +1,6 @@
 //! State store for ACL policies.
 
-use super::created;
+use super::create_index_for;
 use crate::storage::index::Table;
 use crate::storage::key::{join, lower};
 use crate::storage::radix::Slot;
@@ -26,10 +26,10 @@ impl Tables {
 impl Writer {
     /// Validates policy links before a write and fills in current names. `allow_missing` allows
     /// dangling links.
-    pub(super) fn checked_policies(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, PolicyError> {
+    pub(super) fn checked_policies(&self, links: &[AclLink], allow_missing: bool) -> Result<Vec<AclLink>, PolicyError> {
         let name = |link: &AclLink| match self.tables.policy_name(&link.id) {
             Some(name) => Ok(AclLink { id: link.id.clone(), name: name.to_owned() }),
-            None if missing && !link.id.is_empty() => Ok(link.clone()),
+            None if allow_missing && !link.id.is_empty() => Ok(link.clone()),
             None => Err(PolicyError::NotFound(link.id.clone())),
         };
         links.iter().map(name).collect()
@@ -50,14 +50,15 @@ impl Writer {
         if policy.name.is_empty() {
             return Err(PolicyError::MissingName);
         }
-        let keeps = |other: &AclPolicy| {
+        let keeps_name = |other: &AclPolicy| {
             let gives_up = |next: &AclPolicy| next.id == other.id && lower(&next.name) != lower(&other.name);
             other.id != policy.id && !batch.iter().any(gives_up)
         };
-        if self.tables.policy_named(&policy.name).is_some_and(|other| keeps(other)) {
+        if self.tables.policy_named(&policy.name).is_some_and(|other| keeps_name(other)) {
             return Err(PolicyError::NameTaken(policy.name.clone()));
         }
-        let create_index = created(self.tables.policy(&policy.id).map(|stored| stored.create_index), self.index);
+        let create_index =
+            create_index_for(self.tables.policy(&policy.id).map(|stored| stored.create_index), self.index);
         self.put_policy(AclPolicy { create_index, modify_index: self.index, ..policy.clone() });
         Ok(())
     }
@@ -131,7 +132,7 @@ impl Snapshot {
     }
 
     /// Returns the policies with these IDs, skipping missing ones.
-    pub fn acl_policies_of(&self, ws: &mut WatchSet, ids: &[String]) -> (Index, Vec<Arc<AclPolicy>>) {
+    pub fn acl_policies_by_ids(&self, ws: &mut WatchSet, ids: &[String]) -> (Index, Vec<Arc<AclPolicy>>) {
         let rows = super::distinct(ids).filter_map(|id| self.acl_policy(ws, id).1).collect();
         (self.policy_index(ws), rows)
     }

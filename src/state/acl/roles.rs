@@ -1,6 +1,6 @@
 //! State store for ACL roles.
 
-use super::{PolicyError, created, ids, link_row, refresh_links, unlink_row};
+use super::{PolicyError, create_index_for, ids, link_row, refresh_links, unlink_row};
 use crate::storage::index::Table;
 use crate::storage::key::{Key, join, lower};
 use crate::storage::radix::Slot;
@@ -25,10 +25,10 @@ impl Tables {
 impl Writer {
     /// Validates role links before a write and fills in current names. `allow_missing` allows
     /// dangling links.
-    pub(super) fn checked_roles(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, RoleError> {
+    pub(super) fn checked_roles(&self, links: &[AclLink], allow_missing: bool) -> Result<Vec<AclLink>, RoleError> {
         let name = |link: &AclLink| match self.tables.role_name(&link.id) {
             Some(name) => Ok(AclLink { id: link.id.clone(), name: name.to_owned() }),
-            None if missing && !link.id.is_empty() => Ok(link.clone()),
+            None if allow_missing && !link.id.is_empty() => Ok(link.clone()),
             None => Err(RoleError::NotFound(link.id.clone())),
         };
         links.iter().map(name).collect()
@@ -48,15 +48,15 @@ impl Writer {
         if role.name.is_empty() {
             return Err(RoleError::MissingName);
         }
-        let keeps = |other: &AclRole| {
+        let keeps_name = |other: &AclRole| {
             let gives_up = |next: &AclRole| next.id == other.id && lower(&next.name) != lower(&other.name);
             other.id != role.id && !batch.roles.iter().any(gives_up)
         };
-        if self.tables.role_named(&role.name).is_some_and(|other| keeps(other)) {
+        if self.tables.role_named(&role.name).is_some_and(|other| keeps_name(other)) {
             return Err(RoleError::NameTaken(role.name.clone()));
         }
         let policies = self.checked_policies(&role.policies, batch.allow_missing_links)?;
-        let create_index = created(self.tables.role(&role.id).map(|stored| stored.create_index), self.index);
+        let create_index = create_index_for(self.tables.role(&role.id).map(|stored| stored.create_index), self.index);
         self.put_role(AclRole { policies, create_index, modify_index: self.index, ..role.clone() });
         Ok(())
     }
@@ -151,7 +151,7 @@ impl Snapshot {
     }
 
     /// Returns the roles with these IDs, skipping missing ones.
-    pub fn acl_roles_of(&self, ws: &mut WatchSet, ids: &[String]) -> (Index, Vec<Arc<AclRole>>) {
+    pub fn acl_roles_by_ids(&self, ws: &mut WatchSet, ids: &[String]) -> (Index, Vec<Arc<AclRole>>) {
         let rows = super::distinct(ids).filter_map(|id| self.acl_role(ws, id).1).collect();
         (self.role_index(ws), rows)
     }

@@ -1,6 +1,6 @@
 //! State store for ACL tokens and the ACL bootstrap.
 
-use super::{BOOTSTRAP, PolicyError, RoleError, created, ids, link_row, refresh_links, unlink_row};
+use super::{BOOTSTRAP, PolicyError, RoleError, create_index_for, ids, link_row, refresh_links, unlink_row};
 use crate::storage::index::Table;
 use crate::storage::key::{Key, join};
 use crate::storage::radix::Slot;
@@ -84,7 +84,7 @@ impl Writer {
         if owner.is_some_and(|owner| !owner.value.accessor_id.eq_ignore_ascii_case(&token.accessor_id)) {
             return Err(TokenError::AccessorChanged);
         }
-        let create_index = created(stored.map(|stored| stored.create_index), self.index);
+        let create_index = create_index_for(stored.map(|stored| stored.create_index), self.index);
         let mut row = AclToken { create_index, modify_index: self.index, ..token.clone() };
         row.policies = self.checked_policies(&token.policies, options.allow_missing_links)?;
         row.roles = self.checked_roles(&token.roles, options.allow_missing_links)?;
@@ -197,7 +197,7 @@ impl<'a> TokenFilter<'a> {
     ///
     /// # Errors
     /// Returns an error if the request sets more than one filter.
-    pub fn of(request: &'a AclTokenListRequest) -> Result<TokenFilter<'a>> {
+    pub fn from_request(request: &'a AclTokenListRequest) -> Result<TokenFilter<'a>> {
         let filters = [
             (request.policy.as_str(), TokenFilter::Policy as fn(&'a str) -> TokenFilter<'a>),
             (&request.role, TokenFilter::Role),
@@ -283,15 +283,16 @@ impl Snapshot {
     }
 
     /// Returns the tokens with these accessors, skipping missing ones.
-    pub fn acl_tokens_of(&self, ws: &mut WatchSet, accessors: &[String]) -> (Index, Vec<Arc<AclToken>>) {
+    pub fn acl_tokens_by_accessors(&self, ws: &mut WatchSet, accessors: &[String]) -> (Index, Vec<Arc<AclToken>>) {
         let rows = super::distinct(accessors).filter_map(|accessor| self.acl_token(ws, accessor).1).collect();
         (self.token_index(ws), rows)
     }
 
     /// Returns the accessors of up to `max` expired tokens, earliest expiration first.
     pub fn acl_expired_tokens(&self, local: bool, now: Timestamp, max: usize) -> Vec<String> {
-        let ends = self.tables().acl.tokens_by_expiration.iter_prefix(&join(&[locality(local)]));
-        ends.take_while(|slot| slot.value.is_expired(now))
+        let expiring = self.tables().acl.tokens_by_expiration.iter_prefix(&join(&[locality(local)]));
+        expiring
+            .take_while(|slot| slot.value.is_expired(now))
             .take(max)
             .map(|slot| slot.value.accessor_id.clone())
             .collect()
@@ -300,8 +301,8 @@ impl Snapshot {
     /// Returns the earliest expiration time of any local or global token.
     pub fn acl_next_expiration(&self, ws: &mut WatchSet, local: bool) -> Option<Timestamp> {
         ws.watch_table(Table::AclTokens);
-        let mut ends = self.tables().acl.tokens_by_expiration.iter_prefix(&join(&[locality(local)]));
-        ends.next().and_then(|slot| slot.value.expiration_time)
+        let mut expiring = self.tables().acl.tokens_by_expiration.iter_prefix(&join(&[locality(local)]));
+        expiring.next().and_then(|slot| slot.value.expiration_time)
     }
 }
 

@@ -144,11 +144,11 @@ impl Writer {
     /// Updates the node's `session` checks that track this session (`spec/semantics.md` 7.6). Their
     /// ModifyIndex is unchanged.
     pub fn update_session_checks(&mut self, session: &Session, status: &str, output: String) {
-        let follows = |check: &&Arc<HealthCheck>| {
+        let tracks_session = |check: &&Arc<HealthCheck>| {
             check.kind == SESSION_CHECK && !session.name.is_empty() && check.definition.session_name == session.name
         };
         let rows = self.tables.checks.iter_prefix(&join(&[&session.node])).map(|slot| &slot.value);
-        let rows: Vec<_> = rows.filter(follows).cloned().collect();
+        let rows: Vec<_> = rows.filter(tracks_session).cloned().collect();
         for row in rows {
             let since = if row.status == status { row.since } else { self.time };
             self.put_check(HealthCheck { status: status.into(), output: output.clone(), since, ..(*row).clone() });

@@ -15,10 +15,10 @@ use tribune_types::node::NodeInfo;
 use tribune_types::{CheckServiceNode, HealthCheck, Index, Node, NodeService};
 
 /// Tables that queries joining nodes, instances and checks depend on.
-const HEALTH: [Table; 3] = [Table::Checks, Table::Services, Table::Nodes];
+const HEALTH_TABLES: [Table; 3] = [Table::Checks, Table::Services, Table::Nodes];
 
 /// Tables that a health query for a missing service depends on.
-const MISSING: [Table; 4] = [Table::Checks, Table::Services, Table::Nodes, Table::ServiceLastExtinction];
+const MISSING_SERVICE_TABLES: [Table; 4] = [Table::Checks, Table::Services, Table::Nodes, Table::ServiceLastExtinction];
 
 /// More distinct proxy names than this are watched as whole tables.
 const MAX_NAMES: usize = 64;
@@ -77,8 +77,8 @@ impl Snapshot {
         }
         ws.watch(Space::ServiceRows, name.as_bytes());
         ws.depend(Space::Service, name.as_bytes());
-        ws.depend_tables(&HEALTH);
-        (tables.service_index(&name, true, &HEALTH), rows)
+        ws.depend_tables(&HEALTH_TABLES);
+        (tables.service_index(&name, true, &HEALTH_TABLES), rows)
     }
 
     /// Returns a service's instances with their nodes and all checks that determine their health.
@@ -97,9 +97,9 @@ impl Snapshot {
             ws.watch(Space::Service, name.as_bytes());
         } else {
             ws.watch(Space::ServiceRows, name.as_bytes());
-            ws.depend_tables(&MISSING);
+            ws.depend_tables(&MISSING_SERVICE_TABLES);
         }
-        (tables.service_index(&name, exists, &HEALTH), rows)
+        (tables.service_index(&name, exists, &HEALTH_TABLES), rows)
     }
 
     /// Returns a service's mesh-capable endpoints and terminating gateways with their nodes and
@@ -126,15 +126,15 @@ impl Snapshot {
         let rows = self.with_checks(endpoints, 1, tags, meta);
         if names.is_empty() {
             ws.depend(Space::Service, lower(name).as_bytes());
-            ws.depend_tables(&MISSING);
-            return (gateways.index.max(tables.service_index(name, false, &HEALTH)), rows);
+            ws.depend_tables(&MISSING_SERVICE_TABLES);
+            return (gateways.index.max(tables.service_index(name, false, &HEALTH_TABLES)), rows);
         }
         if names.len() > MAX_NAMES {
-            HEALTH.into_iter().for_each(|table| ws.watch_table(table));
+            HEALTH_TABLES.into_iter().for_each(|table| ws.watch_table(table));
         } else {
             names.iter().for_each(|name| ws.watch(Space::Service, name.as_bytes()));
         }
-        let index = names.iter().map(|name| tables.service_index(name, true, &HEALTH)).max().unwrap_or(0);
+        let index = names.iter().map(|name| tables.service_index(name, true, &HEALTH_TABLES)).max().unwrap_or(0);
         (index.max(gateways.index), rows)
     }
 
@@ -143,9 +143,9 @@ impl Snapshot {
         let tables = self.tables();
         let none = MetaFilter::new();
         let Some(kind) = kind else {
-            HEALTH.into_iter().for_each(|table| ws.watch_table(table));
+            HEALTH_TABLES.into_iter().for_each(|table| ws.watch_table(table));
             let rows = self.with_checks(tables.services_by_name.iter(), 1, &[], &none);
-            return (tables.indexes.max(&HEALTH), rows);
+            return (tables.indexes.max(&HEALTH_TABLES), rows);
         };
         let rows = self.with_checks(tables.services_by_kind.iter_prefix(&join(&[kind])), 2, &[], &none);
         let name = lower(kind_name(kind));
@@ -200,14 +200,14 @@ impl Snapshot {
         let name = lower(node);
         ws.watch(Space::Node, name.as_bytes());
         ws.watch(Space::NodeChecks, name.as_bytes());
-        ws.depend_tables(&HEALTH);
-        (self.tables().indexes.max(&HEALTH), self.tables().node(node).map(|node| self.info(node)))
+        ws.depend_tables(&HEALTH_TABLES);
+        (self.tables().indexes.max(&HEALTH_TABLES), self.tables().node(node).map(|node| self.info(node)))
     }
 
     /// Returns all nodes with their services and checks, sorted by name.
     pub fn node_dump(&self, ws: &mut WatchSet) -> (Index, Vec<NodeInfo>) {
-        HEALTH.into_iter().for_each(|table| ws.watch_table(table));
+        HEALTH_TABLES.into_iter().for_each(|table| ws.watch_table(table));
         let nodes = self.tables().nodes.iter();
-        (self.tables().indexes.max(&HEALTH), nodes.map(|slot| self.info(&slot.value)).collect())
+        (self.tables().indexes.max(&HEALTH_TABLES), nodes.map(|slot| self.info(&slot.value)).collect())
     }
 }

@@ -27,13 +27,13 @@ impl Writer {
         catalog.last_index = self.tables.last_index;
         let local = replace(&mut self.tables, catalog);
         peer.clone_into(&mut self.peer);
-        let done = change(self);
+        let result = change(self);
         self.peer.clear();
         let mut catalog = replace(&mut self.tables, local);
         self.tables.virtual_ips = take(&mut catalog.virtual_ips);
         self.tables.indexes.set_table(Table::ServiceVirtualIps, catalog.indexes.table(Table::ServiceVirtualIps));
         self.tables.peerings.catalogs.insert(Slot::new(&key, Arc::new(catalog)));
-        done
+        result
     }
 
     /// Replaces the instances of an imported service. Does nothing if the peering is gone or
@@ -116,20 +116,20 @@ impl Snapshot {
     /// Returns a peer's imported catalog as a separate snapshot. An unknown peer's catalog is empty
     /// and has the index of the last peering change, so blocking queries return when a peer is
     /// deleted.
-    pub fn of_peer(&self, ws: &mut WatchSet, peer: &str) -> Snapshot {
+    pub fn peer_catalog(&self, ws: &mut WatchSet, peer: &str) -> Snapshot {
         ws.depend_tables(&[Table::Peerings]);
         // A catalog that never had a node leaves no trace in a snapshot. Ignore it, so that a
         // restart does not change the index.
         let catalog = self.tables().peerings.catalogs.get(&join(&[peer]));
         if let Some(slot) = catalog.filter(|slot| slot.value.indexes.table(Table::Nodes) > 0) {
-            return Snapshot::of(slot.value.clone());
+            return Snapshot::from_tables(slot.value.clone());
         }
         let mut indexes = Indexes::default();
-        let changed = self.tables().indexes.table(Table::Peerings);
+        let peerings_index = self.tables().indexes.table(Table::Peerings);
         let all =
             [Table::Nodes, Table::Services, Table::Checks, Table::ServiceLastExtinction, Table::NodeLastExtinction];
-        all.into_iter().for_each(|table| indexes.set_table(table, changed));
-        Snapshot::of(Arc::new(Tables { last_index: self.last_index(), indexes, ..Tables::default() }))
+        all.into_iter().for_each(|table| indexes.set_table(table, peerings_index));
+        Snapshot::from_tables(Arc::new(Tables { last_index: self.last_index(), indexes, ..Tables::default() }))
     }
 
     /// Returns the names of the services imported from a peer, excluding their proxies.

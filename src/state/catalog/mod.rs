@@ -35,12 +35,12 @@ pub fn has_meta(node: &Node, required: &MetaFilter) -> bool {
 
 /// Returns whether the instance has all the tags, ignoring case.
 pub fn has_tags(service: &NodeService, required: &[String]) -> bool {
-    let has = |tag: &String| service.tags.iter().flatten().any(|own| lower(own) == lower(tag));
+    let has = |tag: &String| service.tags.iter().flatten().any(|service_tag| lower(service_tag) == lower(tag));
     required.iter().all(has)
 }
 
 /// Joins an instance with its node.
-fn joined(node: &Node, service: &NodeService) -> ServiceNode {
+fn to_service_node(node: &Node, service: &NodeService) -> ServiceNode {
     ServiceNode {
         id: node.id.clone(),
         node: node.node.clone(),
@@ -87,13 +87,13 @@ impl Tables {
         if !exists && extinction > 0 {
             return extinction;
         }
-        let own = self.indexes.named(&index_name("service.", &lower(name)));
-        own.unwrap_or_else(|| self.indexes.max(tables))
+        let service_index = self.indexes.named(&index_name("service.", &lower(name)));
+        service_index.unwrap_or_else(|| self.indexes.max(tables))
     }
 }
 
 /// Tables that a catalog query of a missing service depends on.
-const CATALOG: [Table; 3] = [Table::ServiceLastExtinction, Table::Nodes, Table::Services];
+const CATALOG_TABLES: [Table; 3] = [Table::ServiceLastExtinction, Table::Nodes, Table::Services];
 
 impl Snapshot {
     /// Returns all nodes with this metadata, sorted by name.
@@ -196,7 +196,7 @@ impl Snapshot {
             .filter(|slot| has_tags(&slot.value, tags))
             .map(|slot| (self.tables().node_of(slot, 1), &slot.value))
             .filter(|(node, _)| has_meta(node, meta))
-            .map(|(node, service)| joined(node, service))
+            .map(|(node, service)| to_service_node(node, service))
             .collect()
     }
 
@@ -216,9 +216,9 @@ impl Snapshot {
         ws.depend(Space::Service, name.as_bytes());
         let exists = tables.service_exists(&name);
         if !exists {
-            ws.depend_tables(&CATALOG);
+            ws.depend_tables(&CATALOG_TABLES);
         }
-        (tables.service_index(&name, exists, &CATALOG[1..]), rows)
+        (tables.service_index(&name, exists, &CATALOG_TABLES[1..]), rows)
     }
 
     /// Returns a service's mesh-capable endpoints: proxies, native instances and terminating
@@ -233,9 +233,9 @@ impl Snapshot {
         ws.watch(Space::ConnectRows, name.as_bytes());
         ws.depend(Space::Service, name.as_bytes());
         if !exists {
-            ws.depend_tables(&CATALOG);
+            ws.depend_tables(&CATALOG_TABLES);
         }
-        (gateways.index.max(tables.service_index(&name, exists, &CATALOG[1..])), rows)
+        (gateways.index.max(tables.service_index(&name, exists, &CATALOG_TABLES[1..])), rows)
     }
 
     /// Returns a node by name, without setting a watch.

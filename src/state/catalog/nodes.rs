@@ -33,8 +33,8 @@ impl Tables {
     pub fn node_by_id_prefix(&self, prefix: &str) -> Option<&Arc<Node>> {
         let digits = id_key(prefix);
         let digits = &digits.as_bytes()[..digits.len() & !1];
-        let mut found = self.nodes_by_id.iter_prefix(digits);
-        match (digits.is_empty(), found.next(), found.next()) {
+        let mut matches = self.nodes_by_id.iter_prefix(digits);
+        match (digits.is_empty(), matches.next(), matches.next()) {
             (false, Some(only), None) => self.nodes.get(&only.value).map(|slot| &slot.value),
             _ => None,
         }
@@ -154,16 +154,16 @@ impl Writer {
     }
 
     /// Advances the index of every service on a node after the node or a node check changed.
-    pub fn bump_services_of(&mut self, node: &str, rows: bool) {
-        let mut seen: Vec<Arc<NodeService>> = Vec::new();
+    pub fn bump_services_of(&mut self, node: &str, touch_rows: bool) {
+        let mut distinct_services: Vec<Arc<NodeService>> = Vec::new();
         for service in self.tables.services_on(node) {
-            if !seen.iter().any(|other| other.service == service.service && other.kind == service.kind) {
-                seen.push(service.clone());
+            if !distinct_services.iter().any(|other| other.service == service.service && other.kind == service.kind) {
+                distinct_services.push(service.clone());
             }
         }
-        for service in seen {
+        for service in distinct_services {
             self.bump_service(&service);
-            if rows {
+            if touch_rows {
                 self.touch_service_rows(&service);
             }
         }

@@ -30,7 +30,7 @@ impl Writer {
         let config = || request.config.as_ref().ok_or(CaError::MissingConfig);
         let roots = || request.roots.as_deref().ok_or(CaError::MissingRoots);
         let state = || request.provider_state.as_ref().ok_or(CaError::MissingProviderState);
-        let done = match request.op {
+        let applied = match request.op {
             CaOp::Nothing => return Err(CaError::MissingOp),
             CaOp::SetConfig => self.set_ca_config(config()?),
             CaOp::SetRoots => self.set_ca_roots(request.index, roots()?)?,
@@ -42,7 +42,7 @@ impl Writer {
             CaOp::DeleteProviderState => self.delete_ca_state(&state()?.id),
             CaOp::IncrementProviderSerial => return Ok(Outcome::Number(self.next_ca_serial())),
         };
-        Ok(Outcome::Bool(done))
+        Ok(Outcome::Bool(applied))
     }
 
     /// Records that a leaf certificate is being signed and returns its serial number.
@@ -143,8 +143,8 @@ impl Snapshot {
     pub fn ca_roots(&self, ws: &mut WatchSet) -> (Index, Vec<Arc<CaRoot>>) {
         ws.watch_table(Table::CaRoots);
         let tables = self.tables();
-        let configured = tables.ca.config.as_ref().map_or(0, |config| config.modify_index);
-        let index = tables.indexes.table(Table::CaRoots).max(configured);
+        let config_index = tables.ca.config.as_ref().map_or(0, |config| config.modify_index);
+        let index = tables.indexes.table(Table::CaRoots).max(config_index);
         (index, tables.ca.roots.iter().map(|slot| slot.value.clone()).collect())
     }
 

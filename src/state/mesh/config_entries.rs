@@ -7,7 +7,7 @@
 
 use crate::catalog::nodes::cas_matches;
 use crate::catalog::services::ServiceError;
-use crate::mesh::gateway_vips::linked;
+use crate::mesh::gateway_vips::linked_services;
 use crate::mesh::virtual_ips::names_a_service;
 use crate::storage::index::Table;
 use crate::storage::key::{Key, join, lower};
@@ -143,13 +143,13 @@ impl Writer {
     /// Stores an entry and assigns its virtual IPs.
     fn set_config_entry(&mut self, mut entry: ConfigEntry) -> Result<(), ServiceError> {
         let (kind, name) = (entry.kind(), entry.name().to_owned());
-        let created = self.tables.named(kind, &name).map_or(self.index, |stored| stored.create_index());
-        entry.set_indexes(created, self.index);
+        let create_index = self.tables.named(kind, &name).map_or(self.index, |stored| stored.create_index());
+        entry.set_indexes(create_index, self.index);
         let entry = Arc::new(entry);
         if names_a_service(kind, &name) {
             self.assign_virtual_ip(&name)?;
         }
-        let previous_services = linked(self.tables.named(kind, &name).as_deref());
+        let previous_services = linked_services(self.tables.named(kind, &name).as_deref());
         self.put_config_entry(entry);
         if kind == Kind::TerminatingGateway { self.refresh_gateway_vips(&name, &previous_services) } else { Ok(()) }
     }
@@ -161,7 +161,11 @@ impl Writer {
         self.tables.entries.rows.remove(&key(kind, name));
         self.touch_config_entry(&stored);
         self.release_virtual_ip(name);
-        if kind == Kind::TerminatingGateway { self.refresh_gateway_vips(name, &linked(Some(&stored))) } else { Ok(()) }
+        if kind == Kind::TerminatingGateway {
+            self.refresh_gateway_vips(name, &linked_services(Some(&stored)))
+        } else {
+            Ok(())
+        }
     }
 
     /// Stores an entry unchanged.

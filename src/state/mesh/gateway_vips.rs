@@ -13,7 +13,7 @@ use tribune_types::service::CONSUL_SERVICE;
 use tribune_types::{NodeService, virtual_ip};
 
 /// Returns the services that a terminating gateway's entry links to, with `*` unexpanded.
-pub fn linked(entry: Option<&ConfigEntry>) -> Vec<String> {
+pub fn linked_services(entry: Option<&ConfigEntry>) -> Vec<String> {
     let gateway = entry.and_then(TerminatingGateway::of);
     gateway.iter().flat_map(|gateway| &gateway.services).map(|service| service.name.clone()).collect()
 }
@@ -51,7 +51,7 @@ impl Writer {
             return Ok(());
         }
         let entry = self.tables.named(Kind::TerminatingGateway, &row.service);
-        for name in linked(entry.as_deref()).iter().filter(|name| *name != WILDCARD) {
+        for name in linked_services(entry.as_deref()).iter().filter(|name| *name != WILDCARD) {
             if let Some(offset) = self.assign_virtual_ip(name)? {
                 let address = virtual_ip::tagged(offset, row.port);
                 row.tagged_addresses.get_or_insert_default().insert(format!("{prefix}{name}"), address);
@@ -64,13 +64,13 @@ impl Writer {
     /// `before` lists the previously linked services.
     pub fn refresh_gateway_vips(&mut self, gateway: &str, before: &[String]) -> Result<(), ServiceError> {
         let entry = self.tables.named(Kind::TerminatingGateway, gateway);
-        for name in linked(entry.as_deref()) {
+        for name in linked_services(entry.as_deref()) {
             let names = if name == WILDCARD { self.tables.terminating_wildcard_services() } else { vec![name] };
             names.iter().try_for_each(|name| self.assign_virtual_ip(name).map(drop))?;
         }
         // Releasing a virtual IP scans all gateways, so skip the services that this one still
         // links.
-        let still_linked: std::collections::BTreeSet<String> = linked(entry.as_deref()).into_iter().collect();
+        let still_linked: std::collections::BTreeSet<String> = linked_services(entry.as_deref()).into_iter().collect();
         before.iter().filter(|name| !still_linked.contains(*name)).for_each(|name| self.release_virtual_ip(name));
         let rows = self.tables.services_by_name.iter_prefix(&join(&[gateway]));
         let rows = rows.filter(|slot| is_terminating_gateway(&slot.value));

@@ -95,7 +95,7 @@ impl Snapshot {
     /// Returns the gateways of a kind that link to a service.
     pub(crate) fn gateways_of(&self, ws: &mut WatchSet, kind: Kind, service: &str) -> LinkedGateways {
         let (tables, catalog) = (self.tables(), TrackedCatalog::new(self.tables()));
-        let names = self.query_entries(ws, |entries| gateways::of_service(entries, &catalog, kind, service));
+        let names = self.query_entries(ws, |entries| gateways::for_service(entries, &catalog, kind, service));
         ws.depend_tables(&[Table::GatewayServices]);
         let mut index = tables.indexes.table(Table::GatewayServices);
         if catalog.accessed.get() {
@@ -148,7 +148,7 @@ impl Snapshot {
     }
 
     /// Returns the catalog data from which upstreams and downstreams are computed.
-    pub fn callers(&self, ws: &mut WatchSet) -> (Index, Callers) {
+    pub fn topology_inputs(&self, ws: &mut WatchSet) -> (Index, Callers) {
         let tables = self.tables();
         let caller = |proxy: &ConnectProxyConfig| {
             let listed = proxy.upstreams.iter().filter(|to| to.is_service() && to.destination_peer.is_empty());
@@ -163,13 +163,13 @@ impl Snapshot {
         services.retain(|name| tables.has_endpoint(name));
         let ingress_kinds = [Kind::IngressGateway, Kind::BoundApiGateway];
         let entries: &dyn Entries = tables;
-        let callers = Callers {
+        let inputs = Callers {
             proxies: proxies.map(|slot| caller(&slot.value.proxy)).collect(),
             services,
             gateways: gateways::all_services(entries, &TrackedCatalog::new(tables), &ingress_kinds),
         };
         TOPOLOGY_TABLES.into_iter().for_each(|table| ws.watch_table(table));
-        (tables.indexes.max(&TOPOLOGY_TABLES), callers)
+        (tables.indexes.max(&TOPOLOGY_TABLES), inputs)
     }
 
     /// Returns the names of the services of a kind. The empty kind selects typical services.

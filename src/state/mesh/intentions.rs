@@ -19,7 +19,7 @@ impl Tables {
         let (source, destination) = (&mutation.source.name, &mutation.destination.name);
         let named = self.named(Kind::ServiceIntentions, destination);
         let named = named.as_deref().and_then(ServiceIntentions::of);
-        let changed = match request.op {
+        let updated_entry = match request.op {
             IntentionOp::Nothing => return Err(IntentionError::MissingOp),
             IntentionOp::Create => Some(intention::create(named, destination, value)?),
             IntentionOp::Upsert => Some(intention::upsert(named, destination, value)?),
@@ -33,14 +33,14 @@ impl Tables {
             }
             IntentionOp::Delete => {
                 let entry = self.entry_with(id, "delete")?;
-                let left = intention::delete(&entry, |source| source.legacy_id == *id);
-                if left.is_none() {
+                let remaining = intention::delete(&entry, |source| source.legacy_id == *id);
+                if remaining.is_none() {
                     return Ok(Some(Change::Delete(Kind::ServiceIntentions, entry.name)));
                 }
-                left
+                remaining
             }
         };
-        let Some(entry) = changed else {
+        let Some(entry) = updated_entry else {
             return Ok(Some(Change::Delete(Kind::ServiceIntentions, destination.clone())));
         };
         let mut entry = ConfigEntry::from(entry);

@@ -102,8 +102,8 @@ impl Writer {
     /// Returns an error if the peering is unknown, or if the presented secret is wrong or already
     /// used.
     pub fn change_secrets(&mut self, change: &SecretsChange) -> Result<Outcome, PeeringError> {
-        let known = self.tables.peering_with_id(&change.peer_id).is_some_and(|row| row.is_active());
-        if !known {
+        let is_active = self.tables.peering_with_id(&change.peer_id).is_some_and(|row| row.is_active());
+        if !is_active {
             return Err(PeeringError::NotFound(change.peer_id.clone()));
         }
         let stored = self.tables.peerings.secrets.get(&join(&[&change.peer_id]));
@@ -112,8 +112,8 @@ impl Writer {
         match change.op {
             SecretsOp::Generate => row.establishment = Some(Establishment { secret_id: change.establishment.clone() }),
             SecretsOp::Exchange => {
-                let given = row.establishment.take().map(|stored| stored.secret_id);
-                if change.establishment.is_empty() || given.as_ref() != Some(&change.establishment) {
+                let stored_secret = row.establishment.take().map(|stored| stored.secret_id);
+                if change.establishment.is_empty() || stored_secret.as_ref() != Some(&change.establishment) {
                     return Err(PeeringError::InvalidSecret("establishment"));
                 }
                 row.stream.get_or_insert_default().pending.clone_from(&change.stream);
@@ -144,8 +144,8 @@ impl Writer {
         if !self.tables.peerings.rows.get(&peer).is_some_and(|slot| slot.value.is_active()) {
             return Outcome::Done;
         }
-        let before = self.tables.peerings.bundles.get(&peer).map(|slot| slot.value.create_index);
-        let create_index = before.unwrap_or(self.index);
+        let stored_create_index = self.tables.peerings.bundles.get(&peer).map(|slot| slot.value.create_index);
+        let create_index = stored_create_index.unwrap_or(self.index);
         self.put_trust_bundle(TrustBundle { create_index, modify_index: self.index, ..bundle.clone() });
         Outcome::Done
     }

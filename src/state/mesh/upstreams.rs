@@ -29,14 +29,14 @@ fn key(upstream: &Upstream) -> Key {
 }
 
 /// Returns an instance's upstreams. Only sidecar proxies have any.
-fn listed(row: &NodeService) -> &[Upstream] {
+fn declared_upstreams(row: &NodeService) -> &[Upstream] {
     if row.kind == CONNECT_PROXY { &row.proxy.upstreams } else { &[] }
 }
 
 impl Tables {
     /// Adds an instance to the upstream index.
     pub fn link_upstreams(&mut self, node: &str, row: &Arc<NodeService>) {
-        for key in listed(row).iter().map(key) {
+        for key in declared_upstreams(row).iter().map(key) {
             let mut users =
                 self.proxies_by_upstream.get(&key).map_or_else(UpstreamProxies::default, |slot| slot.value.clone());
             users.insert(Slot::new(&join(&[node, &row.id]), row.clone()));
@@ -46,7 +46,7 @@ impl Tables {
 
     /// Removes an instance from the upstream index.
     pub fn unlink_upstreams(&mut self, node: &str, row: &NodeService) {
-        for key in listed(row).iter().map(key) {
+        for key in declared_upstreams(row).iter().map(key) {
             let Some(mut users) = self.proxies_by_upstream.remove(&key).map(|slot| slot.value) else { continue };
             users.remove(&join(&[node, &row.id]));
             if !users.is_empty() {
@@ -97,7 +97,8 @@ impl Snapshot {
         UPSTREAM_TABLES.into_iter().for_each(|table| ws.watch_table(table));
         let used = |slot: &Slot<UpstreamProxies>| {
             let first = slot.value.iter().next()?;
-            let upstream = listed(&first.value).iter().find(|upstream| key(upstream)[..] == *slot.key())?.clone();
+            let upstream =
+                declared_upstreams(&first.value).iter().find(|upstream| key(upstream)[..] == *slot.key())?.clone();
             Some(UpstreamUse {
                 upstream,
                 proxy: first.value.clone(),
@@ -135,19 +136,19 @@ impl Snapshot {
         }
         let names: Vec<&String> = chain.local_targets().map(|target| &target.service).collect();
         let missing = names.first().filter(|_| !names.iter().any(|name| is_reachable(name)))?;
-        let why = if self.tables().service_exists(missing) {
+        let cause = if self.tables().service_exists(missing) {
             UnreachableReason::NotInMesh
         } else {
             UnreachableReason::Unknown
         };
-        Some(why((*missing).clone()))
+        Some(cause((*missing).clone()))
     }
 
     /// Returns the services that running gateways name but cannot reach. [`Snapshot::upstreams`]
     /// watches everything that this depends on.
     pub fn unreachable_gateway_services(&self, datacenter: &str) -> Vec<UnreachableService> {
         let tables = self.tables();
-        let why = |kind: &str, service: &str| {
+        let find_reason = |kind: &str, service: &str| {
             if kind != Kind::TerminatingGateway.name() {
                 return self.unreachable_reason(service, datacenter);
             }
@@ -157,12 +158,12 @@ impl Snapshot {
         };
         let rows = explicit_services(tables).into_iter().filter(|row| tables.service_exists(&row.gateway.name));
         let unreachable = rows.filter_map(|row| {
-            let why = why(&row.gateway_kind, &row.service.name)?;
+            let cause = find_reason(&row.gateway_kind, &row.service.name)?;
             Some(UnreachableService {
                 kind: row.gateway_kind,
                 gateway: row.gateway.name,
                 service: row.service.name,
-                reason: why,
+                reason: cause,
             })
         });
         unreachable.collect()

@@ -73,7 +73,7 @@ impl Writer {
             }
         };
         self.put_virtual_ip(ServiceVirtualIp {
-            service: PeeredServiceName::of(name, &self.peer),
+            service: PeeredServiceName::new(name, &self.peer),
             ip: encode_offset(offset),
             create_index: self.index,
             modify_index: self.index,
@@ -113,22 +113,24 @@ impl Writer {
 
     /// Sets a service's manual virtual IPs and unassigns them from any other service.
     pub fn assign_manual_ips(&mut self, request: &ServiceVirtualIp) -> Outcome {
-        let own = join(&[&request.service.peer, request.service.name()]);
-        let Some(row) = self.tables.virtual_ips.services.get(&own).map(|slot| slot.value.clone()) else {
+        let key = join(&[&request.service.peer, request.service.name()]);
+        let Some(row) = self.tables.virtual_ips.services.get(&key).map(|slot| slot.value.clone()) else {
             return Outcome::ManualIps(ManualVipsResponse::default());
         };
-        let given: Vec<String> = request.manual_ips.clone().unwrap_or_default();
-        let has_one = |row: &ServiceVirtualIp| row.manual_ips.iter().flatten().any(|ip| given.contains(ip));
+        let requested_ips: Vec<String> = request.manual_ips.clone().unwrap_or_default();
+        let has_requested_ip =
+            |row: &ServiceVirtualIp| row.manual_ips.iter().flatten().any(|ip| requested_ips.contains(ip));
         let others = self.tables.virtual_ips.services.iter().map(|slot| &slot.value);
-        let others: Vec<_> = others.filter(|other| !Arc::ptr_eq(other, &row) && has_one(other)).cloned().collect();
+        let others: Vec<_> =
+            others.filter(|other| !Arc::ptr_eq(other, &row) && has_requested_ip(other)).cloned().collect();
         let mut unassigned = Vec::new();
         for other in others {
             let mut other = ServiceVirtualIp { modify_index: self.index, ..ServiceVirtualIp::clone(&other) };
-            other.manual_ips.iter_mut().for_each(|ips| ips.retain(|ip| !given.contains(ip)));
+            other.manual_ips.iter_mut().for_each(|ips| ips.retain(|ip| !requested_ips.contains(ip)));
             unassigned.push(other.service.clone());
             self.put_virtual_ip(other);
         }
-        let manual_ips = Some(given);
+        let manual_ips = Some(requested_ips);
         self.put_virtual_ip(ServiceVirtualIp { manual_ips, modify_index: self.index, ..ServiceVirtualIp::clone(&row) });
         let unassigned_from = (!unassigned.is_empty()).then_some(unassigned);
         Outcome::ManualIps(ManualVipsResponse { found: true, unassigned_from })

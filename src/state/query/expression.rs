@@ -283,14 +283,14 @@ fn arithmetic(left: Value, operator: char, right: Value) -> Result<Value, Expres
         }));
     }
     let (left, right) = (left.into_integer()?, right.into_integer()?);
-    let done = match operator {
+    let result = match operator {
         '+' => Some(left.wrapping_add(right)),
         '-' => Some(left.wrapping_sub(right)),
         '*' => Some(left.wrapping_mul(right)),
         '/' => left.checked_div(right),
         _ => left.checked_rem(right),
     };
-    done.map(Value::Integer).ok_or(ExpressionError::DivideByZero)
+    result.map(Value::Integer).ok_or(ExpressionError::DivideByZero)
 }
 
 impl Value {

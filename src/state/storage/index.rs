@@ -181,7 +181,7 @@ const LOCAL_PEER: &str = "peer.~:";
 
 /// Splits an index row's name into the peer and the name within its catalog. Returns `None` for
 /// local rows.
-pub fn of_peer(name: &str) -> Option<(&str, &str)> {
+pub fn split_peer_prefix(name: &str) -> Option<(&str, &str)> {
     if name.starts_with(LOCAL_PEER) {
         return None;
     }

@@ -148,15 +148,15 @@ impl<E: Entry> Tree<E> {
 
     /// Returns the entry with the longest key that is a prefix of `key`.
     pub fn longest_prefix(&self, key: &[u8]) -> Option<&E> {
-        let (mut edge, mut depth, mut found) = (self.root.as_ref()?, 0, None);
+        let (mut edge, mut depth, mut best) = (self.root.as_ref()?, 0, None);
         loop {
             match edge {
-                Edge::Leaf { entry, .. } => return if key.starts_with(entry.key()) { Some(entry) } else { found },
+                Edge::Leaf { entry, .. } => return if key.starts_with(entry.key()) { Some(entry) } else { best },
                 Edge::Inner { node, .. } => {
-                    let Some(rest) = key[depth..].strip_prefix(&node.prefix[..]) else { return found };
-                    found = node.terminal.as_ref().or(found);
-                    let Some((label, _)) = rest.split_first() else { return found };
-                    let Ok(at) = node.find(*label) else { return found };
+                    let Some(rest) = key[depth..].strip_prefix(&node.prefix[..]) else { return best };
+                    best = node.terminal.as_ref().or(best);
+                    let Some((label, _)) = rest.split_first() else { return best };
+                    let Ok(at) = node.find(*label) else { return best };
                     edge = &node.edges[at];
                     depth = key.len() - rest.len() + 1;
                 }

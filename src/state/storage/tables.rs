@@ -117,7 +117,7 @@ pub struct Writer {
 
 impl Writer {
     /// Creates a writer on top of `tables`.
-    pub fn over(tables: Tables) -> Writer {
+    pub fn new(tables: Tables) -> Writer {
         let (index, time, touched, peer, delays, checkpoint) = Default::default();
         Writer { tables, index, time, touched, peer, delays, checkpoint }
     }

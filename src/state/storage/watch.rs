@@ -178,30 +178,31 @@ impl Registry {
     /// Returns the touched cells. They are collected first because dropping the last reference to a
     /// cell takes the registry lock.
     fn find(&self, touched: &Touched) -> Vec<Arc<Cell>> {
-        let mut found = Vec::new();
+        let mut touched_cells = Vec::new();
         for (table, _) in TABLES {
             if touched.tables & 1 << table as u32 != 0 {
-                found.push(self.tables[table as usize].clone());
+                touched_cells.push(self.tables[table as usize].clone());
             }
         }
         for (space, range) in &touched.names {
             let cells = self.named[*space as usize].lock();
-            found.extend(cells.get(&touched.name_bytes[range.clone()]).and_then(Weak::upgrade));
+            touched_cells.extend(cells.get(&touched.name_bytes[range.clone()]).and_then(Weak::upgrade));
         }
         if !touched.keys.is_empty() {
             let cells = self.named[Space::Kv as usize].lock();
             if !cells.is_empty() {
-                found.extend(touched.keys.iter().filter_map(|key| cells.get(key.bytes())).filter_map(Weak::upgrade));
+                touched_cells
+                    .extend(touched.keys.iter().filter_map(|key| cells.get(key.bytes())).filter_map(Weak::upgrade));
             }
             drop(cells);
             let prefixes = self.prefixes.lock();
             for key in touched.keys.iter().map(TouchedKey::bytes) {
                 for (len, cells) in prefixes.range(..=key.len()) {
-                    found.extend(cells.get(&key[..*len]).and_then(Weak::upgrade));
+                    touched_cells.extend(cells.get(&key[..*len]).and_then(Weak::upgrade));
                 }
             }
         }
-        found
+        touched_cells
     }
 
     fn cell(self: &Arc<Self>, space: Space, name: &[u8]) -> Arc<Cell> {

@@ -45,8 +45,8 @@ fn rule(id: &str, method: &str) -> Command {
     Command::AclBindingRuleSet(AclBindingRuleBatchSet { binding_rules })
 }
 
-fn apply_err(scene: &mut Scene, command: Command) -> String {
-    match scene.apply(command) {
+fn apply_err(fixture: &mut StoreFixture, command: Command) -> String {
+    match fixture.apply(command) {
         Outcome::Error(error) => error.message,
         other => panic!("{other:?}"),
     }
@@ -58,34 +58,34 @@ fn names(links: &[AclLink]) -> Vec<&str> {
 
 #[test]
 fn links_follow_renames_and_are_dropped_with_their_target() {
-    let mut scene = Scene::new();
-    scene.apply_ok(policy(P1, "one"));
-    scene.apply_ok(policy(P2, "two"));
-    scene.apply_ok(role(R1, "role", &[P1, P2]));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(policy(P1, "one"));
+    fixture.apply_ok(policy(P2, "two"));
+    fixture.apply_ok(role(R1, "role", &[P1, P2]));
     let stored =
-        scene.apply_ok(tokens(vec![AclToken { policies: links(&[P1, P2]), roles: links(&[R1]), ..token(T1) }]));
-    let read = |scene: &Scene| scene.query(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
-    assert_eq!((names(&read(&scene).policies), names(&read(&scene).roles)), (vec!["one", "two"], vec!["role"]));
-    scene.apply_ok(policy(P1, "uno"));
-    assert_eq!(names(&read(&scene).policies), ["uno", "two"]);
-    scene.apply_ok(Command::AclPolicyDelete(AclPolicyBatchDelete { policy_ids: vec![P2.into()] }));
-    assert_eq!(names(&read(&scene).policies), ["uno"]);
-    let shown = scene.query(|snapshot, ws| snapshot.acl_role_by_name(ws, "ROLE")).1.expect("stored");
-    assert_eq!(names(&shown.policies), ["uno"]);
-    scene.apply_ok(Command::AclRoleDelete(AclRoleBatchDelete { role_ids: vec![R1.into()] }));
-    assert!(read(&scene).roles.is_empty());
-    assert_eq!(read(&scene).modify_index, stored, "the token itself was never written again");
-    let secret = read(&scene).secret_id.clone();
-    let found = scene.query(|snapshot, ws| snapshot.acl_token_by_secret(ws, &secret)).1.expect("by its secret");
+        fixture.apply_ok(tokens(vec![AclToken { policies: links(&[P1, P2]), roles: links(&[R1]), ..token(T1) }]));
+    let read = |fixture: &StoreFixture| fixture.query(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
+    assert_eq!((names(&read(&fixture).policies), names(&read(&fixture).roles)), (vec!["one", "two"], vec!["role"]));
+    fixture.apply_ok(policy(P1, "uno"));
+    assert_eq!(names(&read(&fixture).policies), ["uno", "two"]);
+    fixture.apply_ok(Command::AclPolicyDelete(AclPolicyBatchDelete { policy_ids: vec![P2.into()] }));
+    assert_eq!(names(&read(&fixture).policies), ["uno"]);
+    let stored_role = fixture.query(|snapshot, ws| snapshot.acl_role_by_name(ws, "ROLE")).1.expect("stored");
+    assert_eq!(names(&stored_role.policies), ["uno"]);
+    fixture.apply_ok(Command::AclRoleDelete(AclRoleBatchDelete { role_ids: vec![R1.into()] }));
+    assert!(read(&fixture).roles.is_empty());
+    assert_eq!(read(&fixture).modify_index, stored, "the token itself was never written again");
+    let secret = read(&fixture).secret_id.clone();
+    let found = fixture.query(|snapshot, ws| snapshot.acl_token_by_secret(ws, &secret)).1.expect("by its secret");
     assert_eq!(found.accessor_id, T1);
-    assert!(scene.query(|snapshot, ws| snapshot.acl_token_by_secret(ws, &secret.to_uppercase())).1.is_none());
+    assert!(fixture.query(|snapshot, ws| snapshot.acl_token_by_secret(ws, &secret.to_uppercase())).1.is_none());
 }
 
 #[test]
 fn invalid_writes_are_rejected_and_change_nothing() {
-    let mut scene = Scene::new();
-    scene.apply_ok(policy(P1, "one"));
-    scene.apply_ok(tokens(vec![token(T1)]));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(policy(P1, "one"));
+    fixture.apply_ok(tokens(vec![token(T1)]));
     let stolen = AclToken { secret_id: token(T1).secret_id, ..token(T2) };
     let cases = [
         (policy(P2, "One"), "Invalid Policy: A Policy with Name \"One\" already exists"),
@@ -115,111 +115,111 @@ fn invalid_writes_are_rejected_and_change_nothing() {
         ),
     ];
     for (command, text) in cases {
-        assert_eq!(apply_err(&mut scene, command), text);
+        assert_eq!(apply_err(&mut fixture, command), text);
     }
     let unprivileged = AclTokenBatchSet { tokens: vec![token(T2)], prohibit_unprivileged: true, ..Default::default() };
-    assert_eq!(apply_err(&mut scene, Command::AclTokenSet(unprivileged)), "Permission denied");
-    assert_eq!(scene.query(|snapshot, ws| snapshot.acl_tokens(ws, TokenFilter::All, (true, true))).1.len(), 1);
-    assert!(scene.query(|snapshot, ws| snapshot.acl_policy(ws, P1)).1.is_some());
-    assert_eq!(scene.index_of(|snapshot, ws| snapshot.acl_roles(ws, "")), 0);
+    assert_eq!(apply_err(&mut fixture, Command::AclTokenSet(unprivileged)), "Permission denied");
+    assert_eq!(fixture.query(|snapshot, ws| snapshot.acl_tokens(ws, TokenFilter::All, (true, true))).1.len(), 1);
+    assert!(fixture.query(|snapshot, ws| snapshot.acl_policy(ws, P1)).1.is_some());
+    assert_eq!(fixture.index_of(|snapshot, ws| snapshot.acl_roles(ws, "")), 0);
 }
 
 #[test]
 fn names_can_be_swapped_within_one_batch() {
-    let mut scene = Scene::new();
+    let mut fixture = StoreFixture::new();
     for (id, name) in [(P1, "one"), (P2, "two")] {
-        scene.apply_ok(policy(id, name));
+        fixture.apply_ok(policy(id, name));
     }
     let row = |id: &str, name: &str| AclPolicy { id: id.into(), name: name.into(), ..Default::default() };
     let swapped = vec![row(P1, "two"), row(P2, "one")];
-    scene.apply_ok(Command::AclPolicySet(AclPolicyBatchSet { policies: swapped }));
+    fixture.apply_ok(Command::AclPolicySet(AclPolicyBatchSet { policies: swapped }));
     let by_name =
-        |name: &str| scene.query(|snapshot, ws| snapshot.acl_policy_by_name(ws, name)).1.expect("stored").id.clone();
+        |name: &str| fixture.query(|snapshot, ws| snapshot.acl_policy_by_name(ws, name)).1.expect("stored").id.clone();
     assert_eq!((by_name("one"), by_name("two")), (P2.to_owned(), P1.to_owned()));
     let row = |id: &str, name: &str| AclRole { id: id.into(), name: name.into(), ..Default::default() };
     for batch in [vec![row("r1", "a"), row("r2", "b")], vec![row("r1", "b"), row("r2", "a")]] {
-        scene.apply_ok(Command::AclRoleSet(AclRoleBatchSet { roles: batch, ..Default::default() }));
+        fixture.apply_ok(Command::AclRoleSet(AclRoleBatchSet { roles: batch, ..Default::default() }));
     }
     let by_name =
-        |name: &str| scene.query(|snapshot, ws| snapshot.acl_role_by_name(ws, name)).1.expect("stored").id.clone();
+        |name: &str| fixture.query(|snapshot, ws| snapshot.acl_role_by_name(ws, name)).1.expect("stored").id.clone();
     assert_eq!((by_name("a"), by_name("b")), ("r2".to_owned(), "r1".to_owned()));
 }
 
 #[test]
 fn replicated_tokens_may_have_dangling_links() {
-    let mut scene = Scene::new();
+    let mut fixture = StoreFixture::new();
     let row = AclToken { policies: links(&[P1]), auth_method: "elsewhere".into(), ..token(T1) };
     let batch =
         AclTokenBatchSet { tokens: vec![row], allow_missing_links: true, from_replication: true, ..Default::default() };
-    scene.apply_ok(Command::AclTokenSet(batch));
-    let read = |scene: &Scene| scene.query(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
-    assert!(read(&scene).policies.is_empty());
-    scene.apply_ok(policy(P1, "later"));
-    assert_eq!(names(&read(&scene).policies), ["later"]);
+    fixture.apply_ok(Command::AclTokenSet(batch));
+    let read = |fixture: &StoreFixture| fixture.query(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
+    assert!(read(&fixture).policies.is_empty());
+    fixture.apply_ok(policy(P1, "later"));
+    assert_eq!(names(&read(&fixture).policies), ["later"]);
 }
 
 #[test]
 fn stale_check_and_set_is_skipped() {
-    let mut scene = Scene::new();
-    let first = scene.apply_ok(tokens(vec![token(T1)]));
-    let over = |modify_index, description: &str| {
+    let mut fixture = StoreFixture::new();
+    let first = fixture.apply_ok(tokens(vec![token(T1)]));
+    let cas_update = |modify_index, description: &str| {
         let row = AclToken { modify_index, description: description.into(), ..token(T1) };
         Command::AclTokenSet(AclTokenBatchSet { tokens: vec![row], cas: true, ..Default::default() })
     };
-    scene.apply_ok(over(first, "seen"));
-    scene.apply_ok(over(first, "stale"));
-    let row = scene.query(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
+    fixture.apply_ok(cas_update(first, "seen"));
+    fixture.apply_ok(cas_update(first, "stale"));
+    let row = fixture.query(|snapshot, ws| snapshot.acl_token(ws, T1)).1.expect("stored");
     assert_eq!((row.description.as_str(), row.create_index, row.modify_index), ("seen", first, first + 1));
 }
 
 #[test]
 fn bootstrap_runs_once_unless_given_the_reset_index() {
-    let mut scene = Scene::new();
-    let first =
+    let mut fixture = StoreFixture::new();
+    let bootstrap =
         |token: AclToken, reset_index| Command::AclBootstrap(Box::new(AclBootstrapEntry { token, reset_index }));
-    let index = scene.apply_ok(first(token(T1), 0));
-    assert_eq!(scene.store.snapshot().acl_bootstrap_index(), Some(index));
-    let text = apply_err(&mut scene, first(token(T2), 0));
+    let index = fixture.apply_ok(bootstrap(token(T1), 0));
+    assert_eq!(fixture.store.snapshot().acl_bootstrap_index(), Some(index));
+    let text = apply_err(&mut fixture, bootstrap(token(T2), 0));
     assert_eq!(text, format!("Permission denied: ACL bootstrap no longer allowed (reset index: {index})"));
-    let text = apply_err(&mut scene, first(token(T2), 3));
+    let text = apply_err(&mut fixture, bootstrap(token(T2), 3));
     assert_eq!(text, format!("Invalid bootstrap reset index (specified 3, reset index: {index})"));
-    let again = scene.apply_ok(first(token(T2), index));
-    assert_eq!(scene.store.snapshot().acl_bootstrap_index(), Some(again));
-    assert_eq!(scene.index_of(|snapshot, ws| snapshot.acl_token(ws, T2)), again);
+    let again = fixture.apply_ok(bootstrap(token(T2), index));
+    assert_eq!(fixture.store.snapshot().acl_bootstrap_index(), Some(again));
+    assert_eq!(fixture.index_of(|snapshot, ws| snapshot.acl_token(ws, T2)), again);
 }
 
 #[test]
 fn deleting_an_auth_method_deletes_its_rules_and_tokens() {
-    let mut scene = Scene::new();
+    let mut fixture = StoreFixture::new();
     for name in ["m", "n"] {
-        scene.apply_ok(method(name));
-        scene.apply_ok(rule(&format!("rule-{name}"), name));
+        fixture.apply_ok(method(name));
+        fixture.apply_ok(rule(&format!("rule-{name}"), name));
         let accessor = if name == "m" { T1 } else { T2 };
-        scene.apply_ok(tokens(vec![AclToken { auth_method: name.into(), ..token(accessor) }]));
+        fixture.apply_ok(tokens(vec![AclToken { auth_method: name.into(), ..token(accessor) }]));
     }
-    let gone =
-        scene.apply_ok(Command::AclAuthMethodDelete(AclAuthMethodBatchDelete { auth_method_names: vec!["m".into()] }));
-    let left = scene.query(|snapshot, ws| snapshot.acl_tokens(ws, TokenFilter::All, (true, true)));
-    assert_eq!((left.0, left.1.len(), left.1[0].accessor_id.as_str()), (gone, 1, T2));
-    let rules = scene.query(|snapshot, ws| snapshot.acl_binding_rules(ws, ""));
-    assert_eq!((rules.0, rules.1.len(), rules.1[0].id.as_str()), (gone, 1, "rule-n"));
-    assert!(scene.query(|snapshot, ws| snapshot.acl_binding_rules(ws, "m")).1.is_empty());
-    assert!(scene.query(|snapshot, ws| snapshot.acl_auth_method(ws, "M")).1.is_none());
-    assert_eq!(scene.query(|snapshot, ws| snapshot.acl_auth_methods(ws)).1.len(), 1);
+    let deleted_index = fixture
+        .apply_ok(Command::AclAuthMethodDelete(AclAuthMethodBatchDelete { auth_method_names: vec!["m".into()] }));
+    let remaining = fixture.query(|snapshot, ws| snapshot.acl_tokens(ws, TokenFilter::All, (true, true)));
+    assert_eq!((remaining.0, remaining.1.len(), remaining.1[0].accessor_id.as_str()), (deleted_index, 1, T2));
+    let rules = fixture.query(|snapshot, ws| snapshot.acl_binding_rules(ws, ""));
+    assert_eq!((rules.0, rules.1.len(), rules.1[0].id.as_str()), (deleted_index, 1, "rule-n"));
+    assert!(fixture.query(|snapshot, ws| snapshot.acl_binding_rules(ws, "m")).1.is_empty());
+    assert!(fixture.query(|snapshot, ws| snapshot.acl_auth_method(ws, "M")).1.is_none());
+    assert_eq!(fixture.query(|snapshot, ws| snapshot.acl_auth_methods(ws)).1.len(), 1);
 }
 
 #[test]
 fn token_lists_apply_one_filter_and_the_locality() {
-    let mut scene = Scene::new();
-    scene.apply_ok(policy(P1, "one"));
-    scene.apply_ok(role(R1, "role", &[P1]));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(policy(P1, "one"));
+    fixture.apply_ok(role(R1, "role", &[P1]));
     let identity = ServiceIdentity { service_name: "web".into(), ..Default::default() };
-    scene.apply_ok(tokens(vec![
+    fixture.apply_ok(tokens(vec![
         AclToken { policies: links(&[P1]), local: true, ..token(T1) },
         AclToken { roles: links(&[R1]), service_identities: vec![identity], ..token(T2) },
     ]));
     let list = |filter, locality| {
-        let rows = scene.query(|snapshot, ws| snapshot.acl_tokens(ws, filter, locality)).1;
+        let rows = fixture.query(|snapshot, ws| snapshot.acl_tokens(ws, filter, locality)).1;
         rows.iter().map(|row| row.accessor_id.clone()).collect::<Vec<_>>()
     };
     assert_eq!(list(TokenFilter::All, (true, true)), [T1, T2]);
@@ -230,33 +230,33 @@ fn token_lists_apply_one_filter_and_the_locality() {
     assert!(list(TokenFilter::Policy(P1), (false, true)).is_empty());
     assert_eq!(list(TokenFilter::Role(R1), (true, true)), [T2]);
     assert_eq!(list(TokenFilter::Service("web"), (true, true)), [T2]);
-    assert_eq!(scene.query(|snapshot, ws| snapshot.acl_roles(ws, P1)).1.len(), 1);
-    assert!(scene.query(|snapshot, ws| snapshot.acl_roles(ws, P2)).1.is_empty());
+    assert_eq!(fixture.query(|snapshot, ws| snapshot.acl_roles(ws, P1)).1.len(), 1);
+    assert!(fixture.query(|snapshot, ws| snapshot.acl_roles(ws, P2)).1.is_empty());
     let two = AclTokenListRequest { policy: P1.into(), role: R1.into(), ..Default::default() };
     assert_eq!(
-        TokenFilter::of(&two).expect_err("two filters").message,
+        TokenFilter::from_request(&two).expect_err("two filters").message,
         "can only filter by one of policy, role, serviceName, or methodName at a time"
     );
 }
 
 #[test]
 fn tokens_expire_in_order_separately_per_locality() {
-    let mut scene = Scene::new();
+    let mut fixture = StoreFixture::new();
     let now = Timestamp::now();
-    let end = |accessor: &str, seconds: i64, local| AclToken {
+    let expiring = |accessor: &str, seconds: i64, local| AclToken {
         expiration_time: Some(now.plus(GoDuration::secs(seconds))),
         local,
         ..token(accessor)
     };
     let ids: Vec<String> = (1..=5).map(|at| format!("c{at}111111-0000-0000-0000-000000000000")).collect();
-    scene.apply_ok(tokens(vec![
-        end(&ids[0], 30, false),
-        end(&ids[1], 10, false),
-        end(&ids[2], 20, false),
-        end(&ids[3], 5, true),
+    fixture.apply_ok(tokens(vec![
+        expiring(&ids[0], 30, false),
+        expiring(&ids[1], 10, false),
+        expiring(&ids[2], 20, false),
+        expiring(&ids[3], 5, true),
         token(&ids[4]),
     ]));
-    let snapshot = scene.store.snapshot();
+    let snapshot = fixture.store.snapshot();
     let mut ws = WatchSet::none();
     assert_eq!(snapshot.acl_next_expiration(&mut ws, false), Some(now.plus(GoDuration::secs(10))));
     assert_eq!(snapshot.acl_next_expiration(&mut ws, true), Some(now.plus(GoDuration::secs(5))));
@@ -264,36 +264,36 @@ fn tokens_expire_in_order_separately_per_locality() {
     assert_eq!(snapshot.acl_expired_tokens(false, later, 10), [ids[1].clone(), ids[2].clone()]);
     assert_eq!(snapshot.acl_expired_tokens(false, later, 1), [ids[1].clone()]);
     assert_eq!(snapshot.acl_expired_tokens(true, later, 10), [ids[3].clone()]);
-    scene.apply_ok(Command::AclTokenDelete(AclTokenBatchDelete { token_ids: ids.clone() }));
-    assert_eq!(scene.store.snapshot().acl_next_expiration(&mut ws, false), None);
+    fixture.apply_ok(Command::AclTokenDelete(AclTokenBatchDelete { token_ids: ids.clone() }));
+    assert_eq!(fixture.store.snapshot().acl_next_expiration(&mut ws, false), None);
 }
 
 #[tokio::test]
 async fn watches_fire_only_for_the_rows_that_were_read() {
-    let mut scene = Scene::new();
-    scene.apply_ok(policy(P1, "one"));
-    scene.apply_ok(role(R1, "role", &[P1]));
-    scene.apply_ok(tokens(vec![AclToken { roles: links(&[R1]), ..token(T1) }]));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(policy(P1, "one"));
+    fixture.apply_ok(role(R1, "role", &[P1]));
+    fixture.apply_ok(tokens(vec![AclToken { roles: links(&[R1]), ..token(T1) }]));
     let secret = token(T1).secret_id;
-    let known = || scene.store.read(|snapshot, ws| drop(snapshot.acl_token_by_secret(ws, &secret))).1;
-    let absent = || scene.store.read(|snapshot, ws| drop(snapshot.acl_token_by_secret(ws, "unknown"))).1;
-    let role_of = || scene.store.read(|snapshot, ws| drop(snapshot.acl_role(ws, R1))).1;
-    let metadata = || scene.store.read(|snapshot, ws| drop(snapshot.system_metadata_watched(ws, "k"))).1;
-    let sets = [known(), absent(), role_of(), metadata()];
+    let watch_token = || fixture.store.read(|snapshot, ws| drop(snapshot.acl_token_by_secret(ws, &secret))).1;
+    let watch_missing_token = || fixture.store.read(|snapshot, ws| drop(snapshot.acl_token_by_secret(ws, "unknown"))).1;
+    let watch_role = || fixture.store.read(|snapshot, ws| drop(snapshot.acl_role(ws, R1))).1;
+    let watch_metadata = || fixture.store.read(|snapshot, ws| drop(snapshot.system_metadata_watched(ws, "k"))).1;
+    let sets = [watch_token(), watch_missing_token(), watch_role(), watch_metadata()];
     let woken = |sets: &[WatchSet]| {
         let woken = |set: &WatchSet| futures::FutureExt::now_or_never(set.changed()).is_some();
         sets.iter().map(woken).collect::<Vec<_>>()
     };
     assert_eq!(woken(&sets), [false; 4]);
-    scene.store.apply(&[(50, tokens(vec![token(T2)]))]);
+    fixture.store.apply(&[(50, tokens(vec![token(T2)]))]);
     assert_eq!(woken(&sets), [false, true, false, false]);
-    scene.store.apply(&[(51, policy(P1, "renamed"))]);
+    fixture.store.apply(&[(51, policy(P1, "renamed"))]);
     assert_eq!(woken(&sets), [false, true, true, false]);
-    scene.store.apply(&[(52, role(R1, "other", &[]))]);
+    fixture.store.apply(&[(52, role(R1, "other", &[]))]);
     assert_eq!(woken(&sets), [true, true, true, false]);
     let entry = tribune_types::SystemMetadataEntry { key: "k".into(), value: "v".into(), ..Default::default() };
     let set = tribune_types::SystemMetadataRequest { entry, ..Default::default() };
-    scene.store.apply(&[(53, Command::SystemMetadata(set))]);
+    fixture.store.apply(&[(53, Command::SystemMetadata(set))]);
     assert_eq!(woken(&sets), [true; 4]);
 }
 

@@ -93,9 +93,9 @@ fn commands() -> Vec<Command> {
 struct Rng(u64);
 
 impl Rng {
-    fn below(&mut self, sides: u64) -> u64 {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % sides
+        (self.0 >> 33) % bound
     }
 }
 
@@ -188,7 +188,7 @@ proptest! {
 }
 
 /// Returns a registration whose proxy configuration is nested `depth` levels deep.
-fn configured(depth: usize, bytes: usize) -> Command {
+fn register_with_config(depth: usize, bytes: usize) -> Command {
     let config: Map<String, Value> =
         [("k".into(), nested(depth)), ("l".into(), "x".repeat(bytes).into())].into_iter().collect();
     let mut row = service("web");
@@ -199,21 +199,21 @@ fn configured(depth: usize, bytes: usize) -> Command {
 #[test]
 fn encoding_a_command_enforces_depth_and_size_limits() {
     // The request, the service, its proxy and the configuration.
-    const AROUND: usize = 4;
-    let deepest = configured(STORED_DEPTH - AROUND, 0);
+    const ENCLOSING_LEVELS: usize = 4;
+    let deepest = register_with_config(STORED_DEPTH - ENCLOSING_LEVELS, 0);
     assert_eq!(Command::decode(&deepest.encode().expect("as deep as may be")).expect("is read"), deepest);
-    let error = configured(STORED_DEPTH - AROUND + 1, 0).encode().expect_err("deeper");
+    let error = register_with_config(STORED_DEPTH - ENCLOSING_LEVELS + 1, 0).encode().expect_err("deeper");
     assert_eq!(error.0, "nested deeper than 128");
-    let error = configured(0, 8 << 20).encode().expect_err("longer");
+    let error = register_with_config(0, 8 << 20).encode().expect_err("longer");
     assert_eq!(error.0, "longer than 8388608 bytes");
     assert!(set("k", &"x".repeat(9 << 20)).encode().is_ok(), "values may be longer");
     assert!(set("k", &"x".repeat(32 << 20)).encode().is_err());
 
-    let mut scene = Scene::new();
-    scene.apply_ok(deepest);
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(deepest);
     let again = Store::new();
-    again.restore(&mut &dump(&scene.store)[..]).expect("the deepest row comes back from a snapshot");
-    let response = scene.query(|state, ws| state.all_service_nodes(ws, &Default::default()).1);
+    again.restore(&mut &dump(&fixture.store)[..]).expect("the deepest row comes back from a snapshot");
+    let response = fixture.query(|state, ws| state.all_service_nodes(ws, &Default::default()).1);
     let wrapped = json!({ "Reply": { "Nodes": [[response]] } });
     assert!(
         msgpack::from_slice::<Value>(&msgpack::to_vec(&wrapped).expect("encodes")).is_ok(),

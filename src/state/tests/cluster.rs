@@ -14,10 +14,10 @@ fn mismatch() -> Command {
 #[test]
 fn the_hash_names_the_table_that_differs() {
     let hash = |value| {
-        let mut scene = Scene::new();
-        scene.apply_ok(with_service("n", service("web")));
-        scene.apply_ok(set("k", value));
-        scene.store.snapshot().hash()
+        let mut fixture = StoreFixture::new();
+        fixture.apply_ok(with_service("n", service("web")));
+        fixture.apply_ok(set("k", value));
+        fixture.store.snapshot().hash()
     };
     assert_eq!(hash("a"), hash("a"));
     let (a, b) = (hash("a"), hash("b"));
@@ -28,11 +28,11 @@ fn the_hash_names_the_table_that_differs() {
 
 #[test]
 fn the_hash_survives_a_snapshot() {
-    let mut scene = Scene { store: restored(&acl_archive()), index: 1000 };
-    scene.apply_ok(Command::ClusterVersion(version::REPLICA_CHECK));
-    scene.apply_ok(mismatch());
-    let restarted = restored(&dump(&scene.store)).snapshot();
-    assert_eq!(restarted.hash(), scene.store.snapshot().hash());
+    let mut fixture = StoreFixture { store: restored(&acl_archive()), index: 1000 };
+    fixture.apply_ok(Command::ClusterVersion(version::REPLICA_CHECK));
+    fixture.apply_ok(mismatch());
+    let restarted = restored(&dump(&fixture.store)).snapshot();
+    assert_eq!(restarted.hash(), fixture.store.snapshot().hash());
     assert_eq!(restarted.cluster_version(), version::REPLICA_CHECK);
     assert_eq!(restarted.replica_mismatches(&mut WatchSet::none()).1.len(), 1);
 }
@@ -51,22 +51,22 @@ fn a_checkpoint_is_the_state_at_its_index_even_inside_a_batch() {
 
 #[test]
 fn the_version_never_decreases_and_follows_from_the_commands() {
-    let mut scene = Scene::new();
-    assert_eq!(scene.store.snapshot().cluster_version(), version::BASE);
-    scene.apply_ok(mismatch());
-    scene.apply_ok(Command::ClusterVersion(version::BASE));
-    assert_eq!(scene.store.snapshot().cluster_version(), version::REPLICA_CHECK);
+    let mut fixture = StoreFixture::new();
+    assert_eq!(fixture.store.snapshot().cluster_version(), version::BASE);
+    fixture.apply_ok(mismatch());
+    fixture.apply_ok(Command::ClusterVersion(version::BASE));
+    assert_eq!(fixture.store.snapshot().cluster_version(), version::REPLICA_CHECK);
 }
 
 #[test]
 fn restoring_an_archive_keeps_the_version_and_clears_mismatches() {
-    let mut scene = Scene::new();
-    scene.apply_ok(mismatch());
-    let newer = dump(&scene.store);
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(mismatch());
+    let newer = dump(&fixture.store);
     for archive in [acl_archive(), newer.clone()] {
-        scene.apply_ok(mismatch());
-        scene.store.restore_archive(&mut &archive[..]).expect("restores");
-        let state = scene.store.snapshot();
+        fixture.apply_ok(mismatch());
+        fixture.store.restore_archive(&mut &archive[..]).expect("restores");
+        let state = fixture.store.snapshot();
         assert_eq!(state.cluster_version(), version::REPLICA_CHECK);
         assert_eq!(state.replica_mismatches(&mut WatchSet::none()).1, []);
     }
@@ -78,9 +78,9 @@ fn restoring_an_archive_keeps_the_version_and_clears_mismatches() {
 #[test]
 fn a_snapshot_of_a_newer_cluster_is_rejected() {
     let newer = version::SUPPORTED.max + 1;
-    let mut scene = Scene::new();
-    scene.apply_ok(Command::ClusterVersion(newer));
-    let snapshot = dump(&scene.store);
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(Command::ClusterVersion(newer));
+    let snapshot = dump(&fixture.store);
     assert_eq!(cluster_version_of(&mut &snapshot[..]).expect("a header"), newer);
     assert_eq!(cluster_version_of(&mut &acl_archive()[..]).expect("a header"), version::BASE);
     let error = Store::new().restore(&mut &snapshot[..]).expect_err("too new");
@@ -89,16 +89,16 @@ fn a_snapshot_of_a_newer_cluster_is_rejected() {
 
 #[test]
 fn an_empty_import_has_the_same_index_after_a_restart() {
-    let mut scene = Scene::new();
+    let mut fixture = StoreFixture::new();
     let peering = Peering { id: "id".into(), name: "east".into(), ..Default::default() };
-    scene.apply_ok(Command::Peering(Box::new(PeeringWrite { peering, ..Default::default() })));
+    fixture.apply_ok(Command::Peering(Box::new(PeeringWrite { peering, ..Default::default() })));
     let import = ImportRequest { peer_id: "id".into(), service: "web".into(), ..Default::default() };
-    scene.apply_ok(Command::Import(Box::new(import)));
+    fixture.apply_ok(Command::Import(Box::new(import)));
     let index = |store: &Store| {
         let ws = &mut WatchSet::none();
-        store.snapshot().of_peer(ws, "east").services(ws, &MetaFilter::new()).0
+        store.snapshot().peer_catalog(ws, "east").services(ws, &MetaFilter::new()).0
     };
-    assert_eq!(index(&restored(&dump(&scene.store))), index(&scene.store));
+    assert_eq!(index(&restored(&dump(&fixture.store))), index(&fixture.store));
 }
 
 #[test]

@@ -26,14 +26,14 @@ use tribune_types::{
 };
 
 /// A store and the index of the last command.
-pub struct Scene {
+pub struct StoreFixture {
     pub store: Store,
     pub index: Index,
 }
 
-impl Scene {
-    pub fn new() -> Scene {
-        Scene { store: Store::new(), index: 9 }
+impl StoreFixture {
+    pub fn new() -> StoreFixture {
+        StoreFixture { store: Store::new(), index: 9 }
     }
 
     /// Applies a command at the next index.

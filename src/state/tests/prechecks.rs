@@ -17,11 +17,11 @@ fn checked(store: &Store, mut command: Command) -> Command {
 
 #[test]
 fn a_stale_or_missing_precheck_is_repeated_by_the_state_machine() {
-    let mut scene = super::Scene::new();
-    let (first, second) = (checked(&scene.store, redirect("a", "b")), checked(&scene.store, redirect("b", "a")));
-    assert_eq!(scene.apply(first), Outcome::Bool(true));
-    assert!(scene.store.snapshot().precheck(&mut redirect("b", "a")).is_err());
+    let mut fixture = super::StoreFixture::new();
+    let (first, second) = (checked(&fixture.store, redirect("a", "b")), checked(&fixture.store, redirect("b", "a")));
+    assert_eq!(fixture.apply(first), Outcome::Bool(true));
+    assert!(fixture.store.snapshot().precheck(&mut redirect("b", "a")).is_err());
     for command in [second, redirect("b", "a")] {
-        assert!(matches!(scene.apply(command), Outcome::Error(error) if error.message.contains("circular")));
+        assert!(matches!(fixture.apply(command), Outcome::Error(error) if error.message.contains("circular")));
     }
 }

@@ -38,17 +38,17 @@ fn error_message(outcome: Outcome) -> String {
 }
 
 /// Returns the service of the query that a name resolves to.
-fn resolved(scene: &Scene, name: &str) -> Option<String> {
-    let found = scene.store.snapshot().resolve_query(name, "").expect("resolves");
+fn resolved(fixture: &StoreFixture, name: &str) -> Option<String> {
+    let found = fixture.store.snapshot().resolve_query(name, "").expect("resolves");
     found.map(|query| query.service.service.clone())
 }
 
 #[test]
 fn name_resolves_to_its_query_or_else_the_longest_template_prefix() {
-    let mut scene = Scene::new();
-    scene.apply_ok(store(query(ONE, "Geo-DB", "db")));
-    scene.apply_ok(store(template(TWO, "geo-", "geo ${name.suffix}")));
-    scene.apply_ok(store(template(THREE, "", "any ${name.full}")));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(store(query(ONE, "Geo-DB", "db")));
+    fixture.apply_ok(store(template(TWO, "geo-", "geo ${name.suffix}")));
+    fixture.apply_ok(store(template(THREE, "", "any ${name.full}")));
     let cases = [
         (ONE, "db"),
         ("geo-db", "db"),
@@ -59,19 +59,19 @@ fn name_resolves_to_its_query_or_else_the_longest_template_prefix() {
         ("46fca103-b7be-cbea-71c1-5a2359602499", "any 46fca103-b7be-cbea-71c1-5a2359602499"),
     ];
     for (name, service) in cases {
-        assert_eq!(resolved(&scene, name).as_deref(), Some(service), "{name}");
+        assert_eq!(resolved(&fixture, name).as_deref(), Some(service), "{name}");
     }
-    let by_id = scene.store.snapshot().resolve_query(TWO, "").expect_err("a template").message;
+    let by_id = fixture.store.snapshot().resolve_query(TWO, "").expect_err("a template").message;
     assert_eq!(by_id, "prepared query templates can only be resolved up by name, not by ID");
-    scene.apply_ok(delete(THREE));
-    assert_eq!(resolved(&scene, "other"), None);
+    fixture.apply_ok(delete(THREE));
+    assert_eq!(resolved(&fixture, "other"), None);
 }
 
 #[test]
 fn names_are_unique_and_never_look_like_ids() {
-    let mut scene = Scene::new();
-    scene.apply_ok(store(query(ONE, "a", "x")));
-    scene.apply_ok(store(template(TWO, "", "x")));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(store(query(ONE, "a", "x")));
+    fixture.apply_ok(store(template(TWO, "", "x")));
     let alias = "aliases an existing query";
     let mut bound = query(THREE, "s", "x");
     bound.session = SESSION.into();
@@ -88,89 +88,89 @@ fn names_are_unique_and_never_look_like_ids() {
             "failed compiling template: Bad format '${' in Service.Service: parse error: syntax error".into(),
         ),
     ];
-    let before = scene.query(|snapshot, ws| snapshot.prepared_queries(ws));
+    let before = fixture.query(|snapshot, ws| snapshot.prepared_queries(ws));
     for (query, text) in cases {
-        assert_eq!(error_message(scene.apply(store(query))), text);
+        assert_eq!(error_message(fixture.apply(store(query))), text);
     }
-    assert_eq!(scene.query(|snapshot, ws| snapshot.prepared_queries(ws)), before);
-    scene.apply_ok(store(query(ONE, "A", "y")));
-    assert_eq!(resolved(&scene, "a").as_deref(), Some("y"), "a query keeps its own name");
+    assert_eq!(fixture.query(|snapshot, ws| snapshot.prepared_queries(ws)), before);
+    fixture.apply_ok(store(query(ONE, "A", "y")));
+    assert_eq!(resolved(&fixture, "a").as_deref(), Some("y"), "a query keeps its own name");
 }
 
 #[test]
 fn renamed_query_no_longer_resolves_by_its_old_name() {
-    let mut scene = Scene::new();
-    let created = scene.apply_ok(store(template(ONE, "old-", "x")));
-    let updated = scene.apply_ok(store(query(ONE, "new", "x")));
-    assert_eq!((resolved(&scene, "old-"), resolved(&scene, "old-a")), (None, None));
-    let stored = scene.query(|snapshot, ws| snapshot.prepared_query(ws, ONE)).expect("an id").1.expect("stored");
+    let mut fixture = StoreFixture::new();
+    let created = fixture.apply_ok(store(template(ONE, "old-", "x")));
+    let updated = fixture.apply_ok(store(query(ONE, "new", "x")));
+    assert_eq!((resolved(&fixture, "old-"), resolved(&fixture, "old-a")), (None, None));
+    let stored = fixture.query(|snapshot, ws| snapshot.prepared_query(ws, ONE)).expect("an id").1.expect("stored");
     assert_eq!((stored.create_index, stored.modify_index), (created, updated));
 }
 
 #[test]
 fn index_advances_with_every_write_except_no_op_deletes() {
-    let mut scene = Scene::new();
-    let index = |scene: &Scene| scene.index_of(|snapshot, ws| snapshot.prepared_queries(ws));
-    assert_eq!(index(&scene), 0);
-    let written = scene.apply_ok(store(query(ONE, "a", "x")));
-    assert_eq!(index(&scene), written);
-    scene.apply_ok(delete(TWO));
-    assert_eq!(index(&scene), written, "deleting what is not there changes nothing");
-    let same = scene.apply_ok(store(query(ONE, "a", "x")));
-    assert_eq!(index(&scene), same);
-    let deleted = scene.apply_ok(delete(ONE));
-    assert_eq!(index(&scene), deleted);
+    let mut fixture = StoreFixture::new();
+    let index = |fixture: &StoreFixture| fixture.index_of(|snapshot, ws| snapshot.prepared_queries(ws));
+    assert_eq!(index(&fixture), 0);
+    let written = fixture.apply_ok(store(query(ONE, "a", "x")));
+    assert_eq!(index(&fixture), written);
+    fixture.apply_ok(delete(TWO));
+    assert_eq!(index(&fixture), written, "deleting what is not there changes nothing");
+    let same = fixture.apply_ok(store(query(ONE, "a", "x")));
+    assert_eq!(index(&fixture), same);
+    let deleted = fixture.apply_ok(delete(ONE));
+    assert_eq!(index(&fixture), deleted);
 }
 
 #[test]
 fn a_query_ends_with_its_session() {
-    let mut scene = Scene::new();
-    scene.apply_ok(register(node("n")));
-    scene.apply_ok(create(session("n", SESSION)));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(register(node("n")));
+    fixture.apply_ok(create(session("n", SESSION)));
     for (id, name) in [(ONE, "a"), (TWO, "b")] {
         let mut bound = query(id, name, "x");
         bound.session = SESSION.into();
-        scene.apply_ok(store(bound));
+        fixture.apply_ok(store(bound));
     }
-    scene.apply_ok(store(query(THREE, "free", "x")));
-    let moved = scene.apply_ok(store(query(TWO, "b", "x")));
-    let (_, watch) = scene.store.read(|snapshot, ws| snapshot.prepared_query(ws, ONE).map(drop));
-    let (_, other) = scene.store.read(|snapshot, ws| snapshot.prepared_query(ws, THREE).map(drop));
+    fixture.apply_ok(store(query(THREE, "free", "x")));
+    let moved = fixture.apply_ok(store(query(TWO, "b", "x")));
+    let (_, watch) = fixture.store.read(|snapshot, ws| snapshot.prepared_query(ws, ONE).map(drop));
+    let (_, other) = fixture.store.read(|snapshot, ws| snapshot.prepared_query(ws, THREE).map(drop));
     assert!(watch.is_current());
-    let ended = scene.apply_ok(destroy(SESSION));
+    let ended = fixture.apply_ok(destroy(SESSION));
     assert!(ended > moved && !watch.is_current());
     assert!(!other.is_current(), "the index of the table is part of every result");
-    let left = scene.query(|snapshot, ws| snapshot.prepared_queries(ws)).1;
-    let left: Vec<_> = left.iter().map(|query| query.name.as_str()).collect();
-    assert_eq!(left, ["b", "free"]);
+    let remaining = fixture.query(|snapshot, ws| snapshot.prepared_queries(ws)).1;
+    let remaining: Vec<_> = remaining.iter().map(|query| query.name.as_str()).collect();
+    assert_eq!(remaining, ["b", "free"]);
 }
 
 #[test]
 fn queries_and_templates_round_trip_through_a_snapshot() {
-    let mut scene = Scene::new();
-    scene.apply_ok(store(query(ONE, "a", "x")));
-    scene.apply_ok(store(template(TWO, "t-", "${name.suffix}")));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(store(query(ONE, "a", "x")));
+    fixture.apply_ok(store(template(TWO, "t-", "${name.suffix}")));
     let mut dump = Vec::new();
-    scene.store.snapshot().write_to(&mut dump).expect("memory");
-    let restored = Scene::new();
+    fixture.store.snapshot().write_to(&mut dump).expect("memory");
+    let restored = StoreFixture::new();
     restored.store.restore(&mut &dump[..]).expect("restores");
-    let all = |scene: &Scene| scene.query(|snapshot, ws| snapshot.prepared_queries(ws));
-    assert_eq!(all(&restored), all(&scene));
+    let all = |fixture: &StoreFixture| fixture.query(|snapshot, ws| snapshot.prepared_queries(ws));
+    assert_eq!(all(&restored), all(&fixture));
     assert_eq!((resolved(&restored, "a"), resolved(&restored, "t-b")), (Some("x".into()), Some("b".into())));
 }
 
 #[test]
 fn unsupported_template_in_a_snapshot_is_kept_and_fails_to_resolve() {
     let mut dump = Vec::new();
-    Scene::new().store.snapshot().write_to(&mut dump).expect("memory");
+    StoreFixture::new().store.snapshot().write_to(&mut dump).expect("memory");
     let chunks = 1 + b"\x81\xa8ChunkMap\x80".len();
     dump.truncate(dump.len() - chunks);
     let foreign = template(ONE, "t-", "${true ? \"a\" : \"b\"}");
     dump.push(kind::PREPARED_QUERY);
     dump.extend(tribune_codec::msgpack::to_vec(&foreign).expect("encodes"));
-    let scene = Scene::new();
-    scene.store.restore(&mut &dump[..]).expect("restores");
-    let error = scene.store.snapshot().resolve_query("t-x", "").expect_err("not understood").message;
+    let fixture = StoreFixture::new();
+    fixture.store.restore(&mut &dump[..]).expect("restores");
+    let error = fixture.store.snapshot().resolve_query("t-x", "").expect_err("not understood").message;
     assert!(error.starts_with("failed compiling template: Bad format"), "{error}");
-    assert_eq!(scene.query(|snapshot, ws| snapshot.prepared_queries(ws)).1.len(), 1);
+    assert_eq!(fixture.query(|snapshot, ws| snapshot.prepared_queries(ws)).1.len(), 1);
 }

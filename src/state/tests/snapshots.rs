@@ -114,8 +114,8 @@ const ENTRIES: [u8; 2] = [kind::CONFIG_ENTRY, kind::INTENTION];
 
 /// Returns the content of the records that have a table, sorted for comparison.
 fn table_records(state: &[u8]) -> Vec<(u8, String)> {
-    let own = split(state).into_iter().filter(|(kind, _)| TABLE_KINDS.contains(kind) && !ENTRIES.contains(kind));
-    let mut records: Vec<_> = own
+    let table_rows = split(state).into_iter().filter(|(kind, _)| TABLE_KINDS.contains(kind) && !ENTRIES.contains(kind));
+    let mut records: Vec<_> = table_rows
         .map(|(kind, body)| (kind, msgpack::from_slice::<Value>(&body).expect("decodes")))
         .map(|(kind, mut record)| {
             if kind == kind::ACL_TOKEN {
@@ -172,9 +172,10 @@ fn recorded_dump_serves_queries_with_its_rows_and_indexes() {
         let mut ws = WatchSet::none();
         assert_eq!(Some(snapshot.last_index()), expected["header"]["LastIndex"].as_u64());
         let records = expected["records"].as_array().expect("records");
-        let of = |kind: u8| records.iter().filter(move |record| record["type"] == kind).map(|record| &record["record"]);
+        let records_of =
+            |kind: u8| records.iter().filter(move |record| record["type"] == kind).map(|record| &record["record"]);
         let mut compared = 0;
-        for row in of(kind::KVS) {
+        for row in records_of(kind::KVS) {
             let stored = snapshot.kv_get(&mut ws, row["Key"].as_str().expect("text")).1.expect("stored");
             assert_eq!(Some(stored.modify_index), row["ModifyIndex"].as_u64());
             assert_eq!(Some(stored.create_index), row["CreateIndex"].as_u64());
@@ -186,7 +187,7 @@ fn recorded_dump_serves_queries_with_its_rows_and_indexes() {
             }
             compared += 1;
         }
-        for row in of(kind::REGISTER) {
+        for row in records_of(kind::REGISTER) {
             let node = snapshot.node_by_name(row["Node"].as_str().expect("text")).expect("stored");
             assert_eq!(Some(node.create_index), row["CreateIndex"].as_u64());
             assert_eq!(Some(node.modify_index), row["ModifyIndex"].as_u64());
@@ -204,13 +205,13 @@ fn recorded_dump_serves_queries_with_its_rows_and_indexes() {
             }
             compared += 1;
         }
-        for row in of(kind::SESSION) {
+        for row in records_of(kind::SESSION) {
             let stored = snapshot.session(&mut ws, text(&row["ID"])).1.expect("stored");
             assert_eq!(Some(stored.lock_delay.0), row["LockDelay"].as_i64());
             compared += 1;
         }
         let indexes =
-            of(kind::INDEX).map(|row| (text(&row["Key"]).to_string(), row["Value"].as_u64().expect("number")));
+            records_of(kind::INDEX).map(|row| (text(&row["Key"]).to_string(), row["Value"].as_u64().expect("number")));
         let indexes: BTreeMap<_, _> = indexes.collect();
         assert_eq!(snapshot.nodes(&mut ws, &MetaFilter::new()).0, indexes["nodes"]);
         assert_eq!(snapshot.services(&mut ws, &MetaFilter::new()).0, indexes["services"]);
@@ -230,10 +231,10 @@ fn recorded_config_entries_and_intentions_are_read() {
             let snapshot = store.snapshot();
             let mut ws = WatchSet::none();
             let records = expected["records"].as_array().expect("records");
-            let of =
+            let records_of =
                 |kind: u8| records.iter().filter(move |record| record["type"] == kind).map(|record| &record["record"]);
             let mut compared = 0;
-            for row in of(kind::CONFIG_ENTRY) {
+            for row in records_of(kind::CONFIG_ENTRY) {
                 let row = &row["request"]["Entry"];
                 let entry = ConfigEntry::read(row.clone()).expect("all fields are known");
                 let (_, stored) = snapshot.config_entry(&mut ws, entry.kind(), entry.name());
@@ -242,7 +243,7 @@ fn recorded_config_entries_and_intentions_are_read() {
                 assert_eq!(Some(stored.modify_index()), row["ModifyIndex"].as_u64());
                 compared += 1;
             }
-            for row in of(kind::INTENTION) {
+            for row in records_of(kind::INTENTION) {
                 let (_, found) = snapshot.intention(&mut ws, text(&row["ID"]));
                 let found = serde_json::to_value(found.expect("stored")).expect("JSON");
                 for field in
@@ -265,8 +266,8 @@ fn text(value: &Value) -> &str {
 #[test]
 fn failed_restore_leaves_the_store_unchanged() {
     let (state, _) = archives()[0].clone();
-    let mut scene = Scene::new();
-    scene.apply_ok(set("k", "v"));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(set("k", "v"));
     let mut enterprise = state.clone();
     enterprise.extend([64, 0x80]);
     let mut unknown = state.clone();
@@ -288,30 +289,30 @@ fn failed_restore_leaves_the_store_unchanged() {
         (b"", "failed to fill whole buffer"),
     ];
     for (bytes, reason) in cases {
-        let error = scene.store.restore(&mut &bytes[..]).expect_err(reason).to_string();
+        let error = fixture.store.restore(&mut &bytes[..]).expect_err(reason).to_string();
         assert!(error.contains(reason), "{error}");
-        assert!(scene.query(|snapshot, ws| snapshot.kv_get(ws, "k")).1.is_some());
+        assert!(fixture.query(|snapshot, ws| snapshot.kv_get(ws, "k")).1.is_some());
     }
 }
 
 #[test]
 fn check_times_and_the_server_summary_survive_a_snapshot() {
-    let mut scene = Scene::new();
+    let mut fixture = StoreFixture::new();
     let time = Timestamp::from_unix(1_800_000_000);
     let mut command = with_check("n", check("n", "c", "critical"));
     command.stamp(time);
-    scene.apply_ok(command);
-    scene.apply_ok(Command::Servers(ServerSummary {
+    fixture.apply_ok(command);
+    fixture.apply_ok(Command::Servers(ServerSummary {
         leader: "n".into(),
         total: 3,
         leader_since: time,
         ..Default::default()
     }));
-    let snapshot = restored(&dump(&scene.store)).snapshot();
+    let snapshot = restored(&dump(&fixture.store)).snapshot();
     let mut ws = WatchSet::none();
     assert_eq!(snapshot.node_checks(&mut ws, "n").1[0].since, time);
-    assert_eq!(snapshot.servers(&mut ws), scene.query(|snapshot, ws| snapshot.servers(ws)));
-    assert_eq!(snapshot.servers(&mut ws).0, scene.index);
+    assert_eq!(snapshot.servers(&mut ws), fixture.query(|snapshot, ws| snapshot.servers(ws)));
+    assert_eq!(snapshot.servers(&mut ws).0, fixture.index);
 }
 
 #[test]
@@ -328,14 +329,14 @@ fn rows_of_peers_stay_separate_and_round_trip() {
 
 #[test]
 fn writes_continue_after_a_restore_and_old_snapshots_stay_readable() {
-    let mut scene = Scene::new();
-    scene.apply_ok(set("old", "v"));
-    let before = scene.store.snapshot();
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(set("old", "v"));
+    let before = fixture.store.snapshot();
     let (state, _) = archives()[0].clone();
-    scene.store.restore(&mut &state[..]).expect("restores");
+    fixture.store.restore(&mut &state[..]).expect("restores");
     assert!(before.kv_get(&mut WatchSet::none(), "old").1.is_some());
-    assert!(scene.query(|snapshot, ws| snapshot.kv_get(ws, "old")).1.is_none());
-    scene.index = 1000;
-    let written = scene.apply_ok(set("new", "v"));
-    assert_eq!(scene.index_of(|snapshot, ws| snapshot.kv_list(ws, "")), written);
+    assert!(fixture.query(|snapshot, ws| snapshot.kv_get(ws, "old")).1.is_none());
+    fixture.index = 1000;
+    let written = fixture.apply_ok(set("new", "v"));
+    assert_eq!(fixture.index_of(|snapshot, ws| snapshot.kv_list(ws, "")), written);
 }

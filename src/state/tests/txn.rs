@@ -18,8 +18,8 @@ fn check_op(verb: CatalogVerb, check: HealthCheck) -> TxnOp {
     TxnOp { check: Some(TxnCheckOp { verb, check }), ..Default::default() }
 }
 
-fn run(scene: &mut Scene, ops: Vec<TxnOp>) -> TxnResponse {
-    match scene.apply(Command::Txn(TxnRequest { ops, ..Default::default() })) {
+fn run(fixture: &mut StoreFixture, ops: Vec<TxnOp>) -> TxnResponse {
+    match fixture.apply(Command::Txn(TxnRequest { ops, ..Default::default() })) {
         Outcome::Txn(response) => response,
         other => panic!("{other:?}"),
     }
@@ -33,11 +33,11 @@ fn failures(response: TxnResponse) -> Vec<(usize, String)> {
 
 #[test]
 fn every_failing_operation_is_reported_and_nothing_is_applied() {
-    let mut scene = Scene::new();
-    scene.apply_ok(set("old", "1"));
-    let before = scene.index;
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(set("old", "1"));
+    let before = fixture.index;
     let response = run(
-        &mut scene,
+        &mut fixture,
         vec![
             op(KvOp::Set, entry("new", "1")),
             op(KvOp::Get, entry("nope", "")),
@@ -47,14 +47,14 @@ fn every_failing_operation_is_reported_and_nothing_is_applied() {
     );
     let expected = [(1, "key \"nope\" doesn't exist"), (2, "key \"old\" exists"), (3, "key \"new\" exists")];
     assert_eq!(failures(response), expected.map(|(at, text)| (at, text.to_string())));
-    assert_eq!(scene.index_of(|snapshot, ws| snapshot.kv_list(ws, "")), before);
+    assert_eq!(fixture.index_of(|snapshot, ws| snapshot.kv_list(ws, "")), before);
 }
 
 #[test]
 fn operations_see_the_ones_before_them_and_share_one_index() {
-    let mut scene = Scene::new();
+    let mut fixture = StoreFixture::new();
     let response = run(
-        &mut scene,
+        &mut fixture,
         vec![op(KvOp::Set, entry("k", "v")), op(KvOp::Get, entry("k", "")), op(KvOp::Delete, entry("k", ""))],
     );
     let results = response.results.expect("results");
@@ -62,17 +62,17 @@ fn operations_see_the_ones_before_them_and_share_one_index() {
     let rows: Vec<_> = results.iter().map(|result| result.kv.as_ref().expect("a key")).collect();
     assert!(rows[0].value.is_empty(), "only reads bring the value");
     assert_eq!(rows[1].value, "v".into());
-    assert!(rows.iter().all(|row| row.modify_index == scene.index));
-    assert!(scene.query(|snapshot, ws| snapshot.kv_get(ws, "k")).1.is_none());
+    assert!(rows.iter().all(|row| row.modify_index == fixture.index));
+    assert!(fixture.query(|snapshot, ws| snapshot.kv_get(ws, "k")).1.is_none());
 }
 
 #[test]
 fn each_verb_has_its_own_error_message() {
-    let mut scene = Scene::new();
-    scene.apply_ok(register(node("n")));
-    scene.apply_ok(create(session("n", "s")));
-    scene.apply_ok(create(session("n", "t")));
-    let locked = scene.apply_ok(lock(KvOp::Lock, "k", "v", "s"));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(register(node("n")));
+    fixture.apply_ok(create(session("n", "s")));
+    fixture.apply_ok(create(session("n", "t")));
+    let locked = fixture.apply_ok(lock(KvOp::Lock, "k", "v", "s"));
     let at = |verb, index| op(verb, DirEntry { modify_index: index, ..entry("k", "") });
     let held = |verb, session: &str| op(verb, DirEntry { session: session.into(), ..entry("k", "") });
     let absent = |verb| op(verb, entry("x", ""));
@@ -112,15 +112,15 @@ fn each_verb_has_its_own_error_message() {
         (TxnOp::default(), "no operation specified".into()),
     ];
     for (operation, text) in cases {
-        assert_eq!(failures(run(&mut scene, vec![operation])), [(0, text)]);
+        assert_eq!(failures(run(&mut fixture, vec![operation])), [(0, text)]);
     }
 }
 
 #[test]
 fn catalog_operations_return_the_stored_rows() {
-    let mut scene = Scene::new();
+    let mut fixture = StoreFixture::new();
     let response = run(
-        &mut scene,
+        &mut fixture,
         vec![
             node_op(CatalogVerb::Set, Node { node: "n".into(), ..Default::default() }),
             service_op(CatalogVerb::Cas, "n", service("web")),
@@ -130,28 +130,28 @@ fn catalog_operations_return_the_stored_rows() {
     );
     let results = response.results.expect("results");
     assert_eq!(results.len(), 3);
-    assert_eq!(results[0].node.as_ref().expect("node").create_index, scene.index);
-    assert_eq!(results[1].service.as_ref().expect("service").modify_index, scene.index);
+    assert_eq!(results[0].node.as_ref().expect("node").create_index, fixture.index);
+    assert_eq!(results[1].service.as_ref().expect("service").modify_index, fixture.index);
     assert_eq!(results[2].check.as_ref().expect("check").service_name, "web");
 }
 
 #[test]
 fn a_failed_transaction_leaves_no_lock_delay_behind() {
-    let mut scene = Scene::new();
-    scene.apply_ok(register(node("n")));
-    scene.apply_ok(create(session("n", "s")));
-    scene.apply_ok(lock(KvOp::Lock, "k", "v", "s"));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(register(node("n")));
+    fixture.apply_ok(create(session("n", "s")));
+    fixture.apply_ok(lock(KvOp::Lock, "k", "v", "s"));
     let delete = node_op(CatalogVerb::Delete, Node { node: "n".into(), ..Default::default() });
-    failures(run(&mut scene, vec![delete, op(KvOp::Get, entry("x", ""))]));
-    assert_eq!(scene.store.lock_delay("k"), None);
-    assert_eq!(scene.query(|snapshot, ws| snapshot.kv_get(ws, "k")).1.expect("kept").session, "s");
+    failures(run(&mut fixture, vec![delete, op(KvOp::Get, entry("x", ""))]));
+    assert_eq!(fixture.store.lock_delay("k"), None);
+    assert_eq!(fixture.query(|snapshot, ws| snapshot.kv_get(ws, "k")).1.expect("kept").session, "s");
 }
 
 #[test]
 fn read_only_transaction_fails_on_a_missing_key_and_rejects_writes() {
-    let mut scene = Scene::new();
-    scene.apply_ok(set("a/1", "x"));
-    let read = |ops: Vec<TxnOp>| scene.store.snapshot().txn_read(&ops);
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(set("a/1", "x"));
+    let read = |ops: Vec<TxnOp>| fixture.store.snapshot().txn_read(&ops);
     let rows = read(vec![op(KvOp::GetTree, entry("a/", "")), op(KvOp::GetOrEmpty, entry("b", ""))]);
     let rows = rows.results.expect("results");
     assert_eq!(rows[0].kv.as_ref().expect("key").value, "x".into());

@@ -3,50 +3,50 @@ use futures::FutureExt;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 /// Runs a query and returns its watch set.
-fn watch<T>(scene: &Scene, query: impl Fn(&Snapshot, &mut WatchSet) -> T) -> WatchSet {
-    scene.store.read(|snapshot, ws| drop(query(snapshot, ws))).1
+fn watch<T>(fixture: &StoreFixture, query: impl Fn(&Snapshot, &mut WatchSet) -> T) -> WatchSet {
+    fixture.store.read(|snapshot, ws| drop(query(snapshot, ws))).1
 }
 
 fn woken(ws: &WatchSet) -> bool {
     ws.changed().now_or_never().is_some()
 }
 
-fn none() -> MetaFilter {
+fn no_filter() -> MetaFilter {
     MetaFilter::new()
 }
 
 #[test]
 fn a_watched_key_wakes_for_itself_alone() {
-    let mut scene = Scene::new();
-    scene.apply_ok(set("a", "1"));
-    let ws = watch(&scene, |snapshot, ws| snapshot.kv_get(ws, "a"));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(set("a", "1"));
+    let ws = watch(&fixture, |snapshot, ws| snapshot.kv_get(ws, "a"));
     assert!(!woken(&ws) && ws.is_current());
-    scene.apply_ok(set("ab", "1"));
-    scene.apply_ok(set("a", "1"));
+    fixture.apply_ok(set("ab", "1"));
+    fixture.apply_ok(set("a", "1"));
     assert!(!woken(&ws) && ws.is_current());
-    scene.apply_ok(set("a", "2"));
+    fixture.apply_ok(set("a", "2"));
     assert!(woken(&ws) && !ws.is_current());
 }
 
 #[test]
 fn a_missing_key_is_not_woken_by_a_sibling_but_its_index_is_no_longer_current() {
-    let mut scene = Scene::new();
-    let ws = watch(&scene, |snapshot, ws| snapshot.kv_get(ws, "a"));
-    scene.apply_ok(set("b", "1"));
+    let mut fixture = StoreFixture::new();
+    let ws = watch(&fixture, |snapshot, ws| snapshot.kv_get(ws, "a"));
+    fixture.apply_ok(set("b", "1"));
     assert!(!woken(&ws) && !ws.is_current());
-    scene.apply_ok(set("a", "1"));
+    fixture.apply_ok(set("a", "1"));
     assert!(woken(&ws));
 }
 
 #[test]
 fn a_prefix_wakes_for_every_key_below_it_and_for_deleted_trees() {
-    let mut scene = Scene::new();
-    scene.apply_ok(set("app/x/1", "1"));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(set("app/x/1", "1"));
     let prefixes = ["", "a", "app/", "app/x/1"];
-    let sets = prefixes.map(|prefix| watch(&scene, |snapshot, ws| snapshot.kv_list(ws, prefix)));
-    scene.apply_ok(set("other/1", "1"));
-    let other = watch(&scene, |snapshot, ws| snapshot.kv_list(ws, "other/"));
-    scene.apply_ok(kv(KvOp::DeleteTree, entry("app/x", "")));
+    let sets = prefixes.map(|prefix| watch(&fixture, |snapshot, ws| snapshot.kv_list(ws, prefix)));
+    fixture.apply_ok(set("other/1", "1"));
+    let other = watch(&fixture, |snapshot, ws| snapshot.kv_list(ws, "other/"));
+    fixture.apply_ok(kv(KvOp::DeleteTree, entry("app/x", "")));
     for (ws, prefix) in sets.iter().zip(prefixes) {
         assert!(woken(ws), "{prefix}");
     }
@@ -63,12 +63,12 @@ fn a_prefix_without_keys_wakes_for_the_nearest_branch_that_has_some() {
         ("zeta/1", &["nothing/", "zeta/2", "zeta/"]),
         ("other/1", &["nothing/"]),
     ];
-    let mut scene = Scene::new();
-    ["config/app1/x", "config/appz/x", "zeta/1"].iter().for_each(|key| _ = scene.apply_ok(set(key, "1")));
+    let mut fixture = StoreFixture::new();
+    ["config/app1/x", "config/appz/x", "zeta/1"].iter().for_each(|key| _ = fixture.apply_ok(set(key, "1")));
     for (key, expected) in cases {
-        let lists = prefixes.map(|prefix| watch(&scene, |snapshot, ws| snapshot.kv_list(ws, prefix)));
-        let names = prefixes.map(|prefix| watch(&scene, |snapshot, ws| snapshot.kv_keys(ws, prefix, "/", |_| true)));
-        scene.apply_ok(set(key, "2"));
+        let lists = prefixes.map(|prefix| watch(&fixture, |snapshot, ws| snapshot.kv_list(ws, prefix)));
+        let names = prefixes.map(|prefix| watch(&fixture, |snapshot, ws| snapshot.kv_keys(ws, prefix, "/", |_| true)));
+        fixture.apply_ok(set(key, "2"));
         for sets in [lists, names] {
             let woken: Vec<&str> =
                 prefixes.into_iter().zip(&sets).filter(|(_, ws)| woken(ws)).map(|(p, _)| p).collect();
@@ -79,56 +79,58 @@ fn a_prefix_without_keys_wakes_for_the_nearest_branch_that_has_some() {
 
 #[test]
 fn reaped_tombstones_make_listings_stale() {
-    let mut scene = Scene::new();
-    scene.apply_ok(set("a/1", "1"));
-    scene.apply_ok(set("a/2", "1"));
-    let deleted = scene.apply_ok(kv(KvOp::Delete, entry("a/2", "")));
-    let ws = watch(&scene, |snapshot, ws| snapshot.kv_list(ws, "a/"));
-    scene.apply_ok(Command::TombstoneReap(deleted));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(set("a/1", "1"));
+    fixture.apply_ok(set("a/2", "1"));
+    let deleted = fixture.apply_ok(kv(KvOp::Delete, entry("a/2", "")));
+    let ws = watch(&fixture, |snapshot, ws| snapshot.kv_list(ws, "a/"));
+    fixture.apply_ok(Command::TombstoneReap(deleted));
     assert!(!ws.is_current());
 }
 
 #[test]
 fn a_health_query_wakes_for_its_service_and_nodes_only() {
-    let mut scene = Scene::new();
-    scene.apply_ok(with_service("n", service("web")));
-    scene.apply_ok(with_service("m", service("db")));
-    let health = |scene: &Scene| watch(scene, |snapshot, ws| snapshot.check_service_nodes(ws, "Web", &[], &none()));
-    let mut ws = health(&scene);
-    for quiet in [
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(with_service("n", service("web")));
+    fixture.apply_ok(with_service("m", service("db")));
+    let health = |fixture: &StoreFixture| {
+        watch(fixture, |snapshot, ws| snapshot.check_service_nodes(ws, "Web", &[], &no_filter()))
+    };
+    let mut ws = health(&fixture);
+    for unrelated in [
         with_check("m", check("m", "c", "critical")),
         with_service("m", service("cache")),
         deregister("m", "db", ""),
         set("k", "v"),
     ] {
-        scene.apply_ok(quiet);
+        fixture.apply_ok(unrelated);
         assert!(!woken(&ws) && ws.is_current());
     }
-    for loud in [
+    for relevant in [
         with_check("n", check("n", "c", "critical")),
         register(RegisterRequest { address: "10.9.9.9".into(), ..node("n") }),
         with_service("m", service("web")),
         deregister("n", "", ""),
         deregister("m", "web", ""),
     ] {
-        scene.apply_ok(loud);
+        fixture.apply_ok(relevant);
         assert!(woken(&ws) && !ws.is_current());
-        ws = health(&scene);
+        ws = health(&fixture);
     }
-    scene.apply_ok(with_service("x", service("other")));
+    fixture.apply_ok(with_service("x", service("other")));
     assert!(!woken(&ws), "a missing service waits for its registration");
-    scene.apply_ok(with_service("x", service("web")));
+    fixture.apply_ok(with_service("x", service("web")));
     assert!(woken(&ws));
 }
 
 #[test]
 fn a_catalog_query_sleeps_through_check_flaps_but_is_no_longer_current() {
-    let mut scene = Scene::new();
-    scene.apply_ok(with_service("n", service("web")));
-    let ws = watch(&scene, |snapshot, ws| snapshot.service_nodes(ws, "web", &[], &none()));
-    scene.apply_ok(with_check("n", check("n", "c", "critical")));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(with_service("n", service("web")));
+    let ws = watch(&fixture, |snapshot, ws| snapshot.service_nodes(ws, "web", &[], &no_filter()));
+    fixture.apply_ok(with_check("n", check("n", "c", "critical")));
     assert!(!woken(&ws) && !ws.is_current(), "the index moved, the rows did not");
-    scene.apply_ok(register(RegisterRequest { address: "10.9.9.9".into(), ..node("n") }));
+    fixture.apply_ok(register(RegisterRequest { address: "10.9.9.9".into(), ..node("n") }));
     assert!(woken(&ws));
 }
 
@@ -138,15 +140,19 @@ fn every_other_query_wakes_when_its_result_changes() {
     let cases: Vec<Case> = vec![
         ("node", |s, ws| drop(s.node_services(ws, "n")), with_service("n", service("x"))),
         ("unknown node", |s, ws| drop(s.node(ws, "fresh")), register(node("FRESH"))),
-        ("nodes", |s, ws| drop(s.nodes(ws, &none())), register(node("fresh"))),
-        ("services", |s, ws| drop(s.services(ws, &none())), with_service("n", service("x"))),
+        ("nodes", |s, ws| drop(s.nodes(ws, &no_filter())), register(node("fresh"))),
+        ("services", |s, ws| drop(s.services(ws, &no_filter())), with_service("n", service("x"))),
         ("node checks", |s, ws| drop(s.node_checks(ws, "N")), with_check("n", check("n", "c", "warning"))),
         (
             "service checks",
-            |s, ws| drop(s.service_checks(ws, "web", &none())),
+            |s, ws| drop(s.service_checks(ws, "web", &no_filter())),
             with_check("n", HealthCheck { service_id: "web".into(), ..check("n", "c", "") }),
         ),
-        ("state", |s, ws| drop(s.checks_in_state(ws, "warning", &none())), with_check("n", check("n", "c", "warning"))),
+        (
+            "state",
+            |s, ws| drop(s.checks_in_state(ws, "warning", &no_filter())),
+            with_check("n", check("n", "c", "warning")),
+        ),
         ("kind", |s, ws| drop(s.service_dump(ws, Some(""))), with_check("n", check("n", "c", "warning"))),
         ("dump", |s, ws| drop(s.node_dump(ws)), with_check("n", check("n", "c", "warning"))),
         ("servers", |s, ws| drop(s.servers(ws)), Command::Servers(Default::default())),
@@ -160,71 +166,72 @@ fn every_other_query_wakes_when_its_result_changes() {
         }),
     ];
     for (name, query, command) in cases {
-        let mut scene = Scene::new();
-        scene.apply_ok(with_service("n", service("web")));
-        let ws = watch(&scene, query);
-        scene.apply_ok(set("unrelated", "v"));
-        scene.apply_ok(register(node("elsewhere-entirely")));
+        let mut fixture = StoreFixture::new();
+        fixture.apply_ok(with_service("n", service("web")));
+        let ws = watch(&fixture, query);
+        fixture.apply_ok(set("unrelated", "v"));
+        fixture.apply_ok(register(node("elsewhere-entirely")));
         if !["nodes", "dump", "services"].contains(&name) {
             assert!(!woken(&ws), "{name}");
         }
-        scene.apply_ok(command);
+        fixture.apply_ok(command);
         assert!(woken(&ws) && !ws.is_current(), "{name}");
     }
 }
 
 #[test]
 fn failed_entry_wakes_no_watcher() {
-    let mut scene = Scene::new();
-    scene.apply_ok(with_service("n", service("web")));
-    let ws = watch(&scene, |snapshot, ws| snapshot.node_services(ws, "n"));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(with_service("n", service("web")));
+    let ws = watch(&fixture, |snapshot, ws| snapshot.node_services(ws, "n"));
     let mut request = node("n");
     request.service = Some(Arc::new(service("db")));
     request.check = Some(Arc::new(HealthCheck { service_id: "nope".into(), ..check("n", "c", "") }));
-    assert!(matches!(scene.apply(register(request)), Outcome::Error(_)));
+    assert!(matches!(fixture.apply(register(request)), Outcome::Error(_)));
     assert!(!woken(&ws) && ws.is_current());
 }
 
 #[test]
 fn a_restore_wakes_and_abandons_every_watcher() {
-    let mut scene = Scene::new();
-    scene.apply_ok(set("a", "1"));
+    let mut fixture = StoreFixture::new();
+    fixture.apply_ok(set("a", "1"));
     let mut dump = Vec::new();
-    scene.store.snapshot().write_to(&mut dump).expect("memory");
+    fixture.store.snapshot().write_to(&mut dump).expect("memory");
     let queries: [fn(&Snapshot, &mut WatchSet); 3] = [
         |snapshot, ws| drop(snapshot.kv_get(ws, "a")),
         |snapshot, ws| drop(snapshot.kv_list(ws, "x")),
-        |snapshot, ws| drop(snapshot.nodes(ws, &none())),
+        |snapshot, ws| drop(snapshot.nodes(ws, &no_filter())),
     ];
-    let sets = queries.map(|query| watch(&scene, query));
-    scene.store.restore(&mut dump.as_slice()).expect("restores");
+    let sets = queries.map(|query| watch(&fixture, query));
+    fixture.store.restore(&mut dump.as_slice()).expect("restores");
     assert!(sets.iter().all(|ws| woken(ws) && ws.is_abandoned() && !ws.is_current()));
 }
 
 #[test]
 fn cells_live_as_long_as_they_are_watched() {
-    let mut scene = Scene::new();
-    (0..10).for_each(|i| _ = scene.apply_ok(set(&format!("p{i}"), "1")));
-    let sets: Vec<_> = (0..10).map(|i| watch(&scene, |snapshot, ws| snapshot.kv_list(ws, &format!("p{i}")))).collect();
-    let again = watch(&scene, |snapshot, ws| snapshot.kv_list(ws, "p0"));
-    let key = watch(&scene, |snapshot, ws| snapshot.kv_get(ws, "k"));
-    assert_eq!(scene.store.cell_count(), 11);
+    let mut fixture = StoreFixture::new();
+    (0..10).for_each(|i| _ = fixture.apply_ok(set(&format!("p{i}"), "1")));
+    let sets: Vec<_> =
+        (0..10).map(|i| watch(&fixture, |snapshot, ws| snapshot.kv_list(ws, &format!("p{i}")))).collect();
+    let again = watch(&fixture, |snapshot, ws| snapshot.kv_list(ws, "p0"));
+    let key = watch(&fixture, |snapshot, ws| snapshot.kv_get(ws, "k"));
+    assert_eq!(fixture.store.cell_count(), 11);
     drop(sets);
-    assert_eq!(scene.store.cell_count(), 2);
-    scene.apply_ok(set("p0/x", "1"));
+    assert_eq!(fixture.store.cell_count(), 2);
+    fixture.apply_ok(set("p0/x", "1"));
     assert!(woken(&again) && !woken(&key));
     drop((again, key));
-    assert_eq!(scene.store.cell_count(), 0);
+    assert_eq!(fixture.store.cell_count(), 0);
 }
 
 #[test]
 fn a_read_that_is_overtaken_by_a_commit_runs_again() {
-    let scene = Scene::new();
+    let fixture = StoreFixture::new();
     let mut runs = 0;
-    let (row, ws) = scene.store.read(|snapshot, ws| {
+    let (row, ws) = fixture.store.read(|snapshot, ws| {
         runs += 1;
         if runs == 1 {
-            scene.store.apply(&[(10, set("k", "v"))]);
+            fixture.store.apply(&[(10, set("k", "v"))]);
         }
         snapshot.kv_get(ws, "k").1
     });
@@ -246,8 +253,8 @@ async fn no_wakeup_is_lost_and_no_stale_result_is_current() {
         let store = store.clone();
         sleepers.push(tokio::spawn(async move {
             loop {
-                let (seen, ws) = store.read(value);
-                if seen == WRITES {
+                let (seen_index, ws) = store.read(value);
+                if seen_index == WRITES {
                     return;
                 }
                 ws.changed().await;

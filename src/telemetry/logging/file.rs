@@ -29,7 +29,7 @@ pub struct Rotation {
 
 impl Rotation {
     /// Returns the log file path for a configured value, appending `consul.log` if it ends in `/`.
-    pub fn path_of(configured: &str) -> PathBuf {
+    pub fn resolve_path(configured: &str) -> PathBuf {
         if configured.ends_with('/') { Path::new(configured).join("consul.log") } else { configured.into() }
     }
 
@@ -85,10 +85,10 @@ impl LogFile {
     /// Returns an error if the write fails. Also returns one if reopening or rotating fails, in
     /// which case the line goes to the old file.
     pub fn write(&mut self, line: &[u8], now: SystemTime) -> io::Result<()> {
-        let active = self.reopen_or_rotate(now);
+        let rotation_result = self.reopen_or_rotate(now);
         append(&mut self.file, line, &mut self.torn)?;
         self.written += line.len() as u64;
-        active
+        rotation_result
     }
 
     fn reopen_or_rotate(&mut self, now: SystemTime) -> io::Result<()> {
@@ -113,8 +113,8 @@ impl LogFile {
         }
         match std::fs::metadata(&self.rotation.path) {
             // The file may have been truncated in place.
-            Ok(found) if (found.dev(), found.ino()) == self.identity => self.written = found.len(),
-            Ok(found) if !found.is_file() => {
+            Ok(metadata) if (metadata.dev(), metadata.ino()) == self.identity => self.written = metadata.len(),
+            Ok(metadata) if !metadata.is_file() => {
                 return Err(io::Error::other(format!("{} is no longer a regular file", self.rotation.path.display())));
             }
             _ => *self = LogFile::open(self.rotation.clone())?,
@@ -325,8 +325,8 @@ mod tests {
 
     #[test]
     fn a_path_that_ends_in_a_slash_is_a_directory() {
-        assert_eq!(Rotation::path_of("/var/log/x/"), Path::new("/var/log/x/consul.log"));
-        assert_eq!(Rotation::path_of("/var/log/x.log"), Path::new("/var/log/x.log"));
+        assert_eq!(Rotation::resolve_path("/var/log/x/"), Path::new("/var/log/x/consul.log"));
+        assert_eq!(Rotation::resolve_path("/var/log/x.log"), Path::new("/var/log/x.log"));
     }
 
     #[test]

@@ -68,7 +68,7 @@ struct Outputs {
     console: Box<dyn Write + Send>,
     file: Option<LogFile>,
     /// Whether the last write to the file failed.
-    file_fails: bool,
+    file_failing: bool,
     syslog: Option<Syslog>,
 }
 
@@ -101,7 +101,7 @@ impl Hub {
             level: AtomicUsize::new(verbosity(settings.level)),
             max_verbosity: AtomicUsize::new(verbosity(settings.level)),
             json: settings.json,
-            outputs: Mutex::new(Outputs { held: Some(Vec::new()), console, file, file_fails: false, syslog }),
+            outputs: Mutex::new(Outputs { held: Some(Vec::new()), console, file, file_failing: false, syslog }),
             monitors: Mutex::new(Vec::new()),
         })
     }
@@ -126,14 +126,14 @@ impl Hub {
     /// Reports on the console when writing to the log file starts or stops failing.
     fn report_file_status(&self, outputs: &mut Outputs, result: std::io::Result<()>) {
         let fails = result.is_err();
-        if std::mem::replace(&mut outputs.file_fails, fails) == fails {
+        if std::mem::replace(&mut outputs.file_failing, fails) == fails {
             return;
         }
         let record = match result {
             Ok(()) => Record::internal(Level::INFO, "log file is writable again", None),
             Err(error) => Record::internal(Level::ERROR, "failed to write log file", Some(error.to_string())),
         };
-        outputs.show(self.line(&record));
+        outputs.write_console(self.line(&record));
     }
 
     fn line(&self, record: &Record) -> String {
@@ -185,22 +185,22 @@ impl Hub {
             if let Some(syslog) = &outputs.syslog {
                 syslog.write(record, &line);
             }
-            outputs.show(line);
+            outputs.write_console(line);
         }
         self.feed_monitors(record, level);
     }
 
     fn feed_monitors(&self, record: &Record, level: usize) {
-        let mut gone = false;
+        let mut has_closed_monitor = false;
         for monitor in self.monitors.lock().iter().filter(|monitor| level <= verbosity(monitor.level)) {
             let line = if monitor.json { record.json() } else { record.text() };
             match monitor.lines.try_send(line) {
                 Ok(()) => {}
                 Err(mpsc::error::TrySendError::Full(_)) => limits::MONITOR_LINES.exceeded(),
-                Err(mpsc::error::TrySendError::Closed(_)) => gone = true,
+                Err(mpsc::error::TrySendError::Closed(_)) => has_closed_monitor = true,
             }
         }
-        if gone {
+        if has_closed_monitor {
             self.monitors.lock().retain(|monitor| !monitor.lines.is_closed());
             self.refresh();
         }
@@ -209,7 +209,7 @@ impl Hub {
 
 impl Outputs {
     /// Writes a line to the console, or buffers it until the startup banner is printed.
-    fn show(&mut self, line: String) {
+    fn write_console(&mut self, line: String) {
         match &mut self.held {
             Some(held) if held.len() < HELD_LINES => held.push(line),
             Some(_) => {}
@@ -281,9 +281,9 @@ static HUB: OnceLock<Arc<Hub>> = OnceLock::new();
 /// Returns an error if an output cannot be opened or logging was already started.
 pub fn start(settings: &Settings) -> std::io::Result<()> {
     let hub = Arc::new(Hub::open(settings, Box::new(std::io::stdout()))?);
-    let taken = || std::io::Error::other("logging was already started");
-    HUB.set(hub.clone()).map_err(|_| taken())?;
-    tracing::subscriber::set_global_default(subscriber(hub)).map_err(|_| taken())
+    let already_started = || std::io::Error::other("logging was already started");
+    HUB.set(hub.clone()).map_err(|_| already_started())?;
+    tracing::subscriber::set_global_default(subscriber(hub)).map_err(|_| already_started())
 }
 
 /// Flushes the buffered lines to the console and stops buffering.
@@ -413,8 +413,8 @@ mod tests {
         std::fs::create_dir(&logs).expect("made");
         hub.reopen();
         tracing::info!(target: "agent", "two");
-        let shown = console.messages();
-        assert_eq!(shown, ["no such file or directory\"", "one", "log file is writable again", "two"]);
+        let messages = console.messages();
+        assert_eq!(messages, ["no such file or directory\"", "one", "log file is writable again", "two"]);
         assert!(std::fs::read_to_string(&path).expect("a new file").ends_with("two\n"));
     }
 

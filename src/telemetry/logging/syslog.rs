@@ -52,8 +52,9 @@ impl Syslog {
     /// restarted.
     pub fn write(&self, record: &Record, line: &str) {
         let message = message(self.facility, std::process::id(), record, line);
-        let gone = self.socket.send(message.as_bytes()).is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock);
-        if gone && self.try_connect() {
+        let is_disconnected =
+            self.socket.send(message.as_bytes()).is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock);
+        if is_disconnected && self.try_connect() {
             let _ = self.socket.send(message.as_bytes());
         }
     }

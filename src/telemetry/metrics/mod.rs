@@ -149,13 +149,13 @@ impl Sample {
 
 /// Handle of a labeled distribution. The series is registered on first use, and again if it was
 /// evicted for inactivity.
-pub struct LabelledSample<const LABELS: usize> {
+pub struct LabeledSample<const LABELS: usize> {
     name: &'static str,
     labels: [(&'static str, &'static str); LABELS],
     series: ArcSwapOption<registry::Series>,
 }
 
-impl<const LABELS: usize> LabelledSample<LABELS> {
+impl<const LABELS: usize> LabeledSample<LABELS> {
     /// Creates a handle for the series with these labels.
     pub const fn new(name: &'static str, labels: [(&'static str, &'static str); LABELS]) -> Self {
         Self { name, labels, series: ArcSwapOption::const_empty() }

@@ -119,11 +119,11 @@ pub fn render(series: impl Iterator<Item = (String, Arc<Series>)>, oldest: Syste
     let mut live = std::collections::BTreeSet::new();
     for (full_name, series) in series {
         let (lifetime, mut recent) = series.lifetime();
-        let never = series.kind != SeriesKind::Gauge && lifetime.totals.count == 0;
+        let never_recorded = series.kind != SeriesKind::Gauge && lifetime.totals.count == 0;
         let name = metric_name(&full_name);
         // Never expire a declared series: falling back to 0 would look like a counter reset.
-        let expired = lifetime.seen < oldest && !(series.labels.is_empty() && declared.contains(&name));
-        if never || expired || (series.kind == SeriesKind::Gauge && series.gauge().is_none()) {
+        let expired = lifetime.last_active < oldest && !(series.labels.is_empty() && declared.contains(&name));
+        if never_recorded || expired || (series.kind == SeriesKind::Gauge && series.gauge().is_none()) {
             continue;
         }
         let family = families.entry(name.clone()).or_insert_with(|| (series.kind, name.clone(), String::new()));

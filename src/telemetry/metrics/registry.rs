@@ -62,7 +62,7 @@ pub struct Lifetime {
     /// Totals of the last complete interval.
     pub last: Totals,
     /// End of the last interval in which a value was recorded.
-    pub seen: SystemTime,
+    pub last_active: SystemTime,
 }
 
 impl Series {
@@ -75,7 +75,11 @@ impl Series {
             gauge: AtomicU64::new(f64::NAN.to_bits()),
             allowed: AtomicBool::new(true),
             evicted: AtomicBool::new(false),
-            lifetime: Mutex::new(Lifetime { totals: Totals::EMPTY, last: Totals::EMPTY, seen: SystemTime::now() }),
+            lifetime: Mutex::new(Lifetime {
+                totals: Totals::EMPTY,
+                last: Totals::EMPTY,
+                last_active: SystemTime::now(),
+            }),
         };
         series.configure(settings);
         series
@@ -119,7 +123,7 @@ impl Series {
         drop(guard);
         lifetime.totals.merge(&running);
         if running.count > 0 {
-            lifetime.seen = SystemTime::now();
+            lifetime.last_active = SystemTime::now();
         }
         (lifetime, self.cell.newest(running.count + lifetime.last.count))
     }
@@ -130,7 +134,7 @@ impl Series {
         lifetime.totals.merge(&totals);
         lifetime.last = totals;
         if totals.count > 0 || self.kind == SeriesKind::Gauge {
-            lifetime.seen = now;
+            lifetime.last_active = now;
         }
         totals
     }
@@ -204,7 +208,7 @@ impl Registry {
     /// never limited or evicted.
     pub fn series(&self, kind: SeriesKind, name: &str, labels: Labels) -> Option<Arc<Series>> {
         let hash = self.hash(kind, name, labels);
-        let mut labelled = self.writer.lock();
+        let mut labeled_count = self.writer.lock();
         let old = self.table.load();
         if let Some(series) = Self::find(&old, hash, kind, name, labels) {
             return Some(series.clone());
@@ -212,10 +216,10 @@ impl Registry {
         if !labels.is_empty() {
             let bytes: usize =
                 labels.iter().map(|(key, value)| size_of::<(String, String)>() + key.len() + value.len()).sum();
-            if (*labelled >= MAX_SERIES || bytes > MAX_LABEL_BYTES) && name != EXEMPT_COUNTER {
+            if (*labeled_count >= MAX_SERIES || bytes > MAX_LABEL_BYTES) && name != EXEMPT_COUNTER {
                 return None;
             }
-            *labelled += 1;
+            *labeled_count += 1;
         }
         let series = Arc::new(Series::new(kind, name, labels, &self.settings.load()));
         let mut table = Table::clone(&old);
@@ -246,9 +250,9 @@ impl Registry {
         let retention = IDLE_TIMEOUT.max(self.settings.load().retention().unwrap_or_default());
         let oldest = now.checked_sub(retention).unwrap_or(UNIX_EPOCH);
         let is_idle = |series: &Arc<Series>| {
-            series.kind != SeriesKind::Gauge && !series.labels.is_empty() && series.lifetime.lock().seen < oldest
+            series.kind != SeriesKind::Gauge && !series.labels.is_empty() && series.lifetime.lock().last_active < oldest
         };
-        let mut labelled = self.writer.lock();
+        let mut labeled_count = self.writer.lock();
         let old = self.table.load();
         if !old.values().flatten().any(is_idle) {
             return;
@@ -262,7 +266,7 @@ impl Registry {
             });
             !all.is_empty()
         });
-        *labelled = table.values().flatten().filter(|series| !series.labels.is_empty()).count();
+        *labeled_count = table.values().flatten().filter(|series| !series.labels.is_empty()).count();
         self.table.store(Arc::new(table));
     }
 
@@ -350,8 +354,8 @@ fn interval_start(now: SystemTime) -> SystemTime {
 pub async fn close_intervals(registry: &'static Registry, mut sinks: Sinks) {
     loop {
         let start = interval_start(SystemTime::now());
-        let left = (start + INTERVAL).duration_since(SystemTime::now()).unwrap_or_default();
-        tokio::time::sleep(left).await;
+        let remaining = (start + INTERVAL).duration_since(SystemTime::now()).unwrap_or_default();
+        tokio::time::sleep(remaining).await;
         super::runtime::update();
         let summary = registry.close(start, SystemTime::now());
         sinks.send(&summary).await;

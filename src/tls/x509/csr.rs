@@ -78,7 +78,7 @@ impl Csr {
 
 /// Returns the requested SANs, or `None` if the extension is malformed or occurs more than once.
 fn requested_names(request: &X509CertificationRequest<'_>) -> Option<Names> {
-    let mut found = request
+    let mut san_extensions = request
         .certification_request_info
         .iter_attributes()
         .flat_map(|attribute| match attribute.parsed_attribute() {
@@ -87,9 +87,9 @@ fn requested_names(request: &X509CertificationRequest<'_>) -> Option<Names> {
         })
         .filter(|extension| extension.oid == OID_X509_EXT_SUBJECT_ALT_NAME)
         .map(|extension| extension.parsed_extension());
-    match (found.next(), found.next()) {
+    match (san_extensions.next(), san_extensions.next()) {
         (None, _) => Some(Names::default()),
-        (Some(ParsedExtension::SubjectAlternativeName(names)), None) => Names::of(&names.general_names),
+        (Some(ParsedExtension::SubjectAlternativeName(names)), None) => Names::from_general_names(&names.general_names),
         _ => None,
     }
 }

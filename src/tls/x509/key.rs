@@ -62,7 +62,7 @@ impl Key {
     /// Returns an error if the system's random number generator fails.
     pub fn generate() -> Result<(Key, String), KeyError> {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(KeyError::Generate)?;
-        let sec1 = sec1_of(pair.serialized_der()).map_err(KeyError::Encode)?;
+        let sec1 = pkcs8_to_sec1(pair.serialized_der()).map_err(KeyError::Encode)?;
         let key = Key::from_der(&PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pair.serialized_der())))?;
         Ok((key, encode_pem("EC PRIVATE KEY", &sec1)))
     }
@@ -127,7 +127,7 @@ pub(super) fn key_id(public: &[u8]) -> Vec<u8> {
 
 /// Converts a generated PKCS #8 key (RFC 5958) to SEC 1 (RFC 5915), the format in which Consul
 /// stores keys.
-fn sec1_of(pkcs8: &[u8]) -> yasna::ASN1Result<Vec<u8>> {
+fn pkcs8_to_sec1(pkcs8: &[u8]) -> yasna::ASN1Result<Vec<u8>> {
     let [_version, algorithm, private_key] = sequence::split(pkcs8)?;
     let [_key_type, curve] = sequence::split(&algorithm)?;
     // PKCS #8 wraps a SEC 1 key that lacks only the curve.

@@ -23,7 +23,7 @@ fn borrowed(names: &[String]) -> Vec<&str> {
 impl Names {
     /// Collects the names. Returns `None` if one is malformed, because skipping it would hide it
     /// from the checks on the number and kind of names.
-    pub(super) fn of(general: &[GeneralName<'_>]) -> Option<Names> {
+    pub(super) fn from_general_names(general: &[GeneralName<'_>]) -> Option<Names> {
         let mut names = Names::default();
         for name in general {
             match *name {

@@ -87,7 +87,7 @@ impl<'a> ParsedCert<'a> {
             key_id: None,
             issuer_key_id: None,
             names: match body.subject_alternative_name().ok()? {
-                Some(names) => Names::of(&names.value.general_names)?,
+                Some(names) => Names::from_general_names(&names.value.general_names)?,
                 None => Names::default(),
             },
         };
@@ -119,7 +119,7 @@ impl<'a> ParsedCert<'a> {
     }
 
     /// Formats raw serial number bytes as colon-separated hex, without leading zeros.
-    pub fn serial_of(bytes: &[u8]) -> String {
+    pub fn format_serial(bytes: &[u8]) -> String {
         let start = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len().saturating_sub(1));
         super::key::colon_hex(&bytes[start..])
     }

@@ -9,7 +9,7 @@ use blake2::{Blake2b, Digest};
 struct Hash(Blake2b<U32>);
 
 impl Hash {
-    fn of<'a>(parts: impl IntoIterator<Item = &'a str>) -> Hash {
+    fn new<'a>(parts: impl IntoIterator<Item = &'a str>) -> Hash {
         let mut hash = Hash(Blake2b::new());
         hash.update(parts);
         hash
@@ -42,7 +42,7 @@ impl Hash {
 impl AclPolicy {
     /// Recomputes the content hash.
     pub fn set_hash(&mut self) {
-        let mut hash = Hash::of([self.name.as_str(), &self.description, &self.rules]);
+        let mut hash = Hash::new([self.name.as_str(), &self.description, &self.rules]);
         hash.update(self.datacenters.iter().map(String::as_str));
         self.hash = hash.finish();
     }
@@ -51,7 +51,7 @@ impl AclPolicy {
 impl AclRole {
     /// Recomputes the content hash.
     pub fn set_hash(&mut self) {
-        let mut hash = Hash::of([self.name.as_str(), &self.description]);
+        let mut hash = Hash::new([self.name.as_str(), &self.description]);
         hash.update(self.policies.iter().map(|link| link.id.as_str()));
         hash.identities(&self.service_identities, &self.node_identities, &self.templated_policies);
         self.hash = hash.finish();
@@ -61,7 +61,7 @@ impl AclRole {
 impl AclToken {
     /// Recomputes the content hash.
     pub fn set_hash(&mut self) {
-        let mut hash = Hash::of([self.description.as_str(), if self.local { "local" } else { "global" }]);
+        let mut hash = Hash::new([self.description.as_str(), if self.local { "local" } else { "global" }]);
         hash.update(self.policies.iter().chain(&self.roles).map(|link| link.id.as_str()));
         hash.identities(&self.service_identities, &self.node_identities, &self.templated_policies);
         self.hash = hash.finish();

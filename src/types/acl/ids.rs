@@ -55,8 +55,8 @@ pub fn policy_name_error(name: &str) -> Option<&'static str> {
         return Some("invalid Name. Names cannot be prefixed with '/' or 'builtin/'");
     }
     let (head, tail) = name.split_once('/').unwrap_or((name, ""));
-    let fine = is_plain_name(head, 128) && (tail.is_empty() || is_plain_name(tail, 128));
-    (!fine).then_some("invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed")
+    let is_valid = is_plain_name(head, 128) && (tail.is_empty() || is_plain_name(tail, 128));
+    (!is_valid).then_some("invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed")
 }
 
 #[cfg(test)]

@@ -497,9 +497,9 @@ mod tests {
     #[test]
     fn token_expires_after_its_expiration_time() {
         let now = Timestamp::now();
-        let until = |at| AclToken { expiration_time: at, ..Default::default() }.is_expired(now);
-        assert!(until(Some(now.plus(GoDuration(-1)))));
-        assert!(!until(Some(now.plus(GoDuration(1)))));
-        assert!(!until(None) && !until(Some(Timestamp::default())));
+        let is_expired = |at| AclToken { expiration_time: at, ..Default::default() }.is_expired(now);
+        assert!(is_expired(Some(now.plus(GoDuration(-1)))));
+        assert!(!is_expired(Some(now.plus(GoDuration(1)))));
+        assert!(!is_expired(None) && !is_expired(Some(Timestamp::default())));
     }
 }

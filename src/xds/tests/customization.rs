@@ -35,8 +35,8 @@ fn extension(name: &str, required: bool, arguments: Value) -> Value {
 
 /// Returns whether an encoded resource contains a string.
 fn contains(resources: &crate::Resources, kind: Kind, name: &str, text: &str) -> bool {
-    let found = resources.of(kind).iter().find(|(key, _)| key.starts_with(name));
-    let (_, resource) = found.unwrap_or_else(|| panic!("{name} is not among {:?}", resources.of(kind).keys()));
+    let found = resources.by_kind(kind).iter().find(|(key, _)| key.starts_with(name));
+    let (_, resource) = found.unwrap_or_else(|| panic!("{name} is not among {:?}", resources.by_kind(kind).keys()));
     resource.body.windows(text.len()).any(|bytes| bytes == text.as_bytes())
 }
 
@@ -140,7 +140,7 @@ fn every_extension_argument_has_an_effect() {
         let mut all = json!({ "GrpcService": grpc });
         all.as_object_mut().expect("a map").extend(config.as_object().expect("a map").clone());
         let resources = translate(extension(&format!("builtin/{name}"), true, json!({ "Config": all })));
-        let found = resources.of(Kind::Listener).iter().find(|(key, _)| key.starts_with("public"));
+        let found = resources.by_kind(Kind::Listener).iter().find(|(key, _)| key.starts_with("public"));
         found.expect("the listener").1.version.clone()
     };
     for (name, config) in [
@@ -192,11 +192,11 @@ fn lambda_function_replaces_the_service_cluster() {
     let before = translator.translate(&state);
     state.clusters.insert("db".into(), Arc::new(cluster));
     let after = translator.translate(&state);
-    assert!(!contains(&before, Kind::Cluster, db, arn) && !before.of(Kind::Endpoints).is_empty());
+    assert!(!contains(&before, Kind::Cluster, db, arn) && !before.by_kind(Kind::Endpoints).is_empty());
     for text in [arn, "lambda.us-east-1.amazonaws.com", "envoy.filters.http.upstream_codec"] {
         assert!(contains(&after, Kind::Cluster, db, text), "{text}");
     }
-    assert!(!after.of(Kind::Endpoints).contains_key(db));
+    assert!(!after.by_kind(Kind::Endpoints).contains_key(db));
 }
 
 #[test]
@@ -211,14 +211,14 @@ fn property_override_patches_matching_resources() {
         translate(json!({})),
         translate(patch("/upstream_connection_options/tcp_keepalive/keepalive_time", json!(77))(true)),
     );
-    let version = |resources: &crate::Resources, name: &str| resources.of(Kind::Cluster)[name].version.clone();
+    let version = |resources: &crate::Resources, name: &str| resources.by_kind(Kind::Cluster)[name].version.clone();
     let (db, authz) = ("db.default.dc1.internal.td", "authz.default.dc1.internal.td");
     assert_ne!(version(&plain, db), version(&good, db));
     assert_eq!(version(&plain, authz), version(&good, authz));
     // An invalid patch is skipped, unless the extension is required.
     let wrong = patch("/no_such_field", json!(1));
     assert_eq!(version(&translate(wrong(false)), db), version(&plain, db));
-    assert!(!translate(wrong(true)).of(Kind::Cluster).contains_key(db));
+    assert!(!translate(wrong(true)).by_kind(Kind::Cluster).contains_key(db));
 }
 
 #[test]

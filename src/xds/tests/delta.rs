@@ -9,7 +9,7 @@ use tribune_mesh::proxy_state::Protocol;
 
 /// A session with a new Envoy.
 struct TestSession {
-    exchange: DeltaSession,
+    delta: DeltaSession,
     translator: Translator,
 }
 
@@ -23,24 +23,24 @@ fn url(kind: Kind) -> String {
 
 impl TestSession {
     fn new() -> TestSession {
-        TestSession { exchange: DeltaSession::default(), translator: Translator::new("dc1") }
+        TestSession { delta: DeltaSession::default(), translator: Translator::new("dc1") }
     }
 
     fn set_state(&mut self, state: &tribune_mesh::proxy_state::ProxyState) {
         let resources = self.translator.translate(state);
-        self.exchange.update(resources);
+        self.delta.update(resources);
     }
 
     /// Returns all pending responses, each as its type, nonce, and added and removed names.
     fn responses(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
-        while let Some(response) = self.exchange.respond() {
-            let kind = Kind::of_url(&response.type_url).expect("a kind");
+        while let Some(response) = self.delta.respond() {
+            let kind = Kind::from_type_url(&response.type_url).expect("a kind");
             let short = |name: &str| name.replace(".default.dc1.internal.td", "").replace(":127.0.0.1", "");
             let new = response.resources.iter().map(|resource| format!(" +{}", short(&resource.name)));
-            let gone = response.removed_resources.iter().map(|name| format!(" -{}", short(name)));
+            let removed = response.removed_resources.iter().map(|name| format!(" -{}", short(name)));
             let number = response.nonce.trim_start_matches('0');
-            lines.push(format!("{kind:?} {number}{}", new.chain(gone).collect::<String>()));
+            lines.push(format!("{kind:?} {number}{}", new.chain(removed).collect::<String>()));
         }
         lines
     }
@@ -61,7 +61,7 @@ impl TestSession {
                 _ => request.resource_names_subscribe.push(token.to_owned()),
             }
         }
-        self.exchange.handle_request(request)
+        self.delta.handle_request(request)
     }
 
     #[track_caller]
@@ -175,19 +175,19 @@ fn nacked_resource_is_resent_only_after_a_change() {
 fn reconnecting_envoy_gets_only_missing_resources() {
     let mut translator = Translator::new("dc1");
     let resources = translator.translate(&with_upstreams(&["db", "web"], Protocol::Tcp));
-    let mut session = TestSession { exchange: DeltaSession::default(), translator };
-    session.exchange.update(resources.clone());
-    let had = |kind: Kind| {
-        let had = resources.of(kind).iter().filter(|(name, _)| !name.starts_with("web"));
+    let mut session = TestSession { delta: DeltaSession::default(), translator };
+    session.delta.update(resources.clone());
+    let initial_versions = |kind: Kind| {
+        let had = resources.by_kind(kind).iter().filter(|(name, _)| !name.starts_with("web"));
         had.map(|(name, resource)| (name.clone(), resource.version.clone())).collect()
     };
     for kind in [Kind::Cluster, Kind::Listener] {
         let request = DeltaDiscoveryRequest {
             type_url: url(kind),
-            initial_resource_versions: had(kind),
+            initial_resource_versions: initial_versions(kind),
             ..DeltaDiscoveryRequest::default()
         };
-        session.exchange.handle_request(request).expect("taken");
+        session.delta.handle_request(request).expect("taken");
     }
     session.assert_transcript(
         "< Cluster 1 +web
@@ -206,7 +206,7 @@ fn subscriptions_are_limited() {
         resource_names_subscribe: names.collect(),
         ..DeltaDiscoveryRequest::default()
     };
-    session.exchange.handle_request(request).expect("taken");
+    session.delta.handle_request(request).expect("taken");
     session.send("Endpoints db").expect("ignored");
     assert!(session.responses().is_empty());
 }

@@ -27,7 +27,7 @@ fn translate(mut state: ProxyState, name: &str, required: bool, arguments: &Valu
 
 /// Counts the occurrences of a string in all resources of a kind.
 fn count(resources: &Resources, kind: Kind, needle: &str) -> usize {
-    let windows = resources.of(kind).values().flat_map(|resource| resource.body.windows(needle.len()));
+    let windows = resources.by_kind(kind).values().flat_map(|resource| resource.body.windows(needle.len()));
     windows.filter(|window| *window == needle.as_bytes()).count()
 }
 
@@ -69,7 +69,7 @@ fn required_extension_that_cannot_be_applied_removes_the_listener() {
         ("ext-authz", json!({ "Config": { "GrpcService": { "Target": { "Service": { "Name": "absent" } } } } }), 1),
     ] {
         let listeners = |required| {
-            translate(proxy(CONNECT_PROXY, Protocol::Tcp), name, required, &arguments).of(Kind::Listener).len()
+            translate(proxy(CONNECT_PROXY, Protocol::Tcp), name, required, &arguments).by_kind(Kind::Listener).len()
         };
         assert_eq!((listeners(true), listeners(false)), (remaining, 2), "{name} {arguments}");
     }
@@ -86,7 +86,7 @@ fn required_extension_that_fails_empties_routes_and_endpoints() {
             let state = with_upstreams(&["db"], Protocol::Http);
             translate(state, "property-override", required, &json!({ "Patches": [patch] }))
         });
-        assert!(required.of(kind).keys().eq(optional.of(kind).keys()), "{resource_type}");
+        assert!(required.by_kind(kind).keys().eq(optional.by_kind(kind).keys()), "{resource_type}");
         assert!(count(&optional, kind, marker) > 0 && count(&required, kind, marker) == 0, "{resource_type}");
     }
 }

@@ -1,6 +1,6 @@
 //! Checks that the RBAC policies decide every caller and request as the ordered rules do.
 
-use crate::rbac::{callers, of_connections, of_requests};
+use crate::rbac::{callers, for_connections, for_requests};
 use regex::Regex as Pattern;
 use serde_json::Value;
 use tribune_mesh::proxy_state::*;
@@ -61,9 +61,9 @@ fn evaluate(rule: &Value, caller: &str, path: &str) -> bool {
     }
 }
 
-fn allows(control: &Value, caller: &str, path: &str) -> bool {
-    assert_eq!(control["action"], "ALLOW");
-    let mut policies = control["policies"].as_object().expect("policies").values();
+fn allows(rbac: &Value, caller: &str, path: &str) -> bool {
+    assert_eq!(rbac["action"], "ALLOW");
+    let mut policies = rbac["policies"].as_object().expect("policies").values();
     policies.any(|policy| {
         let one = |list: &str| policy[list].as_array().expect("a list").iter().any(|part| evaluate(part, caller, path));
         one("principals") && one("permissions")
@@ -97,15 +97,15 @@ fn first_matching_rule_decides() {
     for (caller, path, connection, request) in cases {
         for (index, default) in [Action::Deny, Action::Allow].into_iter().enumerate() {
             let rules = Rules { rules: rules.clone(), default };
-            let found = (allows(&of_connections(&rules), &caller, path), allows(&of_requests(&rules), &caller, path));
+            let found = (allows(&for_connections(&rules), &caller, path), allows(&for_requests(&rules), &caller, path));
             assert_eq!(found, (connection[index], request[index]), "{caller} {path} {default:?}");
             // The handshake may admit more callers than the rules, but never fewer.
-            let known = callers(&rules).iter().any(|matcher| {
+            let is_admitted = callers(&rules).iter().any(|matcher| {
                 let pattern = matcher["matcher"]["safe_regex"]["regex"].as_str().expect("a pattern");
                 Pattern::new(pattern).expect("a pattern").is_match(&caller)
             });
-            assert!(known || !connection[index], "{caller} {default:?}");
-            assert!(!known || caller.contains("/svc/"), "{caller} {default:?}");
+            assert!(is_admitted || !connection[index], "{caller} {default:?}");
+            assert!(!is_admitted || caller.contains("/svc/"), "{caller} {default:?}");
         }
     }
 }
@@ -114,35 +114,35 @@ fn first_matching_rule_decides() {
 fn invalid_rule_denies_everything() {
     let matches = RequestMatch { path: PathMatch::Regex("/secret/(".into()), ..RequestMatch::default() };
     let verdict = Verdict::Requests(vec![Permission { action: Action::Deny, matches }]);
-    let control = of_requests(&Rules { rules: vec![rule(Some("web"), verdict)], default: Action::Allow });
-    assert!(!control.to_string().contains("secret"), "Envoy would reject it: {control}");
-    assert!(!allows(&control, "spiffe://td/ns/default/dc/dc1/svc/web", "/"));
-    assert!(allows(&control, "spiffe://td/ns/default/dc/dc1/svc/api", "/"));
+    let rbac = for_requests(&Rules { rules: vec![rule(Some("web"), verdict)], default: Action::Allow });
+    assert!(!rbac.to_string().contains("secret"), "Envoy would reject it: {rbac}");
+    assert!(!allows(&rbac, "spiffe://td/ns/default/dc/dc1/svc/web", "/"));
+    assert!(allows(&rbac, "spiffe://td/ns/default/dc/dc1/svc/api", "/"));
 }
 
 #[test]
 fn wildcard_rule_excludes_earlier_sources() {
     let rules = vec![rule(Some("web"), Verdict::Always(Action::Deny)), rule(None, Verdict::Always(Action::Allow))];
-    let control = of_connections(&Rules { rules, default: Action::Deny });
-    assert!(!allows(&control, "spiffe://td/ns/default/dc/dc1/svc/web", "/"));
-    assert!(allows(&control, "spiffe://td/ns/default/dc/dc2/svc/api", "/"));
-    assert!(!allows(&control, "spiffe://other/ns/default/dc/dc1/svc/api", "/"));
+    let rbac = for_connections(&Rules { rules, default: Action::Deny });
+    assert!(!allows(&rbac, "spiffe://td/ns/default/dc/dc1/svc/web", "/"));
+    assert!(allows(&rbac, "spiffe://td/ns/default/dc/dc2/svc/api", "/"));
+    assert!(!allows(&rbac, "spiffe://other/ns/default/dc/dc1/svc/api", "/"));
 }
 
 #[test]
 fn peer_caller_does_not_match_a_local_service_of_the_same_name() {
-    let of = |domain: &str, action| {
+    let rule_for = |domain: &str, action| {
         let source = Source { trust_domain: domain.into(), service: Some("web".into()) };
         Rule { name: format!("{domain}/web => db"), source, verdict: Verdict::Always(action) }
     };
     let caller = |domain: &str| format!("spiffe://{domain}/ns/default/dc/dc1/svc/web");
-    for (own, other) in [(Action::Allow, Action::Deny), (Action::Deny, Action::Allow)] {
+    for (local, other) in [(Action::Allow, Action::Deny), (Action::Deny, Action::Allow)] {
         for default in [Action::Allow, Action::Deny] {
-            let rules = Rules { rules: vec![of("td", own), of("west.consul", other)], default };
-            for control in [of_connections(&rules), of_requests(&rules)] {
-                assert_eq!(allows(&control, &caller("td"), "/"), own == Action::Allow);
-                assert_eq!(allows(&control, &caller("west.consul"), "/"), other == Action::Allow);
-                assert_eq!(allows(&control, &caller("westxconsul"), "/"), default == Action::Allow);
+            let rules = Rules { rules: vec![rule_for("td", local), rule_for("west.consul", other)], default };
+            for rbac in [for_connections(&rules), for_requests(&rules)] {
+                assert_eq!(allows(&rbac, &caller("td"), "/"), local == Action::Allow);
+                assert_eq!(allows(&rbac, &caller("west.consul"), "/"), other == Action::Allow);
+                assert_eq!(allows(&rbac, &caller("westxconsul"), "/"), default == Action::Allow);
             }
         }
     }
@@ -166,8 +166,8 @@ fn service_names_match_case_insensitively() {
             let other = rule(Some(&named.to_uppercase()), Verdict::Always(default));
             let rules = Rules { rules: vec![rule(Some(named), Verdict::Always(action)), other], default };
             let expected = if same { action } else { default } == Action::Allow;
-            for control in [of_connections(&rules), of_requests(&rules)] {
-                assert_eq!(allows(&control, &caller, "/"), expected, "{named} {presented} {action:?}");
+            for rbac in [for_connections(&rules), for_requests(&rules)] {
+                assert_eq!(allows(&rbac, &caller, "/"), expected, "{named} {presented} {action:?}");
             }
         }
     }
@@ -201,7 +201,7 @@ fn repeated_header_cannot_bypass_a_rule() {
         {
             let permission = Permission { action, matches: matches.clone() };
             let rules = Rules { rules: vec![rule(Some("web"), Verdict::Requests(vec![permission]))], default };
-            let allowed = allows(&of_requests(&rules), "spiffe://td/ns/default/dc/dc1/svc/web", sent);
+            let allowed = allows(&for_requests(&rules), "spiffe://td/ns/default/dc/dc1/svc/web", sent);
             assert_eq!(allowed, expected, "{action:?} {value:?} {invert} {sent}");
         }
     }

@@ -15,15 +15,17 @@ fn cached_translation_equals_a_fresh_one() {
         change(&mut state);
         state
     };
-    let of_db = |change: fn(&mut Cluster)| {
+    let with_db_changed = |change: fn(&mut Cluster)| {
         let mut state = first.clone();
         state.clusters.entry("db".to_owned()).and_modify(|cluster| change(Arc::make_mut(cluster)));
         state
     };
     let states = [
-        of_db(|db| Arc::make_mut(&mut db.targets[0]).endpoints.clear()),
-        of_db(|db| db.balance = Balance::Hash(Vec::new())),
-        of_db(|db| Arc::make_mut(&mut db.targets[0]).peer.as_mut().expect("in the mesh").sni = "db.elsewhere".into()),
+        with_db_changed(|db| Arc::make_mut(&mut db.targets[0]).endpoints.clear()),
+        with_db_changed(|db| db.balance = Balance::Hash(Vec::new())),
+        with_db_changed(|db| {
+            Arc::make_mut(&mut db.targets[0]).peer.as_mut().expect("in the mesh").sni = "db.elsewhere".into()
+        }),
         changed(|state| {
             state.settings = Arc::new(ConnectProxyConfig {
                 access_logs: Some(Box::new(json!({ "Enabled": true }))),

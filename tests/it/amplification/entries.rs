@@ -102,8 +102,8 @@ fn with_service(shape: &Shape, service: &str) -> Option<Value> {
 
 /// Generates JSON for a shape, with a label: each input inflates one list, map or free-form value.
 fn inputs(shape: &Shape) -> Vec<(String, String)> {
-    let mut found = Vec::new();
-    let mut add = |label: &str, json: String| found.push((format!(": {label}"), json));
+    let mut generated = Vec::new();
+    let mut add = |label: &str, json: String| generated.push((format!(": {label}"), json));
     match shape {
         Shape::Any => {
             add("deep", format!("{}1{}", r#"{"a":"#.repeat(50), "}".repeat(50)));
@@ -121,7 +121,7 @@ fn inputs(shape: &Shape) -> Vec<(String, String)> {
             if with_service(item, "").is_some() {
                 add("fan-out", list(3000, |at| with_service(item, &spelling(at)).unwrap_or_default().to_string()));
             }
-            found.extend(inputs(item).into_iter().map(|(label, json)| (format!("[]{label}"), format!("[{json}]"))));
+            generated.extend(inputs(item).into_iter().map(|(label, json)| (format!("[]{label}"), format!("[{json}]"))));
         }
         Shape::Map(item) => {
             add("empty values", object(10_000, empty(item)));
@@ -130,18 +130,18 @@ fn inputs(shape: &Shape) -> Vec<(String, String)> {
                 add("patterns", object(5000, &value.to_string()));
             }
             let nested = inputs(item).into_iter();
-            found.extend(nested.map(|(label, json)| (format!("[k]{label}"), format!(r#"{{"k":{json}}}"#))));
+            generated.extend(nested.map(|(label, json)| (format!("[k]{label}"), format!(r#"{{"k":{json}}}"#))));
         }
         Shape::Object(fields) => {
             for field in *fields {
                 let nest =
                     |(label, json)| (format!(".{}{label}", field.name), format!(r#"{{"{}":{json}}}"#, field.name));
-                found.extend(inputs(field.shape).into_iter().map(nest));
+                generated.extend(inputs(field.shape).into_iter().map(nest));
             }
         }
         _ => {}
     }
-    found
+    generated
 }
 
 /// A splitter whose only split sets a header of 250 KB.

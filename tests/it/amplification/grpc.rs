@@ -50,23 +50,23 @@ impl Client {
             stream
         };
         match listener {
-            Listener::Grpc => Client::over(tcp(8502).await).await,
+            Listener::Grpc => Client::from_stream(tcp(8502).await).await,
             Listener::Rpc => {
                 let mut stream = tcp(8300).await;
                 stream.write_u8(RPC_GRPC).await.expect("sent");
-                Client::over(stream).await
+                Client::from_stream(stream).await
             }
             Listener::Peering => {
                 let roots = agent.get("/v1/connect/ca/roots").json();
                 let name = format!("server.dc1.peering.{}", roots["TrustDomain"].as_str().expect("a trust domain"));
                 let connector = tokio_rustls::TlsConnector::from(insecure_client(None));
                 let stream = connector.connect(name.try_into().expect("a name"), tcp(8503).await).await;
-                Client::over(stream.expect("a TLS handshake")).await
+                Client::from_stream(stream.expect("a TLS handshake")).await
             }
         }
     }
 
-    async fn over(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Client {
+    async fn from_stream(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Client {
         let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.expect("HTTP/2");
         tokio::spawn(connection);
         Client(sender)

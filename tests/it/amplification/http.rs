@@ -107,11 +107,11 @@ fn with_ids(template: &str) -> String {
 fn no_http_route_amplifies_its_input() {
     let victim = Victim::start();
     let names = crate::amplification::rpc::container_names();
-    let (mut seen, mut slots) = (std::collections::BTreeSet::new(), 0);
+    let (mut attacked_routes, mut slots) = (std::collections::BTreeSet::new(), 0);
     for row in GROUPS.iter().flat_map(|group| group.rows) {
         let target = Target { victim: &victim, row, path: with_ids(&format!("{}{}", row.route, row.rest)) };
         target.attack("valid", &target.path, with_ids(row.body).as_bytes());
-        if seen.insert((row.method, row.route)) {
+        if attacked_routes.insert((row.method, row.route)) {
             target.attack_target();
             if row.method != "GET" {
                 slots += target.attack_body(&names);

@@ -39,7 +39,7 @@ fn writes_that_need_no_permission_add_no_log_entry() {
         victim.assert_harmless(&format!("{method} {args}"), || {
             match (victim.call(method, &args), error) {
                 (Ok(reply), None) => assert!(reply["Errors"].is_null(), "{method}: {reply}"),
-                (Err(found), Some(error)) => assert!(found.0.contains(error), "{method}: {found:?}"),
+                (Err(actual), Some(error)) => assert!(actual.0.contains(error), "{method}: {actual:?}"),
                 (reply, _) => panic!("{method} {args}: {reply:?}"),
             }
             true

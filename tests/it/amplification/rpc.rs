@@ -18,9 +18,9 @@ static FIELD_NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
         .into_iter()
         .flat_map(|dir| crate::source_lints::files(dir, &["rs"]))
     {
-        for found in field.captures_iter(&std::fs::read_to_string(path).unwrap()) {
-            let renamed = found.get(1).map(|name| name.as_str().to_owned());
-            names.insert(renamed.unwrap_or_else(|| found[2].split('_').map(capitalize).collect()));
+        for captures in field.captures_iter(&std::fs::read_to_string(path).unwrap()) {
+            let renamed = captures.get(1).map(|name| name.as_str().to_owned());
+            names.insert(renamed.unwrap_or_else(|| captures[2].split('_').map(capitalize).collect()));
         }
     }
     names.into_iter().collect()

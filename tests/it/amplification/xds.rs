@@ -87,7 +87,7 @@ impl Stream {
         };
         let response = DeltaDiscoveryResponse::decode(&self.buffer[HEADER_BYTES..end]).expect("a response");
         self.buffer.drain(..end);
-        let kind = Kind::of_url(&response.type_url).expect("a known type");
+        let kind = Kind::from_type_url(&response.type_url).expect("a known type");
         for name in response.removed_resources {
             self.resources.remove(&(kind, name));
         }
@@ -281,7 +281,7 @@ fn filter_chains_of_a_transparent_proxy_cannot_multiply_settings() {
             ..ProxyState::default()
         };
         let mut translator = tribune::xds::Translator::new("dc1");
-        (translator.translate(&state).of(Kind::Listener).len(), translator.over_budget())
+        (translator.translate(&state).by_kind(Kind::Listener).len(), translator.over_budget())
     };
     assert_eq!(translate(json!({ "EnvoyExtensions": [lua(4000)], "AccessLogs": { "Enabled": true } })), (1, 0));
     assert_eq!(translate(json!({ "EnvoyExtensions": [lua(50_000)] })), (0, 0));

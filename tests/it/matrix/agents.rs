@@ -9,17 +9,17 @@ fn a_token_is_found_in_the_query_then_the_headers_then_the_configuration() {
     let agent = dev().acl().start();
     agent.put_ok("/v1/kv/a", "1");
     let (_, a) = agent.token(r#"key "a" { policy = "read" }"#);
-    let none = "b0f36b8f-6a0c-4c5c-a5a7-111111111111";
+    let unknown_secret = "b0f36b8f-6a0c-4c5c-a5a7-111111111111";
     let bearer = format!("Bearer {a}");
     type Headers<'a> = &'a [(&'a str, &'a str)];
     let cases: [(&str, Headers<'_>, u16); 7] = [
         ("/v1/kv/a?token=A", &[], 200),
-        ("/v1/kv/a?token=A", &[("X-Consul-Token", none)], 200),
+        ("/v1/kv/a?token=A", &[("X-Consul-Token", unknown_secret)], 200),
         ("/v1/kv/a", &[("X-Consul-Token", &a)], 200),
         ("/v1/kv/a", &[("X-Consul-Token", &a), ("Authorization", "Bearer nope")], 200),
         ("/v1/kv/a", &[("Authorization", &bearer)], 200),
         ("/v1/kv/a", &[("Authorization", "Basic nope")], 403),
-        ("/v1/kv/a", &[("X-Consul-Token", none)], 403),
+        ("/v1/kv/a", &[("X-Consul-Token", unknown_secret)], 403),
     ];
     for (target, headers, status) in cases {
         let target = target.replace("=A", &format!("={a}"));
@@ -36,8 +36,8 @@ fn a_token_is_found_in_the_query_then_the_headers_then_the_configuration() {
 
 #[test]
 fn tokens_set_through_the_api_persist_when_configured() {
-    let keep = "acl { enable_token_persistence = true tokens { dns = \"configured\" } }";
-    let mut agent = server().acl().file("keep.hcl", keep).start();
+    let persistence_config = "acl { enable_token_persistence = true tokens { dns = \"configured\" } }";
+    let mut agent = server().acl().file("keep.hcl", persistence_config).start();
     let (_, secret) = agent.token(r#"key "a" { policy = "write" }"#);
     agent.put_ok("/v1/agent/token/default", serde_json::json!({ "Token": secret }).to_string());
     assert_eq!(agent.send_as("", "PUT", "/v1/kv/a", "1").status, 200);

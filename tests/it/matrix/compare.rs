@@ -4,11 +4,11 @@
 use super::fixtures::Fixtures;
 use super::table::{Enforcement, GET_A_KEY, GROUPS, Row, SEARCH_KEYS, TAKES_A_CHECK};
 use super::{Column, columns, send};
-use crate::compare::shape;
+use crate::compare::summarize_response;
 use crate::support::*;
 
 /// Route prefixes that Consul 1.8 lacks or authorizes differently (`spec/acl-and-tls.md` 22).
-const NEWER: &[&str] = &[
+const NEWER_ROUTES: &[&str] = &[
     "/v1/agent/version",
     "/v1/agent/force-leave/",
     "/v1/agent/metrics",
@@ -51,7 +51,7 @@ const NEWER: &[&str] = &[
 
 /// Route prefixes whose successful responses contain versions, times, newer fields or unordered
 /// lists.
-const DIFFERENT: &[&str] = &[
+const DIFFERING_ROUTES: &[&str] = &[
     "/v1/agent/members",
     "/v1/agent/join/",
     "/v1/agent/health/service/",
@@ -68,8 +68,8 @@ const DIFFERENT: &[&str] = &[
     "/v1/config/",
 ];
 
-fn is_one_of(row: &Row, beginnings: &[&str]) -> bool {
-    beginnings.iter().any(|beginning| row.route.starts_with(beginning))
+fn is_one_of(row: &Row, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|beginning| row.route.starts_with(beginning))
 }
 
 /// Strips the details from denials, because Consul 1.8 gives almost none.
@@ -84,35 +84,35 @@ fn without_reasons(text: &str) -> String {
 #[test]
 fn permission_matrix_matches_consul() {
     let Some(binary) = require_consul() else { return };
-    let mut implementations = [Fixtures::of(&binary, ""), Fixtures::of(BINARY, "")];
+    let mut implementations = [Fixtures::for_binary(&binary, ""), Fixtures::for_binary(BINARY, "")];
     let mut differences = Vec::new();
     let mut compared = 0;
-    let rows = GROUPS.iter().flat_map(|group| group.rows).filter(|row| !is_one_of(row, NEWER));
+    let rows = GROUPS.iter().flat_map(|group| group.rows).filter(|row| !is_one_of(row, NEWER_ROUTES));
     for row in rows {
         for column in columns(row.grants).chain([Column::Exact]) {
-            let sees = column == Column::Exact || matches!(row.kind, Enforcement::Open);
+            let is_allowed = column == Column::Exact || matches!(row.kind, Enforcement::Open);
             // In Consul, firing an event with an unknown token is an internal error.
-            let odd = column == Column::Unknown && row.route == "/v1/event/fire/";
-            let reveals_key = !sees && row.note == GET_A_KEY;
+            let is_event_with_unknown_token = column == Column::Unknown && row.route == "/v1/event/fire/";
+            let reveals_key = !is_allowed && row.note == GET_A_KEY;
             // In Consul, any caller can take over a check by its ID.
-            let takes = row.note == TAKES_A_CHECK;
+            let takes_over_check = row.note == TAKES_A_CHECK;
             // Consul has no key search.
             let searches = row.note == SEARCH_KEYS;
             // Consul 1.8 has no `mesh` permission and requires `operator` instead.
             let mesh = column == Column::Exact && row.grants.iter().any(|grant| grant.resource == "mesh");
             if mesh
                 || column == Column::Foreign
-                || odd
+                || is_event_with_unknown_token
                 || reveals_key
-                || takes
+                || takes_over_check
                 || searches
-                || sees && is_one_of(row, DIFFERENT)
+                || is_allowed && is_one_of(row, DIFFERING_ROUTES)
             {
                 continue;
             }
             let [expected, got] = implementations.each_mut().map(|fixtures| {
                 let (_, secret) = fixtures.token(row.grants, column);
-                without_reasons(&shape(&fixtures.server, &send(fixtures, row, secret.as_deref())))
+                without_reasons(&summarize_response(&fixtures.server, &send(fixtures, row, secret.as_deref())))
             });
             compared += 1;
             if expected != got {

@@ -33,7 +33,7 @@ pub struct Fixtures {
 }
 
 /// Returns the configuration shared by the servers of both datacenters.
-fn settings(more: &str) -> String {
+fn settings(extra_acl: &str) -> String {
     format!(
         r#"
         encrypt = "{KEY}"
@@ -43,7 +43,7 @@ fn settings(more: &str) -> String {
         acl {{
           enabled = true
           default_policy = "deny"
-          {more}
+          {extra_acl}
         }}
         "#
     )
@@ -51,7 +51,7 @@ fn settings(more: &str) -> String {
 
 /// Sends a request with the management token. Returns the JSON body (null if there is none) on
 /// status 200.
-fn managed(agent: &TestAgent, method: &str, target: &str, body: &str) -> Option<Value> {
+fn send_as_management(agent: &TestAgent, method: &str, target: &str, body: &str) -> Option<Value> {
     let response = agent.send_with(method, target, &[("X-Consul-Token", MANAGEMENT)], body);
     (response.status == 200).then(|| serde_json::from_slice(&response.body).unwrap_or(Value::Null))
 }
@@ -71,7 +71,7 @@ fn start(agent: AgentBuilder) -> TestAgent {
 /// not accept less than a minute, so `expire_early` edits the time in a snapshot and restores it.
 fn short_lived_token(server: &TestAgent, expire_early: bool) -> (String, String) {
     let body = r#"{"Policies": [{"Name": "global-management"}], "ExpirationTTL": "61s"}"#;
-    let token = managed(server, "PUT", "/v1/acl/token", body).expect("a token");
+    let token = send_as_management(server, "PUT", "/v1/acl/token", body).expect("a token");
     if expire_early {
         let headers = [("X-Consul-Token", MANAGEMENT)];
         let original: Timestamp = serde_json::from_value(token["ExpirationTime"].clone()).expect("a time");
@@ -83,24 +83,24 @@ fn short_lived_token(server: &TestAgent, expire_early: bool) -> (String, String)
         let restored = server.send_with("PUT", "/v1/snapshot", &headers, std::fs::read(&path).expect("reads"));
         assert_eq!(restored.status, 200, "{}", restored.text());
     }
-    pair(&token)
+    accessor_and_secret(&token)
 }
 
 impl Fixtures {
     /// Starts both servers and creates all fixtures.
     pub fn start() -> Fixtures {
-        Fixtures::with("")
+        Fixtures::with_acl_settings("")
     }
 
     /// Like [`Fixtures::start`], with extra settings for the `acl` block.
-    pub fn with(acl: &str) -> Fixtures {
+    pub fn with_acl_settings(acl: &str) -> Fixtures {
         Fixtures::build(&under_test(), acl, !testing_consul())
     }
 
     /// Like [`Fixtures::with_acl_settings`], for any binary. For Consul, features that 1.8 lacks
     /// are left out. No snapshot is restored, because that would advance the event clock of only
     /// one side.
-    pub fn of(binary: &str, acl: &str) -> Fixtures {
+    pub fn for_binary(binary: &str, acl: &str) -> Fixtures {
         Fixtures::build(binary, acl, false)
     }
 
@@ -131,9 +131,9 @@ impl Fixtures {
         };
         let local = r#"{"Policies": [{"Name": "global-management"}], "Local": true}"#;
         let foreign = wait_for("a local token of the other datacenter", || {
-            managed(&fixtures.other, "PUT", "/v1/acl/token", local)
+            send_as_management(&fixtures.other, "PUT", "/v1/acl/token", local)
         });
-        fixtures.foreign = pair(&foreign);
+        fixtures.foreign = accessor_and_secret(&foreign);
         fixtures.populate(binary == BINARY);
         fixtures
     }
@@ -248,7 +248,8 @@ impl Fixtures {
             ("the event", "/v1/event/list?name=deploy", "deploy"),
         ] {
             wait_until(what, || {
-                managed(&self.server, "GET", target, "").is_some_and(|response| response.to_string().contains(text))
+                send_as_management(&self.server, "GET", target, "")
+                    .is_some_and(|response| response.to_string().contains(text))
             });
         }
     }
@@ -271,7 +272,7 @@ impl Fixtures {
     }
 
     fn create_token(&self, body: &str) -> (String, String) {
-        pair(&self.manage("PUT", "/v1/acl/token", body))
+        accessor_and_secret(&self.manage("PUT", "/v1/acl/token", body))
     }
 
     /// Returns the accessor and secret of the token for a cell, creating it on first use.
@@ -299,15 +300,15 @@ impl Fixtures {
     /// Waits until the short-lived token has expired.
     pub fn wait_expired(&self) {
         let secret = self.expired.1.clone();
-        let own = || self.server.send_with("GET", "/v1/acl/token/self", &[("X-Consul-Token", &secret)], "");
+        let read_self = || self.server.send_with("GET", "/v1/acl/token/self", &[("X-Consul-Token", &secret)], "");
         for _ in 0..2 {
             // With Consul, the token TTL is as long as one wait timeout, so wait twice.
             let start = std::time::Instant::now();
-            while own().status == 200 && start.elapsed() < WAIT_TIMEOUT {
+            while read_self().status == 200 && start.elapsed() < WAIT_TIMEOUT {
                 std::thread::sleep(std::time::Duration::from_millis(200));
             }
         }
-        assert_eq!(own().status, 403, "the token does not expire");
+        assert_eq!(read_self().status, 403, "the token does not expire");
     }
 
     /// Saves a snapshot for the row that restores one.
@@ -335,7 +336,7 @@ impl Fixtures {
     }
 }
 
-fn pair(token: &Value) -> (String, String) {
+fn accessor_and_secret(token: &Value) -> (String, String) {
     let text = |name: &str| token[name].as_str().expect("a token").to_owned();
     (text("AccessorID"), text("SecretID"))
 }

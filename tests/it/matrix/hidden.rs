@@ -52,12 +52,12 @@ fn observe(agent: &TestAgent, secret: &str, target: &str) -> (u16, String, Optio
 /// Asserts that both requests look the same. The state may change in between, so `hidden` is
 /// requested before and after `absent`.
 fn assert_same(agent: &TestAgent, secret: &str, hidden: &str, absent: &str) {
-    let (seen, unseen) = wait_for("a stable state", || {
+    let (hidden_response, absent_response) = wait_for("a stable state", || {
         let before = observe(agent, secret, hidden);
         let other = observe(agent, secret, absent);
         (observe(agent, secret, hidden) == before).then_some((before, other))
     });
-    assert_eq!(seen, unseen, "{hidden} and {absent}");
+    assert_eq!(hidden_response, absent_response, "{hidden} and {absent}");
 }
 
 #[test]
@@ -78,8 +78,8 @@ fn hidden_data_is_indistinguishable_from_missing_data() {
     agent.put_ok("/v1/catalog/register", r#"{"Node": "later", "Address": "10.0.0.10"}"#);
     let callers = [String::new(), agent.token(r#"service "web" { policy = "read" } key "b" { policy = "read" }"#).1];
     wait_until("the event", || agent.get("/v1/event/list?name=deploy").text() != "[]");
-    for (list, of_hidden, of_none) in EXPRESSIONS {
-        let [hidden, none] = [of_hidden, of_none].map(|expression| format!("{list}?filter={expression}"));
+    for (list, hidden_filter, absent_filter) in EXPRESSIONS {
+        let [hidden, none] = [hidden_filter, absent_filter].map(|expression| format!("{list}?filter={expression}"));
         wait_until("the expression to find something", || agent.get(&hidden).text() != agent.get(&none).text());
         callers.iter().for_each(|secret| assert_same(&agent, secret, &hidden, &none));
     }

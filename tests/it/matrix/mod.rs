@@ -41,18 +41,18 @@ const NOT_FOUND: &str = "ACL not found";
 impl Grant {
     /// Returns the rule that grants exactly this permission.
     fn rule(&self) -> String {
-        self.rule_of(self.level)
+        self.rule_for_level(self.level)
     }
 
     /// Returns the rule for the next lower access level.
     fn lower_rule(&self) -> String {
-        self.rule_of(match self.level {
+        self.rule_for_level(match self.level {
             "write" | "list" => "read",
             _ => "deny",
         })
     }
 
-    fn rule_of(&self, level: &str) -> String {
+    fn rule_for_level(&self, level: &str) -> String {
         match self.name {
             "" if !self.resource.ends_with("_prefix") => format!("{} = \"{level}\"\n", self.resource),
             // Intention permissions are part of the service rule.
@@ -64,7 +64,7 @@ impl Grant {
     }
 
     /// Formats the permission as in a denial, such as `'key:write' on "app/color"`.
-    fn lacking(&self) -> String {
+    fn permission_in_denial(&self) -> String {
         let resource = self.resource.trim_end_matches("_prefix");
         let scope = match self.name {
             "" if self.resource.ends_with("_prefix") => format!(" on \"all {resource}s\""),
@@ -95,9 +95,9 @@ struct Expected {
     filtered: Option<bool>,
 }
 
-fn denied(row: &Row, column: Column, accessor: &str) -> String {
+fn denial_message(row: &Row, column: Column, accessor: &str) -> String {
     let number = if let Column::TooLow(number) = column { number } else { 0 };
-    let lacking = row.denial_names.unwrap_or(row.grants[number]).lacking();
+    let lacking = row.denial_names.unwrap_or(row.grants[number]).permission_in_denial();
     if matches!(column, Column::None | Column::Anonymous) {
         return format!(
             "Permission denied: anonymous token lacks permission {lacking}. The anonymous token is used implicitly when a \
@@ -130,10 +130,10 @@ fn expected(row: &Row, column: Column, accessor: &str) -> Expected {
             filtered: (status != OK_OR_MISSING).then_some(column != Column::None),
             ..Expected::default()
         },
-        Enforcement::Denied => error_response(403, &denied(row, column, accessor)),
+        Enforcement::Denied => error_response(403, &denial_message(row, column, accessor)),
         Enforcement::DeniedBare => error_response(403, "Permission denied"),
         Enforcement::FailedInTransaction => {
-            let text = Value::from(denied(row, column, accessor)).to_string();
+            let text = Value::from(denial_message(row, column, accessor)).to_string();
             let text = text.trim_matches('"').to_owned();
             Expected { status: 409, contains: Some(text), ..Expected::default() }
         }
@@ -150,7 +150,7 @@ fn send(fixtures: &Fixtures, row: &Row, secret: Option<&str>) -> Response {
     let headers: Vec<(&str, &str)> = secret.iter().map(|secret| ("X-Consul-Token", *secret)).collect();
     let address = fixtures.server.http_address();
     let response = if row.stream {
-        head_of(&address, row.method, &target, &headers)
+        request_head(&address, row.method, &target, &headers)
     } else {
         request_within(Duration::from_secs(60), &address, row.method, &target, &headers, &body)
     };
@@ -158,7 +158,7 @@ fn send(fixtures: &Fixtures, row: &Row, secret: Option<&str>) -> Response {
 }
 
 /// Returns the response head, and the body only if it is an error.
-fn head_of(address: &str, method: &str, target: &str, headers: &[(&str, &str)]) -> std::io::Result<Response> {
+fn request_head(address: &str, method: &str, target: &str, headers: &[(&str, &str)]) -> std::io::Result<Response> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
     let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
@@ -172,22 +172,22 @@ fn head_of(address: &str, method: &str, target: &str, headers: &[(&str, &str)]) 
 fn mismatch(response: &Response, expected: &Expected, fixtures: &Fixtures) -> Option<String> {
     let text = response.text();
     let filtered = response.header(FILTERED);
-    let shown: String = text.chars().take(300).collect();
-    let left = expected.status == OK_OR_MISSING && matches!(response.status, 200 | 404);
-    if response.status != expected.status && !left {
-        return Some(format!("{} instead of {}: {shown}", response.status, expected.status));
+    let excerpt: String = text.chars().take(300).collect();
+    let is_ok_or_missing = expected.status == OK_OR_MISSING && matches!(response.status, 200 | 404);
+    if response.status != expected.status && !is_ok_or_missing {
+        return Some(format!("{} instead of {}: {excerpt}", response.status, expected.status));
     }
     if let Some(body) = expected.body.as_ref().filter(|body| **body != text) {
-        return Some(format!("\n     {shown}\n     instead of\n     {body}"));
+        return Some(format!("\n     {excerpt}\n     instead of\n     {body}"));
     }
     if let Some(part) = expected.contains.as_ref().map(|part| fixtures.fill(part)).filter(|part| !text.contains(part)) {
-        return Some(format!("no {part} in {shown}"));
+        return Some(format!("no {part} in {excerpt}"));
     }
     if let Some(part) = expected.lacks.as_ref().map(|part| fixtures.fill(part)).filter(|part| text.contains(part)) {
-        return Some(format!("{part} in {shown}"));
+        return Some(format!("{part} in {excerpt}"));
     }
     match expected.filtered {
-        Some(true) if filtered != Some("true") => Some(format!("the filtered header is missing: {shown}")),
+        Some(true) if filtered != Some("true") => Some(format!("the filtered header is missing: {excerpt}")),
         Some(false) if filtered.is_some() => Some("the filtered header is sent to a caller without a token".into()),
         _ => None,
     }
@@ -208,15 +208,15 @@ fn try_all(fixtures: &mut Fixtures, rows: &[&Row]) {
         cells += 1;
         // A grant may take a moment to replicate, so it is retried. A denial must hold immediately.
         let started = Instant::now();
-        let what = loop {
+        let problem = loop {
             let response = send(fixtures, row, secret.as_deref());
-            let what = mismatch(&response, &expected(row, column, &accessor), fixtures);
-            if what.is_none() || column != Column::Exact || started.elapsed() > Duration::from_secs(10) {
-                break what;
+            let problem = mismatch(&response, &expected(row, column, &accessor), fixtures);
+            if problem.is_none() || column != Column::Exact || started.elapsed() > Duration::from_secs(10) {
+                break problem;
             }
         };
-        if let Some(what) = what {
-            wrong.push(format!("{} {}{} ({}) {column:?}: {what}", row.method, row.route, row.rest, row.note));
+        if let Some(problem) = problem {
+            wrong.push(format!("{} {}{} ({}) {column:?}: {problem}", row.method, row.route, row.rest, row.note));
         }
     };
     for row in rows {
@@ -240,7 +240,7 @@ fn every_endpoint_treats_every_kind_of_token_as_in_the_table() {
 #[test]
 fn key_list_policy_requires_the_list_permission() {
     let rows: Vec<&Row> = LISTING.rows.iter().collect();
-    try_all(&mut Fixtures::with("enable_key_list_policy = true"), &rows);
+    try_all(&mut Fixtures::with_acl_settings("enable_key_list_policy = true"), &rows);
 }
 
 #[test]
@@ -275,21 +275,21 @@ fn dns_names_resolve_only_for_tokens_that_can_read_them() {
 
 #[test]
 fn every_endpoint_and_method_is_in_the_table() {
-    let have: BTreeSet<(&str, &str)> =
+    let in_table: BTreeSet<(&str, &str)> =
         GROUPS.iter().flat_map(|group| group.rows).map(|row| (row.route, row.method)).collect();
     let mut missing = Vec::new();
-    let mut known = BTreeSet::new();
+    let mut routed = BTreeSet::new();
     for (path, methods) in tribune::http::routes::endpoints() {
         for method in methods.split(',') {
-            known.insert((path, method));
-            if !have.contains(&(path, method)) {
+            routed.insert((path, method));
+            if !in_table.contains(&(path, method)) {
                 missing.push(format!("{method} {path}"));
             }
         }
     }
     assert!(missing.is_empty(), "endpoints without a row in tests/it/matrix/table.rs: {missing:?}");
-    let gone: Vec<_> = have.difference(&known).collect();
-    assert!(gone.is_empty(), "rows without an endpoint: {gone:?}");
+    let stale_rows: Vec<_> = in_table.difference(&routed).collect();
+    assert!(stale_rows.is_empty(), "rows without an endpoint: {stale_rows:?}");
 }
 
 #[test]

@@ -57,10 +57,10 @@ fn get(fixtures: &Fixtures, row: &Row, query: &str) -> Response {
 /// Returns whether a read waits for a change of `header` when its value is passed as `param`.
 fn blocks(fixtures: &Fixtures, row: &Row, header: &str, param: &str) -> bool {
     const WAIT: Duration = Duration::from_millis(100);
-    let Some(known) = get(fixtures, row, "").header(header).map(str::to_owned) else { return false };
+    let Some(initial) = get(fixtures, row, "").header(header).map(str::to_owned) else { return false };
     let started = Instant::now();
-    let response = get(fixtures, row, &format!("{param}={known}&wait={}ms", WAIT.as_millis()));
-    started.elapsed() >= WAIT || response.header(header).is_some_and(|value| value != known)
+    let response = get(fixtures, row, &format!("{param}={initial}&wait={}ms", WAIT.as_millis()));
+    started.elapsed() >= WAIT || response.header(header).is_some_and(|value| value != initial)
 }
 
 #[test]

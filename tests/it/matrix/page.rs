@@ -41,7 +41,7 @@ fn needs(grants: &[Grant]) -> String {
     grants.iter().map(permission).collect::<Vec<_>>().join(", ")
 }
 
-fn without(row: &Row) -> &'static str {
+fn result_without_permission(row: &Row) -> &'static str {
     match row.kind {
         Enforcement::Open => "public",
         Enforcement::AnyToken => "any token",
@@ -68,8 +68,12 @@ fn render() -> String {
             let note = if row.note.is_empty() { String::new() } else { format!(": {}", row.note) };
             let example = if row.rest.is_empty() { String::new() } else { format!("`{}`", row.rest) };
             let (method, route) = (row.method, row.route);
-            let _ =
-                writeln!(text, "| `{method} {route}`{note} | {example} | {} | {} |", needs(row.grants), without(row));
+            let _ = writeln!(
+                text,
+                "| `{method} {route}`{note} | {example} | {} | {} |",
+                needs(row.grants),
+                result_without_permission(row)
+            );
         }
         text.push('\n');
     }

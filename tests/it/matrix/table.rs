@@ -143,9 +143,9 @@ const ENTRANCE_READ: &[Grant] = &[grant("service", "read", "entrance")];
 const ENTRANCE_INSTANCE: &[Grant] =
     &[grant("service", "read", "mysql"), grant("service", "read", "entrance"), grant("node", "read", "db")];
 const WEB_INSTANCE: &[Grant] = &[grant("service", "read", "web"), grant("node", "read", "node1")];
-const MYSQL_CALLS_READ: &[Grant] = &[grant("intention", "read", "mysql")];
-const MYSQL_CALLS_WRITE: &[Grant] = &[grant("intention", "write", "mysql")];
-const DOOMED_CALLS_WRITE: &[Grant] = &[grant("intention", "write", "doomed")];
+const MYSQL_INTENTIONS_READ: &[Grant] = &[grant("intention", "read", "mysql")];
+const MYSQL_INTENTIONS_WRITE: &[Grant] = &[grant("intention", "write", "mysql")];
+const DOOMED_INTENTIONS_WRITE: &[Grant] = &[grant("intention", "write", "doomed")];
 const KEY_READ: &[Grant] = &[grant("key", "read", "app/color")];
 const KEY_WRITE: &[Grant] = &[grant("key", "write", "app/color")];
 const KEYS_READ: &[Grant] = &[grant("key_prefix", "read", "app/")];
@@ -167,7 +167,7 @@ pub const GET_A_KEY: &str = "read-only, get a key";
 pub const SEARCH_KEYS: &str = "`?keys&contains`";
 
 /// Note of the gateway rows: a linked service is visible only with read access to both.
-const BEHIND: &str = "also needs `service:read` on each linked service";
+const LINKED_SERVICES_NOTE: &str = "also needs `service:read` on each linked service";
 
 const TXN: Row = Row { method: "PUT", route: "/v1/txn", kind: Enforcement::FailedInTransaction, ..DEFAULT_ROW };
 
@@ -509,27 +509,27 @@ pub const GROUPS: &[Group] = &[
             needs("DELETE", "/v1/config/", "service-defaults/doomed", &[grant("service", "write", "doomed")]),
             needs("GET", "/v1/discovery-chain/", "mysql", MYSQL_READ),
             needs("POST", "/v1/discovery-chain/", "mysql", MYSQL_READ).body("{}"),
-            hides("/v1/connect/intentions", "", "{intention}", MYSQL_CALLS_READ),
-            needs("POST", "/v1/connect/intentions", "", MYSQL_CALLS_WRITE)
+            hides("/v1/connect/intentions", "", "{intention}", MYSQL_INTENTIONS_READ),
+            needs("POST", "/v1/connect/intentions", "", MYSQL_INTENTIONS_WRITE)
                 .body(r#"{"SourceName": "new", "DestinationName": "mysql", "Action": "allow"}"#)
                 .kind(Enforcement::DeniedBare),
-            needs("GET", "/v1/connect/intentions/", "{intention}", MYSQL_CALLS_READ).kind(Enforcement::DeniedBare),
-            needs("PUT", "/v1/connect/intentions/", "{intention}", MYSQL_CALLS_WRITE)
+            needs("GET", "/v1/connect/intentions/", "{intention}", MYSQL_INTENTIONS_READ).kind(Enforcement::DeniedBare),
+            needs("PUT", "/v1/connect/intentions/", "{intention}", MYSQL_INTENTIONS_WRITE)
                 .body(r#"{"SourceName": "web", "DestinationName": "mysql", "Action": "allow"}"#)
                 .kind(Enforcement::DeniedBare),
-            needs("DELETE", "/v1/connect/intentions/", "{doomed_intention}", DOOMED_CALLS_WRITE)
+            needs("DELETE", "/v1/connect/intentions/", "{doomed_intention}", DOOMED_INTENTIONS_WRITE)
                 .kind(Enforcement::DeniedBare),
-            needs("GET", "/v1/connect/intentions/exact", "?source=web&destination=mysql", MYSQL_CALLS_READ)
+            needs("GET", "/v1/connect/intentions/exact", "?source=web&destination=mysql", MYSQL_INTENTIONS_READ)
                 .kind(Enforcement::DeniedBare),
-            needs("PUT", "/v1/connect/intentions/exact", "?source=web&destination=doomed", DOOMED_CALLS_WRITE)
+            needs("PUT", "/v1/connect/intentions/exact", "?source=web&destination=doomed", DOOMED_INTENTIONS_WRITE)
                 .body(r#"{"Action": "allow"}"#)
                 .kind(Enforcement::DeniedBare),
-            needs("DELETE", "/v1/connect/intentions/exact", "?source=web&destination=doomed", DOOMED_CALLS_WRITE)
+            needs("DELETE", "/v1/connect/intentions/exact", "?source=web&destination=doomed", DOOMED_INTENTIONS_WRITE)
                 .kind(Enforcement::DeniedBare),
-            needs("GET", "/v1/connect/intentions/match", "?by=destination&name=mysql", MYSQL_CALLS_READ),
+            needs("GET", "/v1/connect/intentions/match", "?by=destination&name=mysql", MYSQL_INTENTIONS_READ),
             needs("GET", "/v1/exported-services", "", &[grant("mesh", "read", "")]),
-            needs("GET", "/v1/catalog/gateway-services/", "entrance", ENTRANCE_READ).note(BEHIND),
-            needs("GET", "/v1/internal/ui/gateway-services-nodes/", "entrance", ENTRANCE_READ).note(BEHIND),
+            needs("GET", "/v1/catalog/gateway-services/", "entrance", ENTRANCE_READ).note(LINKED_SERVICES_NOTE),
+            needs("GET", "/v1/internal/ui/gateway-services-nodes/", "entrance", ENTRANCE_READ).note(LINKED_SERVICES_NOTE),
             needs("GET", "/v1/internal/ui/gateway-intentions/", "entrance", ENTRANCE_READ)
                 .note("also needs `intentions:read` on each intention's source or destination"),
             needs("GET", "/v1/internal/ui/service-topology/", "web?kind=", WEB_READ)

@@ -58,9 +58,9 @@ impl Browser {
         // Retry, because chromedriver exits if its chosen port is taken for either IPv4 or IPv6.
         let (driver, output, port) = wait_for("chromedriver to report its port", start_driver);
         let profile = tempfile::tempdir().expect("a temporary directory");
-        let address_of_driver = format!("127.0.0.1:{port}");
+        let driver_address = format!("127.0.0.1:{port}");
         let mut browser =
-            Browser { driver, address: address_of_driver, session: String::new(), _output: output, _profile: profile };
+            Browser { driver, address: driver_address, session: String::new(), _output: output, _profile: profile };
         let arguments = [
             "--headless=new".to_owned(),
             "--no-sandbox".to_owned(),
@@ -155,11 +155,11 @@ impl Browser {
     }
 
     #[track_caller]
-    fn until(&self, what: &str, fits: impl Fn(&str) -> bool) {
+    fn until(&self, what: &str, predicate: impl Fn(&str) -> bool) {
         let start = Instant::now();
         loop {
             let text = self.text();
-            if fits(&text) {
+            if predicate(&text) {
                 return;
             }
             assert!(
@@ -182,8 +182,8 @@ impl Browser {
              found?.scrollIntoView({ block: 'center' }); \
              return found";
         wait_for(&format!("{selector} {name:?}"), || {
-            let found = self.run(FIND, json!([selector, name]));
-            found[ELEMENT].is_string().then(|| found[ELEMENT].clone())
+            let element = self.run(FIND, json!([selector, name]));
+            element[ELEMENT].is_string().then(|| element[ELEMENT].clone())
         })
     }
 

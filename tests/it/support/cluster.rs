@@ -173,11 +173,11 @@ impl Cluster {
 
     /// Returns the index of the leader, if a majority agrees on one.
     pub fn leader_now(&self) -> Option<usize> {
-        let known: Vec<String> = self.servers.iter().filter_map(TestAgent::known_leader).collect();
+        let reported_leaders: Vec<String> = self.servers.iter().filter_map(TestAgent::known_leader).collect();
         (0..self.servers.len()).find(|number| {
-            let own = format!("{}:8300", self.servers[*number].address);
-            self.servers[*number].known_leader().as_deref() == Some(own.as_str())
-                && known.iter().filter(|leader| **leader == own).count() > self.servers.len() / 2
+            let raft_address = format!("{}:8300", self.servers[*number].address);
+            self.servers[*number].known_leader().as_deref() == Some(raft_address.as_str())
+                && reported_leaders.iter().filter(|leader| **leader == raft_address).count() > self.servers.len() / 2
         })
     }
 

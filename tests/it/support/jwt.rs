@@ -12,9 +12,9 @@ pub struct Signer(EcdsaKeyPair);
 impl Signer {
     /// Generates a key.
     pub fn new() -> Signer {
-        let (how, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
-        let document = EcdsaKeyPair::generate_pkcs8(how, &random).expect("a key");
-        Signer(EcdsaKeyPair::from_pkcs8(how, document.as_ref(), &random).expect("a key"))
+        let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).expect("a key");
+        Signer(EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).expect("a key"))
     }
 
     /// Returns the public key as PEM.

@@ -197,8 +197,8 @@ pub fn connect_envoy_as(agent: &TestAgent, args: &[&str], edit: impl FnOnce(&mut
     let binary = envoy_binary().expect("an Envoy").display().to_string();
     let admin = if args.contains(&"-admin-bind") { &[][..] } else { &["-admin-bind", &admin] };
     let grpc = if args.iter().any(|arg| arg.starts_with("-grpc")) { &[][..] } else { &["-grpc-addr", &port] };
-    let own = [admin, grpc, &["-envoy-binary", &binary]].concat();
-    let args: Vec<&str> = own.iter().chain(args).chain(&["--", "--concurrency", "1"]).copied().collect();
+    let default_args = [admin, grpc, &["-envoy-binary", &binary]].concat();
+    let args: Vec<&str> = default_args.iter().chain(args).chain(&["--", "--concurrency", "1"]).copied().collect();
     start_proxy(agent, "envoy", &args, edit)
 }
 
@@ -337,12 +337,12 @@ pub fn serve_text(agent: &TestAgent, port: u16, text: String) {
 /// Returns the file name and content of a service definition from the docs, rewritten to use the
 /// agent's address.
 pub fn service_files(agent: &TestAgent, block: &page::Block) -> (String, String) {
-    let own = &agent.address;
+    let agent_ip = &agent.address;
     let text = block
         .text
-        .replacen("service {", &format!("service {{\n  address = {own:?}"), 1)
+        .replacen("service {", &format!("service {{\n  address = {agent_ip:?}"), 1)
         .replace("sidecar_service {}", "sidecar_service { proxy {} }")
-        .replace("proxy {", &format!("proxy {{ local_service_address = {own:?}"))
-        .replace("local_bind_port", &format!("local_bind_address = {own:?}, local_bind_port"));
+        .replace("proxy {", &format!("proxy {{ local_service_address = {agent_ip:?}"))
+        .replace("local_bind_port", &format!("local_bind_address = {agent_ip:?}, local_bind_port"));
     (block.title().to_owned(), text)
 }

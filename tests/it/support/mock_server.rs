@@ -19,11 +19,11 @@ pub struct MockRequest {
 impl MockRequest {
     /// Returns the value of a header, or an empty string.
     pub fn header(&self, name: &str) -> String {
-        let found = self.headers.iter().find_map(|line| {
-            let (found, value) = line.split_once(':')?;
-            found.eq_ignore_ascii_case(name).then(|| value.trim().to_owned())
+        let header_value = self.headers.iter().find_map(|line| {
+            let (line_name, value) = line.split_once(':')?;
+            line_name.eq_ignore_ascii_case(name).then(|| value.trim().to_owned())
         });
-        found.unwrap_or_default()
+        header_value.unwrap_or_default()
     }
 }
 

@@ -17,8 +17,8 @@ pub struct Network {
 }
 
 /// Bind-mounts `source` over a file, visible only inside the mount namespace.
-pub fn replace_file(target: &str, by: &std::path::Path) {
-    let output = Command::new("mount").arg("--bind").arg(by).arg(target).output().expect("mount runs");
+pub fn replace_file(target: &str, source: &std::path::Path) {
+    let output = Command::new("mount").arg("--bind").arg(source).arg(target).output().expect("mount runs");
     assert!(output.status.success(), "{target}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -29,7 +29,7 @@ pub fn in_own_network(test: &str, count: usize, body: impl FnOnce(&Network)) {
     if std::env::var(INSIDE).is_ok_and(|name| name == test) {
         return body(&Network::build(count));
     }
-    if let Some(reason) = missing() {
+    if let Some(reason) = unavailable_reason() {
         return super::skip(reason);
     }
     let binary = std::env::current_exe().expect("the test binary has a path");
@@ -44,7 +44,7 @@ pub fn in_own_network(test: &str, count: usize, body: impl FnOnce(&Network)) {
 }
 
 /// Returns the reason why network namespaces are unavailable, if they are.
-fn missing() -> Option<String> {
+fn unavailable_reason() -> Option<String> {
     if !nix::unistd::geteuid().is_root() {
         return Some("network namespaces need root".to_owned());
     }
@@ -81,9 +81,9 @@ impl Network {
 
     fn connect(&self, host: usize) {
         let pid = self.holder(host);
-        let own = std::fs::read_link("/proc/self/ns/net").expect("this process has a namespace");
+        let own_namespace = std::fs::read_link("/proc/self/ns/net").expect("this process has a namespace");
         super::wait_until("a namespace", || {
-            std::fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|other| other != own)
+            std::fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|other| other != own_namespace)
         });
         ip(&format!("link add port{host} type veth peer name eth0 netns {pid}"));
         ip(&format!("link set port{host} master mainland up"));

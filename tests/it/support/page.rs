@@ -24,7 +24,7 @@ impl Block {
 
 /// Returns all code blocks of a page, in order.
 pub fn blocks(page: &'static str) -> Vec<Block> {
-    let (mut found, mut heading) = (Vec::new(), "");
+    let (mut parsed, mut heading) = (Vec::new(), "");
     let mut rest = page;
     while let Some((before, after)) = rest.split_once("\n```") {
         if let Some(line) = before.lines().rev().find(|line| line.starts_with('#')) {
@@ -32,19 +32,19 @@ pub fn blocks(page: &'static str) -> Vec<Block> {
         }
         let (language, after) = after.split_once('\n').expect("a block has lines");
         let (text, after) = after.split_once("\n```").expect("a block ends");
-        found.push(Block { heading, language, text });
+        parsed.push(Block { heading, language, text });
         rest = after;
     }
-    found
+    parsed
 }
 
 /// Returns the `sh` blocks under a heading.
 #[track_caller]
 pub fn commands(page: &'static str, heading: &str) -> Vec<&'static str> {
     let blocks = blocks(page).into_iter().filter(|block| block.heading == heading && block.language == "sh");
-    let found: Vec<&str> = blocks.map(|block| block.text).collect();
-    assert!(!found.is_empty(), "the page has commands under {heading:?}");
-    found
+    let scripts: Vec<&str> = blocks.map(|block| block.text).collect();
+    assert!(!scripts.is_empty(), "the page has commands under {heading:?}");
+    scripts
 }
 
 /// Returns the only command line under a heading that begins with `start`.
@@ -86,15 +86,18 @@ impl Sandbox {
 
     /// Replaces `pattern` with `replacement` in later commands, overriding any earlier substitution
     /// for it.
-    pub fn substitute(&self, page: &str, here: &str) {
+    pub fn substitute(&self, pattern: &str, replacement: &str) {
         let mut substitutions = self.substitutions.lock();
-        substitutions.retain(|(known, _)| known != page);
-        substitutions.push((page.to_owned(), here.to_owned()));
+        substitutions.retain(|(known, _)| known != pattern);
+        substitutions.push((pattern.to_owned(), replacement.to_owned()));
     }
 
     /// Applies the substitutions to `text`.
     pub fn expand(&self, text: &str) -> String {
-        self.substitutions.lock().iter().fold(text.to_owned(), |text, (page, here)| text.replace(page, here))
+        self.substitutions
+            .lock()
+            .iter()
+            .fold(text.to_owned(), |text, (pattern, replacement)| text.replace(pattern, replacement))
     }
 
     /// Runs a script with the variables exported by earlier scripts, and returns its stdout.
@@ -106,10 +109,10 @@ impl Sandbox {
     pub fn run_with(&self, env: &[(&str, &str)], text: &str) -> Result<String, String> {
         let variables = self.path().join("exported");
         // Variables from `env` do not carry over to later scripts.
-        let given: String = env.iter().map(|(name, value)| format!("export {name}='{value}'\n")).collect();
+        let exports: String = env.iter().map(|(name, value)| format!("export {name}='{value}'\n")).collect();
         let keep = if env.is_empty() { format!("export -p > '{}'\n", variables.display()) } else { String::new() };
         let script =
-            format!("set -eu\n[ ! -e '{0}' ] || . '{0}'\n{given}{1}\n{keep}", variables.display(), self.expand(text));
+            format!("set -eu\n[ ! -e '{0}' ] || . '{0}'\n{exports}{1}\n{keep}", variables.display(), self.expand(text));
         let path = format!("{}:{}", self.path().join("bin").display(), std::env::var("PATH").expect("a path"));
         let mut command = Command::new("sh");
         command.arg("-c").arg(&script).current_dir(self.path());

@@ -160,25 +160,33 @@ pub fn found_in_logs(dir: &Path) -> Vec<(String, String)> {
 
 #[test]
 fn secrets_in_configs_requests_and_commands_are_recorded() {
-    let mine = |name: &str| format!("{name}-of-this-one-test");
-    record_config(&format!("encrypt = \"{}\"", mine("gossip-key")));
-    record_config(&format!(r#"{{"acl": {{"tokens": {{"agent": "{}", "x": "{}"}}}}}}"#, mine("json"), mine("other")));
-    record_config(&format!("acl {{ tokens {{ default = \"{}\" }} }}", mine("block")));
-    record_config(&format!("-encrypt={}", mine("argument")));
-    let header = mine("header");
-    let bearer = format!("Bearer {}", mine("bearer"));
+    let test_secret = |name: &str| format!("{name}-of-this-one-test");
+    record_config(&format!("encrypt = \"{}\"", test_secret("gossip-key")));
+    record_config(&format!(
+        r#"{{"acl": {{"tokens": {{"agent": "{}", "x": "{}"}}}}}}"#,
+        test_secret("json"),
+        test_secret("other")
+    ));
+    record_config(&format!("acl {{ tokens {{ default = \"{}\" }} }}", test_secret("block")));
+    record_config(&format!("-encrypt={}", test_secret("argument")));
+    let header = test_secret("header");
+    let bearer = format!("Bearer {}", test_secret("bearer"));
     let headers = [("X-Consul-Token", header.as_str()), ("Authorization", bearer.as_str())];
-    record_request(&format!("/v1/kv/a?stale&token={}", mine("param")), &headers, b"");
+    record_request(&format!("/v1/kv/a?stale&token={}", test_secret("param")), &headers, b"");
     record_body(
         "/v1/acl/token",
-        format!(r#"[{{"SecretID":"{}","AccessorID":"{}"}}]"#, mine("body"), mine("id")).as_bytes(),
+        format!(r#"[{{"SecretID":"{}","AccessorID":"{}"}}]"#, test_secret("body"), test_secret("id")).as_bytes(),
     );
-    record_command(&["acl", "bootstrap"], &[], format!("AccessorID:  x\nSecretID:    {}\n", mine("output")).as_bytes());
+    record_command(
+        &["acl", "bootstrap"],
+        &[],
+        format!("AccessorID:  x\nSecretID:    {}\n", test_secret("output")).as_bytes(),
+    );
     let names = ["gossip-key", "json", "block", "argument", "header", "bearer", "param", "body", "output"];
     for name in names {
-        assert_eq!(found_in(&mine(name)).len(), 1, "{name}");
+        assert_eq!(found_in(&test_secret(name)).len(), 1, "{name}");
     }
     for name in ["other", "id"] {
-        assert!(found_in(&mine(name)).is_empty(), "{name} is no secret");
+        assert!(found_in(&test_secret(name)).is_empty(), "{name} is no secret");
     }
 }

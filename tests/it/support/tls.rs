@@ -119,7 +119,7 @@ impl TestCa {
         }
         let key = KeyPair::generate().expect("a key");
         let created = params.signed_by(&key, &self.issuer).expect("a certificate");
-        let path = |end: &str| self.dir.path().join(format!("{file}{end}")).to_string_lossy().into_owned();
+        let path = |suffix: &str| self.dir.path().join(format!("{file}{suffix}")).to_string_lossy().into_owned();
         let files = CertFiles { cert: path(".pem"), key: path("-key.pem") };
         std::fs::write(&files.cert, created.pem()).expect("a file");
         std::fs::write(&files.key, key.serialize_pem()).expect("a file");
@@ -211,10 +211,15 @@ pub struct Tls(BufReader<StreamOwned<ClientConnection, TcpStream>>);
 impl Tls {
     /// Connects, sends `plaintext_prefix` unencrypted and performs the handshake. A rejected client
     /// certificate may only be noticed on a later read.
-    pub fn connect(config: &Arc<ClientConfig>, address: &str, name: &str, before: &[u8]) -> std::io::Result<Tls> {
+    pub fn connect(
+        config: &Arc<ClientConfig>,
+        address: &str,
+        name: &str,
+        plaintext_prefix: &[u8],
+    ) -> std::io::Result<Tls> {
         let mut stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-        stream.write_all(before)?;
+        stream.write_all(plaintext_prefix)?;
         let name = ServerName::try_from(name.to_owned()).expect("a name");
         let mut connection = ClientConnection::new(config.clone(), name).expect("a client");
         while connection.is_handshaking() {

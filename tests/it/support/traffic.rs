@@ -45,11 +45,11 @@ impl Endpoint {
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// When it was sent.
-    pub at: Instant,
+    pub sent_at: Instant,
     /// When it failed.
-    pub until: Instant,
+    pub failed_at: Instant,
     /// The request and its error.
-    pub what: String,
+    pub description: String,
 }
 
 /// The results of one client.
@@ -197,7 +197,11 @@ fn send_and_record(
         }
         Err(error) => error.to_string(),
     };
-    stats.failures.push(Failure { at, until: Instant::now(), what: format!("{method} {target}: {what}") });
+    stats.failures.push(Failure {
+        sent_at: at,
+        failed_at: Instant::now(),
+        description: format!("{method} {target}: {description}"),
+    });
     false
 }
 
@@ -224,21 +228,27 @@ impl Downtimes {
     /// has one write in flight, so each downtime explains at most two, since an agent may do both.
     #[track_caller]
     pub fn assert_explains(&self, stats: &[ClientStats]) {
-        let overlaps = |failure: &Failure, from: &Instant, to: &Instant| failure.at < *to && failure.until > *from;
+        let overlaps =
+            |failure: &Failure, from: &Instant, to: &Instant| failure.sent_at < *to && failure.failed_at > *from;
         for stats in stats {
-            let (own, others): (Vec<_>, Vec<_>) = self.0.iter().partition(|(name, _, _)| *name == stats.name);
-            let up = |failure: &&Failure| !own.iter().any(|(_, from, to)| overlaps(failure, from, to));
+            let (own_downtimes, others): (Vec<_>, Vec<_>) = self.0.iter().partition(|(name, _, _)| *name == stats.name);
+            let while_up = |failure: &&Failure| !own_downtimes.iter().any(|(_, from, to)| overlaps(failure, from, to));
             let was_in_flight = |failure: &Failure| {
-                let is_in_flight_error = IN_FLIGHT_ERRORS.iter().any(|text| failure.what.ends_with(text));
-                is_in_flight_error && failure.what.starts_with("PUT ")
+                let is_in_flight_error = IN_FLIGHT_ERRORS.iter().any(|text| failure.description.ends_with(text));
+                is_in_flight_error && failure.description.starts_with("PUT ")
             };
-            let stray: Vec<&Failure> = stats.failures.iter().filter(up).collect();
-            let (caught, stray): (Vec<&Failure>, Vec<&Failure>) =
+            let stray: Vec<&Failure> = stats.failures.iter().filter(while_up).collect();
+            let (in_flight, stray): (Vec<&Failure>, Vec<&Failure>) =
                 stray.into_iter().partition(|failure| was_in_flight(failure));
             assert!(stray.is_empty(), "{} failed while it was up: {stray:#?}", stats.name);
-            let during = |failure: &&Failure| others.iter().any(|(_, from, to)| overlaps(failure, from, to));
-            assert!(caught.iter().all(during), "{} failed while all were up: {caught:#?}", stats.name);
-            assert!(caught.len() <= 2 * others.len(), "{}: {caught:#?}", stats.name);
+            let during_other_downtime =
+                |failure: &&Failure| others.iter().any(|(_, from, to)| overlaps(failure, from, to));
+            assert!(
+                in_flight.iter().all(during_other_downtime),
+                "{} failed while all were up: {in_flight:#?}",
+                stats.name
+            );
+            assert!(in_flight.len() <= 2 * others.len(), "{}: {in_flight:#?}", stats.name);
         }
     }
 }

@@ -50,13 +50,13 @@ fn load_from(config: &RuntimeConfig, name: &str, pool: &str) -> Result<LoadedKey
     let Some(file) = directory.map(|directory| directory.join(name)) else {
         return Ok(LoadedKeyring { keys: configured.into_iter().collect(), file: None });
     };
-    let emptied = file.metadata().is_ok_and(|found| found.len() <= FILE_LIMIT)
+    let is_empty_file = file.metadata().is_ok_and(|metadata| metadata.len() <= FILE_LIMIT)
         && std::fs::read(&file).is_ok_and(|text| is_blank(&text));
-    let existed = file.exists() && !emptied;
-    if emptied && configured.is_none() {
+    let existed = file.exists() && !is_empty_file;
+    if is_empty_file && configured.is_none() {
         return Err(format!("{} is empty: delete it, and set encrypt to a key of the cluster", file.display()));
     }
-    if emptied {
+    if is_empty_file {
         tracing::warn!(target: "agent", keyring = pool, "keyring is empty, recreating it from the key provided with -encrypt");
     }
     match &configured {

@@ -37,6 +37,6 @@ pub(crate) fn tags(config: &RuntimeConfig, node_id: &str) -> Tags {
         ("vsn_max", Some(vsn_max)),
         ("vsn_min", Some(vsn_min)),
     ];
-    let of_kind = if config.server { server.to_vec() } else { client.to_vec() };
-    all.into_iter().chain(of_kind).filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+    let role_tags = if config.server { server.to_vec() } else { client.to_vec() };
+    all.into_iter().chain(role_tags).filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
 }

@@ -78,14 +78,15 @@ fn client_advertises_its_reconnect_timeout() {
 #[test]
 fn the_wan_pool_has_names_with_the_datacenter_and_no_wan_port() {
     let bind = "127.0.0.1:8302".parse().ok();
-    let settings =
-        wan(&RuntimeConfig { serf_bind_addr_wan: bind, ..config(true) }, "id", None).expect("valid").expect("a server");
+    let settings = wan_config(&RuntimeConfig { serf_bind_addr_wan: bind, ..config(true) }, "id", None)
+        .expect("valid")
+        .expect("a server");
     assert_eq!((settings.name.as_str(), settings.tags.contains_key("wan_join_port")), ("Own.dc1", false));
     for off in [
         RuntimeConfig { serf_bind_addr_wan: None, ..config(true) },
         RuntimeConfig { serf_bind_addr_wan: bind, ..config(false) },
     ] {
-        assert!(wan(&off, "id", None).expect("valid").is_none());
+        assert!(wan_config(&off, "id", None).expect("valid").is_none());
     }
 }
 

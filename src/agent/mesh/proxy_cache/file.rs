@@ -41,8 +41,8 @@ fn key(query: &DataQuery) -> String {
     format!("{query:?}")
 }
 
-fn leaf_of(fact: &Input) -> Option<&IssuedCert> {
-    match fact {
+fn leaf_of(input: &Input) -> Option<&IssuedCert> {
+    match input {
         Input::Known(DataResult::Leaf(leaf) | DataResult::IngressLeaf(leaf)) => Some(leaf),
         _ => None,
     }
@@ -51,8 +51,8 @@ fn leaf_of(fact: &Input) -> Option<&IssuedCert> {
 impl Contents {
     pub(super) fn encode(owner: String, inputs: &Inputs) -> Result<Contents, msgpack::Error> {
         let mut results = BTreeMap::new();
-        for (query, fact) in inputs {
-            let encoded = match fact {
+        for (query, input) in inputs {
+            let encoded = match input {
                 Input::Known(result) => encode(result).transpose()?,
                 Input::Unavailable => Some(Vec::new()),
             };
@@ -266,8 +266,8 @@ mod tests {
         let (file, valid) = (CacheFile::new(directory.path(), "db"), inputs(600));
         file.write("owner".into(), &valid);
         let mut contents = file.read("owner");
-        for (query, fact) in &valid {
-            assert_eq!(contents.take(query).as_ref(), Some(fact));
+        for (query, input) in &valid {
+            assert_eq!(contents.take(query).as_ref(), Some(input));
         }
         assert!(file.read("other token").is_unusable());
         let mut bytes = fs::read(&file.path).expect("a file");

@@ -66,13 +66,13 @@ impl Agent {
 
     /// Returns a hash of the datacenter and the token that a proxy's results are valid for.
     fn proxy_cache_owner(&self, proxy: &str) -> String {
-        file_name(&format!("{}/{}", self.config().datacenter, self.token_of_proxy(proxy)))
+        file_name(&format!("{}/{}", self.config().datacenter, self.proxy_token(proxy)))
     }
 
     /// Waits until a server responds to a stale read, with or without a leader.
     async fn wait_for_server(&self, proxy: &str) {
         loop {
-            let query = QueryOptions { token: self.token_of_proxy(proxy), allow_stale: true, ..Default::default() };
+            let query = QueryOptions { token: self.proxy_token(proxy), allow_stale: true, ..Default::default() };
             match self.call::<ConnectCaRoots>(DcRequest { query, ..Default::default() }).await {
                 Err(error) if !error.is_denial() => sleep(PROBE_INTERVAL).await,
                 _ => return,
@@ -127,8 +127,8 @@ impl CachedSource {
         if !self.is_offline.load(Relaxed) {
             return None;
         }
-        let fact = restored.lock().take(query)?;
-        Some(match fact {
+        let input = restored.lock().take(query)?;
+        Some(match input {
             Input::Known(value) => Ok(value),
             Input::Unavailable => {
                 Err(QueryError::Rejected("the servers rejected this query before the restart".to_owned()))
@@ -136,19 +136,19 @@ impl CachedSource {
         })
     }
 
-    async fn query(&self, query: &DataQuery, seen: &Cursor) -> Result<(DataResult, Cursor), QueryError> {
+    async fn query(&self, query: &DataQuery, cursor: &Cursor) -> Result<(DataResult, Cursor), QueryError> {
         if let Some(result) = self.offline_result(query).await {
             return result.map(|value| (value, FROM_DISK.to_owned()));
         }
-        let seen = if seen == FROM_DISK { &Cursor::new() } else { seen };
+        let cursor = if cursor == FROM_DISK { &Cursor::new() } else { cursor };
         if let DataQuery::Registration(id) = query
             && self.is_offline.load(Relaxed)
         {
             // The usual query waits for the servers to report which checks are exposed.
-            let (service, seen) = self.live.registration(id, seen).await?;
-            return Ok((DataResult::Registration(service), seen));
+            let (service, cursor) = self.live.registration(id, cursor).await?;
+            return Ok((DataResult::Registration(service), cursor));
         }
-        let result = self.live.execute(query, seen).await;
+        let result = self.live.execute(query, cursor).await;
         if result.is_ok() && matches!(query, DataQuery::Roots(()) | DataQuery::Intentions(_)) {
             self.is_offline.store(false, Relaxed);
         }
@@ -167,9 +167,9 @@ impl Source for CachedSource {
     fn fetch<'a>(
         &'a self,
         query: &'a DataQuery,
-        seen: &'a Cursor,
+        cursor: &'a Cursor,
     ) -> BoxFuture<'a, Result<(DataResult, Cursor), QueryError>> {
-        Box::pin(self.query(query, seen))
+        Box::pin(self.query(query, cursor))
     }
 
     fn fetch_uncached<'a>(&'a self, query: &'a DataQuery) -> BoxFuture<'a, Result<DataResult, QueryError>> {
@@ -182,7 +182,7 @@ impl Source for CachedSource {
     }
 
     fn record_inputs(&self, inputs: &mut dyn Iterator<Item = (&DataQuery, &Input)>) {
-        self.inputs.send_replace(inputs.map(|(query, fact)| (query.clone(), fact.clone())).collect());
+        self.inputs.send_replace(inputs.map(|(query, input)| (query.clone(), input.clone())).collect());
     }
 }
 

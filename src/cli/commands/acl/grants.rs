@@ -37,8 +37,8 @@ pub(super) struct Granted {
 impl Grants {
     /// Returns whether none of the flags is set.
     pub fn is_empty(&self) -> bool {
-        let given = [&self.policy_name, &self.policy_id, &self.service_identity, &self.node_identity];
-        given.iter().all(|given| given.is_empty())
+        let flags = [&self.policy_name, &self.policy_id, &self.service_identity, &self.node_identity];
+        flags.iter().all(|values| values.is_empty())
     }
 
     /// Resolves the policies and parses the identities.
@@ -105,7 +105,7 @@ pub(super) struct TemplateChange {
 
 /// The templated policies loaded from [`TemplateChange`].
 pub(super) struct ChangedTemplates {
-    pub given: Vec<TemplatedPolicy>,
+    pub policies: Vec<TemplatedPolicy>,
     replace: bool,
 }
 
@@ -129,7 +129,7 @@ impl TemplateChange {
             true => (&self.replace_templated_policy, &self.replace_templated_policy_file),
             false => (&self.append_templated_policy, &self.append_templated_policy_file),
         };
-        Ok(ChangedTemplates { given: policies(name, file, &self.var, object_kind)?, replace })
+        Ok(ChangedTemplates { policies: policies(name, file, &self.var, object_kind)?, replace })
     }
 }
 
@@ -139,6 +139,6 @@ impl ChangedTemplates {
         if self.replace {
             existing.clear();
         }
-        existing.extend(self.given);
+        existing.extend(self.policies);
     }
 }

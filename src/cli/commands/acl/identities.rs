@@ -7,8 +7,8 @@ use tribune_client::acl::{NodeIdentity, ServiceIdentity};
 ///
 /// # Errors
 /// Returns an error if a value is malformed.
-pub(super) fn services(given: &[String]) -> Result<Vec<ServiceIdentity>, Exit> {
-    given.iter().map(|text| service(text).map_err(Exit::error)).collect()
+pub(super) fn services(values: &[String]) -> Result<Vec<ServiceIdentity>, Exit> {
+    values.iter().map(|text| service(text).map_err(Exit::error)).collect()
 }
 
 fn service(text: &str) -> Result<ServiceIdentity, String> {
@@ -27,8 +27,8 @@ fn service(text: &str) -> Result<ServiceIdentity, String> {
 ///
 /// # Errors
 /// Returns an error if a value is malformed.
-pub(super) fn nodes(given: &[String]) -> Result<Vec<NodeIdentity>, Exit> {
-    given.iter().map(|text| node(text).map_err(Exit::error)).collect()
+pub(super) fn nodes(values: &[String]) -> Result<Vec<NodeIdentity>, Exit> {
+    values.iter().map(|text| node(text).map_err(Exit::error)).collect()
 }
 
 fn node(text: &str) -> Result<NodeIdentity, String> {

@@ -17,12 +17,17 @@ const BUILTIN_POLICIES: [(&str, &str); 2] = [
 ];
 
 /// Returns the only ID that starts with `prefix`.
-fn unique(ids: impl Iterator<Item = String>, prefix: &str, none: String, several: &str) -> Result<String, String> {
+fn unique_id_with_prefix(
+    ids: impl Iterator<Item = String>,
+    prefix: &str,
+    not_found_message: String,
+    ambiguous_message: &str,
+) -> Result<String, String> {
     let mut found = ids.filter(|id| id.starts_with(prefix));
     match (found.next(), found.next()) {
-        (None, _) => Err(none),
+        (None, _) => Err(not_found_message),
         (Some(id), None) => Ok(id),
-        (Some(_), Some(_)) => Err(several.to_owned()),
+        (Some(_), Some(_)) => Err(ambiguous_message.to_owned()),
     }
 }
 
@@ -39,7 +44,12 @@ pub(super) fn token_id(cx: &Context, client: &Client, partial: &str) -> Result<S
     }
     let tokens = cx.block_on(client.acl_tokens()).map_err(|error| error.to_string())?;
     let none = format!("No such token ID with prefix: {partial}");
-    unique(tokens.into_iter().map(|token| token.accessor_id), partial, none, "Partial token ID is not unique")
+    unique_id_with_prefix(
+        tokens.into_iter().map(|token| token.accessor_id),
+        partial,
+        none,
+        "Partial token ID is not unique",
+    )
 }
 
 /// Resolves a prefix to a policy ID.
@@ -55,7 +65,12 @@ pub(super) fn policy_id(cx: &Context, client: &Client, partial: &str) -> Result<
     }
     let policies = cx.block_on(client.acl_policies()).map_err(|error| error.to_string())?;
     let none = format!("No such policy ID with prefix: {partial}");
-    unique(policies.into_iter().map(|policy| policy.id), partial, none, "Partial policy ID is not unique")
+    unique_id_with_prefix(
+        policies.into_iter().map(|policy| policy.id),
+        partial,
+        none,
+        "Partial policy ID is not unique",
+    )
 }
 
 /// Resolves a policy name to its ID.
@@ -74,7 +89,7 @@ fn policy_by_name(cx: &Context, client: &Client, name: &str) -> Result<String, S
 ///
 /// # Errors
 /// Returns `Error determining policy ID: ...` if the lookup fails.
-pub(super) fn policy_of(cx: &Context, client: &Client, id: &str, name: &str) -> Result<String, Exit> {
+pub(super) fn resolve_policy_id(cx: &Context, client: &Client, id: &str, name: &str) -> Result<String, Exit> {
     let found = match id {
         "" => policy_by_name(cx, client, name),
         id => policy_id(cx, client, id),
@@ -92,7 +107,7 @@ pub(super) fn role_id(cx: &Context, client: &Client, partial: &str) -> Result<St
     }
     let roles = cx.block_on(client.acl_roles()).map_err(|error| error.to_string())?;
     let none = format!("No such role ID with prefix: {partial}");
-    unique(roles.into_iter().map(|role| role.id), partial, none, "Partial role ID is not unique")
+    unique_id_with_prefix(roles.into_iter().map(|role| role.id), partial, none, "Partial role ID is not unique")
 }
 
 /// Resolves a role name to its ID.
@@ -117,7 +132,7 @@ pub(super) fn rule_id(cx: &Context, client: &Client, partial: &str) -> Result<St
     }
     let rules = cx.block_on(client.acl_binding_rules("")).map_err(|error| error.to_string())?;
     let none = format!("no such rule ID with prefix: {partial}: ACL not found");
-    unique(rules.into_iter().map(|rule| rule.id), partial, none, "Partial rule ID is not unique")
+    unique_id_with_prefix(rules.into_iter().map(|rule| rule.id), partial, none, "Partial rule ID is not unique")
 }
 
 /// A function that resolves an ID prefix to a full ID.
@@ -175,7 +190,7 @@ mod tests {
     fn a_prefix_must_belong_to_one_id() {
         let find = |prefix: &str| {
             let ids = ["abc-1", "abd-2"].into_iter().map(str::to_owned);
-            unique(ids, prefix, "none".into(), "several")
+            unique_id_with_prefix(ids, prefix, "none".into(), "several")
         };
         assert_eq!(find("abd"), Ok("abd-2".into()));
         assert_eq!(find("x"), Err("none".into()));

@@ -80,7 +80,7 @@ fn show<T: Serialize + ?Sized>(
 }
 
 /// Returns an exit that prints `message` followed by the command's help.
-fn missing(message: &str) -> Exit {
+fn error_with_help(message: &str) -> Exit {
     Exit { code: 1, message: Some(message.to_owned()), help: true }
 }
 
@@ -90,7 +90,7 @@ fn missing(message: &str) -> Exit {
 /// Returns `Missing required '-<name>' flag` and the help if the value is empty.
 fn required<'a>(value: &'a str, name: &str) -> Result<&'a str, Exit> {
     match value {
-        "" => Err(missing(&format!("Missing required '-{name}' flag"))),
+        "" => Err(error_with_help(&format!("Missing required '-{name}' flag"))),
         text => Ok(text),
     }
 }

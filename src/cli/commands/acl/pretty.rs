@@ -83,7 +83,7 @@ impl Page {
     }
 
     /// Returns the finished text.
-    pub(super) fn done(self) -> String {
+    pub(super) fn finish(self) -> String {
         self.text
     }
 }

@@ -50,7 +50,7 @@ const TYPES: &[(&str, &[&str])] = &[
 
 /// A single argument from this list is a type without a token. Any other single argument is treated
 /// as a token without a type.
-const ALONE: [&str; 4] = ["default", "agent", "recovery", "replication"];
+const TYPES_WITHOUT_TOKEN: [&str; 4] = ["default", "agent", "recovery", "replication"];
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
@@ -68,7 +68,7 @@ impl Run for Flags {
 fn arguments(flags: &Flags) -> Result<(String, String), String> {
     match (&flags.kind, &*flags.secret) {
         (None, _) => Err("Missing TYPE and TOKEN arguments".into()),
-        (Some(only), []) if ALONE.contains(&only.as_str()) => Err("Missing TOKEN argument".into()),
+        (Some(only), []) if TYPES_WITHOUT_TOKEN.contains(&only.as_str()) => Err("Missing TOKEN argument".into()),
         (_, []) => Err("MISSING TYPE argument".into()),
         (Some(kind), [token]) => {
             let token = data::load(token)?;

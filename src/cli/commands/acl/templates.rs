@@ -37,12 +37,12 @@ pub(super) fn single(name: &str, variables: &[String]) -> Result<TemplatedPolicy
     Ok(TemplatedPolicy { template_name: name.to_owned(), template_variables, datacenters: Vec::new() })
 }
 
-fn variables(given: &[String]) -> Result<Option<Variables>, String> {
-    let mut found = None;
-    for text in given {
+fn variables(values: &[String]) -> Result<Option<Variables>, String> {
+    let mut variables = None;
+    for text in values {
         match text.split_once(':') {
             Some((name, value)) if !value.contains(':') && name.eq_ignore_ascii_case("name") => {
-                found = Some(Variables { name: value.to_owned() });
+                variables = Some(Variables { name: value.to_owned() });
             }
             Some((name, value)) if !value.contains(':') && !name.is_empty() => {
                 return Err(format!("unknown template variable: {name:?}"));
@@ -50,7 +50,7 @@ fn variables(given: &[String]) -> Result<Option<Variables>, String> {
             _ => return Err(format!("malformed -var argument: {text:?}, expecting VariableName:Value")),
         }
     }
-    Ok(found)
+    Ok(variables)
 }
 
 /// Loads templated policies from an HCL or JSON file, or from stdin for `-`.
@@ -150,11 +150,11 @@ mod tests {
 
     #[test]
     fn a_variable_has_exactly_one_colon() {
-        let of = |text: &str| variables(&[text.to_owned()]);
-        assert_eq!(of("Name:api"), Ok(Some(Variables { name: "api".into() })));
+        let parse_var = |text: &str| variables(&[text.to_owned()]);
+        assert_eq!(parse_var("Name:api"), Ok(Some(Variables { name: "api".into() })));
         for bad in ["name", "name:a:b", ":x"] {
-            assert_eq!(of(bad), Err(format!("malformed -var argument: {bad:?}, expecting VariableName:Value")));
+            assert_eq!(parse_var(bad), Err(format!("malformed -var argument: {bad:?}, expecting VariableName:Value")));
         }
-        assert!(of("other:x").is_err());
+        assert!(parse_var("other:x").is_err());
     }
 }

@@ -32,7 +32,7 @@ impl Run for Flags {
         let client = connect(cx, &self.api)?;
         let names: Vec<String> =
             cx.block_on(client.get("/v1/catalog/datacenters", Params::new())).or_exit("Error listing datacenters")?;
-        if !self.format.json(cx, &names)? {
+        if !self.format.print_if_json(cx, &names)? {
             names.iter().for_each(|name| cx.output(name));
         }
         Ok(())

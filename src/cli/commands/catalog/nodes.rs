@@ -95,7 +95,7 @@ impl Run for Flags {
         if !service.is_empty() {
             rows.iter_mut().for_each(|row| row.meta = std::mem::take(&mut row.node_meta));
         }
-        if self.format.json(cx, &rows)? {
+        if self.format.print_if_json(cx, &rows)? {
             return Ok(());
         }
         if rows.is_empty() {

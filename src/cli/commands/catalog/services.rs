@@ -84,7 +84,7 @@ impl Run for Flags {
                 services.entry(instance.service).or_default().extend(instance.tags);
             }
         }
-        if self.format.json(cx, &services)? {
+        if self.format.print_if_json(cx, &services)? {
             return Ok(());
         }
         if services.is_empty() {

@@ -1,6 +1,6 @@
 //! `config delete` (`spec/cli.md` 12).
 
-use super::{from_file, kinds, name_or_only, path};
+use super::{from_file, name_or_singleton, path, valid_kinds_hint};
 use crate::connect::connect_with_context;
 use crate::flags::Api;
 use crate::names::one_of;
@@ -50,7 +50,7 @@ pub struct Flags {
 impl Flags {
     /// Validates the flags and returns the entry's kind and name.
     fn entry(&self) -> Result<(String, String), Exit> {
-        let name = name_or_only(&self.kind, &self.name);
+        let name = name_or_singleton(&self.kind, &self.name);
         let [has_file, has_kind, has_name] = [&self.filename, &self.kind, name].map(|value| !value.is_empty());
         let conflicts = [
             (has_file && (has_kind || has_name), "filename can't be used with kind or name"),
@@ -61,7 +61,8 @@ impl Flags {
             (self.modify_index != 0 && !self.cas, "Cannot specify -modify-index without -cas"),
         ];
         if let Some((_, message)) = conflicts.iter().find(|(applies, _)| *applies) {
-            let next = if message.ends_with("the -kind parameter") { kinds(&self.kind) } else { String::new() };
+            let next =
+                if message.ends_with("the -kind parameter") { valid_kinds_hint(&self.kind) } else { String::new() };
             return Err(Exit::error(format!("{message}{next}")));
         }
         if !has_file {
@@ -78,8 +79,9 @@ impl Run for Flags {
         let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let params = Params::new().with_if(self.cas, "cas", self.modify_index);
         let response = cx.block_on(client.send(Method::DELETE, path(&kind, &name), params, None));
-        let response =
-            response.and_then(|response| response.success()).map_err(|error| format!("{error}{}", kinds(&kind)));
+        let response = response
+            .and_then(|response| response.success())
+            .map_err(|error| format!("{error}{}", valid_kinds_hint(&kind)));
         let response = response.or_exit(&format!("Error deleting config entry {kind}/{name}"))?;
         if self.cas && !response.body.trim_ascii().eq(b"true") {
             return Err(Exit::error(format!("Config entry not deleted: {kind}/{name}")));

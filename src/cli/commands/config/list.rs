@@ -1,6 +1,6 @@
 //! `config list` (`spec/cli.md` 12).
 
-use super::{ENTRIES, kinds};
+use super::{ENTRIES, valid_kinds_hint};
 use crate::connect::connect_with_context;
 use crate::flags::Api;
 use crate::names::one_of;
@@ -36,15 +36,15 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         if self.kind.is_empty() {
-            return Err(Exit::error(format!("Must specify the -kind parameter{}", kinds(""))));
+            return Err(Exit::error(format!("Must specify the -kind parameter{}", valid_kinds_hint(""))));
         }
         let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
         let params = self.api.server.params().with_if(!self.filter.is_empty(), "filter", &self.filter);
-        let found: Vec<Value> = cx
+        let entries: Vec<Value> = cx
             .block_on(client.get(Path::from(ENTRIES).part(&self.kind), params))
-            .map_err(|error| format!("{error}{}", kinds(&self.kind)))
+            .map_err(|error| format!("{error}{}", valid_kinds_hint(&self.kind)))
             .or_exit(&format!("Error listing config entries for kind {:?}", self.kind))?;
-        found.iter().for_each(|entry| cx.output(entry["Name"].as_str().unwrap_or(Kind::MeshDefaults.name())));
+        entries.iter().for_each(|entry| cx.output(entry["Name"].as_str().unwrap_or(Kind::MeshDefaults.name())));
         Ok(())
     }
 }

@@ -50,7 +50,7 @@ fn path(kind: &str, name: &str) -> Path {
 }
 
 /// Returns `name`, or the fixed name of a singleton kind if `name` is empty.
-fn name_or_only<'n>(kind: &str, name: &'n str) -> &'n str {
+fn name_or_singleton<'n>(kind: &str, name: &'n str) -> &'n str {
     match Kind::parse(kind) {
         Ok(Kind::MeshDefaults) if name.is_empty() => MESH,
         Ok(Kind::ProxyDefaults) if name.is_empty() => GLOBAL,
@@ -60,8 +60,8 @@ fn name_or_only<'n>(kind: &str, name: &'n str) -> &'n str {
 }
 
 /// Returns a hint that lists the valid kinds, or an empty string if `kind` is valid.
-fn kinds(given: &str) -> String {
-    match Kind::parse(given) {
+fn valid_kinds_hint(kind: &str) -> String {
+    match Kind::parse(kind) {
         Ok(_) => String::new(),
         Err(_) => format!("\nValid kinds are {}.", Kind::NAMES.join(", ")),
     }
@@ -84,12 +84,12 @@ pub fn read_entry_for_update(
     kind: Kind,
     name: &str,
 ) -> Result<Option<ConfigEntry>, String> {
-    let found = match cx.block_on(client.get::<Value>(path(kind.name(), name), Params::new())) {
+    let response = match cx.block_on(client.get::<Value>(path(kind.name(), name), Params::new())) {
         Err(error) if error.status() == Some(404) => return Ok(None),
-        found => found.map_err(|error| error.to_string())?,
+        response => response.map_err(|error| error.to_string())?,
     };
-    let index = found["ModifyIndex"].as_u64().unwrap_or_default();
-    let mut entry = ConfigEntry::read(found).map_err(|error| error.to_string())?;
+    let index = response["ModifyIndex"].as_u64().unwrap_or_default();
+    let mut entry = ConfigEntry::read(response).map_err(|error| error.to_string())?;
     entry.set_indexes(0, index);
     Ok(Some(entry))
 }

@@ -1,6 +1,6 @@
 //! `config read` (`spec/cli.md` 12).
 
-use super::{kinds, name_or_only, path};
+use super::{name_or_singleton, path, valid_kinds_hint};
 use crate::connect::connect_with_context;
 use crate::flags::Api;
 use crate::names::one_of;
@@ -36,27 +36,27 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let name = name_or_only(&self.kind, &self.name);
+        let name = name_or_singleton(&self.kind, &self.name);
         if self.kind.is_empty() {
-            return Err(Exit::error(format!("Must specify the -kind parameter{}", kinds(""))));
+            return Err(Exit::error(format!("Must specify the -kind parameter{}", valid_kinds_hint(""))));
         }
         if name.is_empty() {
             return Err(Exit::error("Must specify the -name parameter"));
         }
         let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
-        let found: Value = cx
+        let response: Value = cx
             .block_on(client.get(path(&self.kind, name), self.api.server.params()))
-            .map_err(|error| format!("{error}{}", kinds(&self.kind)))
+            .map_err(|error| format!("{error}{}", valid_kinds_hint(&self.kind)))
             .or_exit(&format!("Error reading config entry {}/{name}", self.kind))?;
         // A newer server may return entries that this version cannot parse; print those verbatim.
-        cx.output(match ConfigEntry::read(found.clone()) {
+        cx.output(match ConfigEntry::read(response.clone()) {
             Ok(mut entry) => {
-                let index = |name: &str| found[name].as_u64().unwrap_or_default();
+                let index = |name: &str| response[name].as_u64().unwrap_or_default();
                 entry.set_indexes(index("CreateIndex"), index("ModifyIndex"));
                 entry.clear_hash();
                 json(&entry, "    ")
             }
-            Err(_) => json(&found, "    "),
+            Err(_) => json(&response, "    "),
         });
         Ok(())
     }

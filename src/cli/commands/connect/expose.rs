@@ -73,8 +73,8 @@ impl Flags {
             }
         };
         let hosts = self.host.clone();
-        match listener.services.iter_mut().find(|known| known.name == service) {
-            Some(known) => known.hosts = hosts,
+        match listener.services.iter_mut().find(|existing| existing.name == service) {
+            Some(existing) => existing.hosts = hosts,
             None => {
                 listener.services.push(IngressService { name: service.into(), hosts, ..IngressService::default() });
                 return Ok(false);
@@ -138,9 +138,9 @@ impl Run for Flags {
         }
         let (from, to) = (go_quote(gateway), go_quote(service));
         cx.output(format!("Successfully updated config entry for ingress service {from}"));
-        let made = allow(cx, &client, gateway, service)
+        let created = allow(cx, &client, gateway, service)
             .map_err(|error| Exit::error(format!("Error upserting intention: {error}")))?;
-        cx.output(match made {
+        cx.output(match created {
             true => format!("Successfully set up intention for {from} -> {to}"),
             false => format!("Intention already exists for {from} -> {to}"),
         });

@@ -20,6 +20,6 @@ pub static COMMAND: Command = Command::group(
 );
 
 /// Returns a flag's value if it is set and not empty.
-fn set(flag: &Option<String>) -> Option<&str> {
+fn flag_value(flag: &Option<String>) -> Option<&str> {
     flag.as_deref().filter(|value| !value.is_empty())
 }

@@ -1,6 +1,6 @@
 //! `intention check` (`spec/cli.md` 16).
 
-use super::{INTENTIONS, exact_params, line};
+use super::{INTENTIONS, exact_params, summarize};
 use crate::connect::connect_with_context;
 use crate::flags::Api;
 use crate::names::NameSource;
@@ -98,7 +98,7 @@ fn explain<'a>(mut intentions: impl Iterator<Item = &'a Intention>, source: &str
         (_, "*") => "It matches all destinations of this source, and no intention for this destination matches.",
         _ => "It names both services, which has the highest precedence.",
     };
-    let mut text = format!("The intention {} {decides} (precedence {}{id}).\n{why}", line(rule), rule.precedence);
+    let mut text = format!("The intention {} {decides} (precedence {}{id}).\n{why}", summarize(rule), rule.precedence);
     for permission in &rule.permissions {
         let http = permission.http.as_ref().map(|http| json(http, "")).unwrap_or_default();
         text.push_str(&format!("\n  {} {http}", permission.action));

@@ -1,6 +1,6 @@
 //! `intention create` (`spec/cli.md` 16).
 
-use super::{EXACT, INTENTIONS, exact_params, exists, line, peer_hint, with_id};
+use super::{EXACT, INTENTIONS, exact_params, exists, path_for_id, peer_hint, summarize};
 use crate::connect::connect;
 use crate::flags::{Api, Pair, map, pair};
 use crate::names::NameSource;
@@ -97,20 +97,20 @@ impl Run for Flags {
             if self.replace && replace(cx, &client, &intention)? {
                 continue;
             }
-            let shown = line(&intention);
+            let summary = summarize(&intention);
             let body = Some(Body::json(&intention));
             let response = cx.block_on(client.send(Method::POST, INTENTIONS, Params::new(), body));
             if let Err(error) = response.and_then(|response| response.success()) {
                 let names = exact_params(&intention.source_name, &intention.destination_name);
-                let is_known = !self.replace && exists(cx, &client, names).unwrap_or(false);
-                let next = if is_known {
+                let already_exists = !self.replace && exists(cx, &client, names).unwrap_or(false);
+                let hint = if already_exists {
                     "\nAn intention already exists for these services. Use -replace to overwrite it."
                 } else {
                     ""
                 };
-                return Err(Exit::error(format!("Error creating intention {shown:?}: {error}{next}")));
+                return Err(Exit::error(format!("Error creating intention {summary:?}: {error}{hint}")));
             }
-            cx.output(format!("Created: {shown}"));
+            cx.output(format!("Created: {summary}"));
         }
         Ok(())
     }
@@ -121,14 +121,14 @@ fn replace(cx: &Context, client: &Client, intention: &Intention) -> Result<bool,
     let (source, destination) = (&intention.source_name, &intention.destination_name);
     let names = || exact_params(source, destination);
     let between = format!("with source {source:?} and destination {destination:?}");
-    let found = match cx.block_on(client.get::<Intention>(EXACT, names())) {
+    let existing = match cx.block_on(client.get::<Intention>(EXACT, names())) {
         Err(error) if error.status() == Some(404) => return Ok(false),
         found => found.or_exit(&format!("Error looking up intention for replacement {between}"))?,
     };
-    let written = match found.id.as_str() {
+    let written = match existing.id.as_str() {
         // An intention without an ID is defined in a config entry.
         "" => cx.block_on(client.put(EXACT, names(), Some(Body::json(intention)))),
-        id => cx.block_on(client.put(with_id(id), Params::new(), Some(Body::json(intention)))),
+        id => cx.block_on(client.put(path_for_id(id), Params::new(), Some(Body::json(intention)))),
     };
     written.or_exit(&format!("Error replacing intention {between}"))?;
     Ok(true)

@@ -36,13 +36,13 @@ impl Run for Flags {
         let client = connect(cx, &self.api)?;
         let (path, params) = locate(&self.args)?;
         let params = params.with_if(self.api.server.stale, "stale", "");
-        let found: Intention = cx.block_on(client.get(path, params)).map_err(|error| match error.status() {
+        let intention: Intention = cx.block_on(client.get(path, params)).map_err(|error| match error.status() {
             Some(404) => Exit::error(format!("Intention not found with {}", self.describe())),
             _ => Exit::error(format!("Error reading the intention: {error}")),
         })?;
-        cx.output(table(&found));
-        if !found.permissions.is_empty() {
-            cx.output(format!("Permissions:\n{}", json(&found.permissions, "  ")));
+        cx.output(table(&intention));
+        if !intention.permissions.is_empty() {
+            cx.output(format!("Permissions:\n{}", json(&intention.permissions, "  ")));
         }
         Ok(())
     }

@@ -27,17 +27,15 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let client = connect(cx, &self.api)?;
-        let found = cx.block_on(client.get::<Vec<Intention>>(INTENTIONS, self.api.server.params()));
-        let found = found.or_exit("Failed to retrieve the intentions list")?;
-        if found.is_empty() {
+        let intentions = cx.block_on(client.get::<Vec<Intention>>(INTENTIONS, self.api.server.params()));
+        let intentions = intentions.or_exit("Failed to retrieve the intentions list")?;
+        if intentions.is_empty() {
             return Err(Exit { code: 2, ..Exit::error("There are no intentions.") });
         }
         let mut rows = vec![row!["ID", "Source", "Action", "Destination", "Precedence"]];
-        rows.extend(
-            found
-                .iter()
-                .map(|found| row![found.id, source(found), action(found), found.destination_name, found.precedence]),
-        );
+        rows.extend(intentions.iter().map(|intention| {
+            row![intention.id, source(intention), action(intention), intention.destination_name, intention.precedence]
+        }));
         cx.output(columns(&rows));
         Ok(())
     }

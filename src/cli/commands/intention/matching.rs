@@ -1,6 +1,6 @@
 //! `intention match` (`spec/cli.md` 16).
 
-use super::{INTENTIONS, line};
+use super::{INTENTIONS, summarize};
 use crate::connect::connect;
 use crate::flags::Api;
 use crate::names::NameSource;
@@ -48,9 +48,9 @@ impl Run for Flags {
         let client = connect(cx, &self.api)?;
         let by = if self.source { "source" } else { "destination" };
         let params = self.api.server.params().with("by", by).with("name", name);
-        let found = cx.block_on(client.get(Path::from(INTENTIONS).then("/match"), params));
-        let found: BTreeMap<String, Vec<Intention>> = found.or_exit("Error matching the connection")?;
-        found.values().flatten().for_each(|found| cx.output(line(found)));
+        let matches = cx.block_on(client.get(Path::from(INTENTIONS).then("/match"), params));
+        let matches: BTreeMap<String, Vec<Intention>> = matches.or_exit("Error matching the connection")?;
+        matches.values().flatten().for_each(|intention| cx.output(summarize(intention)));
         Ok(())
     }
 }

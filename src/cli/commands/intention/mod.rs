@@ -36,14 +36,14 @@ pub static COMMAND: Command = Command::group(
 );
 
 /// Returns the API path of the intention with the given ID.
-fn with_id(id: &str) -> Path {
+fn path_for_id(id: &str) -> Path {
     Path::from(INTENTIONS).part(id)
 }
 
 /// Returns the path and query that select an intention by ID, or by source and destination.
 fn locate(args: &[String]) -> Result<(Path, Params), Exit> {
     match args {
-        [id] => Ok((with_id(id), Params::new())),
+        [id] => Ok((path_for_id(id), Params::new())),
         [source, destination] => Ok((Path::from(EXACT), exact_params(source, destination))),
         _ => Err(Exit::error("command requires exactly 1 or 2 arguments")),
     }
@@ -91,7 +91,7 @@ fn source(intention: &Intention) -> String {
 }
 
 /// Formats an intention as `web => db (allow)`.
-fn line(intention: &Intention) -> String {
+fn summarize(intention: &Intention) -> String {
     let (source, destination) = (source(intention), &intention.destination_name);
     format!("{source} => {destination} ({})", action(intention))
 }

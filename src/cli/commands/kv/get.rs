@@ -86,22 +86,22 @@ impl Run for Flags {
             if let Some(terms) = &self.contains {
                 params = params.with("contains", terms);
             }
-            let found = cx.block_on(client.kv_keys(key, separator, params)).or_exit(query_error)?;
-            if !self.format.json(cx, &found)? {
-                found.iter().for_each(|key| cx.content(key));
+            let key_names = cx.block_on(client.kv_keys(key, separator, params)).or_exit(query_error)?;
+            if !self.format.print_if_json(cx, &key_names)? {
+                key_names.iter().for_each(|key| cx.content(key));
             }
             return Ok(());
         }
         if recurse {
-            let found = cx.block_on(client.kv_list(key, params)).or_exit(query_error)?;
-            if !self.format.json(cx, &found)? {
-                print_tree(cx, self, &found, keys);
+            let pairs = cx.block_on(client.kv_list(key, params)).or_exit(query_error)?;
+            if !self.format.print_if_json(cx, &pairs)? {
+                print_tree(cx, self, &pairs, keys);
             }
             return Ok(());
         }
         let pair = cx.block_on(client.kv_get(key, params)).or_exit(query_error)?;
         let pair = pair.ok_or_else(|| Exit::error(format!("Error! No key exists at: {key}")))?;
-        if self.format.json(cx, &pair)? {
+        if self.format.print_if_json(cx, &pair)? {
             return Ok(());
         }
         if self.detailed {

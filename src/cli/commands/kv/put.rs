@@ -94,7 +94,7 @@ impl Run for Flags {
         let client = connect(cx, &self.api)?;
         let put = |params: Params| cx.block_on(client.kv_put(key, value, params));
         let failed = |error: &dyn std::fmt::Display| Exit::error(format!("Error! Failed writing data: {error}"));
-        let done = if self.cas {
+        let message = if self.cas {
             let not_written =
                 |reason: &dyn std::fmt::Display| Exit::error(format!("Error! Did not write to {key}: {reason}"));
             match put(params.with("cas", index)) {
@@ -119,7 +119,7 @@ impl Run for Flags {
             put(params).map_err(|error| failed(&error))?;
             "Success! Data written to"
         };
-        cx.output(format!("{done}: {key}"));
+        cx.output(format!("{message}: {key}"));
         Ok(())
     }
 }

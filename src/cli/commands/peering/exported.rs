@@ -1,6 +1,6 @@
 //! `peering exported-services` (`spec/cli.md` 22).
 
-use super::{Format, find, parsed, require_name};
+use super::{Format, find, parse_peering, require_name};
 use crate::connect::connect_with_context;
 use crate::flags::{Api, reject_args};
 use crate::names::NameSource;
@@ -37,10 +37,11 @@ impl Run for Flags {
         require_name(&self.name)?;
         let as_json = self.format.is_json()?;
         let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
-        let found = parsed(&find(cx, &client, &self.name)?)?.stream_status.exported_services.unwrap_or_default();
+        let services =
+            parse_peering(&find(cx, &client, &self.name)?)?.stream_status.exported_services.unwrap_or_default();
         match as_json {
-            true => cx.output(json(&found.iter().map(|id| serde_json::json!({ "ID": id })).collect::<Vec<_>>(), "")),
-            false => cx.output(found.join("\n")),
+            true => cx.output(json(&services.iter().map(|id| serde_json::json!({ "ID": id })).collect::<Vec<_>>(), "")),
+            false => cx.output(services.join("\n")),
         }
         Ok(())
     }

@@ -34,20 +34,20 @@ impl Run for Flags {
         reject_args(&self.args)?;
         let as_json = self.format.is_json()?;
         let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
-        let found =
+        let response =
             cx.block_on(client.get::<Value>("/v1/peerings", Params::new())).or_exit("Error listing peerings")?;
         if as_json {
-            cx.output(json(&found, ""));
+            cx.output(json(&response, ""));
             return Ok(());
         }
-        let mut found: Vec<Peering> = serde_json::from_value(found).or_exit("Error listing peerings")?;
-        if found.is_empty() {
+        let mut peerings: Vec<Peering> = serde_json::from_value(response).or_exit("Error listing peerings")?;
+        if peerings.is_empty() {
             cx.output("There are no peering connections.");
             return Ok(());
         }
-        found.sort_by(|a, b| a.name.cmp(&b.name));
+        peerings.sort_by(|a, b| a.name.cmp(&b.name));
         let count = |services: &Option<Vec<String>>| services.as_ref().map_or(0, Vec::len);
-        let rows = found.iter().map(|peering| {
+        let rows = peerings.iter().map(|peering| {
             let status = &peering.stream_status;
             let (imported, exported) = (count(&status.imported_services), count(&status.exported_services));
             row![peering.name, peering.state, imported, exported, pairs(&peering.meta, ",")]

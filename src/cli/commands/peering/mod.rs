@@ -105,6 +105,6 @@ fn find(cx: &Context, client: &Client, name: &str) -> Result<Value, Exit> {
     }
 }
 
-fn parsed(found: &Value) -> Result<Peering, Exit> {
-    serde_json::from_value(found.clone()).or_exit("Error reading peering")
+fn parse_peering(response: &Value) -> Result<Peering, Exit> {
+    serde_json::from_value(response.clone()).or_exit("Error reading peering")
 }

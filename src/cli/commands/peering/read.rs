@@ -1,6 +1,6 @@
 //! `peering read` (`spec/cli.md` 22).
 
-use super::{Format, Peering, find, parsed, require_name};
+use super::{Format, Peering, find, parse_peering, require_name};
 use crate::connect::connect_with_context;
 use crate::flags::{Api, reject_args};
 use crate::names::NameSource;
@@ -38,8 +38,8 @@ impl Run for Flags {
         require_name(&self.name)?;
         let as_json = self.format.is_json()?;
         let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
-        let found = find(cx, &client, &self.name)?;
-        cx.output(if as_json { json(&found, "") } else { pretty(&parsed(&found)?) });
+        let response = find(cx, &client, &self.name)?;
+        cx.output(if as_json { json(&response, "") } else { pretty(&parse_peering(&response)?) });
         Ok(())
     }
 }

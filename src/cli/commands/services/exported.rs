@@ -45,18 +45,18 @@ impl Run for Flags {
             return Err(Exit::error("Invalid format, valid formats are {pretty|json}"));
         }
         let client = connect_with_context(cx, &self.api, "Error connect to Consul agent")?;
-        let found = cx.block_on(client.get::<Vec<ResolvedExport>>("/v1/exported-services", self.api.server.params()));
-        let mut found = found.or_exit("Error reading exported services")?;
+        let exports = cx.block_on(client.get::<Vec<ResolvedExport>>("/v1/exported-services", self.api.server.params()));
+        let mut exports = exports.or_exit("Error reading exported services")?;
         if !self.filter.is_empty() {
             let filter = Filter::<ResolvedExport>::parse(&self.filter);
-            filter.and_then(|filter| filter.retain(&mut found)).or_exit("Error while creating filter")?;
+            filter.and_then(|filter| filter.retain(&mut exports)).or_exit("Error while creating filter")?;
         }
         if self.format == "json" {
-            cx.output(json(&found, "    "));
-        } else if found.is_empty() {
+            cx.output(json(&exports, "    "));
+        } else if exports.is_empty() {
             cx.output("No exported services found");
         } else {
-            let rows = found.iter().map(|export| row![export.service, export.consumers.peers.join(", ")]);
+            let rows = exports.iter().map(|export| row![export.service, export.consumers.peers.join(", ")]);
             cx.output(columns(&std::iter::once(row!["Service", "Consumer Peers"]).chain(rows).collect::<Vec<_>>()));
         }
         Ok(())

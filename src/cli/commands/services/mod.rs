@@ -33,8 +33,8 @@ pub static COMMAND: Command = Command::group(
 fn from_files(paths: &[String], flag: &str) -> Result<Vec<ServiceDefinition>, Exit> {
     let mut services = Vec::new();
     for path in paths {
-        let found = tribune_config::service_file(Path::new(path));
-        services.extend(found.map_err(|error| match Path::new(path).exists() {
+        let definitions = tribune_config::service_file(Path::new(path));
+        services.extend(definitions.map_err(|error| match Path::new(path).exists() {
             true => Exit::error(format!("Error: {error}")),
             false => Exit::error(format!(
                 "Error: {error}\nArguments must be files. To name a service directly, use {flag}={path}"

@@ -76,7 +76,7 @@ impl Run for Flags {
         let client = connect(cx, &self.api)?;
         for definition in services {
             let name = &definition.service.service;
-            if let Err(reason) = without_port(&definition.service.address) {
+            if let Err(reason) = reject_port(&definition.service.address) {
                 return Err(Exit::error(format!(
                     "Invalid Service address for service '{name}'. Use port field instead: {reason}"
                 )));
@@ -92,7 +92,7 @@ impl Run for Flags {
 
 fn from_flags(flags: &Flags) -> Result<ServiceDefinition, Exit> {
     let address = flags.address.clone();
-    without_port(&address).or_exit("Invalid Service address when using CLI flags. Use -port flag instead")?;
+    reject_port(&address).or_exit("Invalid Service address when using CLI flags. Use -port flag instead")?;
     let mut tagged = BTreeMap::new();
     for (name, target) in map(&flags.tagged_address) {
         tagged.insert(name, parse_target(&target).or_exit("Invalid Tagged address")?);
@@ -114,7 +114,7 @@ fn from_flags(flags: &Flags) -> Result<ServiceDefinition, Exit> {
 }
 
 /// Rejects an address that includes a port.
-fn without_port(address: &str) -> Result<(), String> {
+fn reject_port(address: &str) -> Result<(), String> {
     if address.is_empty() || address.parse::<IpAddr>().is_ok() {
         return Ok(());
     }
@@ -219,10 +219,10 @@ mod tests {
 
     #[test]
     fn an_address_has_no_port() {
-        assert_eq!(without_port("10.0.0.1:80"), Err("address should not contain port".into()));
-        assert_eq!(without_port("a:b:c"), Err("malformed IP address: a:b:c".into()));
+        assert_eq!(reject_port("10.0.0.1:80"), Err("address should not contain port".into()));
+        assert_eq!(reject_port("a:b:c"), Err("malformed IP address: a:b:c".into()));
         for fine in ["", "10.0.0.1", "::1", "redis.example"] {
-            assert_eq!(without_port(fine), Ok(()), "{fine}");
+            assert_eq!(reject_port(fine), Ok(()), "{fine}");
         }
     }
 }

@@ -51,20 +51,20 @@ impl Run for Flags {
         let file = file_argument(&self.args)?;
         let client = connect(cx, &self.api)?;
         let file = with_details(cx, &client, file, self.append_filename.as_str())?;
-        let writing = |error: std::io::Error| {
+        let write_error = |error: std::io::Error| {
             Exit::error(format!("Error writing snapshot file: open {}: {}", file.display(), os_text(&error)))
         };
-        let mut draft = AtomicFile::new(&file, false).map_err(writing)?;
+        let mut output = AtomicFile::new(&file, false).map_err(write_error)?;
         let index = cx.block_on(async {
             tokio::select! {
-                index = fetch(&client, self.api.server.params(), &mut draft.file) => index,
+                index = fetch(&client, self.api.server.params(), &mut output.file) => index,
                 () = crate::interrupted() => Err(Exit::code(1)),
             }
         })?;
-        verify(&mut draft.file).or_exit("Error verifying snapshot file")?;
+        verify(&mut output.file).or_exit("Error verifying snapshot file")?;
         let message = format!("Saved and verified snapshot to index {index}");
-        let is_stream = draft.is_stream();
-        draft.publish().map_err(writing)?;
+        let is_stream = output.is_stream();
+        output.publish().map_err(write_error)?;
         if is_stream {
             cx.error(message)
         } else {
@@ -76,15 +76,15 @@ impl Run for Flags {
 
 /// Streams the snapshot into a file and returns its Raft index.
 async fn fetch(client: &Client, params: Params, file: &mut File) -> Result<u64, Exit> {
-    let saving = |error: Error| Exit::error(format!("Error saving snapshot: {error}"));
-    let mut response = client.open(Method::GET, "/v1/snapshot", params, None).await.map_err(saving)?;
+    let save_error = |error: Error| Exit::error(format!("Error saving snapshot: {error}"));
+    let mut response = client.open(Method::GET, "/v1/snapshot", params, None).await.map_err(save_error)?;
     if response.status() != 200 {
         let code = response.status().as_u16();
         let body = response.text().await.unwrap_or_default().trim().to_string();
-        return Err(saving(Error::Status { code, body }));
+        return Err(save_error(Error::Status { code, body }));
     }
     let index = response.headers().get("x-consul-index").and_then(|value| value.to_str().ok()?.parse().ok());
-    let index = index.ok_or_else(|| saving(Error::Other("the response has no X-Consul-Index header".into())))?;
+    let index = index.ok_or_else(|| save_error(Error::Other("the response has no X-Consul-Index header".into())))?;
     let failure = "Error writing unverified snapshot file";
     loop {
         match response.chunk().await {
@@ -117,10 +117,10 @@ fn with_details(cx: &Context, client: &Client, file: PathBuf, details: &str) -> 
         suffix.push_str(&format!("-{}", version.ok_or_else(|| Exit::error(format!("{failure}: no leader")))?));
     }
     if includes("dc") {
-        let own: Value = cx
+        let agent_self: Value = cx
             .block_on(client.get("/v1/agent/self", Params::new()))
             .or_exit("Error fetching datacenter of Consul agent")?;
-        suffix.push_str(&format!("-{}", own["Config"]["Datacenter"].as_str().unwrap_or_default()));
+        suffix.push_str(&format!("-{}", agent_self["Config"]["Datacenter"].as_str().unwrap_or_default()));
     }
     if suffix.is_empty() || file == Path::new("-") {
         return Ok(file);

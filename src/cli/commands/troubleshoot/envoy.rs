@@ -49,8 +49,8 @@ impl Admin {
             } else {
                 Params::new().with("format", "json")
             };
-            let mut found: Value = client.get(path, params).await.map_err(|error| failed(&error))?;
-            match found[list].take() {
+            let mut response: Value = client.get(path, params).await.map_err(|error| failed(&error))?;
+            match response[list].take() {
                 Value::Array(rows) => Ok(rows),
                 _ => Err(failed(&format!("{endpoint} is not an Envoy admin API"))),
             }
@@ -64,7 +64,7 @@ impl Admin {
     }
 }
 
-fn each<'a>(value: &'a Value, list: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+fn array_items<'a>(value: &'a Value, list: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
     value[list].as_array().into_iter().flatten()
 }
 
@@ -73,20 +73,20 @@ fn text<'a>(value: &'a Value, field: &str) -> &'a str {
 }
 
 /// Collects all cluster names referenced in `value`.
-fn named_clusters(value: &Value, found: &mut Vec<String>) {
+fn collect_cluster_names(value: &Value, names: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
                 match (name.as_str(), value) {
-                    ("cluster", Value::String(cluster)) => found.push(cluster.clone()),
+                    ("cluster", Value::String(cluster)) => names.push(cluster.clone()),
                     ("weighted_clusters", value) => {
-                        found.extend(each(value, "clusters").map(|cluster| text(cluster, "name").to_owned()));
+                        names.extend(array_items(value, "clusters").map(|cluster| text(cluster, "name").to_owned()));
                     }
-                    _ => named_clusters(value, found),
+                    _ => collect_cluster_names(value, names),
                 }
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| named_clusters(item, found)),
+        Value::Array(items) => items.iter().for_each(|item| collect_cluster_names(item, names)),
         _ => {}
     }
 }
@@ -96,7 +96,7 @@ impl Dump {
         self.configs
             .iter()
             .filter(move |config| text(config, "@type").ends_with(kind))
-            .flat_map(move |config| each(config, list))
+            .flat_map(move |config| array_items(config, list))
     }
 
     fn listeners(&self) -> impl Iterator<Item = &Value> {
@@ -104,57 +104,61 @@ impl Dump {
     }
 
     /// Returns the IDs of the explicit upstreams, which have their own listeners.
-    pub fn explicit(&self) -> Vec<&str> {
+    pub fn explicit_upstreams(&self) -> Vec<&str> {
         let names = self.listeners().filter(|listener| text(listener, "traffic_direction") == "OUTBOUND");
         let names = names.filter_map(|listener| text(listener, "name").split(':').next());
         names.filter(|name| !name.starts_with("exposed_path_") && *name != "outbound_listener").collect()
     }
 
     /// Returns the transparent proxy upstreams.
-    pub fn by_address(&self) -> Vec<TransparentUpstream> {
+    pub fn transparent_upstreams(&self) -> Vec<TransparentUpstream> {
         let outbound = self.listeners().filter(|listener| text(listener, "name").starts_with("outbound_listener"));
         let chain = |chain: &Value| TransparentUpstream {
-            addresses: each(&chain["filter_chain_match"], "prefix_ranges")
+            addresses: array_items(&chain["filter_chain_match"], "prefix_ranges")
                 .map(|range| text(range, "address_prefix").to_owned())
                 .collect(),
             clusters: self.chain_clusters(chain),
         };
-        outbound.flat_map(|listener| each(listener, "filter_chains")).map(chain).collect()
+        outbound.flat_map(|listener| array_items(listener, "filter_chains")).map(chain).collect()
     }
 
     /// Returns the clusters that a filter chain routes to, including through RDS.
     fn chain_clusters(&self, part: &Value) -> Vec<String> {
-        let mut found = Vec::new();
-        named_clusters(part, &mut found);
-        let names = each(part, "filters").map(|filter| text(&filter["typed_config"]["rds"], "route_config_name"));
+        let mut clusters = Vec::new();
+        collect_cluster_names(part, &mut clusters);
+        let names =
+            array_items(part, "filters").map(|filter| text(&filter["typed_config"]["rds"], "route_config_name"));
         for name in names.filter(|name| !name.is_empty()) {
             let mut routes = self.rows("RoutesConfigDump", "dynamic_route_configs").map(|row| &row["route_config"]);
             routes
                 .find(|routes| text(routes, "name") == name)
                 .into_iter()
-                .for_each(|routes| named_clusters(routes, &mut found));
+                .for_each(|routes| collect_cluster_names(routes, &mut clusters));
         }
-        found.sort();
-        found.dedup();
-        found
+        clusters.sort();
+        clusters.dedup();
+        clusters
     }
 
     /// Returns the clusters of an explicit upstream, or `None` if it has no listener.
     pub fn clusters_of(&self, upstream: &str) -> Option<Vec<String>> {
-        let own = self.listeners().find(|listener| text(listener, "name").split(':').next() == Some(upstream))?;
-        Some(each(own, "filter_chains").flat_map(|chain| self.chain_clusters(chain)).collect())
+        let listener = self.listeners().find(|listener| text(listener, "name").split(':').next() == Some(upstream))?;
+        Some(array_items(listener, "filter_chains").flat_map(|chain| self.chain_clusters(chain)).collect())
     }
 
     /// Returns the clusters that connections to `address` are routed to.
     pub fn clusters_at(&self, address: IpAddr) -> Option<Vec<String>> {
         let address = address.to_string();
-        self.by_address().into_iter().find(|found| found.addresses.contains(&address)).map(|found| found.clusters)
+        self.transparent_upstreams()
+            .into_iter()
+            .find(|found| found.addresses.contains(&address))
+            .map(|found| found.clusters)
     }
 
     /// Returns a cluster's total and healthy endpoint counts, including its failover targets, or
     /// `None` if the cluster does not exist.
-    pub fn instances(&self, cluster: &str) -> Option<(usize, usize)> {
-        let mut is_known = self
+    pub fn endpoint_counts(&self, cluster: &str) -> Option<(usize, usize)> {
+        let mut exists = self
             .rows("ClustersConfigDump", "dynamic_active_clusters")
             .any(|row| text(&row["cluster"], "name") == cluster);
         let (mut all, mut healthy) = (0, 0);
@@ -163,20 +167,20 @@ impl Dump {
             if name != cluster && !(name.starts_with("failover-target~") && name.ends_with(&format!("~{cluster}"))) {
                 continue;
             }
-            is_known = true;
-            for host in each(status, "host_statuses") {
+            exists = true;
+            for host in array_items(status, "host_statuses") {
                 let health = &host["health_status"];
                 let is_ejected = health["failed_outlier_check"] == true || health["failed_active_health_check"] == true;
                 all += 1;
                 healthy += usize::from(!is_ejected && text(health, "eds_health_status") == "HEALTHY");
             }
         }
-        is_known.then_some((all, healthy))
+        exists.then_some((all, healthy))
     }
 
     /// Sums the counters whose names end with `suffix`.
-    pub fn count(&self, ending: &str) -> u64 {
-        let counters = self.stats.iter().filter(|row| text(row, "name").ends_with(ending));
+    pub fn sum_counters(&self, suffix: &str) -> u64 {
+        let counters = self.stats.iter().filter(|row| text(row, "name").ends_with(suffix));
         counters.filter_map(|row| row["value"].as_u64()).sum()
     }
 }

@@ -58,12 +58,12 @@ impl Run for Flags {
         let ports = ports.collect::<Result<Vec<_>, _>>();
         let ports = ports.map_err(|port| Exit::error(format!("-ports: {port:?} is not a valid port")))?;
         cx.block_on(async {
-            let tried = ports.into_iter().map(async |port| {
+            let attempts = ports.into_iter().map(async |port| {
                 let is_open = matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await, Ok(Ok(_)));
                 (port, is_open)
             });
-            let mut tried: FuturesUnordered<_> = tried.collect();
-            while let Some((port, is_open)) = tried.next().await {
+            let mut attempts: FuturesUnordered<_> = attempts.collect();
+            while let Some((port, is_open)) = attempts.next().await {
                 let what = if is_open { "open" } else { "closed, unreachable, or the connection timed out" };
                 cx.output(format!("TCP: Port {port} on {host} is {what}."));
             }

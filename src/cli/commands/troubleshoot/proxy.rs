@@ -37,16 +37,16 @@ type Finding = (bool, String, &'static str);
 
 /// Runs all checks for an upstream. `clusters` is `None` if the upstream has no listener.
 fn diagnose(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
-    let good = |certificate: &serde_json::Value| {
+    let is_unexpired = |certificate: &serde_json::Value| {
         let chain = certificate["cert_chain"].as_array().into_iter().flatten();
         chain
             .into_iter()
             .all(|one| one["days_until_expiration"].as_str().and_then(|days| days.parse::<i64>().ok()) != Some(0))
     };
-    let is_good = !dump.certificates.is_empty() && dump.certificates.iter().all(good);
-    let rejected = dump.count("update_rejected");
-    let failed = dump.count("upstream_cx_connect_fail");
-    let mut found = vec![
+    let is_good = !dump.certificates.is_empty() && dump.certificates.iter().all(is_unexpired);
+    let rejected = dump.sum_counters("update_rejected");
+    let failed = dump.sum_counters("upstream_cx_connect_fail");
+    let mut findings = vec![
         (
             is_good,
             if is_good { "Certificates are valid".into() } else { "Certificates are missing or expire today".into() },
@@ -64,31 +64,31 @@ fn diagnose(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
         ),
     ];
     let Some(clusters) = clusters else {
-        found.push((
+        findings.push((
             false,
             "No listener for the upstream was found".into(),
             "Check that it is among the upstreams of the registration, or that an intention allows it",
         ));
-        return found;
+        return findings;
     };
-    found.push((true, "Listener for the upstream found".into(), ""));
+    findings.push((true, "Listener for the upstream found".into(), ""));
     if clusters.is_empty() {
-        found.push((
+        findings.push((
             false,
             "The listener does not route to any cluster".into(),
             "Check the service-router and service-resolver of the upstream",
         ));
     }
     for cluster in clusters {
-        let (is_ok, text) = match dump.instances(&cluster) {
+        let (is_ok, text) = match dump.endpoint_counts(&cluster) {
             None => (false, format!("Cluster {cluster} was not found")),
             Some((all, healthy)) => {
                 (healthy > 0, format!("Cluster {cluster} has {healthy} healthy instances of {all}"))
             }
         };
-        found.push((is_ok, text, "Check that the service is registered with a proxy and that its checks pass"));
+        findings.push((is_ok, text, "Check that the service is registered with a proxy and that its checks pass"));
     }
-    found
+    findings
 }
 
 impl Run for Flags {
@@ -105,9 +105,9 @@ impl Run for Flags {
             (None, Some(address)) => dump.clusters_at(address),
             (None, None) => None,
         };
-        let found = diagnose(&dump, clusters);
+        let findings = diagnose(&dump, clusters);
         cx.output("==> Validation");
-        for (is_ok, text, advice) in &found {
+        for (is_ok, text, advice) in &findings {
             let (sign, color) = if *is_ok { ('✓', "32") } else { ('!', "31") };
             let line = strip_control_chars(&format!(" {sign} {text}")).into_owned();
             cx.content(if cx.colour { format!("\x1b[{color}m{line}\x1b[0m") } else { line });
@@ -115,7 +115,7 @@ impl Run for Flags {
                 cx.output(format!("  -> {advice}"));
             }
         }
-        if found.iter().all(|(is_ok, ..)| *is_ok) {
+        if findings.iter().all(|(is_ok, ..)| *is_ok) {
             cx.output(
                 "\nIf you are still experiencing issues, you can:\n  -> Check intentions to ensure the upstream allows traffic from this source\n  \
                  -> If using transparent proxy, ensure DNS resolution is to the same IP you have verified here",

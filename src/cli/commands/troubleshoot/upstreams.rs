@@ -26,15 +26,15 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let dump = cx.block_on(self.admin.dump()).map_err(Exit::error)?;
-        let explicit = dump.explicit();
+        let explicit = dump.explicit_upstreams();
         cx.output(format!("==> Upstreams (explicit upstreams only) ({})\n", explicit.len()));
         explicit.iter().for_each(|name| cx.output(format!("  {name}")));
-        let found = dump.by_address();
-        cx.output(format!("\n==> Upstream IPs (transparent proxy only) ({})", found.len()));
-        if !found.is_empty() {
+        let transparent = dump.transparent_upstreams();
+        cx.output(format!("\n==> Upstream IPs (transparent proxy only) ({})", transparent.len()));
+        if !transparent.is_empty() {
             cx.output("IPs \tVirtual \tCluster Names");
         }
-        for row in &found {
+        for row in &transparent {
             cx.output(format!("{}\t{}\t{}", row.addresses.join(", "), true, row.clusters.join(", ")));
         }
         cx.output(

@@ -41,12 +41,12 @@ async fn keys_are_rotated_across_the_pool_and_saved() {
     assert!(a.encrypted() && a.stats()["encrypted"] == "true");
     let assert_success =
         |reply: KeyReply| assert_eq!((reply.error, reply.num_responses, reply.num_nodes), (None, 3, 3));
-    let count = |key: &[u8]| crate::keyring::encode_key(key);
+    let base64 = |key: &[u8]| crate::keyring::encode_key(key);
 
     assert_success(a.install_key(&key(2), 0).await);
     let listed = b.list_keys(0).await;
-    assert_eq!(listed.keys, [(count(&key(1)), 3), (count(&key(2)), 3)].into());
-    assert_eq!(listed.primary_keys, [(count(&key(1)), 3)].into());
+    assert_eq!(listed.keys, [(base64(&key(1)), 3), (base64(&key(2)), 3)].into());
+    assert_eq!(listed.primary_keys, [(base64(&key(1)), 3)].into());
     assert_success(b.use_key(&key(2), 1).await);
     assert_success(c.remove_key(&key(1), 0).await);
     for (name, pool) in [("a", &a), ("b", &b), ("c", &c)] {

@@ -19,8 +19,8 @@ async fn graceful_leave_marks_member_left() {
     });
     assert_eq!(left.await, "b");
     assert_eq!(b.leave().await, Ok(()));
-    let again = b.join(&[a.address().to_string()]).await.unwrap_err();
-    assert_eq!(again.message, "Serf can't Join after Leave or Shutdown");
+    let error = b.join(&[a.address().to_string()]).await.unwrap_err();
+    assert_eq!(error.message, "Serf can't Join after Leave or Shutdown");
     shutdown(&[a, b, c]).await;
 }
 
@@ -66,8 +66,8 @@ async fn single_node_pool_leaves_immediately() {
     assert_eq!(pool.state(), PoolState::Shutdown);
     assert_eq!(pool.leave().await.unwrap_err().message, "Leave called after Shutdown");
     assert_eq!(pool.user_event("x", Vec::new().into(), false).await.unwrap_err().message, "gossip pool is shut down");
-    let again = tokio::net::UdpSocket::bind(pool.address()).await;
-    assert!(again.is_ok(), "the sockets are closed");
+    let rebound = tokio::net::UdpSocket::bind(pool.address()).await;
+    assert!(rebound.is_ok(), "the sockets are closed");
 }
 
 #[tokio::test]
@@ -134,7 +134,7 @@ async fn member_with_new_address_is_recognized_by_id() {
 }
 
 /// Returns the settings for a member with the given node ID.
-fn identified(name: &str, ip: &str, id: &str) -> PoolConfig {
+fn config_with_id(name: &str, ip: &str, id: &str) -> PoolConfig {
     PoolConfig { tags: crate::Tags::from([("id".to_owned(), id.to_owned())]), ..config(name, ip) }
 }
 
@@ -145,15 +145,15 @@ async fn replacement_is_accepted_when_old_address_refuses_connections() {
         timing: Timing { probe_interval: Duration::from_secs(3600), ..config.timing.clone() },
         ..config
     };
-    let a = start(without_probes(identified("a", "127.61.10.1", "1"))).await;
-    let c = start(without_probes(identified("c", "127.61.10.3", "3"))).await;
-    let old = start(without_probes(identified("b", "127.61.10.2", "2"))).await;
+    let a = start(without_probes(config_with_id("a", "127.61.10.1", "1"))).await;
+    let c = start(without_probes(config_with_id("c", "127.61.10.3", "3"))).await;
+    let old = start(without_probes(config_with_id("b", "127.61.10.2", "2"))).await;
     for pool in [&c, &old] {
         join(pool, &a).await.unwrap();
     }
     until_status(&c, "b", MemberStatus::Alive).await;
     old.shutdown().await;
-    let new = start(without_probes(identified("b", "127.61.10.4", "4"))).await;
+    let new = start(without_probes(config_with_id("b", "127.61.10.4", "4"))).await;
     // The join may fail if its response still lists the old address.
     let _ = join(&new, &a).await;
     for pool in [&a, &c] {
@@ -167,13 +167,13 @@ async fn replacement_is_accepted_when_old_address_refuses_connections() {
 
 #[tokio::test]
 async fn duplicate_node_id_is_rejected_without_blocking_others() {
-    let a = start(identified("a", "127.61.11.1", "1")).await;
-    let b = start(identified("b", "127.61.11.2", "2")).await;
+    let a = start(config_with_id("a", "127.61.11.1", "1")).await;
+    let b = start(config_with_id("b", "127.61.11.2", "2")).await;
     join(&b, &a).await.unwrap();
-    let copy = start(identified("copy", "127.61.11.3", "2")).await;
+    let copy = start(config_with_id("copy", "127.61.11.3", "2")).await;
     let rejected = join(&copy, &a).await.unwrap_err();
     assert!(rejected.contains("Member 'b' has conflicting node ID '2' with this agent's ID"), "{rejected}");
-    let newcomer = start(identified("newcomer", "127.61.11.4", "4")).await;
+    let newcomer = start(config_with_id("newcomer", "127.61.11.4", "4")).await;
     join(&newcomer, &a).await.unwrap();
     until_status(&a, "newcomer", MemberStatus::Alive).await;
     assert!(a.member("copy").is_none() && a.member("b").unwrap().is_alive());

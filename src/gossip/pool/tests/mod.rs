@@ -84,8 +84,9 @@ async fn until(pool: &Pool, what: &str, condition: impl Fn(&[Arc<Member>]) -> bo
 }
 
 async fn until_status(pool: &Pool, name: &str, status: MemberStatus) {
-    let is = |members: &[Arc<Member>]| members.iter().any(|member| member.name == name && member.status == status);
-    until(pool, &format!("{name} {}", status.as_str()), is).await;
+    let has_status =
+        |members: &[Arc<Member>]| members.iter().any(|member| member.name == name && member.status == status);
+    until(pool, &format!("{name} {}", status.as_str()), has_status).await;
 }
 
 fn statuses(pool: &Pool) -> Vec<(String, MemberStatus)> {

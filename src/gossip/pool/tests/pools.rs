@@ -40,8 +40,8 @@ async fn tag_updates_reach_all_members() {
     });
     assert_eq!(updated.await[0].tag("role"), "new");
     assert_eq!(b.local().tag("role"), "new");
-    let long = b.set_tags(tags(&"x".repeat(600))).await.unwrap_err();
-    assert_eq!(long.message, "Encoded length of tags exceeds limit of 512 bytes");
+    let error = b.set_tags(tags(&"x".repeat(600))).await.unwrap_err();
+    assert_eq!(error.message, "Encoded length of tags exceeds limit of 512 bytes");
     shutdown(&[a, b]).await;
 }
 
@@ -52,20 +52,20 @@ async fn user_events_reach_all_members() {
     a.user_event("deploy", Bytes::from_static(b"v1"), false).await.unwrap();
     b.user_event("restart", Bytes::new(), true).await.unwrap();
     for events in &mut listeners {
-        let mut seen = BTreeMap::new();
-        while seen.len() < 2 {
+        let mut received = BTreeMap::new();
+        while received.len() < 2 {
             let user = event(events, |event| match event {
                 Event::User(user) => Some(user),
                 _ => None,
             });
             let user = user.await;
-            seen.insert(user.name, (user.payload, user.coalesce));
+            received.insert(user.name, (user.payload, user.coalesce));
         }
-        assert_eq!(seen["deploy"], (Bytes::from_static(b"v1"), false));
-        assert_eq!(seen["restart"], (Bytes::new(), true));
+        assert_eq!(received["deploy"], (Bytes::from_static(b"v1"), false));
+        assert_eq!(received["restart"], (Bytes::new(), true));
     }
-    let long = a.user_event("deploy", vec![0; 600].into(), false).await.unwrap_err();
-    assert_eq!(long.message, "user event exceeds configured limit of 512 bytes before encoding");
+    let error = a.user_event("deploy", vec![0; 600].into(), false).await.unwrap_err();
+    assert_eq!(error.message, "user event exceeds configured limit of 512 bytes before encoding");
     shutdown(&[a, b, c]).await;
 }
 
@@ -84,14 +84,14 @@ fn respond_to_all(pool: &Pool) {
 
 async fn replies(pool: &Pool, request: QueryRequest, count: usize) -> BTreeSet<String> {
     let mut responses = pool.query(request).await.unwrap();
-    let mut seen = BTreeSet::new();
-    while seen.len() < count {
-        seen.insert(match responses.next().await.expect("a response before the deadline") {
+    let mut received = BTreeSet::new();
+    while received.len() < count {
+        received.insert(match responses.next().await.expect("a response before the deadline") {
             QueryReply::Ack { from } => format!("ack {from}"),
             QueryReply::Response { from, payload } => format!("{from}: {}", String::from_utf8_lossy(&payload)),
         });
     }
-    seen
+    received
 }
 
 #[tokio::test]
@@ -117,7 +117,7 @@ async fn only_members_matching_filters_respond_to_queries() {
 #[tokio::test]
 async fn slow_subscriber_loses_events_without_blocking_pool() {
     let [a, b] = cluster("127.60.5.1", |config| PoolConfig { event_channel_size: 4, ..config }).await;
-    let mut sleeping = a.subscribe();
+    let mut slow_subscriber = a.subscribe();
     for number in 0..50 {
         b.user_event(&format!("event-{number}"), Bytes::new(), false).await.unwrap();
     }
@@ -127,11 +127,11 @@ async fn slow_subscriber_loses_events_without_blocking_pool() {
         }
     };
     timeout(TEST_TIMEOUT, all_delivered).await.expect("the events arrive");
-    let mut received = 0;
-    while sleeping.try_recv().is_ok() {
-        received += 1;
+    let mut received_count = 0;
+    while slow_subscriber.try_recv().is_ok() {
+        received_count += 1;
     }
-    assert_eq!(received, 4);
+    assert_eq!(received_count, 4);
     shutdown(&[a, b]).await;
 }
 

@@ -7,14 +7,14 @@ const NEW: &str = "bbbbbbbb-0000-0000-0000-000000000000";
 
 fn agent(role: &str) -> Serf {
     let tags = Tags::from([("role".into(), role.into()), ("dc".into(), "dc1".into())]);
-    alone(Settings { tags, ..settings("own") })
+    single_node(Settings { tags, ..settings("own") })
 }
 
 fn member(role: &str, name: &str, port: u16, id: &str) -> Node {
     node(name, port, &[("role", role), ("dc", "dc1"), ("cluster_id", id)])
 }
 
-fn announced(serf: &Serf, tag: &str) -> Option<String> {
+fn announced_tag(serf: &Serf, tag: &str) -> Option<String> {
     tags::decode(&serf.meta()).remove(tag)
 }
 
@@ -43,13 +43,13 @@ fn client_follows_another_cluster_only_when_its_servers_are_gone() {
     let (old, new) = (member("consul", "s1", 1, OLD), member("consul", "s2", 2, NEW));
     assert!(!review(&mut serf, &[old.clone(), new.clone()]), "a bridged pool");
     serf.joined(Duration::ZERO, &old);
-    assert_eq!(announced(&serf, "cluster_id").as_deref(), Some(OLD));
+    assert_eq!(announced_tag(&serf, "cluster_id").as_deref(), Some(OLD));
     assert!(serf.admit(&new).is_err());
     serf.left(SECOND, &Node { state: State::Dead, ..old.clone() });
     assert!(serf.admit(&new).is_ok());
     serf.joined(SECOND, &new);
-    assert_eq!(announced(&serf, "cluster_id").as_deref(), Some(NEW));
-    assert_eq!(announced(&serf, "cluster_conflict"), None);
+    assert_eq!(announced_tag(&serf, "cluster_id").as_deref(), Some(NEW));
+    assert_eq!(announced_tag(&serf, "cluster_conflict"), None);
     assert!(serf.admit(&old).is_err());
 }
 
@@ -60,10 +60,10 @@ fn conflict_is_announced_until_it_expires() {
     assert!(!serf.rejected(Duration::ZERO, &member("consul", "s", 2, NEW), None));
     serf.set_tags(Tags::new()).unwrap();
     serf.tick(SECOND * 200);
-    assert_eq!(announced(&serf, "cluster_conflict"), Some(format!("{NEW} 127.0.0.1:2")));
+    assert_eq!(announced_tag(&serf, "cluster_conflict"), Some(format!("{NEW} 127.0.0.1:2")));
     serf.tick(SECOND * 300);
-    assert_eq!(announced(&serf, "cluster_conflict"), None);
-    assert_eq!(announced(&serf, "cluster_id").as_deref(), Some(OLD));
+    assert_eq!(announced_tag(&serf, "cluster_conflict"), None);
+    assert_eq!(announced_tag(&serf, "cluster_id").as_deref(), Some(OLD));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn rebuilt_server_is_suspected_on_a_rumor_and_evicted_on_its_ack() {
     serf.joined(Duration::ZERO, &before);
     assert!(review(&mut serf, std::slice::from_ref(&after)));
     assert!(serf.rejected(Duration::ZERO, &after, Some(&before)));
-    assert_eq!(announced(&serf, "cluster_conflict"), None);
+    assert_eq!(announced_tag(&serf, "cluster_conflict"), None);
     for (id, evicted) in [(OLD, false), (NEW, true)] {
         let mut server = agent("consul");
         server.set_cluster_id(id);
@@ -89,7 +89,7 @@ fn rebuilt_server_is_suspected_on_a_rumor_and_evicted_on_its_ack() {
 fn server_evicts_foreign_servers_when_it_learns_its_id() {
     let mut serf = agent("consul");
     serf.joined(Duration::ZERO, &member("consul", "s1", 1, OLD));
-    assert_eq!(announced(&serf, "cluster_id"), None, "only Raft gives a server its ID");
+    assert_eq!(announced_tag(&serf, "cluster_id"), None, "only Raft gives a server its ID");
     serf.set_cluster_id(NEW);
     assert!(drain_outputs(&mut serf).contains(&"evict s1".to_owned()));
 }

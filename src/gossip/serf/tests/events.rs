@@ -22,7 +22,7 @@ fn events_are_delivered_once_and_rebroadcast() {
 #[test]
 fn oversized_events_are_rejected() {
     let limit = |limit, name: usize, payload: usize| {
-        let mut serf = alone(Settings { event_size_limit: limit, ..settings("own") });
+        let mut serf = single_node(Settings { event_size_limit: limit, ..settings("own") });
         serf.user_event(&"n".repeat(name), Bytes::from(vec![1; payload]), false).map_err(|error| error.to_string())
     };
     let errors = [

@@ -76,9 +76,9 @@ fn oversized_key_list_is_truncated() {
     let response = KeyResponse { result: true, keys: Some(keys.clone()), ..KeyResponse::default() };
     let encoded = encode_response(&received_query(), response).unwrap();
     let query_response: QueryResponse = message::decode(&encoded[1..]).unwrap();
-    let shown: KeyResponse = message::decode(&query_response.payload[1..]).unwrap();
-    let count = shown.keys.as_ref().unwrap().len();
+    let truncated: KeyResponse = message::decode(&query_response.payload[1..]).unwrap();
+    let count = truncated.keys.as_ref().unwrap().len();
     assert!((15..60).contains(&count));
-    assert_eq!(shown.keys.unwrap(), keys[..count]);
-    assert_eq!(shown.message, format!("truncated key list response, showing first {count} of 60 keys"));
+    assert_eq!(truncated.keys.unwrap(), keys[..count]);
+    assert_eq!(truncated.message, format!("truncated key list response, showing first {count} of 60 keys"));
 }

@@ -43,7 +43,7 @@ fn a_member_that_comes_back_is_alive_with_its_new_tags() {
 #[test]
 fn intents_older_than_the_known_status_are_ignored() {
     let mut serf = with_members(&["a"]);
-    for (ltime, stay, expected, again) in [
+    for (ltime, is_join, expected, rebroadcasts) in [
         (5, false, MemberStatus::Leaving, 1),
         (5, true, MemberStatus::Leaving, 0),
         (6, true, MemberStatus::Alive, 1),
@@ -51,12 +51,12 @@ fn intents_older_than_the_known_status_are_ignored() {
         (4, false, MemberStatus::Alive, 0),
     ] {
         let queued = serf.queue_lengths()[0];
-        if stay {
+        if is_join {
             join(&mut serf, ltime, "a")
         } else {
             leave(&mut serf, ltime, "a")
         }
-        assert_eq!((status(&serf, "a"), serf.queue_lengths()[0] - queued), (expected, again), "{ltime}");
+        assert_eq!((status(&serf, "a"), serf.queue_lengths()[0] - queued), (expected, rebroadcasts), "{ltime}");
     }
 }
 
@@ -203,18 +203,18 @@ fn merge_check_rejects_members() {
             Err(AdmissionError::WrongDatacenter { member: member.name.clone(), datacenter: "dc2".into() })
         })
     });
-    let serf = alone(Settings { merge_check: Some(check), ..settings("own") });
-    let (ours, theirs) = (node("a", 1, &[("dc", "dc1")]), node("b", 2, &[("dc", "dc2")]));
+    let serf = single_node(Settings { merge_check: Some(check), ..settings("own") });
+    let (local_dc, other_dc) = (node("a", 1, &[("dc", "dc1")]), node("b", 2, &[("dc", "dc2")]));
     let rejected = Err(AdmissionError::WrongDatacenter { member: "b".into(), datacenter: "dc2".into() });
-    assert_eq!((serf.admit(&ours), serf.admit(&theirs)), (Ok(()), rejected.clone()));
-    assert_eq!(serf.admit_merge(&[ours.clone(), theirs.clone()]), rejected);
-    let gone = Node { state: State::Left, ..theirs };
-    assert_eq!(serf.admit_merge(&[ours, gone]), Ok(()));
+    assert_eq!((serf.admit(&local_dc), serf.admit(&other_dc)), (Ok(()), rejected.clone()));
+    assert_eq!(serf.admit_merge(&[local_dc.clone(), other_dc.clone()]), rejected);
+    let gone = Node { state: State::Left, ..other_dc };
+    assert_eq!(serf.admit_merge(&[local_dc, gone]), Ok(()));
 }
 
 #[test]
 fn long_queues_are_pruned() {
-    let mut serf = alone(Settings { min_queue_depth: 10, ..settings("own") });
+    let mut serf = single_node(Settings { min_queue_depth: 10, ..settings("own") });
     for number in 0..50 {
         leave(&mut serf, 3, &format!("unknown-{number}"));
     }
@@ -240,7 +240,7 @@ fn node_identity_is_independent_of_address() {
 fn an_id_belongs_to_one_living_member() {
     let own = [("id", "0"), ("dc", "dc1")];
     let tags = own.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    let mut serf = alone(Settings { tags, ..settings("own") });
+    let mut serf = single_node(Settings { tags, ..settings("own") });
     serf.joined(SECOND, &node("own", 1, &own));
     serf.joined(SECOND, &node("a", 2, &[("id", "1"), ("dc", "dc1")]));
     let member = |name: &str, port: u16, id: &str| node(name, port, &[("id", id), ("dc", "dc1")]);

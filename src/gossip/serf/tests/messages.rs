@@ -83,7 +83,7 @@ fn a_relay_wraps_a_complete_message() {
 
 #[test]
 fn initial_state_has_512_empty_event_slots() {
-    let state = alone(settings("beta")).local_state(true);
+    let state = single_node(settings("beta")).local_state(true);
     // The push/pull join in spec/gossip.md 7, with the member clock of a node that has not joined
     // yet.
     let mut expected = hex("0286aa4576656e744c54696d6501a64576656e7473dc0200");

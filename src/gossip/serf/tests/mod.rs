@@ -23,12 +23,12 @@ pub(super) fn address(port: u16) -> SocketAddr {
 }
 
 /// Returns an alive SWIM node with the given tags.
-pub(super) fn node(name: &str, port: u16, own: &[(&str, &str)]) -> Node {
-    let own: Tags = own.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+pub(super) fn node(name: &str, port: u16, pairs: &[(&str, &str)]) -> Node {
+    let node_tags: Tags = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     Node {
         name: name.into(),
         address: address(port),
-        meta: tags::encode(&own).unwrap(),
+        meta: tags::encode(&node_tags).unwrap(),
         versions: [1, 5, 2, 2, 5, 4],
         incarnation: 1,
         state: State::Alive,
@@ -41,17 +41,17 @@ pub(super) fn settings(name: &str) -> Settings {
 }
 
 /// Returns a single-node pool, with the output for its own join already drained.
-pub(super) fn alone(settings: Settings) -> Serf {
-    let own = node(&settings.name, settings.address.port(), &[]);
+pub(super) fn single_node(settings: Settings) -> Serf {
+    let local = node(&settings.name, settings.address.port(), &[]);
     let mut serf = Serf::new(settings, Clocks::default(), Duration::ZERO, 7).unwrap();
-    serf.joined(Duration::ZERO, &own);
+    serf.joined(Duration::ZERO, &local);
     serf.outputs().for_each(drop);
     serf
 }
 
 /// Returns a pool with the local node `own` and other alive members.
 pub(super) fn with_members(others: &[&str]) -> Serf {
-    let mut serf = alone(settings("own"));
+    let mut serf = single_node(settings("own"));
     for (index, name) in others.iter().enumerate() {
         serf.joined(Duration::ZERO, &node(name, 8000 + index as u16, &[]));
     }
@@ -94,7 +94,7 @@ pub(super) fn drain_outputs(serf: &mut Serf) -> Vec<String> {
             }
             Output::QueryEnded(_) => "query ended".into(),
             Output::Sent(_) => "sent".into(),
-            Output::Position { node, .. } => format!("position {node}"),
+            Output::Coordinates { node, .. } => format!("position {node}"),
             Output::Reconnect(address) => format!("reconnect {address}"),
             Output::ConflictLost => "conflict lost".into(),
             Output::Evict(name) => format!("evict {name}"),

@@ -32,8 +32,8 @@ fn query_is_acked_delivered_and_rebroadcast_once() {
         deliver(&mut serf, SECOND, MessageKind::Query, &Query { flags: flags::ACK, ..query(id, "load") });
     }
     deliver(&mut serf, SECOND, MessageKind::Query, &Query { flags: flags::NO_BROADCAST, ..query(3, "quiet") });
-    let one = ["send 5 to 9000", "query load of sender"];
-    assert_eq!(drain_outputs(&mut serf), [&one[..], &one[..], &["query quiet of sender"]].concat());
+    let per_query = ["send 5 to 9000", "query load of sender"];
+    assert_eq!(drain_outputs(&mut serf), [&per_query[..], &per_query[..], &["query quiet of sender"]].concat());
     assert_eq!((serf.clocks().query, serf.queue_lengths()), (4, [0, 2, 0]));
 }
 
@@ -150,7 +150,7 @@ fn internal_queries_are_handled_internally() {
 /// Reports a conflict over the local name. Returns the node and the key of its conflict query, if
 /// any.
 fn conflict(resolve: bool) -> (Serf, Option<QueryKey>) {
-    let mut serf = alone(Settings { resolve_conflicts: resolve, ..settings("own") });
+    let mut serf = single_node(Settings { resolve_conflicts: resolve, ..settings("own") });
     for _ in 0..3 {
         serf.conflict(SECOND, &node("own", 7946, &[]), &node("own", 9999, &[]));
     }

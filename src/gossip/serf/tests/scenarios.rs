@@ -18,18 +18,18 @@ struct Peer {
 }
 
 /// A packet in flight, ordered by arrival time.
-type Flight = Reverse<(Duration, u64, usize, usize, Vec<u8>)>;
+type InFlightPacket = Reverse<(Duration, u64, usize, usize, Vec<u8>)>;
 
 struct Pool {
     now: Duration,
     peers: Vec<Peer>,
-    flights: BinaryHeap<Flight>,
+    in_flight: BinaryHeap<InFlightPacket>,
     sent: u64,
     loss: f64,
     rng: SmallRng,
     /// Network partition of each peer. Packets do not cross partitions.
     groups: Vec<u8>,
-    silent: BTreeSet<usize>,
+    stopped: BTreeSet<usize>,
 }
 
 impl Pool {
@@ -38,7 +38,8 @@ impl Pool {
         let peers = (0..size).map(|number| Pool::peer(number, seed)).collect();
         let (flights, groups) = (BinaryHeap::new(), vec![0; size]);
         let rng = SmallRng::seed_from_u64(seed);
-        let mut pool = Pool { now: SECOND, peers, flights, sent: 0, loss: 0.0, rng, groups, silent: BTreeSet::new() };
+        let mut pool =
+            Pool { now: SECOND, peers, in_flight: flights, sent: 0, loss: 0.0, rng, groups, stopped: BTreeSet::new() };
         for number in 1..size {
             pool.exchange(number, 0).unwrap();
             let now = pool.now;
@@ -61,7 +62,7 @@ impl Pool {
     }
 
     fn connected(&self, from: usize, to: usize) -> bool {
-        self.groups[from] == self.groups[to] && !self.silent.contains(&from) && !self.silent.contains(&to)
+        self.groups[from] == self.groups[to] && !self.stopped.contains(&from) && !self.stopped.contains(&to)
     }
 
     /// Runs a joining push/pull.
@@ -150,17 +151,17 @@ impl Pool {
         let to = usize::from(to.port()) - 1;
         self.sent += 1;
         if self.rng.random::<f64>() >= self.loss {
-            self.flights.push(Reverse((self.now + LATENCY, self.sent, from, to, bytes)));
+            self.in_flight.push(Reverse((self.now + LATENCY, self.sent, from, to, bytes)));
         }
     }
 
     /// Advances to the next packet arrival or timer.
     fn step(&mut self) {
         let tick = |peer: &Peer| peer.swim.next_tick(&peer.serf).min(peer.serf.next_tick());
-        let alive = (0..self.peers.len()).filter(|number| !self.silent.contains(number));
+        let alive = (0..self.peers.len()).filter(|number| !self.stopped.contains(number));
         let (number, due) =
             alive.map(|number| (number, tick(&self.peers[number]))).min_by_key(|(_, due)| *due).unwrap();
-        match self.flights.pop() {
+        match self.in_flight.pop() {
             Some(Reverse((at, _, from, to, bytes))) if at <= due => {
                 self.now = self.now.max(at);
                 if self.connected(from, to) {
@@ -170,7 +171,7 @@ impl Pool {
                 }
             }
             flight => {
-                self.flights.extend(flight);
+                self.in_flight.extend(flight);
                 self.now = self.now.max(due);
                 let (now, peer) = (self.now, &mut self.peers[number]);
                 if peer.swim.next_tick(&peer.serf) <= now {
@@ -206,10 +207,10 @@ impl Pool {
         self.process_outputs(number);
     }
 
-    fn all_see(&self, seen: usize, status: MemberStatus) -> bool {
+    fn all_report_status(&self, target: usize, status: MemberStatus) -> bool {
         let others =
-            self.peers.iter().enumerate().filter(|(number, _)| *number != seen && !self.silent.contains(number));
-        others.into_iter().all(|(_, peer)| super::status(&peer.serf, &name(seen)) == status)
+            self.peers.iter().enumerate().filter(|(number, _)| *number != target && !self.stopped.contains(number));
+        others.into_iter().all(|(_, peer)| super::status(&peer.serf, &name(target)) == status)
     }
 }
 
@@ -255,21 +256,21 @@ fn a_leave_is_no_failure_even_when_packets_are_lost() {
     peer.swim.leave(now, &mut peer.serf);
     pool.process_outputs(5);
     pool.until("the leave is done", 10, |pool| pool.peers[5].swim.is_leave_done());
-    pool.until("all know that it left", 15, |pool| pool.all_see(5, MemberStatus::Left));
-    pool.silent.insert(5);
+    pool.until("all know that it left", 15, |pool| pool.all_report_status(5, MemberStatus::Left));
+    pool.stopped.insert(5);
     pool.run(60);
-    assert!(pool.all_see(5, MemberStatus::Left));
+    assert!(pool.all_report_status(5, MemberStatus::Left));
 }
 
 #[test]
 fn a_member_that_dies_has_failed_and_can_be_pruned() {
     let mut pool = Pool::start(12, 0.05, 14);
-    pool.silent.insert(5);
-    pool.until("all know that it failed", 60, |pool| pool.all_see(5, MemberStatus::Failed));
+    pool.stopped.insert(5);
+    pool.until("all know that it failed", 60, |pool| pool.all_report_status(5, MemberStatus::Failed));
     let now = pool.now;
     pool.peers[2].serf.force_leave(now, name(5), true);
     pool.process_outputs(2);
-    pool.until("all reaped it", 15, |pool| pool.all_see(5, MemberStatus::None));
+    pool.until("all reaped it", 15, |pool| pool.all_report_status(5, MemberStatus::None));
 }
 
 #[test]
@@ -279,7 +280,7 @@ fn live_member_refutes_force_leave() {
     pool.peers[2].serf.force_leave(now, name(5), false);
     pool.process_outputs(2);
     pool.run(1);
-    pool.until("the refutation is accepted", 30, |pool| pool.all_see(5, MemberStatus::Alive));
+    pool.until("the refutation is accepted", 30, |pool| pool.all_report_status(5, MemberStatus::Alive));
 }
 
 #[test]

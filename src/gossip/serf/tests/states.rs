@@ -61,7 +61,7 @@ fn node_listed_as_left_refutes_after_push_pull() {
     let mut one = with_members(&["a"]);
     deliver(&mut one, SECOND, MessageKind::Leave, &LeaveIntent { ltime: 12, node: "a".into(), prune: false });
     one.left(SECOND, &node("a", 8000, &[]));
-    let mut a = alone(settings("a"));
+    let mut a = single_node(settings("a"));
     pull(&mut one, &mut a);
     assert_eq!(status(&a, "a"), MemberStatus::Alive);
     assert_eq!(broadcast_kinds(&mut a), [MessageKind::Join as u8]);
@@ -86,6 +86,6 @@ fn probe_rtts_update_coordinates() {
     one.ping_done(SECOND, &node("two", 8000, &[]), SECOND, b"");
     one.ping_done(SECOND, &node("two", 8000, &[]), SECOND, b"\x02\x80");
     assert_eq!(drain_outputs(&mut one), Vec::<String>::new());
-    let silent = alone(Settings { disable_coordinates: true, ..settings("own") });
+    let silent = single_node(Settings { disable_coordinates: true, ..settings("own") });
     assert!(silent.ack_payload().is_empty());
 }

@@ -41,8 +41,8 @@ pub(super) struct RecordingDelegate {
     pub payload: &'static [u8],
     pub state: &'static [u8],
     /// Names of members to reject.
-    pub unwanted: Vec<&'static str>,
-    pub waiting: Vec<Bytes>,
+    pub rejected_names: Vec<&'static str>,
+    pub pending_broadcasts: Vec<Bytes>,
 }
 
 impl RecordingDelegate {
@@ -51,7 +51,7 @@ impl RecordingDelegate {
     }
 
     fn admission(&self, node: &Node) -> Result<(), AdmissionError> {
-        if self.unwanted.contains(&&*node.name) {
+        if self.rejected_names.contains(&&*node.name) {
             Err(AdmissionError::NotAServer { member: node.name.to_string() })
         } else {
             Ok(())
@@ -72,11 +72,11 @@ impl Delegate for RecordingDelegate {
             used += overhead + message.len();
             used <= limit
         };
-        let count = self.waiting.iter().take_while(|message| fits(message)).count();
-        self.waiting.drain(..count).collect()
+        let count = self.pending_broadcasts.iter().take_while(|message| fits(message)).count();
+        self.pending_broadcasts.drain(..count).collect()
     }
     fn is_silent(&self) -> bool {
-        self.waiting.is_empty()
+        self.pending_broadcasts.is_empty()
     }
     fn local_state(&mut self, _: bool) -> Bytes {
         Bytes::from_static(self.state)
@@ -129,10 +129,10 @@ impl TestNode {
         change(&mut config);
         let mut delegate = RecordingDelegate::default();
         let swim = Swim::new(config, Duration::ZERO, 7, &mut delegate);
-        let mut one = TestNode { swim, delegate, now: Duration::ZERO };
-        assert_eq!(one.delegate.take(), [format!("joined {}", one.swim.name)]);
-        one.clear_pending();
-        one
+        let mut test_node = TestNode { swim, delegate, now: Duration::ZERO };
+        assert_eq!(test_node.delegate.take(), [format!("joined {}", test_node.swim.name)]);
+        test_node.clear_pending();
+        test_node
     }
 
     /// Clears pending broadcasts and outputs, so that replies have no piggybacked gossip.
@@ -191,7 +191,7 @@ impl TestNode {
     }
 
     /// Returns the pending broadcasts, formatted by [`describe`].
-    pub fn waiting(&mut self) -> Vec<String> {
+    pub fn queued_broadcasts(&mut self) -> Vec<String> {
         self.swim.broadcasts.pull(2, 1 << 20, u32::MAX).iter().map(|message| describe(message)).collect()
     }
 }

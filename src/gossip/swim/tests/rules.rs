@@ -5,19 +5,19 @@ use State::{Alive, Dead, Left, Suspect};
 
 /// Returns a node that knows member `m` at 127.0.0.2 in `state` with incarnation 5.
 fn with_member_in(state: State, change: impl FnOnce(&mut Config)) -> TestNode {
-    let mut one = TestNode::new(change);
-    one.receive_alive("m", 2, 5);
-    one.receive_alive("n", 3, 1);
+    let mut local = TestNode::new(change);
+    local.receive_alive("m", 2, 5);
+    local.receive_alive("n", 3, 1);
     match state {
         Alive => {}
-        Suspect => one.receive(at(3), &suspect("m", 5, "n")),
-        Dead => one.receive(at(3), &dead("m", 5, "n")),
-        Left => one.receive(at(3), &dead("m", 5, "m")),
+        Suspect => local.receive(at(3), &suspect("m", 5, "n")),
+        Dead => local.receive(at(3), &dead("m", 5, "n")),
+        Left => local.receive(at(3), &dead("m", 5, "m")),
     }
-    assert_eq!(one.state("m"), Some(state));
-    one.delegate.take();
-    one.clear_pending();
-    one
+    assert_eq!(local.state("m"), Some(state));
+    local.delegate.take();
+    local.clear_pending();
+    local
 }
 
 fn suspect<'a>(node: &'a str, incarnation: u32, from: &'a str) -> Message<'a> {
@@ -57,13 +57,13 @@ fn messages_about_other_members_change_their_state() {
         (Alive, suspect("unknown", 1, "n"), Alive, &[], &[]),
         (Alive, dead("unknown", 1, "n"), Alive, &[], &[]),
     ];
-    for (known, message, resulting, expected, passed) in cases {
-        let mut one = with_member_in(*known, |_| {});
-        one.receive(at(3), message);
+    for (known, message, resulting, expected, rebroadcasts) in cases {
+        let mut local = with_member_in(*known, |_| {});
+        local.receive(at(3), message);
         let case = format!("{known:?}, {message:?}");
-        assert_eq!(one.state("m"), Some(*resulting), "{case}");
-        assert_eq!(one.delegate.take(), *expected, "{case}");
-        assert_eq!(one.waiting(), *passed, "{case}");
+        assert_eq!(local.state("m"), Some(*resulting), "{case}");
+        assert_eq!(local.delegate.take(), *expected, "{case}");
+        assert_eq!(local.queued_broadcasts(), *rebroadcasts, "{case}");
     }
 }
 
@@ -79,20 +79,20 @@ fn messages_about_local_node_are_refuted() {
         (alive("srv1", 1, 4), &["alive srv1 5"], 1),
         (alive("srv1", 1, 0), &[], 0),
     ];
-    for (message, passed, health) in cases {
-        let mut one = with_member_in(Alive, |_| {});
-        one.receive(at(3), message);
-        assert_eq!(one.state("srv1"), Some(Alive), "{message:?}");
-        assert_eq!(one.waiting(), *passed, "{message:?}");
-        assert_eq!(one.swim.health_score(), *health, "{message:?}");
+    for (message, rebroadcasts, health) in cases {
+        let mut local = with_member_in(Alive, |_| {});
+        local.receive(at(3), message);
+        assert_eq!(local.state("srv1"), Some(Alive), "{message:?}");
+        assert_eq!(local.queued_broadcasts(), *rebroadcasts, "{message:?}");
+        assert_eq!(local.swim.health_score(), *health, "{message:?}");
     }
     // The same incarnation with different metadata is also refuted, because it indicates a
     // duplicate node.
-    let mut one = with_member_in(Alive, |_| {});
+    let mut local = with_member_in(Alive, |_| {});
     let Message::Alive(mut other) = alive("srv1", 1, 1) else { unreachable!() };
     other.meta = b"other";
-    one.receive(at(3), &Message::Alive(other));
-    assert_eq!(one.waiting(), ["alive srv1 2"]);
+    local.receive(at(3), &Message::Alive(other));
+    assert_eq!(local.queued_broadcasts(), ["alive srv1 2"]);
 }
 
 /// A node does not refute messages about an older incarnation, so the sender must be corrected
@@ -111,21 +111,21 @@ fn stale_dead_message_is_corrected() {
         (Alive, dead("m", 4, "unknown"), &[]),
     ];
     for (known, received, expected) in cases {
-        let mut one = with_member_in(*known, |_| {});
-        one.now += one.swim.config().timing.gossip_interval;
-        one.receive(at(3), received);
-        one.receive(at(3), received);
-        let replies: Vec<_> = one.packets().iter().map(|(to, message)| (*to, describe(message))).collect();
+        let mut local = with_member_in(*known, |_| {});
+        local.now += local.swim.config().timing.gossip_interval;
+        local.receive(at(3), received);
+        local.receive(at(3), received);
+        let replies: Vec<_> = local.packets().iter().map(|(to, message)| (*to, describe(message))).collect();
         let to = if *received == dead("m", 4, "m") { at(2) } else { at(3) };
         let expected: Vec<_> = expected.iter().map(|text| (to, (*text).to_owned())).collect();
         assert_eq!(replies, expected, "{known:?}, {received:?}");
     }
     // No correction is needed while an alive broadcast is queued.
-    let mut one = with_member_in(Alive, |_| {});
-    one.now += one.swim.config().timing.gossip_interval;
-    one.receive_alive("m", 2, 6);
-    one.receive(at(3), &dead("m", 5, "n"));
-    assert_eq!(one.packets(), []);
+    let mut local = with_member_in(Alive, |_| {});
+    local.now += local.swim.config().timing.gossip_interval;
+    local.receive_alive("m", 2, 6);
+    local.receive(at(3), &dead("m", 5, "n"));
+    assert_eq!(local.packets(), []);
 }
 
 /// Dead members are not probed, so one that comes back must be notified that it has to refute.
@@ -134,25 +134,25 @@ fn dead_member_is_notified_so_it_can_refute() {
     for (state, expected) in
         [(Alive, "ack #7 "), (Suspect, "ack #7 "), (Left, "ack #7 "), (Dead, "ack #7  + dead m 5 from srv1")]
     {
-        let mut one = with_member_in(state, |_| {});
+        let mut local = with_member_in(state, |_| {});
         let ping =
             wire::Ping { seq: 7, node: "srv1", source_address: &[127, 0, 0, 2], source_port: 8301, source_node: "m" };
-        one.receive(at(9), &Message::Ping(ping));
-        let replies: Vec<_> = one.packets().iter().map(|(to, message)| (*to, describe(message))).collect();
+        local.receive(at(9), &Message::Ping(ping));
+        let replies: Vec<_> = local.packets().iter().map(|(to, message)| (*to, describe(message))).collect();
         assert_eq!(replies, [(at(2), expected.to_owned())], "{state:?}");
     }
 }
 
 #[test]
 fn our_incarnation_only_grows() {
-    let mut one = with_member_in(Alive, |_| {});
+    let mut local = with_member_in(Alive, |_| {});
     let mut last = 1;
     for accused in [3, 1, 0, 40, 39, 41, u32::MAX - 1, 5] {
-        one.receive(at(3), &suspect("srv1", accused, "n"));
-        one.swim.update_meta(one.now, &mut one.delegate);
-        let now = one.swim.local().incarnation;
-        assert!(now >= last, "{now} after {last}");
-        last = now;
+        local.receive(at(3), &suspect("srv1", accused, "n"));
+        local.swim.update_meta(local.now, &mut local.delegate);
+        let incarnation = local.swim.local().incarnation;
+        assert!(incarnation >= last, "{incarnation} after {last}");
+        last = incarnation;
     }
     assert_eq!(last, u32::MAX);
 }
@@ -161,22 +161,22 @@ fn our_incarnation_only_grows() {
 fn a_name_with_another_address_is_a_conflict_until_it_may_be_taken() {
     let cases = [(Alive, 0, false), (Suspect, 0, false), (Left, 0, true), (Dead, 29, false), (Dead, 31, true)];
     for (known, seconds, taken) in cases {
-        let mut one = with_member_in(known, |_| {});
-        one.swim.timers = Timers::default();
-        one.advance(Duration::from_secs(seconds));
-        one.clear_pending();
-        one.receive_alive("m", 4, 1);
+        let mut local = with_member_in(known, |_| {});
+        local.swim.timers = Timers::default();
+        local.advance(Duration::from_secs(seconds));
+        local.clear_pending();
+        local.receive_alive("m", 4, 1);
         let case = format!("{known:?} for {seconds} s");
         let expected = if taken { "joined m" } else { "conflict m 127.0.0.2:8301 127.0.0.4:8301" };
-        assert_eq!(one.delegate.take(), [expected], "{case}");
-        assert_eq!(one.swim.node("m").expect("known").address, at(if taken { 4 } else { 2 }), "{case}");
+        assert_eq!(local.delegate.take(), [expected], "{case}");
+        assert_eq!(local.swim.node("m").expect("known").address, at(if taken { 4 } else { 2 }), "{case}");
     }
     // A name is never reclaimed if `dead_node_reclaim` is zero.
-    let mut one = with_member_in(Dead, |config| config.timing.dead_node_reclaim = Duration::ZERO);
-    one.swim.timers = Timers::default();
-    one.advance(Duration::from_secs(3600));
-    one.receive_alive("m", 4, 9);
-    assert_eq!(one.delegate.take(), ["conflict m 127.0.0.2:8301 127.0.0.4:8301"]);
+    let mut local = with_member_in(Dead, |config| config.timing.dead_node_reclaim = Duration::ZERO);
+    local.swim.timers = Timers::default();
+    local.advance(Duration::from_secs(3600));
+    local.receive_alive("m", 4, 9);
+    assert_eq!(local.delegate.take(), ["conflict m 127.0.0.2:8301 127.0.0.4:8301"]);
 }
 
 #[test]
@@ -186,14 +186,14 @@ fn a_member_known_by_its_identity_comes_back_at_another_address() {
         Message::Alive(wire::Alive { meta, ..base })
     };
     for (dead_first, meta, address) in [(true, &b"id"[..], 5), (true, b"other", 4), (false, b"id", 4)] {
-        let mut one = with_member_in(Alive, |_| {});
-        one.swim.timers = Timers::default();
-        one.receive(at(4), &alive_from(4, 7, b"id"));
+        let mut local = with_member_in(Alive, |_| {});
+        local.swim.timers = Timers::default();
+        local.receive(at(4), &alive_from(4, 7, b"id"));
         if dead_first {
-            one.receive(at(3), &dead("k", 7, "n"));
+            local.receive(at(3), &dead("k", 7, "n"));
         }
-        one.receive(at(5), &alive_from(5, 1, meta));
-        assert_eq!(one.swim.node("k").expect("known").address, at(address), "dead: {dead_first}, {meta:?}");
+        local.receive(at(5), &alive_from(5, 1, meta));
+        assert_eq!(local.swim.node("k").expect("known").address, at(address), "dead: {dead_first}, {meta:?}");
     }
 }
 
@@ -204,27 +204,27 @@ fn moved_member_takes_over_once_old_address_is_dead() {
         Message::Alive(wire::Alive { meta, ..base })
     };
     let begin = || {
-        let mut one = with_member_in(Alive, |_| {});
-        one.swim.timers = Timers::default();
-        one.receive(at(4), &alive_from(4, 7, b"id"));
-        one.receive(at(5), &alive_from(5, 1, b"id"));
-        one.delegate.take();
-        one
+        let mut local = with_member_in(Alive, |_| {});
+        local.swim.timers = Timers::default();
+        local.receive(at(4), &alive_from(4, 7, b"id"));
+        local.receive(at(5), &alive_from(5, 1, b"id"));
+        local.delegate.take();
+        local
     };
     for (from, event) in [("n", "dead k"), ("k", "left k")] {
-        let mut one = begin();
-        one.receive(at(3), &suspect("k", 7, "n"));
-        assert_eq!(one.swim.node("k").expect("known").address, at(4), "the old address may still respond");
-        one.receive(at(3), &dead("k", 7, from));
-        assert_eq!(one.delegate.take(), [event, "joined k"]);
-        assert_eq!((one.swim.node("k").expect("known").address, one.state("k")), (at(5), Some(Alive)));
+        let mut local = begin();
+        local.receive(at(3), &suspect("k", 7, "n"));
+        assert_eq!(local.swim.node("k").expect("known").address, at(4), "the old address may still respond");
+        local.receive(at(3), &dead("k", 7, from));
+        assert_eq!(local.delegate.take(), [event, "joined k"]);
+        assert_eq!((local.swim.node("k").expect("known").address, local.state("k")), (at(5), Some(Alive)));
     }
     // The old address refutes after all.
-    let mut one = begin();
-    one.receive(at(3), &suspect("k", 7, "n"));
-    one.receive(at(4), &alive_from(4, 8, b"id"));
-    one.receive(at(3), &dead("k", 8, "n"));
-    assert_eq!((one.swim.node("k").expect("known").address, one.state("k")), (at(4), Some(Dead)));
+    let mut local = begin();
+    local.receive(at(3), &suspect("k", 7, "n"));
+    local.receive(at(4), &alive_from(4, 8, b"id"));
+    local.receive(at(3), &dead("k", 8, "n"));
+    assert_eq!((local.swim.node("k").expect("known").address, local.state("k")), (at(4), Some(Dead)));
 }
 
 #[test]
@@ -244,18 +244,18 @@ fn invalid_alive_messages_are_ignored() {
         wire::Alive { node: "unwanted", ..valid.clone() },
         wire::Alive { address: &[10, 0, 0, 1], ..valid.clone() },
     ];
-    let mut one = TestNode::new(|config| {
+    let mut local = TestNode::new(|config| {
         config.allowed = vec![tribune_types::Cidr { address: [127, 0, 0, 0].into(), bits: 8 }];
     });
-    one.delegate.unwanted = vec!["unwanted"];
+    local.delegate.rejected_names = vec!["unwanted"];
     for case in cases {
-        one.receive(at(3), &Message::Alive(case.clone()));
-        assert_eq!(one.swim.member_count(), 1, "{case:?}");
+        local.receive(at(3), &Message::Alive(case.clone()));
+        assert_eq!(local.swim.member_count(), 1, "{case:?}");
     }
-    one.receive(SocketAddr::from(([10, 0, 0, 1], 8301)), &Message::Alive(valid.clone()));
-    assert_eq!(one.swim.member_count(), 1, "from outside of the allowed networks");
-    one.receive(at(3), &Message::Alive(wire::Alive { port: 0, ..valid }));
-    assert_eq!(one.swim.node("x").expect("welcome").address.port(), 8301, "the usual port");
+    local.receive(SocketAddr::from(([10, 0, 0, 1], 8301)), &Message::Alive(valid.clone()));
+    assert_eq!(local.swim.member_count(), 1, "from outside of the allowed networks");
+    local.receive(at(3), &Message::Alive(wire::Alive { port: 0, ..valid }));
+    assert_eq!(local.swim.node("x").expect("welcome").address.port(), 8301, "the usual port");
 }
 
 #[test]
@@ -265,76 +265,76 @@ fn confirmations_shorten_suspicion_timeout() {
     let cases: &[(&[&str], u64)] =
         &[(&[], 24_000), (&["p2"], 11_381), (&["p2", "p3"], 4_000), (&["p2", "p2", "n"], 11_381)];
     for (accusers, time) in cases {
-        let mut one = TestNode::new(|config| {
+        let mut local = TestNode::new(|config| {
             config.timing.probe_interval = Duration::from_secs(1);
             config.timing.indirect_checks = 0;
             config.stream_pings = false;
         });
         // Disable probing.
-        one.swim.timers = Timers::default();
-        one.receive_alive("m", 2, 5);
+        local.swim.timers = Timers::default();
+        local.receive_alive("m", 2, 5);
         for number in 3..11 {
-            one.receive_alive(["n", "p2", "p3", "p4", "p5", "p6", "p7", "p8"][usize::from(number) - 3], number, 1);
+            local.receive_alive(["n", "p2", "p3", "p4", "p5", "p6", "p7", "p8"][usize::from(number) - 3], number, 1);
         }
-        one.receive(at(3), &suspect("m", 5, "n"));
-        one.clear_pending();
-        one.delegate.take();
+        local.receive(at(3), &suspect("m", 5, "n"));
+        local.clear_pending();
+        local.delegate.take();
         for accuser in *accusers {
-            one.receive(at(4), &suspect("m", 5, accuser));
+            local.receive(at(4), &suspect("m", 5, accuser));
         }
-        one.advance(ms(time - 1));
-        assert_eq!((one.state("m"), one.delegate.take()), (Some(Suspect), vec![]), "{accusers:?}");
-        one.advance(ms(1));
-        assert_eq!((one.state("m"), one.delegate.take()), (Some(Dead), vec!["dead m".into()]), "{accusers:?}");
-        assert_eq!(one.waiting()[0], "dead m 5 from srv1");
+        local.advance(ms(time - 1));
+        assert_eq!((local.state("m"), local.delegate.take()), (Some(Suspect), vec![]), "{accusers:?}");
+        local.advance(ms(1));
+        assert_eq!((local.state("m"), local.delegate.take()), (Some(Dead), vec!["dead m".into()]), "{accusers:?}");
+        assert_eq!(local.queued_broadcasts()[0], "dead m 5 from srv1");
     }
 }
 
 #[test]
 fn suspicion_is_rebroadcast_once_per_confirming_member() {
-    let mut one = with_member_in(Suspect, |_| {});
+    let mut local = with_member_in(Suspect, |_| {});
     for number in 4..9 {
-        one.receive_alive(["p4", "p5", "p6", "p7", "p8"][usize::from(number) - 4], number, 1);
+        local.receive_alive(["p4", "p5", "p6", "p7", "p8"][usize::from(number) - 4], number, 1);
     }
     // Start a new suspicion now that the pool is larger.
-    one.receive_alive("m", 2, 6);
-    one.receive(at(3), &suspect("m", 6, "n"));
-    one.clear_pending();
-    for (accuser, passed) in [("n", 0), ("p4", 1), ("p4", 0), ("p5", 1), ("p6", 0)] {
-        one.receive(at(4), &suspect("m", 6, accuser));
-        assert_eq!(one.waiting().len(), passed, "{accuser}");
-        one.clear_pending();
+    local.receive_alive("m", 2, 6);
+    local.receive(at(3), &suspect("m", 6, "n"));
+    local.clear_pending();
+    for (accuser, rebroadcasts) in [("n", 0), ("p4", 1), ("p4", 0), ("p5", 1), ("p6", 0)] {
+        local.receive(at(4), &suspect("m", 6, accuser));
+        assert_eq!(local.queued_broadcasts().len(), rebroadcasts, "{accuser}");
+        local.clear_pending();
     }
 }
 
 #[test]
 fn metadata_update_uses_next_incarnation() {
-    let mut one = with_member_in(Alive, |_| {});
-    one.delegate.meta = b"new";
-    let broadcast = one.swim.update_meta(one.now, &mut one.delegate);
-    assert!(one.swim.is_queued(broadcast));
+    let mut local = with_member_in(Alive, |_| {});
+    local.delegate.meta = b"new";
+    let broadcast = local.swim.update_meta(local.now, &mut local.delegate);
+    assert!(local.swim.is_queued(broadcast));
     assert_eq!(
-        (one.waiting(), one.delegate.take()),
+        (local.queued_broadcasts(), local.delegate.take()),
         (vec!["alive srv1 2".to_owned()], vec!["updated srv1".to_owned()])
     );
     let Message::Alive(mut update) = alive("m", 2, 6) else { unreachable!() };
     update.meta = b"theirs";
-    one.receive(at(2), &Message::Alive(update));
-    assert_eq!(one.delegate.take(), ["updated m"]);
+    local.receive(at(2), &Message::Alive(update));
+    assert_eq!(local.delegate.take(), ["updated m"]);
 }
 
 #[test]
 fn leave_completes_after_enough_retransmissions() {
-    let mut one = with_member_in(Alive, |_| {});
-    one.swim.leave(one.now, &mut one.delegate);
-    assert_eq!((one.state("srv1"), one.delegate.take()), (Some(Left), vec!["left srv1".into()]));
-    assert!(!one.swim.is_leave_done());
-    one.receive(at(3), &alive("srv1", 1, 9));
-    one.receive(at(3), &suspect("srv1", 9, "n"));
-    assert_eq!(one.state("srv1"), Some(Left), "nothing is refuted any more");
-    one.advance(ms(2000));
-    assert!(one.swim.is_leave_done());
-    assert!(one.packets().iter().any(|(_, message)| describe(message).contains("dead srv1 1 from srv1")));
+    let mut local = with_member_in(Alive, |_| {});
+    local.swim.leave(local.now, &mut local.delegate);
+    assert_eq!((local.state("srv1"), local.delegate.take()), (Some(Left), vec!["left srv1".into()]));
+    assert!(!local.swim.is_leave_done());
+    local.receive(at(3), &alive("srv1", 1, 9));
+    local.receive(at(3), &suspect("srv1", 9, "n"));
+    assert_eq!(local.state("srv1"), Some(Left), "nothing is refuted any more");
+    local.advance(ms(2000));
+    assert!(local.swim.is_leave_done());
+    assert!(local.packets().iter().any(|(_, message)| describe(message).contains("dead srv1 1 from srv1")));
 
     let mut alone = TestNode::new(|_| {});
     alone.swim.leave(alone.now, &mut alone.delegate);
@@ -343,51 +343,51 @@ fn leave_completes_after_enough_retransmissions() {
 
 #[test]
 fn a_problem_is_logged_once_per_source() {
-    let mut one = TestNode::new(|config| {
+    let mut local = TestNode::new(|config| {
         config.keyring = Some(Arc::new(crate::keyring::Keyring::new(&[[1; 16]]).expect("a key")));
     });
     let plain = Message::User(b"hello").encode();
     for _ in 0..1000 {
         for number in [2, 3] {
-            one.receive_bytes(at(number), &plain);
+            local.receive_bytes(at(number), &plain);
         }
     }
-    let logs = one.logs();
+    let logs = local.logs();
     assert_eq!(logs.len(), 2, "{logs:?}");
     assert!(logs[0].contains("127.0.0.2:8301") && logs[0].contains("not encrypted"), "{logs:?}");
-    one.advance(Duration::from_secs(3601));
-    one.logs();
-    one.receive_bytes(at(2), &plain);
-    assert!(one.logs()[0].ends_with("(999 more like this)"));
-    assert_eq!(one.delegate.take(), Vec::<String>::new());
+    local.advance(Duration::from_secs(3601));
+    local.logs();
+    local.receive_bytes(at(2), &plain);
+    assert!(local.logs()[0].ends_with("(999 more like this)"));
+    assert_eq!(local.delegate.take(), Vec::<String>::new());
 }
 
 #[test]
 fn member_count_is_bounded() {
-    let mut one = TestNode::new(|_| {});
+    let mut local = TestNode::new(|_| {});
     for number in 0..66_000 {
-        one.receive_alive(&format!("made-up-{number}"), 2, 1);
-        one.swim.outputs.clear();
+        local.receive_alive(&format!("made-up-{number}"), 2, 1);
+        local.swim.outputs.clear();
     }
-    assert_eq!(one.swim.members.len(), 65_536);
-    one.receive_alive("made-up-1", 3, 2);
-    one.clear_pending();
-    one.receive_alive("made-up-2", 2, 2);
-    assert_eq!(one.waiting(), ["alive made-up-2 2"], "existing members can still be updated");
+    assert_eq!(local.swim.members.len(), 65_536);
+    local.receive_alive("made-up-1", 3, 2);
+    local.clear_pending();
+    local.receive_alive("made-up-2", 2, 2);
+    assert_eq!(local.queued_broadcasts(), ["alive made-up-2 2"], "existing members can still be updated");
 }
 
 #[test]
 fn gossip_timer_is_idle_without_broadcasts_or_peers() {
-    let mut one = TestNode::new(|config| {
+    let mut local = TestNode::new(|config| {
         (config.timing.probe_interval, config.timing.push_pull_interval) = (Duration::ZERO, Duration::ZERO);
     });
-    let gossips = |one: &TestNode| one.swim.next_tick(&one.delegate) < Time::MAX;
-    one.delegate.waiting.push(Bytes::from_static(b"alone"));
-    assert!(!gossips(&one));
-    one.receive_alive("srv2", 2, 1);
-    assert!(gossips(&one), "a new member and a message from the delegate");
-    one.clear_pending();
-    assert!(gossips(&one), "the message from the delegate");
-    one.advance(Duration::from_secs(1));
-    assert!(!gossips(&one), "all broadcasts are sent");
+    let gossips = |local: &TestNode| local.swim.next_tick(&local.delegate) < Time::MAX;
+    local.delegate.pending_broadcasts.push(Bytes::from_static(b"alone"));
+    assert!(!gossips(&local));
+    local.receive_alive("srv2", 2, 1);
+    assert!(gossips(&local), "a new member and a message from the delegate");
+    local.clear_pending();
+    assert!(gossips(&local), "the message from the delegate");
+    local.advance(Duration::from_secs(1));
+    assert!(!gossips(&local), "all broadcasts are sent");
 }

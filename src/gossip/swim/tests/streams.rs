@@ -30,38 +30,38 @@ fn read(bytes: &[u8]) -> PushPull {
 
 #[test]
 fn push_pull_merges_two_pools() {
-    let (mut one, mut two) =
+    let (mut local, mut remote) =
         (TestNode::new(|_| {}), TestNode::new(|config| (config.name, config.advertise) = ("srv2".into(), at(2))));
-    one.delegate.state = b"\x01";
-    one.receive_alive("m", 3, 1);
-    one.delegate.take();
+    local.delegate.state = b"\x01";
+    local.receive_alive("m", 3, 1);
+    local.delegate.take();
     let join = Exchange::PushPull { join: true };
 
-    let request = two.swim.stream_request(&join, &mut two.delegate);
+    let request = remote.swim.stream_request(&join, &mut remote.delegate);
     let outcome =
-        one.swim.accept_stream(one.now, at(2), Ok(StreamMessage::PushPull(read(&request))), &mut one.delegate);
-    assert_eq!(one.delegate.take(), Vec::<String>::new(), "nothing is merged before the reply is written");
+        local.swim.accept_stream(local.now, at(2), Ok(StreamMessage::PushPull(read(&request))), &mut local.delegate);
+    assert_eq!(local.delegate.take(), Vec::<String>::new(), "nothing is merged before the reply is written");
     let reply = Ok(StreamMessage::PushPull(read(&outcome.reply.expect("our state"))));
-    one.swim.merge(one.now, at(2), *outcome.merge.expect("their state"), &mut one.delegate).expect("welcome");
-    two.swim.stream_reply(two.now, at(1), &join, reply, &mut two.delegate).expect("welcome");
+    local.swim.merge(local.now, at(2), *outcome.merge.expect("their state"), &mut local.delegate).expect("welcome");
+    remote.swim.stream_reply(remote.now, at(1), &join, reply, &mut remote.delegate).expect("welcome");
 
-    assert_eq!(one.delegate.take(), ["joined srv2"]);
-    let mut events = two.delegate.take();
+    assert_eq!(local.delegate.take(), ["joined srv2"]);
+    let mut events = remote.delegate.take();
     events.sort();
     assert_eq!(events, ["joined m", "joined srv1", "state 01 join=true"]);
 }
 
-fn srv2() -> TestNode {
+fn local_node() -> TestNode {
     TestNode::new(|config| config.name = "srv1".into())
 }
 
 #[test]
 fn push_pull_rows_are_applied_like_gossip_messages() {
-    let mut one = srv2();
+    let mut local = local_node();
     for (name, number) in [("a", 2), ("b", 3), ("c", 4), ("d", 5)] {
-        one.receive_alive(name, number, 1);
+        local.receive_alive(name, number, 1);
     }
-    one.delegate.take();
+    local.delegate.take();
     let rows = [
         ("a", 2, 1, State::Dead, VERSIONS),
         ("b", 3, 1, State::Left, VERSIONS),
@@ -71,12 +71,12 @@ fn push_pull_rows_are_applied_like_gossip_messages() {
         ("f", 7, 1, State::Dead, VERSIONS),
         ("srv1", 1, 1, State::Dead, VERSIONS),
     ];
-    one.swim.merge(one.now, at(2), state(false, &rows, b""), &mut one.delegate).expect("merged");
-    let states: Vec<_> = ["a", "b", "c", "d", "e", "f", "srv1"].map(|name| one.state(name)).into();
+    local.swim.merge(local.now, at(2), state(false, &rows, b""), &mut local.delegate).expect("merged");
+    let states: Vec<_> = ["a", "b", "c", "d", "e", "f", "srv1"].map(|name| local.state(name)).into();
     let (alive, suspect) = (Some(State::Alive), Some(State::Suspect));
     assert_eq!(states, [suspect, Some(State::Left), suspect, alive, alive, None, alive]);
-    assert_eq!(one.delegate.take(), ["left b", "joined e"]);
-    assert_eq!(one.swim.local().incarnation, 2, "our own death is refuted");
+    assert_eq!(local.delegate.take(), ["left b", "joined e"]);
+    assert_eq!(local.swim.local().incarnation, 2, "our own death is refuted");
 }
 
 #[test]
@@ -94,13 +94,13 @@ fn version_mismatch_or_delegate_rejects_push_pull() {
         (true, "x", State::Alive, VERSIONS, ""),
     ];
     for (join, name, their_state, versions, error) in cases {
-        let mut one = srv2();
-        one.delegate.unwanted = vec!["y"];
+        let mut local = local_node();
+        local.delegate.rejected_names = vec!["y"];
         let state = state(*join, &[(name, 2, 1, *their_state, *versions)], b"");
-        let result = one.swim.merge(one.now, at(2), state, &mut one.delegate);
+        let result = local.swim.merge(local.now, at(2), state, &mut local.delegate);
         assert_eq!(result.err().map(|error| error.to_string()).unwrap_or_default(), *error);
-        assert_eq!(one.swim.member_count(), 1 + usize::from(error.is_empty() && *name == "x"));
-        let logs = one.logs();
+        assert_eq!(local.swim.member_count(), 1 + usize::from(error.is_empty() && *name == "x"));
+        let logs = local.logs();
         assert_eq!(
             logs.iter().any(|line| line.contains(&format!("Failed push/pull merge: {error} from=127.0.0.2"))),
             !error.is_empty()
@@ -118,32 +118,32 @@ fn mismatched_replies_are_errors() {
         (&ping, Ok(StreamMessage::Ack { seq: 5 }), "sequence number from ack (5) doesn't match ping (4)"),
     ];
     for (exchange, reply, error) in cases {
-        let mut one = srv2();
-        let result = one.swim.stream_reply(one.now, at(2), exchange, reply, &mut one.delegate);
+        let mut local = local_node();
+        let result = local.swim.stream_reply(local.now, at(2), exchange, reply, &mut local.delegate);
         assert_eq!(result.expect_err(error).to_string(), error);
-        assert_eq!(one.logs().len(), usize::from(exchange != &join), "a join error is returned, not logged");
+        assert_eq!(local.logs().len(), usize::from(exchange != &join), "a join error is returned, not logged");
     }
 }
 
 /// A member with `n` peers, and a probe of one of them that has just begun.
 fn probing(n: u8, change: impl FnOnce(&mut Config)) -> (TestNode, SocketAddr, u32, String) {
-    let mut one = TestNode::new(|config| {
+    let mut local = TestNode::new(|config| {
         config.timing.push_pull_interval = Duration::ZERO;
         config.timing.gossip_interval = Duration::ZERO;
         change(config);
     });
     const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
     for number in 0..n {
-        one.receive_alive(NAMES[usize::from(number)], number + 2, 1);
+        local.receive_alive(NAMES[usize::from(number)], number + 2, 1);
     }
-    one.clear_pending();
-    one.delegate.take();
-    one.advance(one.swim.next_tick(&one.delegate));
-    let packets = one.packets();
+    local.clear_pending();
+    local.delegate.take();
+    local.advance(local.swim.next_tick(&local.delegate));
+    let packets = local.packets();
     let [(to, ping)] = &packets[..] else { panic!("{packets:?}") };
     let Ok(Message::Ping(ping)) = Message::decode(ping) else { panic!("{packets:?}") };
     let (to, seq, name) = (*to, ping.seq, ping.node.to_owned());
-    (one, to, seq, name)
+    (local, to, seq, name)
 }
 
 fn ack(seq: u32) -> Message<'static> {
@@ -152,26 +152,26 @@ fn ack(seq: u32) -> Message<'static> {
 
 #[test]
 fn timely_direct_ack_updates_coordinates() {
-    let (mut one, to, seq, name) = probing(4, |_| {});
-    one.advance(ms(30));
-    one.receive(to, &ack(seq));
-    assert_eq!(one.delegate.take(), [format!("ping {name} 30ms {}", hex(b"here"))]);
-    one.receive(to, &ack(seq));
-    assert_eq!(one.delegate.take(), Vec::<String>::new(), "an ack counts once");
-    one.advance(ms(700));
-    assert_eq!(one.packets(), [], "no indirect pings are sent");
+    let (mut local, to, seq, name) = probing(4, |_| {});
+    local.advance(ms(30));
+    local.receive(to, &ack(seq));
+    assert_eq!(local.delegate.take(), [format!("ping {name} 30ms {}", hex(b"here"))]);
+    local.receive(to, &ack(seq));
+    assert_eq!(local.delegate.take(), Vec::<String>::new(), "an ack counts once");
+    local.advance(ms(700));
+    assert_eq!(local.packets(), [], "no indirect pings are sent");
 }
 
 #[test]
 fn probe_timeout_triggers_indirect_and_tcp_pings() {
-    let (mut one, to, seq, name) = probing(5, |_| {});
-    one.advance(ms(500));
-    let outputs: Vec<Output> = one.swim.outputs().collect();
+    let (mut local, to, seq, name) = probing(5, |_| {});
+    local.advance(ms(500));
+    let outputs: Vec<Output> = local.swim.outputs().collect();
     let dials: Vec<_> =
         outputs.iter().filter_map(|output| if let Output::Dial(dial) = output { Some(dial) } else { None }).collect();
     let [dial] = &dials[..] else { panic!("{outputs:?}") };
     assert_eq!((dial.to, &dial.exchange), (to, &Exchange::Ping { seq, node: name.as_str().into() }));
-    assert_eq!(dial.deadline, one.now + ms(500));
+    assert_eq!(dial.deadline, local.now + ms(500));
     let requests: Vec<_> = outputs
         .iter()
         .filter_map(
@@ -187,50 +187,53 @@ fn probe_timeout_triggers_indirect_and_tcp_pings() {
     );
 
     // An indirect ack ends the probe but provides no RTT sample.
-    one.receive(at(6), &ack(seq));
-    one.advance(ms(499));
-    assert_eq!((one.state(&name), one.delegate.take()), (Some(State::Alive), vec![]));
+    local.receive(at(6), &ack(seq));
+    local.advance(ms(499));
+    assert_eq!((local.state(&name), local.delegate.take()), (Some(State::Alive), vec![]));
 }
 
 #[test]
 fn a_failed_probe_ends_in_suspicion_and_costs_health() {
     // Peers, nacks received, resulting health score.
     for (peers, nacks, health) in [(1, 0, 1), (5, 3, 0), (5, 1, 2), (5, 0, 3), (3, 2, 0), (3, 0, 2)] {
-        let (mut one, _, seq, name) = probing(peers, |config| config.stream_pings = false);
-        one.advance(ms(600));
+        let (mut local, _, seq, name) = probing(peers, |config| config.stream_pings = false);
+        local.advance(ms(600));
         for _ in 0..nacks {
-            one.receive(at(9), &Message::Nack(wire::Nack { seq }));
+            local.receive(at(9), &Message::Nack(wire::Nack { seq }));
         }
-        one.advance(ms(399));
-        assert_eq!(one.state(&name), Some(State::Alive));
-        one.advance(ms(1));
-        assert_eq!(one.state(&name), Some(State::Suspect), "{peers} peers, {nacks} nacks");
-        assert_eq!(one.swim.health_score(), health, "{peers} peers, {nacks} nacks");
-        assert!(one.waiting().contains(&format!("suspect {name} 1 from srv1")));
+        local.advance(ms(399));
+        assert_eq!(local.state(&name), Some(State::Alive));
+        local.advance(ms(1));
+        assert_eq!(local.state(&name), Some(State::Suspect), "{peers} peers, {nacks} nacks");
+        assert_eq!(local.swim.health_score(), health, "{peers} peers, {nacks} nacks");
+        assert!(local.queued_broadcasts().contains(&format!("suspect {name} 1 from srv1")));
     }
 }
 
 #[test]
 fn tcp_fallback_ping_prevents_suspicion() {
-    let (mut one, to, seq, name) = probing(1, |_| {});
-    one.advance(ms(600));
+    let (mut local, to, seq, name) = probing(1, |_| {});
+    local.advance(ms(600));
     let exchange = Exchange::Ping { seq, node: name.as_str().into() };
-    assert!(one.swim.stream_request(&exchange, &mut one.delegate).starts_with(&[kind::PING]));
-    one.swim.stream_reply(one.now, to, &exchange, Ok(StreamMessage::Ack { seq }), &mut one.delegate).expect("acked");
-    one.swim.outputs.clear();
-    one.advance(ms(400));
-    assert_eq!((one.state(&name), one.swim.health_score()), (Some(State::Alive), 0));
-    assert!(one.logs()[0].contains("UDP probes failed"));
+    assert!(local.swim.stream_request(&exchange, &mut local.delegate).starts_with(&[kind::PING]));
+    local
+        .swim
+        .stream_reply(local.now, to, &exchange, Ok(StreamMessage::Ack { seq }), &mut local.delegate)
+        .expect("acked");
+    local.swim.outputs.clear();
+    local.advance(ms(400));
+    assert_eq!((local.state(&name), local.swim.health_score()), (Some(State::Alive), 0));
+    assert!(local.logs()[0].contains("UDP probes failed"));
 }
 
 #[test]
 fn suspect_is_notified_when_probed() {
-    let (mut one, to, _, name) = probing(1, |config| {
+    let (mut local, to, _, name) = probing(1, |config| {
         config.stream_pings = false;
         config.awareness_max = 1;
     });
-    one.advance(ms(1000));
-    let packets: Vec<_> = one.packets().iter().map(|(to, message)| (*to, describe(message))).collect();
+    local.advance(ms(1000));
+    let packets: Vec<_> = local.packets().iter().map(|(to, message)| (*to, describe(message))).collect();
     assert_eq!(packets, [(to, format!("ping {name} #2 + suspect {name} 1 from srv1"))]);
     // Old peers do not support TCP pings, nacks or checksums.
     let mut old = TestNode::new(|config| config.timing.gossip_interval = Duration::ZERO);
@@ -252,37 +255,37 @@ fn suspect_is_notified_when_probed() {
 
 #[test]
 fn delegate_broadcasts_are_piggybacked_after_swim_messages() {
-    let mut one = TestNode::new(|_| {});
-    one.receive_alive("m", 2, 1);
-    one.swim.outputs.clear();
-    one.delegate.waiting = vec![Bytes::from(vec![7; 1000]), Bytes::from(vec![8; 400])];
-    one.receive(at(2), &Message::Ping(wire::Ping { seq: 3, ..Default::default() }));
-    let packets = one.packets();
+    let mut local = TestNode::new(|_| {});
+    local.receive_alive("m", 2, 1);
+    local.swim.outputs.clear();
+    local.delegate.pending_broadcasts = vec![Bytes::from(vec![7; 1000]), Bytes::from(vec![8; 400])];
+    local.receive(at(2), &Message::Ping(wire::Ping { seq: 3, ..Default::default() }));
+    let packets = local.packets();
     let [(_, packet)] = &packets[..] else { panic!("{packets:?}") };
     let parts: Vec<_> =
         wire::compound_parts(&packet[1..]).expect("a compound").map(|part| (part[0], part.len())).collect();
     assert_eq!(parts.len(), 3, "{parts:?}");
     assert_eq!((parts[0].0, parts[1].0, parts[2]), (kind::ACK, kind::ALIVE, (kind::USER, 1001)));
     assert!(packet.len() <= 1400);
-    one.swim.send_user(&Destination::named(at(5), ""), b"direct");
-    assert_eq!(one.packets(), [(at(5), b"\x08direct".to_vec())]);
+    local.swim.send_user(&Destination::named(at(5), ""), b"direct");
+    assert_eq!(local.packets(), [(at(5), b"\x08direct".to_vec())]);
 }
 
 #[test]
 fn allowed_networks_bar_packets_and_streams() {
-    let mut one = TestNode::new(|config| {
+    let mut local = TestNode::new(|config| {
         config.allowed = vec![tribune_types::Cidr { address: [127, 0, 0, 0].into(), bits: 30 }];
     });
     let ping = Message::Ping(wire::Ping { seq: 3, ..Default::default() });
     for (number, replied) in [(2, true), (9, false)] {
-        one.swim.outputs.clear();
-        one.receive(at(number), &ping);
-        assert_eq!(!one.packets().is_empty(), replied);
-        let outcome = one.swim.accept_stream(
-            one.now,
+        local.swim.outputs.clear();
+        local.receive(at(number), &ping);
+        assert_eq!(!local.packets().is_empty(), replied);
+        let outcome = local.swim.accept_stream(
+            local.now,
             at(number),
             Ok(StreamMessage::Ping { seq: 1, node: String::new() }),
-            &mut one.delegate,
+            &mut local.delegate,
         );
         assert_eq!(outcome.reply.is_some(), replied);
     }
@@ -296,25 +299,25 @@ proptest! {
         packets in proptest::collection::vec((any::<prop::sample::Index>(), any::<prop::sample::Index>(), any::<u8>(), 1u8..12), 1..40),
     ) {
         let captured = VECTORS["captured"].as_array().expect("packets");
-        let mut one = TestNode::new(|config| config.compression = true);
+        let mut local = TestNode::new(|config| config.compression = true);
         for (which, position, value, from) in packets {
             let mut bytes = unhex(which.get(captured)["hex"].as_str().expect("hex"));
-            one.receive_bytes(at(from), &bytes);
+            local.receive_bytes(at(from), &bytes);
             *position.get_mut(&mut bytes) = value;
-            one.receive_bytes(at(from), &bytes);
-            let layers = one.swim.layers().clone();
+            local.receive_bytes(at(from), &bytes);
+            let layers = local.swim.layers().clone();
             let message = layers.stream_reader(false).read(&bytes).transpose();
             if let Some(message) = message {
-                let outcome = one.swim.accept_stream(one.now, at(from), message, &mut one.delegate);
+                let outcome = local.swim.accept_stream(local.now, at(from), message, &mut local.delegate);
                 if let Some(state) = outcome.merge {
-                    let _ = one.swim.merge(one.now, at(from), *state, &mut one.delegate);
+                    let _ = local.swim.merge(local.now, at(from), *state, &mut local.delegate);
                 }
             }
-            one.advance(ms(150));
-            assert_eq!(one.state("srv1"), Some(State::Alive));
-            assert!(one.swim.log_throttle.len() <= 1024);
-            let live = one.swim.members().filter(|node| !node.state.is_gone()).count();
-            assert_eq!(one.swim.live_count(), live);
+            local.advance(ms(150));
+            assert_eq!(local.state("srv1"), Some(State::Alive));
+            assert!(local.swim.log_throttle.len() <= 1024);
+            let live = local.swim.members().filter(|node| !node.state.is_gone()).count();
+            assert_eq!(local.swim.live_count(), live);
         }
     }
 }

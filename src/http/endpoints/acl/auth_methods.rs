@@ -1,7 +1,7 @@
 //! Auth methods (`spec/acl-and-tls.md` 10.1).
 
 use super::bodies::AUTH_METHOD;
-use super::{begin_read, decode, deleted, enabled, name, show};
+use super::{begin_read, decode, delete_response, name_argument, read_object, require_acls_enabled};
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
@@ -16,18 +16,18 @@ use tribune_types::{Error, Result};
 
 encodings! {
     METHODS: AclAuthMethodListResponse, reply => &reply.auth_methods;
-    ONE: AclAuthMethodResponse, reply => &reply.auth_method;
+    SINGLE_METHOD: AclAuthMethodResponse, reply => &reply.auth_method;
 }
 
 pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let request = AclAuthMethodListRequest { datacenter: call.datacenter(), query: call.read_options() };
-    let found = call.fetch::<AclAuthMethodList>(request, &METHODS).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<AclAuthMethodList>(request, &METHODS).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     set(call, "").await
 }
 
@@ -47,9 +47,9 @@ async fn set(call: &mut Call<'_>, name: &str) -> Result<ApiResponse> {
 }
 
 /// Reads, updates or deletes one auth method.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
-    let auth_method_name = name(call).into_owned();
+pub(super) async fn read_update_delete(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_acls_enabled(call)?;
+    let auth_method_name = name_argument(call).into_owned();
     if call.method() == "PUT" {
         return set(call, &auth_method_name).await;
     }
@@ -58,10 +58,10 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
         let request =
             AclAuthMethodDeleteRequest { datacenter: call.datacenter(), auth_method_name, token: call.token() };
         let result = call.agent.call::<AclAuthMethodDelete>(request).await;
-        return deleted(call, result, "auth method");
+        return delete_response(call, result, "auth method");
     }
     begin_read(call)?;
     let request =
         AclAuthMethodGetRequest { datacenter: call.datacenter(), auth_method_name, query: call.read_options() };
-    show::<AclAuthMethodRead>(call, request, &ONE, "auth method").await
+    read_object::<AclAuthMethodRead>(call, request, &SINGLE_METHOD, "auth method").await
 }

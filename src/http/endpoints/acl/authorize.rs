@@ -2,7 +2,7 @@
 //! 9.2).
 
 use super::bodies::AUTHORIZATIONS;
-use super::{decode, enabled};
+use super::{decode, require_acls_enabled};
 use crate::call::Call;
 use crate::response::ApiResponse;
 use tribune_messages::acl::{AclAuthorizationRequest, AclAuthorizationResponse, AclAuthorizationsRequest};
@@ -13,7 +13,7 @@ use tribune_types::{Error, ErrorKind, Result};
 const MAX_AUTHORIZATIONS: usize = 64;
 
 pub(super) async fn authorize(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     call.options = call.params.options(Default::default())?;
     let requests: Vec<AclAuthorizationRequest> = decode(call, &AUTHORIZATIONS, "Failed to decode request body").await?;
     if requests.len() > MAX_AUTHORIZATIONS {

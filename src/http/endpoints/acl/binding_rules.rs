@@ -1,7 +1,7 @@
 //! Binding rules (`spec/acl-and-tls.md` 10.5).
 
 use super::bodies::BINDING_RULE;
-use super::{begin_read, decode, deleted, enabled, show};
+use super::{begin_read, decode, delete_response, read_object, require_acls_enabled};
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
@@ -16,7 +16,7 @@ use tribune_types::{Error, Result};
 
 encodings! {
     RULES: AclBindingRuleListResponse, reply => &reply.binding_rules;
-    ONE: AclBindingRuleResponse, reply => &reply.binding_rule;
+    SINGLE_RULE: AclBindingRuleResponse, reply => &reply.binding_rule;
 }
 
 pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -26,12 +26,12 @@ pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
         auth_method: call.params.text("authmethod").to_owned(),
         query: call.read_options(),
     };
-    let found = call.fetch::<AclBindingRuleList>(request, &RULES).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<AclBindingRuleList>(request, &RULES).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     set(call, "").await
 }
 
@@ -49,8 +49,8 @@ async fn set(call: &mut Call<'_>, id: &str) -> Result<ApiResponse> {
 }
 
 /// Reads, updates or deletes one binding rule.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+pub(super) async fn read_update_delete(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_acls_enabled(call)?;
     let missing = "Missing binding rule ID";
     match call.method() {
         "PUT" => set(call, call.rest).await,
@@ -59,14 +59,14 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
             let request =
                 AclBindingRuleDeleteRequest { datacenter: call.datacenter(), binding_rule_id, token: call.token() };
             let result = call.agent.call::<AclBindingRuleDelete>(request).await;
-            deleted(call, result, "binding rule")
+            delete_response(call, result, "binding rule")
         }
         _ => {
             begin_read(call)?;
             let binding_rule_id = call.argument(missing)?.to_owned();
             let request =
                 AclBindingRuleGetRequest { datacenter: call.datacenter(), binding_rule_id, query: call.read_options() };
-            show::<AclBindingRuleRead>(call, request, &ONE, "binding rule").await
+            read_object::<AclBindingRuleRead>(call, request, &SINGLE_RULE, "binding rule").await
         }
     }
 }

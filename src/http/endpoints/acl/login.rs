@@ -1,7 +1,7 @@
 //! Login and logout (`spec/acl-and-tls.md` 10.6).
 
 use super::bodies::LOGIN;
-use super::{decode, enabled};
+use super::{decode, require_acls_enabled};
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::response::ApiResponse;
@@ -11,7 +11,7 @@ use tribune_types::{Error, Result};
 
 /// Exchanges a bearer credential for a token. Any ACL token on the request is ignored.
 pub(super) async fn login(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     let auth: AclLoginParams = decode(call, &FieldType::Object(&LOGIN), "Failed to decode request body").await?;
     let request = AclLoginRequest { datacenter: call.datacenter(), auth: Some(auth), ..AclLoginRequest::default() };
     let token = call.agent.call::<AclLogin>(request).await?;
@@ -19,7 +19,7 @@ pub(super) async fn login(call: &mut Call<'_>) -> Result<ApiResponse> {
 }
 
 pub(super) async fn logout(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     let token = call.token();
     if token.is_empty() {
         return Err(Error::with_status(401, "Supplied token does not exist"));

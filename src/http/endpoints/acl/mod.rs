@@ -40,22 +40,22 @@ routes! {
     "/v1/acl/logout" "POST" login::logout;
     "/v1/acl/policies" "GET" policies::list, OBJECT_READ;
     "/v1/acl/policy" "PUT" policies::create, NS;
-    "/v1/acl/policy/" "GET,PUT,DELETE" policies::one, OBJECT_READ;
+    "/v1/acl/policy/" "GET,PUT,DELETE" policies::read_update_delete, OBJECT_READ;
     "/v1/acl/policy/name/" "GET" policies::by_name, OBJECT_READ;
     "/v1/acl/roles" "GET" roles::list, OBJECT_READ;
     "/v1/acl/role" "PUT" roles::create, NS;
-    "/v1/acl/role/" "GET,PUT,DELETE" roles::one, OBJECT_READ;
+    "/v1/acl/role/" "GET,PUT,DELETE" roles::read_update_delete, OBJECT_READ;
     "/v1/acl/role/name/" "GET" roles::by_name, OBJECT_READ;
     "/v1/acl/tokens" "GET" tokens::list, OBJECT_READ;
     "/v1/acl/token" "PUT" tokens::create, NS;
-    "/v1/acl/token/self" "GET" tokens::own, OBJECT_READ;
-    "/v1/acl/token/" "GET,PUT,DELETE" tokens::one, OBJECT_READ;
+    "/v1/acl/token/self" "GET" tokens::read_self, OBJECT_READ;
+    "/v1/acl/token/" "GET,PUT,DELETE" tokens::read_update_delete, OBJECT_READ;
     "/v1/acl/binding-rules" "GET" binding_rules::list, OBJECT_READ;
     "/v1/acl/binding-rule" "PUT" binding_rules::create, NS;
-    "/v1/acl/binding-rule/" "GET,PUT,DELETE" binding_rules::one, OBJECT_READ;
+    "/v1/acl/binding-rule/" "GET,PUT,DELETE" binding_rules::read_update_delete, OBJECT_READ;
     "/v1/acl/auth-methods" "GET" auth_methods::list, OBJECT_READ;
     "/v1/acl/auth-method" "PUT" auth_methods::create, NS;
-    "/v1/acl/auth-method/" "GET,PUT,DELETE" auth_methods::one, OBJECT_READ;
+    "/v1/acl/auth-method/" "GET,PUT,DELETE" auth_methods::read_update_delete, OBJECT_READ;
     "/v1/acl/templated-policies" "GET" templates::list, NS;
     "/v1/acl/templated-policy/name/" "GET" templates::read, NS;
     "/v1/acl/templated-policy/preview/" "POST" templates::preview, NS;
@@ -68,7 +68,7 @@ const TEMPLATE_NAME: Param = Param::path("name", "The template name, such as `bu
 /// The API reference for [`ROUTES`].
 pub static OPERATIONS: &[Operation] = &[
     Operation::put("/v1/acl/bootstrap", "Bootstrap the ACL system")
-        .about("Creates the first management token.")
+        .description("Creates the first management token.")
         .acls(PUBLIC)
         .supports(DATACENTER)
         .json(
@@ -84,14 +84,14 @@ pub static OPERATIONS: &[Operation] = &[
          replicated indexes, and the times of the last success and error.",
     ),
     Operation::post("/v1/acl/login", "Log in with an auth method")
-        .about("Exchanges a credential from an identity provider for an ACL token.")
+        .description("Exchanges a credential from an identity provider for an ACL token.")
         .acls(PUBLIC)
         .supports(DATACENTER)
         .json("ACLLoginRequest", &bodies::LOGIN, "`AuthMethod` and `BearerToken` are required.")
         .returns("The new token, including its `SecretID`.")
         .statuses(&[(403, "The credential is invalid or matches no binding rule.")]),
     Operation::post("/v1/acl/logout", "Log out")
-        .about("Deletes the token of the request.")
+        .description("Deletes the token of the request.")
         .acls("Any token that an auth method issued")
         .supports(DATACENTER)
         .returns("`true`.")
@@ -245,7 +245,7 @@ pub static OPERATIONS: &[Operation] = &[
         .json("ACLAuthMethod", &bodies::AUTH_METHOD, "Replaces the whole auth method.")
         .returns("The updated auth method."),
     Operation::delete("/v1/acl/auth-method/{name}", "Delete an auth method")
-        .about("Also deletes its binding rules and the tokens that it issued.")
+        .description("Also deletes its binding rules and the tokens that it issued.")
         .acls("`acl:write`")
         .supports(DATACENTER)
         .params(&[Param::path("name", "The auth method's name.")])
@@ -300,7 +300,7 @@ pub static OPERATIONS: &[Operation] = &[
         .returns("The policy that the template produces.")
         .statuses(&[(400, "The template does not exist, or the variables are invalid.")]),
     Operation::post("/v1/internal/acl/authorize", "Check the permissions of a token")
-        .about("Reports what the request's own token may do. The web UI uses this internal endpoint.")
+        .description("Reports what the request's own token may do. The web UI uses this internal endpoint.")
         .acls("None, but an unknown token is rejected")
         .supports(DATACENTER)
         .json_array(&bodies::AUTHORIZATIONS, "At most 64 permissions. `Segment` is the name of the resource.")
@@ -311,7 +311,7 @@ pub static OPERATIONS: &[Operation] = &[
 ///
 /// # Errors
 /// Returns 401 `ACL support disabled` if they are not.
-fn enabled(call: &Call<'_>) -> Result<()> {
+fn require_acls_enabled(call: &Call<'_>) -> Result<()> {
     if call.settings.acl_enabled { Ok(()) } else { Err(Error { status: Some(401), ..Error::acl_disabled() }) }
 }
 
@@ -320,32 +320,37 @@ fn enabled(call: &Call<'_>) -> Result<()> {
 /// # Errors
 /// Returns 401 if ACLs are disabled, or 400 for invalid options.
 fn begin_read(call: &mut Call<'_>) -> Result<()> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     call.options = call.params.options(Default::default())?;
     Ok(())
 }
 
 /// Reads an object. A missing one yields 404 without query metadata headers.
-async fn show<M>(call: &mut Call<'_>, args: M::Args, view: &Encodings<M::Reply>, thing: &str) -> Result<ApiResponse>
+async fn read_object<M>(
+    call: &mut Call<'_>,
+    args: M::Args,
+    view: &Encodings<M::Reply>,
+    object_type: &str,
+) -> Result<ApiResponse>
 where
     M: ReadEndpoint,
     <M as Method>::Args: ReadRequest,
 {
-    let found = call.fetch::<M>(args, view).await?;
-    if !found.not_found {
-        return Ok(ApiResponse::encoded(found.body));
+    let response = call.fetch::<M>(args, view).await?;
+    if !response.not_found {
+        return Ok(ApiResponse::encoded(response.body));
     }
     call.clear_meta();
-    let text = format!("Requested {thing} does not exist: ACL not found");
+    let text = format!("Requested {object_type} does not exist: ACL not found");
     Ok(ApiResponse::text(StatusCode::NOT_FOUND, text))
 }
 
 /// Responds with `true`, or 404 if there was nothing to delete.
-fn deleted<T>(call: &Call<'_>, result: Result<T>, thing: &str) -> Result<ApiResponse> {
+fn delete_response<T>(call: &Call<'_>, result: Result<T>, object_type: &str) -> Result<ApiResponse> {
     match result {
         Ok(_) => call.json(&true),
         Err(error) if error.is(ErrorKind::AclNotFound) => {
-            Ok(ApiResponse::text(StatusCode::NOT_FOUND, format!("Cannot find {thing} to delete")))
+            Ok(ApiResponse::text(StatusCode::NOT_FOUND, format!("Cannot find {object_type} to delete")))
         }
         Err(error) => Err(error),
     }
@@ -369,7 +374,7 @@ fn parse<T: DeserializeOwned + Default>(body: &[u8], kind: &FieldType) -> Result
 }
 
 /// Returns the path argument, which clients percent-encode twice.
-fn name<'a>(call: &Call<'a>) -> std::borrow::Cow<'a, str> {
+fn name_argument<'a>(call: &Call<'a>) -> std::borrow::Cow<'a, str> {
     unescape(call.rest)
 }
 

@@ -1,7 +1,7 @@
 //! Policies (`spec/acl-and-tls.md` 9.4).
 
 use super::bodies::POLICY;
-use super::{begin_read, decode, deleted, enabled, name, show};
+use super::{begin_read, decode, delete_response, name_argument, read_object, require_acls_enabled};
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
@@ -16,18 +16,18 @@ use tribune_types::{Error, Result};
 
 encodings! {
     POLICIES: AclPolicyListResponse, reply => &reply.policies;
-    ONE: AclPolicyResponse, reply => &reply.policy;
+    SINGLE_POLICY: AclPolicyResponse, reply => &reply.policy;
 }
 
 pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let request = AclPolicyListRequest { datacenter: call.datacenter(), query: call.read_options() };
-    let found = call.fetch::<AclPolicyList>(request, &POLICIES).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<AclPolicyList>(request, &POLICIES).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     set(call, "").await
 }
 
@@ -47,8 +47,8 @@ async fn set(call: &mut Call<'_>, id: &str) -> Result<ApiResponse> {
 }
 
 /// Reads, updates or deletes one policy.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+pub(super) async fn read_update_delete(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_acls_enabled(call)?;
     let missing = "Missing policy ID";
     match call.method() {
         "PUT" => set(call, call.rest).await,
@@ -56,7 +56,7 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
             let policy_id = call.argument(missing)?.to_owned();
             let request = AclPolicyDeleteRequest { datacenter: call.datacenter(), policy_id, token: call.token() };
             let result = call.agent.call::<AclPolicyDelete>(request).await;
-            deleted(call, result, "policy")
+            delete_response(call, result, "policy")
         }
         _ => {
             begin_read(call)?;
@@ -69,11 +69,11 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
 pub(super) async fn by_name(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     call.argument("Missing policy Name")?;
-    let policy_name = name(call).into_owned();
+    let policy_name = name_argument(call).into_owned();
     read(call, AclPolicyGetRequest { policy_name, ..AclPolicyGetRequest::default() }).await
 }
 
-async fn read(call: &mut Call<'_>, which: AclPolicyGetRequest) -> Result<ApiResponse> {
-    let request = AclPolicyGetRequest { datacenter: call.datacenter(), query: call.read_options(), ..which };
-    show::<AclPolicyRead>(call, request, &ONE, "policy").await
+async fn read(call: &mut Call<'_>, selector: AclPolicyGetRequest) -> Result<ApiResponse> {
+    let request = AclPolicyGetRequest { datacenter: call.datacenter(), query: call.read_options(), ..selector };
+    read_object::<AclPolicyRead>(call, request, &SINGLE_POLICY, "policy").await
 }

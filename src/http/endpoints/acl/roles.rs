@@ -1,7 +1,7 @@
 //! Roles (`spec/acl-and-tls.md` 9.5).
 
 use super::bodies::ROLE;
-use super::{begin_read, decode, deleted, enabled, name, show};
+use super::{begin_read, decode, delete_response, name_argument, read_object, require_acls_enabled};
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
@@ -16,7 +16,7 @@ use tribune_types::{Error, Result};
 
 encodings! {
     ROLES: AclRoleListResponse, reply => &reply.roles;
-    ONE: AclRoleResponse, reply => &reply.role;
+    SINGLE_ROLE: AclRoleResponse, reply => &reply.role;
 }
 
 pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
@@ -26,12 +26,12 @@ pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
         policy: call.params.text("policy").to_owned(),
         query: call.read_options(),
     };
-    let found = call.fetch::<AclRoleList>(request, &ROLES).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<AclRoleList>(request, &ROLES).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     set(call, "").await
 }
 
@@ -48,8 +48,8 @@ async fn set(call: &mut Call<'_>, id: &str) -> Result<ApiResponse> {
 }
 
 /// Reads, updates or deletes one role.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+pub(super) async fn read_update_delete(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_acls_enabled(call)?;
     let missing = "Missing role ID";
     match call.method() {
         "PUT" => set(call, call.rest).await,
@@ -57,7 +57,7 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
             let role_id = call.argument(missing)?.to_owned();
             let request = AclRoleDeleteRequest { datacenter: call.datacenter(), role_id, token: call.token() };
             let result = call.agent.call::<AclRoleDelete>(request).await;
-            deleted(call, result, "role")
+            delete_response(call, result, "role")
         }
         _ => {
             begin_read(call)?;
@@ -70,11 +70,11 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
 pub(super) async fn by_name(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     call.argument("Missing role Name")?;
-    let role_name = name(call).into_owned();
+    let role_name = name_argument(call).into_owned();
     read(call, AclRoleGetRequest { role_name, ..AclRoleGetRequest::default() }).await
 }
 
-async fn read(call: &mut Call<'_>, which: AclRoleGetRequest) -> Result<ApiResponse> {
-    let request = AclRoleGetRequest { datacenter: call.datacenter(), query: call.read_options(), ..which };
-    show::<AclRoleRead>(call, request, &ONE, "role").await
+async fn read(call: &mut Call<'_>, selector: AclRoleGetRequest) -> Result<ApiResponse> {
+    let request = AclRoleGetRequest { datacenter: call.datacenter(), query: call.read_options(), ..selector };
+    read_object::<AclRoleRead>(call, request, &SINGLE_ROLE, "role").await
 }

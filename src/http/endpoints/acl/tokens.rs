@@ -1,7 +1,7 @@
 //! Token endpoints, including bootstrap (`spec/acl-and-tls.md` 2.2, 9.3).
 
 use super::bodies::{BOOTSTRAP, TOKEN};
-use super::{begin_read, decode, deleted, enabled};
+use super::{begin_read, decode, delete_response, require_acls_enabled};
 use crate::call::Call;
 use crate::decode::shape::FieldType;
 use crate::encodings::encodings;
@@ -18,12 +18,12 @@ use tribune_types::{Error, Result};
 
 encodings! {
     TOKENS: AclTokenListResponse, reply => &reply.tokens;
-    ONE: AclTokenResponse, reply => &reply.token;
+    SINGLE_TOKEN: AclTokenResponse, reply => &reply.token;
     EXPANDED: AclTokenResponse, reply => expanded(reply);
 }
 
 /// Returns the error for a token that does not exist.
-fn absent() -> Error {
+fn token_not_found() -> Error {
     Error::acl_not_found("token does not exist")
 }
 
@@ -75,7 +75,7 @@ pub(super) struct Bootstrap {
 }
 
 pub(super) async fn bootstrap(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     let body = call.bytes(crate::middleware::upload::BODY_LIMIT).await?;
     let params: Bootstrap = if body.is_empty() {
         Bootstrap::default()
@@ -105,12 +105,12 @@ pub(super) async fn list(call: &mut Call<'_>) -> Result<ApiResponse> {
         service_name: text("servicename"),
         query: call.read_options(),
     };
-    let found = call.fetch::<AclTokenList>(request, &TOKENS).await?;
-    Ok(ApiResponse::encoded(found.body))
+    let response = call.fetch::<AclTokenList>(request, &TOKENS).await?;
+    Ok(ApiResponse::encoded(response.body))
 }
 
 pub(super) async fn create(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+    require_acls_enabled(call)?;
     set(call, "", true).await
 }
 
@@ -129,8 +129,8 @@ async fn set(call: &mut Call<'_>, accessor: &str, create: bool) -> Result<ApiRes
 }
 
 /// Reads, updates, clones or deletes one token.
-pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
-    enabled(call)?;
+pub(super) async fn read_update_delete(call: &mut Call<'_>) -> Result<ApiResponse> {
+    require_acls_enabled(call)?;
     let missing = "Missing token AccessorID";
     let accessor = call.rest;
     match call.method() {
@@ -143,7 +143,7 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
             let token_id = call.argument(missing)?.to_owned();
             let request = AclTokenDeleteRequest { datacenter: call.datacenter(), token_id, token: call.token() };
             let result = call.agent.call::<AclTokenDelete>(request).await;
-            deleted(call, result, "token")
+            delete_response(call, result, "token")
         }
         _ => {
             begin_read(call)?;
@@ -156,24 +156,24 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<ApiResponse> {
                 expanded,
                 query: call.read_options(),
             };
-            read(call, request, absent()).await
+            read(call, request, token_not_found()).await
         }
     }
 }
 
 /// Reads a token. A missing one fails with `not_found_error`, like a permission denial.
-async fn read(call: &mut Call<'_>, request: AclTokenGetRequest, absent: Error) -> Result<ApiResponse> {
-    let view = if request.expanded { &EXPANDED } else { &ONE };
-    let found = call.fetch::<AclTokenRead>(request, view).await?;
-    if found.not_found { Err(absent) } else { Ok(ApiResponse::encoded(found.body)) }
+async fn read(call: &mut Call<'_>, request: AclTokenGetRequest, not_found_error: Error) -> Result<ApiResponse> {
+    let view = if request.expanded { &EXPANDED } else { &SINGLE_TOKEN };
+    let response = call.fetch::<AclTokenRead>(request, view).await?;
+    if response.not_found { Err(not_found_error) } else { Ok(ApiResponse::encoded(response.body)) }
 }
 
 /// Returns the caller's own token.
-pub(super) async fn own(call: &mut Call<'_>) -> Result<ApiResponse> {
+pub(super) async fn read_self(call: &mut Call<'_>) -> Result<ApiResponse> {
     begin_read(call)?;
     let secret = call.token();
     if secret.is_empty() {
-        return Err(absent());
+        return Err(token_not_found());
     }
     let request = AclTokenGetRequest {
         datacenter: call.datacenter(),

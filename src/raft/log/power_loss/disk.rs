@@ -95,8 +95,9 @@ pub(in crate::log) fn intercept(file: &File, caller: &Location<'_>) -> bool {
     let Some(recorder) = found else { return false };
     let mut recorder = recorder.lock();
     let site = format!("{}:{}", caller.file(), caller.line());
-    let removed = std::env::var("TRIBUNE_SKIP_SYNC").is_ok_and(|sites| sites.split(',').any(|end| site.ends_with(end)));
-    if recorder.images.is_none() || removed {
+    let is_skipped =
+        std::env::var("TRIBUNE_SKIP_SYNC").is_ok_and(|sites| sites.split(',').any(|end| site.ends_with(end)));
+    if recorder.images.is_none() || is_skipped {
         return true;
     }
     recorder.scan();
@@ -147,7 +148,7 @@ impl Recorder {
             }
             return Some(id);
         }
-        let known = self.nodes.len();
+        let first_new_node = self.nodes.len();
         let mut names = Names::new();
         for entry in fs::read_dir(path).ok()?.flatten() {
             if let Some(child) = self.scan_path(&entry.path(), seen) {
@@ -155,7 +156,7 @@ impl Recorder {
             }
         }
         for (name, child) in &names {
-            if name.starts_with("snap.") && *child >= known {
+            if name.starts_with("snap.") && *child >= first_new_node {
                 [child].into_iter().chain(names.get("db")).for_each(|id| self.nodes[*id].sync());
             }
         }

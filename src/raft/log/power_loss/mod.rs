@@ -312,31 +312,31 @@ impl Workload {
         self.report.add(&image, &format!("{crash:?}"), failure);
     }
 
-    fn crash(&mut self, operation: &str, image: &Image, crash: Crash, steps: &[State], again: bool) {
+    fn crash(&mut self, operation: &str, image: &Image, crash: Crash, steps: &[State], crash_again: bool) {
         let context = format!("{}{crash:?} in {operation} at {}", self.origin, image.site);
         let disk = image.crash(crash, &mut self.rng);
-        if again {
+        if crash_again {
             disk.record();
         }
         let path = disk.path().join("log");
-        let (log, found) = match std::panic::catch_unwind(|| DiskLog::open(&path, usize::MAX)) {
+        let (log, contents) = match std::panic::catch_unwind(|| DiskLog::open(&path, usize::MAX)) {
             Ok(Ok(opened)) => opened,
             Ok(Err(error)) => return self.report.add(image, &context, Some(error.to_string())),
             Err(_) => return self.report.add(image, &context, Some("panicked".to_owned())),
         };
-        let entries = found.tail.iter().map(|entry| (entry.log_id, payload(entry).len())).collect();
-        let state = State { vote: found.vote, identity: found.identity, purged: found.purged, entries };
+        let entries = contents.tail.iter().map(|entry| (entry.log_id, payload(entry).len())).collect();
+        let state = State { vote: contents.vote, identity: contents.identity, purged: contents.purged, entries };
         let is_intact = |found: &Entry| payload(found) == payload(&entry(found.log_id, payload(found).len()));
-        let failure = if !steps.contains(&state) || found.last != state.last() {
+        let failure = if !steps.contains(&state) || contents.last != state.last() {
             Some(format!("found {}, but {} was acknowledged", state.summary(), steps[0].summary()))
-        } else if !found.tail.iter().all(is_intact) {
+        } else if !contents.tail.iter().all(is_intact) {
             Some("an entry has the wrong payload".to_owned())
         } else {
-            found.committed.filter(|id| !self.committed.contains(id)).map(|id| format!("{id} was never committed"))
+            contents.committed.filter(|id| !self.committed.contains(id)).map(|id| format!("{id} was never committed"))
         };
-        let go_on = again && failure.is_none();
+        let should_continue = crash_again && failure.is_none();
         self.report.add(image, &context, failure);
-        if !go_on {
+        if !should_continue {
             return;
         }
         let mut recovered = Workload {

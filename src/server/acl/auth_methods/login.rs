@@ -1,7 +1,7 @@
 //! `ACL.Login` and `ACL.Logout` (`spec/acl-and-tls.md` 10.6).
 
-use super::super::policies::own_token;
-use super::super::rules::check_tokens;
+use super::super::policies::caller_token;
+use super::super::rules::require_token_store;
 use super::super::tokens::delete;
 use super::super::write::{Origin, create};
 use crate::{Endpoint, Server};
@@ -24,7 +24,7 @@ static LOGOUT: Sample = Sample::new("acl.logout");
 impl Endpoint for AclLogin {
     fn serve(server: &Server, args: AclLoginRequest) -> BoxFuture<'_, Result<AclToken>> {
         Box::pin(async move {
-            check_tokens(server)?;
+            require_token_store(server)?;
             let _timer = LOGIN.timer();
             let auth = args.auth.ok_or_else(|| Error::new("Invalid Login request: Missing auth parameters"))?;
             if auth.bearer_token.len() > MAX_BEARER_TOKEN_BYTES {
@@ -34,12 +34,12 @@ impl Endpoint for AclLogin {
             let method = state.acl_auth_method(&mut WatchSet::none(), &auth.auth_method).1;
             let unknown = || {
                 let message = format!("ACL not found: auth method {} not found", go_quote(&auth.auth_method));
-                Error::of(ErrorKind::AclNotFound, message)
+                Error::with_kind(ErrorKind::AclNotFound, message)
             };
             let method = method.ok_or_else(unknown)?;
-            let known = |name: &str| state.acl_auth_method(&mut WatchSet::none(), name).1.is_some();
-            server.inner.validators.retain(known);
-            let identity = server.inner.validators.of(&method)?.validate(&auth.bearer_token).await?;
+            let method_exists = |name: &str| state.acl_auth_method(&mut WatchSet::none(), name).1.is_some();
+            server.inner.validators.retain(method_exists);
+            let identity = server.inner.validators.for_method(&method)?.validate(&auth.bearer_token).await?;
             // Take a new snapshot, because validation may have been slow.
             let state = server.store().snapshot();
             let rules = state.acl_binding_rules(&mut WatchSet::none(), &method.name).1;
@@ -99,7 +99,7 @@ impl Endpoint for AclLogout {
             if args.token.is_empty() {
                 return Err(Error::unknown_token());
             }
-            let token = own_token(server, &server.store().snapshot(), &args.token)?;
+            let token = caller_token(server, &server.store().snapshot(), &args.token)?;
             // Global tokens belong to the primary datacenter.
             if !token.local && !server.config().acl.is_primary() {
                 return server.call_primary::<AclLogout>(args).await;

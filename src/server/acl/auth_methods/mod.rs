@@ -21,7 +21,7 @@ impl Validators {
     ///
     /// # Errors
     /// Returns an error if the method's configuration is invalid.
-    fn of(&self, method: &AuthMethod) -> Result<Arc<Validator>> {
+    fn for_method(&self, method: &AuthMethod) -> Result<Arc<Validator>> {
         let mut cache = self.0.lock();
         match cache.get(&method.name) {
             Some((index, validator)) if *index == method.modify_index => Ok(Arc::clone(validator)),
@@ -53,8 +53,8 @@ pub(super) async fn check_config(method: &AuthMethod) -> Result<()> {
 /// # Errors
 /// Returns an error if the selector, bind type or bind name is invalid.
 pub(super) fn check_content(server: &Server, method: &AuthMethod, rule: &BindingRule) -> Result<()> {
-    let blank = server.inner.validators.of(method)?.empty_identity();
-    binding::check(rule, &blank, check_template).map_err(|error| Error::new(error.to_string()))
+    let empty_identity = server.inner.validators.for_method(method)?.empty_identity();
+    binding::check(rule, &empty_identity, check_template).map_err(|error| Error::new(error.to_string()))
 }
 
 /// Validates a templated policy's name and variable.
@@ -74,10 +74,10 @@ mod tests {
         let mut method =
             AuthMethod { name: "a".into(), kind: "aws-iam".into(), config, modify_index: 1, ..AuthMethod::default() };
         let validators = Validators::default();
-        let first = validators.of(&method).expect("valid");
-        assert!(Arc::ptr_eq(&first, &validators.of(&method).expect("valid")));
+        let first = validators.for_method(&method).expect("valid");
+        assert!(Arc::ptr_eq(&first, &validators.for_method(&method).expect("valid")));
         method.modify_index = 2;
-        assert!(!Arc::ptr_eq(&first, &validators.of(&method).expect("valid")));
+        assert!(!Arc::ptr_eq(&first, &validators.for_method(&method).expect("valid")));
         validators.retain(|_| false);
         assert!(validators.0.lock().is_empty());
     }

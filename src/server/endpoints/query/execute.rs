@@ -110,8 +110,8 @@ fn local_instances(
     }
     let meta = service.node_meta.clone().unwrap_or_default();
     let mut watch = WatchSet::none();
-    let of_peer = (!service.peer.is_empty()).then(|| state.of_peer(&mut watch, &service.peer));
-    let state = of_peer.as_ref().unwrap_or(state);
+    let peer_state = (!service.peer.is_empty()).then(|| state.peer_catalog(&mut watch, &service.peer));
+    let state = peer_state.as_ref().unwrap_or(state);
     let (_, mut nodes) = if service.connect || connect {
         state.connect_check_service_nodes(&mut watch, &service.service, &[], &meta)
     } else {
@@ -120,10 +120,10 @@ fn local_instances(
     let none = BTreeMap::new();
     let required_meta = service.service_meta.as_ref().unwrap_or(&none);
     nodes.retain(|row| {
-        let own = row.service.meta.as_ref().unwrap_or(&none);
+        let meta = row.service.meta.as_ref().unwrap_or(&none);
         may_see_instance(authorizer, row)
             && (service.include_all || is_healthy(&row.checks, service))
-            && required_meta.iter().all(|(key, value)| own.get(key) == Some(value))
+            && required_meta.iter().all(|(key, value)| meta.get(key) == Some(value))
             && has_tags(row.service.tags.as_deref().unwrap_or_default(), service.tags.as_deref().unwrap_or_default())
     });
     nodes
@@ -139,12 +139,12 @@ fn is_healthy(checks: &[impl AsRef<HealthCheck>], service: &ServiceQuery) -> boo
 }
 
 /// Returns true if the instance has every required tag and none that is negated with `!`.
-fn has_tags(own: &[String], required: &[String]) -> bool {
+fn has_tags(tags: &[String], required: &[String]) -> bool {
     if required.is_empty() {
         return true;
     }
-    let own: HashSet<String> = own.iter().map(|tag| tag.to_lowercase()).collect();
-    let has = |tag: &str| own.contains(&tag.to_lowercase());
+    let lowercase_tags: HashSet<String> = tags.iter().map(|tag| tag.to_lowercase()).collect();
+    let has = |tag: &str| lowercase_tags.contains(&tag.to_lowercase());
     required.iter().filter(|tag| !tag.is_empty()).all(|tag| match tag.strip_prefix('!') {
         Some(unwanted) => !has(unwanted),
         None => has(tag),
@@ -184,8 +184,8 @@ fn node_at(state: &Snapshot, address: &str) -> Option<String> {
 
 /// Moves the source node to the front if it is among the nearest.
 fn put_first(nodes: &mut [CheckServiceNode], node: &str) {
-    let own = |row: &CheckServiceNode| !node.is_empty() && row.node.node.eq_ignore_ascii_case(node);
-    if let Some(at) = nodes.iter().take(SOURCE_SEARCH_DEPTH).position(own) {
+    let is_source = |row: &CheckServiceNode| !node.is_empty() && row.node.node.eq_ignore_ascii_case(node);
+    if let Some(at) = nodes.iter().take(SOURCE_SEARCH_DEPTH).position(is_source) {
         nodes.swap(0, at);
     }
 }
@@ -210,12 +210,12 @@ async fn fail_over(
     if !has_failover {
         return;
     }
-    let own = &server.config().datacenter;
+    let local_datacenter = &server.config().datacenter;
     let others = server.router().other_datacenters();
     let mut failovers = 0;
-    for target in targets(failover, own, &others) {
+    for target in targets(failover, local_datacenter, &others) {
         failovers += 1;
-        let datacenter = if target.peer.is_empty() { target.datacenter.clone() } else { own.clone() };
+        let datacenter = if target.peer.is_empty() { target.datacenter.clone() } else { local_datacenter.clone() };
         let mut definition = query.clone();
         definition.service.peer.clone_from(&target.peer);
         definition.service.failover = QueryFailover::default();
@@ -227,8 +227,8 @@ async fn fail_over(
             query: QueryOptions { min_query_index: 0, ..args.query.clone() },
         };
         match Box::pin(server.call_anywhere::<PreparedQueryExecuteRemote>(request)).await {
-            Ok(found) => {
-                *reply = found;
+            Ok(remote_reply) => {
+                *reply = remote_reply;
                 if !reply.nodes.is_empty() {
                     break;
                 }
@@ -249,7 +249,7 @@ async fn fail_over(
 
 /// Returns the failover targets without duplicates: the nearest datacenters, then the known named
 /// datacenters or explicit targets.
-fn targets(failover: &QueryFailover, own: &str, others: &[String]) -> Vec<QueryTarget> {
+fn targets(failover: &QueryFailover, local_datacenter: &str, others: &[String]) -> Vec<QueryTarget> {
     let nearest = usize::try_from(failover.nearest_n).unwrap_or(0);
     let datacenter = |name: &String| QueryTarget { datacenter: name.clone(), ..QueryTarget::default() };
     let mut list: Vec<QueryTarget> = others.iter().take(nearest).map(datacenter).collect();
@@ -257,7 +257,7 @@ fn targets(failover: &QueryFailover, own: &str, others: &[String]) -> Vec<QueryT
     for target in named.chain(failover.targets.iter().flatten().cloned()) {
         let known = !target.peer.is_empty()
             || others.contains(&target.datacenter)
-            || (failover.skip_local_datacenter && target.datacenter == own);
+            || (failover.skip_local_datacenter && target.datacenter == local_datacenter);
         if !known {
             tracing::debug!(
                 target: "agent.server",
@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn tags_are_case_insensitive_and_can_be_negated() {
-        let own = names(&["Primary", "v1"]);
+        let tags = names(&["Primary", "v1"]);
         for (required, expected) in [
             (&[][..], true),
             (&["primary"], true),
@@ -314,7 +314,7 @@ mod tests {
             (&["!v2", "v1"], true),
             (&[""], true),
         ] {
-            assert_eq!(has_tags(&own, &names(required)), expected, "{required:?}");
+            assert_eq!(has_tags(&tags, &names(required)), expected, "{required:?}");
         }
     }
 

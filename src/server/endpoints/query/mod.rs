@@ -25,7 +25,7 @@ static APPLY: Sample = Sample::new("prepared-query.apply");
 static EXPLAIN: Sample = Sample::new("prepared-query.explain");
 
 /// Checks the `query` permission for a named query. For an unnamed one, knowing the ID is enough.
-fn permit(authorizer: &Authorizer, access: Access, query: &PreparedQuery) -> Result<()> {
+fn authorize(authorizer: &Authorizer, access: Access, query: &PreparedQuery) -> Result<()> {
     match query.acl_name() {
         Some(name) => authorizer.check(Resource::Query, access, name),
         None => Ok(()),
@@ -34,18 +34,18 @@ fn permit(authorizer: &Authorizer, access: Access, query: &PreparedQuery) -> Res
 
 /// Checks read permission without revealing which permission is missing (`spec/acl-and-tls.md`
 /// 4.6).
-fn permit_read(authorizer: &Authorizer, query: &PreparedQuery) -> Result<()> {
-    permit(authorizer, Access::Read, query).map_err(|_| Error::denied(""))
+fn authorize_read(authorizer: &Authorizer, query: &PreparedQuery) -> Result<()> {
+    authorize(authorizer, Access::Read, query).map_err(|_| Error::denied(""))
 }
 
 /// Returns true if the caller has `acl:write` and so may see every query and its token.
-fn manages(authorizer: &Authorizer) -> bool {
+fn has_acl_write(authorizer: &Authorizer) -> bool {
     authorizer.allows(Resource::Acl, Access::Write, "")
 }
 
 /// Redacts the query's token unless the caller has `acl:write`.
 fn redacted(authorizer: &Authorizer, query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
-    if query.token.is_empty() || manages(authorizer) {
+    if query.token.is_empty() || has_acl_write(authorizer) {
         return query;
     }
     Arc::new(PreparedQuery { token: REDACTED.into(), ..PreparedQuery::clone(&query) })
@@ -63,12 +63,12 @@ impl Endpoint for PreparedQueryApply {
                 }
                 query.id = fresh_id(server);
             }
-            permit(&authorizer, Access::Write, query)?;
+            authorize(&authorizer, Access::Write, query)?;
             if args.op != PreparedQueryOp::Create {
                 let found = server.store().snapshot().prepared_query(&mut WatchSet::none(), &query.id);
                 let (_, stored) = found.map_err(|error| error.prefixed("Prepared Query lookup failed: "))?;
                 let unknown = || Error::new(format!("Cannot modify non-existent prepared query: '{}'", query.id));
-                permit(&authorizer, Access::Write, &*stored.ok_or_else(unknown)?)?;
+                authorize(&authorizer, Access::Write, &*stored.ok_or_else(unknown)?)?;
             }
             if args.op != PreparedQueryOp::Delete {
                 validate_query(query).map_err(|error| error.prefixed("Invalid prepared query: "))?;
@@ -118,9 +118,9 @@ fn validate_query(query: &PreparedQuery) -> Result<()> {
     if failover.nearest_n < 0 {
         return Err(Error::new(format!("Bad NearestN '{}', must be >= 0", failover.nearest_n)));
     }
-    let some = |list: Option<usize>| list.is_some_and(|length| length > 0);
-    let named = failover.nearest_n > 0 || some(failover.datacenters.as_ref().map(Vec::len));
-    if some(failover.targets.as_ref().map(Vec::len)) && named {
+    let is_non_empty = |list: Option<usize>| list.is_some_and(|length| length > 0);
+    let named = failover.nearest_n > 0 || is_non_empty(failover.datacenters.as_ref().map(Vec::len));
+    if is_non_empty(failover.targets.as_ref().map(Vec::len)) && named {
         return Err(Error::new("Targets cannot be populated with NearestN or Datacenters"));
     }
     if let Some(error) = service.node_meta.as_ref().and_then(|meta| validate::meta_error(meta, true, "")) {
@@ -159,7 +159,7 @@ impl ReadEndpoint for PreparedQueryGet {
     fn read(cx: &mut ReadContext<'_>, args: &PreparedQuerySpecificRequest) -> Result<IndexedPreparedQueries> {
         let (index, query) = cx.state.prepared_query(cx.watch, &args.query_id)?;
         let query = query.ok_or_else(Error::query_not_found)?;
-        permit_read(cx.authorizer, &query)?;
+        authorize_read(cx.authorizer, &query)?;
         Ok(IndexedPreparedQueries { queries: vec![redacted(cx.authorizer, query)], meta: meta_at(index) })
     }
 }
@@ -167,10 +167,10 @@ impl ReadEndpoint for PreparedQueryGet {
 impl ReadEndpoint for PreparedQueryList {
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<IndexedPreparedQueries> {
         let (index, mut queries) = cx.state.prepared_queries(cx.watch);
-        let all = cx.reads_all(Resource::Query) && manages(cx.authorizer);
+        let all = cx.reads_all(Resource::Query) && has_acl_write(cx.authorizer);
         cx.filter_by_acl(&mut queries, all, |authorizer, query| match query.acl_name() {
             Some(name) => authorizer.allows(Resource::Query, Access::Read, name),
-            None => manages(authorizer),
+            None => has_acl_write(authorizer),
         });
         let queries = queries.into_iter().map(|query| redacted(cx.authorizer, query)).collect();
         Ok(IndexedPreparedQueries { queries, meta: meta_at(index) })
@@ -187,7 +187,7 @@ impl Endpoint for PreparedQueryExplain {
             let authorizer = server.resolve(&args.query.token).await?;
             let query = server.store().snapshot().resolve_query(&args.query_id_or_name, &args.agent.segment)?;
             let query = query.ok_or_else(Error::query_not_found)?;
-            permit_read(&authorizer, &query)?;
+            authorize_read(&authorizer, &query)?;
             let query = Arc::unwrap_or_clone(redacted(&authorizer, query));
             EXPLAIN.since(start);
             Ok(PreparedQueryExplainResponse { query, meta: server.meta(0, false, &args.query.token) })

@@ -26,9 +26,9 @@ pub(in crate::leader) async fn reap(server: Server) {
         match next {
             None => watch.changed().await,
             Some(next) => {
-                let left = next.since(Timestamp::now()).to_std();
+                let remaining = next.since(Timestamp::now()).to_std();
                 tokio::select! {
-                    () = sleep(left) => {}
+                    () = sleep(remaining) => {}
                     () = watch.changed() => {}
                 }
             }

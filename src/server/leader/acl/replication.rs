@@ -76,7 +76,7 @@ pub(super) trait ReplicatedKind {
     fn remove(ids: Vec<String>) -> Command;
 
     /// Records the replicated index in the status.
-    fn note(status: &mut AclReplicationStatus, index: Index);
+    fn record_index(status: &mut AclReplicationStatus, index: Index);
 }
 
 /// Why a replication round failed.
@@ -97,24 +97,24 @@ impl From<Error> for ReplicationError {
 /// Leader task: replicates one kind of object.
 pub(super) async fn run<K: ReplicatedKind>(server: &Server) {
     let mut rounds = TokenBucket::new(ROUND_RATE);
-    let mut apply = TokenBucket::new(APPLY_RATE);
-    let (mut last, mut backoff) = (0, ROUND_BACKOFF);
+    let mut apply_limiter = TokenBucket::new(APPLY_RATE);
+    let (mut last_index, mut backoff) = (0, ROUND_BACKOFF);
     loop {
         rounds.acquire().await;
-        match round::<K>(server, last, &mut apply).await {
+        match round::<K>(server, last_index, &mut apply_limiter).await {
             Ok(index) => {
-                last = index;
+                last_index = index;
                 backoff.reset();
                 gauge(&format!("leader.replication.{}.status", K::METRIC), 1.0);
                 gauge(&format!("leader.replication.{}.index", K::METRIC), index as f64);
-                server.inner.acl_replication.succeeded(|status| K::note(status, index));
+                server.inner.acl_replication.succeeded(|status| K::record_index(status, index));
             }
             Err(ReplicationError::NoToken) => {
-                last = 0;
+                last_index = 0;
                 sleep(TOKEN_POLL_INTERVAL).await;
             }
             Err(ReplicationError::Failed(error)) => {
-                last = 0;
+                last_index = 0;
                 server.inner.acl_replication.failed(&error.message);
                 gauge(&format!("leader.replication.{}.status", K::METRIC), 0.0);
                 if rollback::wait_if_paused(server, K::KIND).await {
@@ -133,21 +133,21 @@ pub(super) async fn run<K: ReplicatedKind>(server: &Server) {
 }
 
 /// Returns the options for queries to the primary.
-fn options(server: &Server, last: Index) -> Result<QueryOptions, ReplicationError> {
+fn options(server: &Server, last_index: Index) -> Result<QueryOptions, ReplicationError> {
     let token = server.config().acl.tokens.replication();
     if token.is_empty() {
         return Err(ReplicationError::NoToken);
     }
-    Ok(QueryOptions { token, min_query_index: last, ..QueryOptions::default() })
+    Ok(QueryOptions { token, min_query_index: last_index, ..QueryOptions::default() })
 }
 
 /// Runs one replication round and returns the replicated index.
 async fn round<K: ReplicatedKind>(
     server: &Server,
-    last: Index,
-    apply: &mut TokenBucket,
+    last_index: Index,
+    apply_limiter: &mut TokenBucket,
 ) -> Result<Index, ReplicationError> {
-    let (index, remote, mut rows) = K::list_remote(server, options(server, last)?).await?;
+    let (index, remote, mut rows) = K::list_remote(server, options(server, last_index)?).await?;
     let loses_data = |highest| {
         let (to_delete, to_fetch) = difference(&K::list_local(server), &remote, 0);
         let is_old = |id| remote.get(id).is_some_and(|version: &Version| version.modify_index <= highest);
@@ -156,10 +156,10 @@ async fn round<K: ReplicatedKind>(
     };
     rollback::verify(server, K::KIND, index, loses_data).await?;
     // An operator may have accepted a rollback.
-    let last = if index < last { 0 } else { last };
-    let (to_delete, to_fetch) = difference(&K::list_local(server), &remote, last);
+    let last_index = if index < last_index { 0 } else { last_index };
+    let (to_delete, to_fetch) = difference(&K::list_local(server), &remote, last_index);
     for ids in to_delete.chunks(BATCH_DELETES) {
-        apply.acquire().await;
+        apply_limiter.acquire().await;
         server.apply(K::remove(ids.to_vec()), "").await?;
     }
     if to_fetch.is_empty() {
@@ -172,20 +172,20 @@ async fn round<K: ReplicatedKind>(
     }
     let rows: Vec<K::Row> = rows.into_iter().filter_map(Arc::into_inner).collect();
     for batch in batches(rows, BATCH_BYTES) {
-        apply.acquire().await;
+        apply_limiter.acquire().await;
         server.apply(K::store(batch), "").await?;
     }
     Ok(index)
 }
 
 /// Returns the IDs to delete and the IDs to fetch.
-fn difference(local: &Versions, remote: &Versions, last: Index) -> (Vec<String>, Vec<String>) {
+fn difference(local: &Versions, remote: &Versions, last_index: Index) -> (Vec<String>, Vec<String>) {
     let to_delete = local.keys().filter(|id| !remote.contains_key(*id));
-    let other = |(id, version): &(&String, &Version)| match local.get(*id) {
+    let needs_fetch = |(id, version): &(&String, &Version)| match local.get(*id) {
         None => true,
-        Some(copy) => version.modify_index > last && version.hash != copy.hash,
+        Some(copy) => version.modify_index > last_index && version.hash != copy.hash,
     };
-    let to_fetch = remote.iter().filter(other).map(|(id, _)| id);
+    let to_fetch = remote.iter().filter(needs_fetch).map(|(id, _)| id);
     (to_delete.cloned().collect(), to_fetch.cloned().collect())
 }
 
@@ -247,7 +247,7 @@ impl ReplicatedKind for Policies {
         Command::AclPolicyDelete(AclPolicyBatchDelete { policy_ids })
     }
 
-    fn note(status: &mut AclReplicationStatus, index: Index) {
+    fn record_index(status: &mut AclReplicationStatus, index: Index) {
         status.replicated_index = index;
     }
 }
@@ -289,7 +289,7 @@ impl ReplicatedKind for Roles {
         Command::AclRoleDelete(AclRoleBatchDelete { role_ids })
     }
 
-    fn note(status: &mut AclReplicationStatus, index: Index) {
+    fn record_index(status: &mut AclReplicationStatus, index: Index) {
         status.replicated_role_index = index;
     }
 }
@@ -361,7 +361,7 @@ impl ReplicatedKind for Tokens {
         Command::AclTokenDelete(AclTokenBatchDelete { token_ids })
     }
 
-    fn note(status: &mut AclReplicationStatus, index: Index) {
+    fn record_index(status: &mut AclReplicationStatus, index: Index) {
         status.replicated_token_index = index;
     }
 }

@@ -1,6 +1,6 @@
 //! `acl auth-method create`.
 
-use super::super::{Output, missing, required, show};
+use super::super::{Output, error_with_help, required, show};
 use super::{Config, pretty};
 use crate::connect::connect;
 use crate::flags::Api;
@@ -60,7 +60,7 @@ impl Run for Flags {
         let kind = required(&self.kind, "type")?;
         let name = required(&self.name, "name")?;
         if self.config.has_conflict() {
-            return Err(missing("Cannot use command line arguments with '-config' flags"));
+            return Err(error_with_help("Cannot use command line arguments with '-config' flags"));
         }
         let client = connect(cx, &self.api)?;
         let config = if !self.config.config.is_empty() {

@@ -62,9 +62,9 @@ impl Config {
     }
 
     /// Loads and parses the value of `-config`.
-    fn read(&self, parsing: &str) -> Result<BTreeMap<String, Value>, Exit> {
+    fn read(&self, error_prefix: &str) -> Result<BTreeMap<String, Value>, Exit> {
         let text = data::load(OsStr::new(&self.config)).or_exit("Error loading configuration file")?;
-        serde_json::from_slice(&text).or_exit(parsing)
+        serde_json::from_slice(&text).or_exit(error_prefix)
     }
 
     /// Checks that all Kubernetes flags are set.
@@ -85,11 +85,11 @@ impl Config {
 }
 
 /// Loads the value of `-kubernetes-ca-cert`. Returns an empty string if the flag is unset.
-fn ca_cert(given: &str) -> Result<String, Exit> {
-    let text = data::load(OsStr::new(given));
+fn ca_cert(flag_value: &str) -> Result<String, Exit> {
+    let text = data::load(OsStr::new(flag_value));
     let text = text.map_err(|error| Exit::error(format!("Invalid '-kubernetes-ca-cert' value: {error}")))?;
     let text = String::from_utf8_lossy(&text).into_owned();
-    if text.is_empty() && !given.is_empty() {
+    if text.is_empty() && !flag_value.is_empty() {
         return Err(Exit::error("Kubernetes CA Cert is empty"));
     }
     Ok(text)

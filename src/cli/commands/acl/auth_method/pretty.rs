@@ -26,7 +26,7 @@ pub(super) fn method(method: &AuthMethod, meta: bool) -> String {
         None => "null".to_owned(),
     });
     page.raw("\n");
-    page.done()
+    page.finish()
 }
 
 /// Sorts keys recursively, as Go does when it prints maps.
@@ -50,7 +50,7 @@ pub(super) fn methods(methods: &[AuthMethodEntry], meta: bool) -> String {
             page.meta(None, method.create_index, method.modify_index);
         }
     }
-    page.done()
+    page.finish()
 }
 
 #[cfg(test)]

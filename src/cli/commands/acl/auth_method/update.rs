@@ -1,6 +1,6 @@
 //! `acl auth-method update`.
 
-use super::super::{Output, missing, show};
+use super::super::{Output, error_with_help, show};
 use super::{Config, pretty};
 use crate::connect::connect;
 use crate::flags::Api;
@@ -63,7 +63,7 @@ impl Run for Flags {
         let found = cx.block_on(client.acl_auth_method(name)).or_exit("Error when retrieving current auth method")?;
         let old = found.ok_or_else(|| Exit::error(format!("Auth method not found with name {name:?}")))?;
         if self.config.has_conflict() {
-            return Err(missing("Cannot use command line arguments with '-config' flag"));
+            return Err(error_with_help("Cannot use command line arguments with '-config' flag"));
         }
         let method = if self.no_merge { replaced(self, old)? } else { merged(self, old)? };
         let updated = cx
@@ -96,13 +96,13 @@ fn replaced(flags: &Flags, old: AuthMethod) -> Result<AuthMethod, Exit> {
 
 /// Merges the flags into the existing auth method.
 fn merged(flags: &Flags, mut method: AuthMethod) -> Result<AuthMethod, Exit> {
-    for (given, field) in [
+    for (flag_value, field) in [
         (&flags.display_name, &mut method.display_name),
         (&flags.description, &mut method.description),
         (&flags.token_locality, &mut method.token_locality),
     ] {
-        if !given.is_empty() {
-            field.clone_from(given);
+        if !flag_value.is_empty() {
+            field.clone_from(flag_value);
         }
     }
     if flags.max_token_ttl.0 > 0 {

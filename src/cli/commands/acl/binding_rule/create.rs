@@ -1,6 +1,6 @@
 //! `acl binding-rule create`.
 
-use super::super::{Output, missing, required, show};
+use super::super::{Output, error_with_help, required, show};
 use super::{pretty, variables};
 use crate::connect::connect;
 use crate::flags::{Api, Pair, pair};
@@ -54,7 +54,7 @@ impl Run for Flags {
         let bind_type = required(&self.bind_type, "bind-type")?;
         let bind_name = required(&self.bind_name, "bind-name")?;
         if bind_type != "templated-policy" && !self.bind_vars.is_empty() {
-            return Err(missing("Cannot specify -bind-vars when -bind-type is not templated-policy"));
+            return Err(error_with_help("Cannot specify -bind-vars when -bind-type is not templated-policy"));
         }
         let bind_vars = variables(&self.bind_vars)?;
         let client = connect(cx, &self.api)?;

@@ -31,13 +31,13 @@ pub static COMMAND: Command = Command::group(
 );
 
 /// Parses `-bind-vars`. The only valid variable is `name` (case-insensitive).
-fn variables(given: &[Pair]) -> Result<Option<Variables>, Exit> {
-    let mut found = None;
-    for (key, value) in given {
+fn variables(pairs: &[Pair]) -> Result<Option<Variables>, Exit> {
+    let mut variables = None;
+    for (key, value) in pairs {
         if !key.eq_ignore_ascii_case("name") {
-            return Err(super::missing("Failed to decode '-bind-vars'"));
+            return Err(super::error_with_help("Failed to decode '-bind-vars'"));
         }
-        found = Some(Variables { name: value.clone() });
+        variables = Some(Variables { name: value.clone() });
     }
-    Ok(found)
+    Ok(variables)
 }

@@ -3,7 +3,7 @@
 use super::super::pretty::Page;
 use tribune_client::acl::BindingRule;
 
-fn rest(page: &mut Page, rule: &BindingRule, indent: &str, meta: bool) {
+fn write_details(page: &mut Page, rule: &BindingRule, indent: &str, meta: bool) {
     page.field("AuthMethod", &rule.auth_method);
     page.field("Description", &rule.description);
     page.field("BindType", &rule.bind_type);
@@ -22,8 +22,8 @@ fn rest(page: &mut Page, rule: &BindingRule, indent: &str, meta: bool) {
 pub(super) fn rule(rule: &BindingRule, meta: bool) -> String {
     let mut page = Page::new(0, 14);
     page.field("ID", &rule.id);
-    rest(&mut page, rule, "", meta);
-    page.done()
+    write_details(&mut page, rule, "", meta);
+    page.finish()
 }
 
 /// Formats a list of binding rules.
@@ -31,9 +31,9 @@ pub(super) fn rules(rules: &[BindingRule], meta: bool) -> String {
     let mut page = Page::new(3, 14);
     for rule in rules {
         page.raw(&format!("{}:\n", rule.id));
-        rest(&mut page, rule, "   ", meta);
+        write_details(&mut page, rule, "   ", meta);
     }
-    page.done()
+    page.finish()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `acl binding-rule update`.
 
 use super::super::lookup::rule_id;
-use super::super::{Output, missing, required, show};
+use super::super::{Output, error_with_help, required, show};
 use super::{pretty, variables};
 use crate::connect::connect;
 use crate::flags::{Api, Pair, pair};
@@ -79,7 +79,7 @@ fn replaced(flags: &Flags, old: BindingRule) -> Result<BindingRule, Exit> {
     let bind_type = required(&flags.bind_type, "bind-type")?;
     let bind_name = required(&flags.bind_name, "bind-name")?;
     if bind_type != TEMPLATED && !flags.bind_vars.is_empty() {
-        return Err(missing("-bind-vars cannot be specified when -bind-type is not templated-policy"));
+        return Err(error_with_help("-bind-vars cannot be specified when -bind-type is not templated-policy"));
     }
     Ok(BindingRule {
         id: old.id,
@@ -95,13 +95,13 @@ fn replaced(flags: &Flags, old: BindingRule) -> Result<BindingRule, Exit> {
 
 /// Merges the flags into the existing rule.
 fn merged(flags: &Flags, mut rule: BindingRule) -> Result<BindingRule, Exit> {
-    for (given, field) in [
+    for (flag_value, field) in [
         (&flags.description, &mut rule.description),
         (&flags.bind_name, &mut rule.bind_name),
         (&flags.bind_type, &mut rule.bind_type),
     ] {
-        if !given.is_empty() {
-            field.clone_from(given);
+        if !flag_value.is_empty() {
+            field.clone_from(flag_value);
         }
     }
     if flags.selector.is_some() {

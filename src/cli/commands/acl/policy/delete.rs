@@ -1,6 +1,6 @@
 //! `acl policy delete`.
 
-use super::super::lookup::policy_of;
+use super::super::lookup::resolve_policy_id;
 use crate::connect::connect;
 use crate::flags::Api;
 use crate::names::NameSource;
@@ -37,7 +37,7 @@ impl Run for Flags {
             return Err(Exit::error("Must specify either the -id or -name parameters"));
         }
         let client = connect(cx, &self.api)?;
-        let id = policy_of(cx, &client, &self.id, &self.name)?;
+        let id = resolve_policy_id(cx, &client, &self.id, &self.name)?;
         cx.block_on(client.acl_policy_delete(&id)).or_exit(&format!("Error deleting policy {id:?}"))?;
         cx.output(format!("Policy {id:?} deleted successfully"));
         Ok(())

@@ -18,7 +18,7 @@ pub(in super::super) fn policy(policy: &Policy, meta: bool) -> String {
     }
     page.raw("Rules:\n");
     page.raw(&policy.rules);
-    page.done()
+    page.finish()
 }
 
 /// Formats a list of policies.
@@ -33,7 +33,7 @@ pub(super) fn policies(policies: &[PolicyEntry], meta: bool) -> String {
             page.meta(Some(&policy.hash), policy.create_index, policy.modify_index);
         }
     }
-    page.done()
+    page.finish()
 }
 
 #[cfg(test)]

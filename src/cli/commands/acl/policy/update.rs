@@ -1,6 +1,6 @@
 //! `acl policy update`.
 
-use super::super::lookup::policy_of;
+use super::super::lookup::resolve_policy_id;
 use super::super::{Output, show};
 use super::pretty;
 use crate::connect::connect;
@@ -57,7 +57,7 @@ impl Run for Flags {
             return Err(Exit::error("Must specify either the -id or -name parameters"));
         }
         let client = connect(cx, &self.api)?;
-        let id = policy_of(cx, &client, &self.id, name)?;
+        let id = resolve_policy_id(cx, &client, &self.id, name)?;
         let rules =
             data::load(OsStr::new(self.rules.as_deref().unwrap_or_default())).or_exit("Error loading data source")?;
         let rules = String::from_utf8_lossy(&rules).into_owned();

@@ -6,7 +6,7 @@ use tribune_client::acl::Role;
 /// Width of the labels.
 const WIDTH: usize = 14;
 
-fn rest(page: &mut Page, role: &Role, meta: bool) {
+fn write_details(page: &mut Page, role: &Role, meta: bool) {
     page.field("Description", &role.description);
     if meta {
         page.meta(Some(&role.hash), role.create_index, role.modify_index);
@@ -20,8 +20,8 @@ pub(super) fn role(role: &Role, meta: bool) -> String {
     let mut page = Page::new(0, WIDTH);
     page.field("ID", &role.id);
     page.field("Name", &role.name);
-    rest(&mut page, role, meta);
-    page.done()
+    write_details(&mut page, role, meta);
+    page.finish()
 }
 
 /// Formats a list of roles.
@@ -30,9 +30,9 @@ pub(super) fn roles(roles: &[Role], meta: bool) -> String {
     for role in roles {
         page.raw(&format!("{}:\n", role.name));
         page.field("ID", &role.id);
-        rest(&mut page, role, meta);
+        write_details(&mut page, role, meta);
     }
-    page.done()
+    page.finish()
 }
 
 #[cfg(test)]

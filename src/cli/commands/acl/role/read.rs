@@ -47,11 +47,11 @@ impl Run for Flags {
             "" => String::new(),
             id => role_id(cx, &client, id).or_exit("Error determining role ID")?,
         };
-        let (by, shown, absent) = match id {
+        let (by, shown, not_found_message) = match id {
             "" => (By::Name(name), name, format!("Role not found with name {name:?}")),
             _ => (By::Id(&full_id), full_id.as_str(), format!("Role not found with ID {full_id:?}")),
         };
         let found = cx.block_on(client.acl_role(by)).or_exit(&format!("Error reading role {shown:?}"))?;
-        show(cx, &self.output, &found.ok_or_else(|| Exit::error(absent))?, pretty::role)
+        show(cx, &self.output, &found.ok_or_else(|| Exit::error(not_found_message))?, pretty::role)
     }
 }

@@ -69,7 +69,7 @@ impl Run for Flags {
                 policies: granted.policies,
                 service_identities: granted.services,
                 node_identities: granted.nodes,
-                templated_policies: templates.given,
+                templated_policies: templates.policies,
                 ..Role::default()
             };
         } else {

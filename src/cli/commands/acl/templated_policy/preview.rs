@@ -52,11 +52,11 @@ impl Run for Flags {
         let policy = if file.is_empty() {
             single(name, &self.var)?
         } else {
-            let mut found = from_file(file)?;
-            if found.len() != 1 {
+            let mut policies = from_file(file)?;
+            if policies.len() != 1 {
                 return Err(one_only());
             }
-            found.remove(0)
+            policies.remove(0)
         };
         let client = connect(cx, &self.api)?;
         let preview = cx

@@ -58,15 +58,15 @@ fn pretty(template: &Template, meta: bool) -> String {
     let name = &template.template_name;
     let mut text = format!("Name:            {name}\nDescription:     {}\n", template.description);
     let mut line = |line: String| writeln!(text, "{line}").expect("writing to a String cannot fail");
-    let known = NAMES.iter().find(|(template, ..)| template == name);
-    match known {
+    let variable_info = NAMES.iter().find(|(template, ..)| template == name);
+    match variable_info {
         Some((_, meaning, _)) => {
             line("Input variables:".into());
             line(format!("\tName: String - Required - {meaning}"));
         }
         None => line("Input variables: None".into()),
     }
-    let variable = known.map_or(String::new(), |(.., example)| format!(" -var name:{example}"));
+    let variable = variable_info.map_or(String::new(), |(.., example)| format!(" -var name:{example}"));
     line("Example usage:".into());
     line(format!("\tconsul acl token create -templated-policy {name}{variable}"));
     if meta {

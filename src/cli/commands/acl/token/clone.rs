@@ -39,17 +39,17 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let typed = accessor_flag(
+        let id_prefix = accessor_flag(
             cx,
             &self.accessor_id,
             &self.id,
             "The -id parameter is deprecated. Use the -accessor-id parameter instead.",
         );
-        if typed.is_empty() {
+        if id_prefix.is_empty() {
             return Err(Exit::error("Cannot update a token without specifying the -accessor-id parameter"));
         }
         let client = connect(cx, &self.api)?;
-        let id = token_id(cx, &client, typed).or_exit("Error determining token Accessor ID")?;
+        let id = token_id(cx, &client, id_prefix).or_exit("Error determining token Accessor ID")?;
         let token =
             cx.block_on(client.acl_token_clone(&id, self.description.as_str())).or_exit("Error cloning token")?;
         show(cx, &self.output, &token, pretty::token)

@@ -32,17 +32,17 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let typed = accessor_flag(
+        let id_prefix = accessor_flag(
             cx,
             &self.accessor_id,
             &self.id,
             "Use the -accessor-id parameter to specify token by Accessor ID.",
         );
-        if typed.is_empty() {
+        if id_prefix.is_empty() {
             return Err(Exit::error("Must specify the -accessor-id parameter"));
         }
         let client = connect(cx, &self.api)?;
-        let id = resolve_accessor(cx, &client, typed)?;
+        let id = resolve_accessor(cx, &client, id_prefix)?;
         cx.block_on(client.acl_token_delete(&id)).or_exit(&format!("Error deleting token {id:?}"))?;
         cx.output(format!("Token {id:?} deleted successfully"));
         Ok(())

@@ -1,7 +1,7 @@
 //! Text output for `acl token read -expanded` (`spec/cli.md` 9.3).
 
 use super::super::pretty::{Page, datacenters, node, service};
-use super::pretty::{WIDTH, head};
+use super::pretty::{WIDTH, write_header};
 use std::fmt::Write;
 use tribune_client::acl::{ExpandedToken, Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy};
 
@@ -9,7 +9,7 @@ use tribune_client::acl::{ExpandedToken, Link, NodeIdentity, Policy, Role, Servi
 pub(super) fn token(expanded: &ExpandedToken, meta: bool) -> String {
     let mut page = Page::new(0, WIDTH);
     let token = &expanded.token;
-    head(&mut page, token, meta);
+    write_header(&mut page, token, meta);
     let policies = expanded.expanded_policies.as_deref().unwrap_or_default();
     let mut lines = Lines { text: String::new(), policies };
     lines.section("", "Policies", &token.policies, Lines::policy);
@@ -33,7 +33,7 @@ pub(super) fn token(expanded: &ExpandedToken, meta: bool) -> String {
          \tDescription: Defines what to do if this Token's information cannot be read from the primary_datacenter (refer to down_policy option in agent configuration)\n",
         expanded.resolved_by_agent, expanded.agent_acl_default_policy, expanded.agent_acl_down_policy,
     ));
-    page.done()
+    page.finish()
 }
 
 /// Tab-indented output, and the expanded policies that links refer to.
@@ -71,12 +71,12 @@ impl Lines<'_> {
     fn synthetic(&mut self, indent: &str, template: &str, name: &str) {
         let description = format!("synthetic policy generated from templated policy: {template}");
         let quoted = format!("\"{name}\"");
-        let found = self
+        let synthetic_policy = self
             .policies
             .iter()
             .find(|policy| policy.description == description && (name.is_empty() || policy.rules.contains(&quoted)));
         self.line(indent, &format!("\tDescription: {description}"));
-        let rules = found.map_or("", |policy| policy.rules.as_str());
+        let rules = synthetic_policy.map_or("", |policy| policy.rules.as_str());
         let rules = rules.replace('\n', &format!("\n{indent}\t\t"));
         self.line(indent, &format!("\tRules:{rules}\n"));
     }

@@ -40,6 +40,6 @@ fn accessor_flag<'a>(cx: &Context, accessor: &'a str, id: &'a str, advice: &str)
 }
 
 /// Resolves a prefix to a full accessor ID.
-fn resolve_accessor(cx: &Context, client: &Client, typed: &str) -> Result<String, Exit> {
-    token_id(cx, client, typed).or_exit("Error determining token ID")
+fn resolve_accessor(cx: &Context, client: &Client, id_prefix: &str) -> Result<String, Exit> {
+    token_id(cx, client, id_prefix).or_exit("Error determining token ID")
 }

@@ -5,7 +5,7 @@ use crate::output::time;
 use tribune_client::acl::Token;
 
 /// Writes the token's scalar fields, which precede its lists.
-pub(super) fn head(page: &mut Page, token: &Token, meta: bool) {
+pub(super) fn write_header(page: &mut Page, token: &Token, meta: bool) {
     page.field("AccessorID", &token.accessor_id);
     page.field("SecretID", &token.secret_id);
     page.field("Description", &token.description);
@@ -28,11 +28,11 @@ pub(super) const WIDTH: usize = 18;
 /// Formats a token.
 pub(crate) fn token(token: &Token, meta: bool) -> String {
     let mut page = Page::new(0, WIDTH);
-    head(&mut page, token, meta);
+    write_header(&mut page, token, meta);
     page.links("Policies", &token.policies);
     page.links("Roles", &token.roles);
     page.identities(&token.service_identities, &token.node_identities, &token.templated_policies);
-    page.done()
+    page.finish()
 }
 
 /// Formats tokens, separated by empty lines.

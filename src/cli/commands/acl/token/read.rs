@@ -59,11 +59,11 @@ impl Run for Flags {
             let token = cx.block_on(client.acl_token_self()).or_exit("Error reading token")?;
             return show(cx, &self.output, &token, pretty::token);
         }
-        let typed = accessor_flag(cx, &self.accessor_id, &self.id, USE_ACCESSOR_ID);
-        if typed.is_empty() {
+        let id_prefix = accessor_flag(cx, &self.accessor_id, &self.id, USE_ACCESSOR_ID);
+        if id_prefix.is_empty() {
             return Err(Exit::error("Must specify the -accessor-id parameter"));
         }
-        let id = resolve_accessor(cx, &client, typed)?;
+        let id = resolve_accessor(cx, &client, id_prefix)?;
         let failure = format!("Error reading token {id:?}");
         if self.expanded {
             let token = cx.block_on(client.acl_token_expanded(&id)).or_exit(&failure)?;

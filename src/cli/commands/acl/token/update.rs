@@ -86,12 +86,12 @@ pub struct Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        let typed = accessor_flag(cx, &self.accessor_id, &self.id, USE_ACCESSOR_ID);
-        if typed.is_empty() {
+        let id_prefix = accessor_flag(cx, &self.accessor_id, &self.id, USE_ACCESSOR_ID);
+        if id_prefix.is_empty() {
             return Err(Exit::error("Cannot update a token without specifying the -accessor-id parameter"));
         }
         let client = connect(cx, &self.api)?;
-        let id = resolve_accessor(cx, &client, typed)?;
+        let id = resolve_accessor(cx, &client, id_prefix)?;
         let mut token = cx.block_on(client.acl_token(&id)).or_exit("Error when retrieving current token")?;
         if !self.description.is_empty() {
             token.description = self.description.clone();
@@ -107,12 +107,12 @@ impl Run for Flags {
 /// Replaces or appends links. Doing both is an error; doing neither leaves them unchanged.
 fn combine(
     existing: &mut Vec<Link>,
-    given: Vec<Link>,
+    replacements: Vec<Link>,
     appended: Vec<Link>,
     merge: bool,
     what: &str,
 ) -> Result<(), Exit> {
-    if !given.is_empty() && !appended.is_empty() {
+    if !replacements.is_empty() && !appended.is_empty() {
         let plural = if what == "policy" { "policies" } else { "roles" };
         return Err(Exit::error(format!(
             "Cannot combine the use of {what}-id/{what}-name flags with append- variants. To set or overwrite existing \
@@ -122,9 +122,9 @@ fn combine(
     }
     add_links(existing, appended);
     if merge {
-        add_links(existing, given);
-    } else if !given.is_empty() {
-        *existing = given;
+        add_links(existing, replacements);
+    } else if !replacements.is_empty() {
+        *existing = replacements;
     }
     Ok(())
 }
@@ -140,21 +140,21 @@ fn set_links(cx: &Context, client: &Client, flags: &Flags, token: &mut Token) ->
             ));
         }
     }
-    let (given, appended) = (
+    let (replacements, appended) = (
         policy_links(cx, client, &flags.grants.policy_name, &flags.grants.policy_id)?,
         policy_links(cx, client, &flags.append_policy_name, &flags.append_policy_id)?,
     );
-    combine(&mut token.policies, given, appended, flags.merge_policies, "policy")?;
-    let (given, appended) = (
+    combine(&mut token.policies, replacements, appended, flags.merge_policies, "policy")?;
+    let (replacements, appended) = (
         role_links(cx, client, &flags.role_name, &flags.role_id)?,
         role_links(cx, client, &flags.append_role_name, &flags.append_role_id)?,
     );
-    combine(&mut token.roles, given, appended, flags.merge_roles, "role")
+    combine(&mut token.roles, replacements, appended, flags.merge_roles, "role")
 }
 
 /// Rejects combining the replace and append flags of one identity kind.
-fn reject_both(given: &[String], appended: &[String], what: &str) -> Result<(), Exit> {
-    if given.is_empty() || appended.is_empty() {
+fn reject_both(replacements: &[String], appended: &[String], what: &str) -> Result<(), Exit> {
+    if replacements.is_empty() || appended.is_empty() {
         return Ok(());
     }
     Err(Exit::error(format!(
@@ -167,19 +167,20 @@ fn reject_both(given: &[String], appended: &[String], what: &str) -> Result<(), 
 fn set_identities(flags: &Flags, token: &mut Token) -> Result<(), Exit> {
     reject_both(&flags.grants.service_identity, &flags.append_service_identity, "service")?;
     reject_both(&flags.grants.node_identity, &flags.append_node_identity, "node")?;
-    let (given, appended) = (services(&flags.grants.service_identity)?, services(&flags.append_service_identity)?);
+    let (replacements, appended) =
+        (services(&flags.grants.service_identity)?, services(&flags.append_service_identity)?);
     if flags.merge_service_identities || !appended.is_empty() {
-        add_services(&mut token.service_identities, given);
+        add_services(&mut token.service_identities, replacements);
         add_services(&mut token.service_identities, appended);
     } else {
-        token.service_identities = given;
+        token.service_identities = replacements;
     }
-    let (given, appended) = (nodes(&flags.grants.node_identity)?, nodes(&flags.append_node_identity)?);
+    let (replacements, appended) = (nodes(&flags.grants.node_identity)?, nodes(&flags.append_node_identity)?);
     if flags.merge_node_identities || !appended.is_empty() {
-        add_nodes(&mut token.node_identities, given);
+        add_nodes(&mut token.node_identities, replacements);
         add_nodes(&mut token.node_identities, appended);
     } else {
-        token.node_identities = given;
+        token.node_identities = replacements;
     }
     Ok(())
 }
@@ -203,9 +204,9 @@ mod tests {
             (&[], &["a", "b"], false, &["a", "b"]),
         ];
         let links = |names: &[&str]| names.iter().map(|name| link(name)).collect::<Vec<_>>();
-        for (given, appended, merge, expected) in cases {
+        for (replacements, appended, merge, expected) in cases {
             let mut existing = links(&["a"]);
-            combine(&mut existing, links(given), links(appended), merge, "policy").expect("combines");
+            combine(&mut existing, links(replacements), links(appended), merge, "policy").expect("combines");
             assert_eq!(existing, links(expected));
         }
         let error = combine(&mut Vec::new(), links(&["a"]), links(&["b"]), false, "role").expect_err("both");

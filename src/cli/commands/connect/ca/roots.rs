@@ -33,11 +33,11 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let client = connect_with_context(cx, &self.api, "Error initializing client")?;
-        let found: serde_json::Value = cx
+        let response: serde_json::Value = cx
             .block_on(client.get("/v1/connect/ca/roots", self.api.server.params()))
             .or_exit("Error querying CA roots")?;
-        if !self.format.json(cx, &found)? {
-            let roots: IndexedCaRoots = serde_json::from_value(found).or_exit("Error querying CA roots")?;
+        if !self.format.print_if_json(cx, &response)? {
+            let roots: IndexedCaRoots = serde_json::from_value(response).or_exit("Error querying CA roots")?;
             let roots: Vec<&CaRoot> = roots.roots.iter().map(|root| &**root).collect();
             cx.output(columns(&table(&roots, Timestamp::now())));
         }
@@ -51,17 +51,17 @@ fn table(roots: &[&CaRoot], now: Timestamp) -> Vec<Vec<String>> {
     let mut rows = vec![row!["Certificate", "Active", "Valid Until", "Days Left", "ID"]];
     for root in roots {
         rows.push(row!["root", root.active, root.not_after, days(root.not_after), root.id]);
-        let below = root.intermediate_certs.iter().flatten();
-        for der in below.flat_map(|text| pem::certificates(text.as_bytes()).unwrap_or_default()) {
+        let intermediates = root.intermediate_certs.iter().flatten();
+        for der in intermediates.flat_map(|text| pem::certificates(text.as_bytes()).unwrap_or_default()) {
             let Ok(parsed) = ParsedCert::from_der(&der) else { continue };
             let end = Timestamp::from_unix(parsed.not_after);
-            let own = pem::certificates(root.root_cert.as_bytes()).unwrap_or_default();
-            let crossed = own
+            let root_cert = pem::certificates(root.root_cert.as_bytes()).unwrap_or_default();
+            let is_cross_signed = root_cert
                 .first()
-                .and_then(|own| ParsedCert::from_der(own).ok())
-                .is_some_and(|own| own.public == parsed.public);
-            let what = if crossed { "cross-signed root" } else { "intermediate" };
-            rows.push(row![what, root.active, end, days(end), tribune_tls::x509::sha1_id(&der)]);
+                .and_then(|root_cert| ParsedCert::from_der(root_cert).ok())
+                .is_some_and(|root_cert| root_cert.public == parsed.public);
+            let label = if is_cross_signed { "cross-signed root" } else { "intermediate" };
+            rows.push(row![label, root.active, end, days(end), tribune_tls::x509::sha1_id(&der)]);
         }
     }
     rows
@@ -76,7 +76,7 @@ mod tests {
     fn each_certificate_shows_its_expiry() {
         let (key, _) = Key::generate().expect("a key");
         let (other, _) = Key::generate().expect("a key");
-        let made = |key: &Key, end| {
+        let self_signed = |key: &Key, end| {
             let request = Request::new(Usage::Authority(None), 0, end);
             encode_pem("CERTIFICATE", &request.self_signed(key).expect("a certificate"))
         };
@@ -84,8 +84,8 @@ mod tests {
             id: "aa:bb".into(),
             active: true,
             not_after: Timestamp::from_unix(10 * 86_400),
-            root_cert: made(&key, 10 * 86_400),
-            intermediate_certs: Some(vec![made(&key, 7 * 86_400), made(&other, 3 * 86_400)]),
+            root_cert: self_signed(&key, 10 * 86_400),
+            intermediate_certs: Some(vec![self_signed(&key, 7 * 86_400), self_signed(&other, 3 * 86_400)]),
             ..CaRoot::default()
         };
         let rows = table(&[&root], Timestamp::from_unix(86_400));

@@ -77,18 +77,18 @@ pub struct XdsInfo {
 
 /// Reads the xDS settings from `/v1/agent/self`.
 pub async fn xds_info(client: &Client) -> XdsInfo {
-    let own: Value = client.get("/v1/agent/self", Params::new()).await.unwrap_or_default();
-    let port = |name: &str| own["xDS"]["Ports"][name].as_i64().filter(|port| *port > 0);
+    let agent_self: Value = client.get("/v1/agent/self", Params::new()).await.unwrap_or_default();
+    let port = |name: &str| agent_self["xDS"]["Ports"][name].as_i64().filter(|port| *port > 0);
     let tls = port("TLS").map(|port| format!(":{port}"));
-    let versions = own["xDS"]["SupportedProxies"]["envoy"].as_array().into_iter().flatten();
+    let versions = agent_self["xDS"]["SupportedProxies"]["envoy"].as_array().into_iter().flatten();
     XdsInfo {
         address: tls
             .as_ref()
             .map(|tls| format!("https://{tls}"))
             .or_else(|| port("Plaintext").map(|port| format!(":{port}"))),
         tls,
-        requires_client_cert: own["DebugConfig"]["TLS"]["GRPC"]["VerifyIncoming"] == true,
+        requires_client_cert: agent_self["DebugConfig"]["TLS"]["GRPC"]["VerifyIncoming"] == true,
         versions: versions.filter_map(|version| version.as_str().map(str::to_owned)).collect(),
-        needs_token: own["DebugConfig"]["ACLsEnabled"] == true,
+        needs_token: agent_self["DebugConfig"]["ACLsEnabled"] == true,
     }
 }

@@ -43,15 +43,15 @@ fn socket(address: SocketAddr) -> Value {
 }
 
 /// Resolves `host:port`, because Envoy does not accept host names here.
-fn resolved(text: &str, what: &str) -> Result<SocketAddr, String> {
-    let mut found = text.to_socket_addrs().map_err(|error| format!("{what} {text}: {error}"))?;
-    let first = found.next().ok_or_else(|| format!("{what} {text}: no addresses found"))?;
+fn resolve_addr(text: &str, what: &str) -> Result<SocketAddr, String> {
+    let mut addrs = text.to_socket_addrs().map_err(|error| format!("{what} {text}: {error}"))?;
+    let first = addrs.next().ok_or_else(|| format!("{what} {text}: no addresses found"))?;
     // localhost usually resolves to both families, and agents listen on IPv4.
-    Ok(found.chain([first]).find(SocketAddr::is_ipv4).unwrap_or(first))
+    Ok(addrs.chain([first]).find(SocketAddr::is_ipv4).unwrap_or(first))
 }
 
 fn address(text: &str, what: &str) -> Result<Value, String> {
-    resolved(text, what).map(socket)
+    resolve_addr(text, what).map(socket)
 }
 
 /// Reads the CA certificates from a file, or from all files in a directory.
@@ -76,7 +76,7 @@ impl Bootstrap<'_> {
     }
 
     /// Builds the cluster for the agent's xDS server.
-    fn agent(&self) -> Result<Value, String> {
+    fn agent_cluster(&self) -> Result<Value, String> {
         let grpc_addr = self.grpc_addr;
         let (is_tls, rest) = match grpc_addr.split_once("://") {
             Some(("unix", path)) => (false, format!("unix:{path}")),
@@ -85,7 +85,7 @@ impl Bootstrap<'_> {
             Some((scheme, _)) => return Err(format!("unknown scheme of -grpc-addr: {scheme}")),
             None => (false, grpc_addr.to_owned()),
         };
-        let at = match rest.strip_prefix("unix:") {
+        let envoy_address = match rest.strip_prefix("unix:") {
             Some(path) => json!({ "pipe": { "path": path } }),
             None if rest.starts_with(':') => address(&format!("{}{rest}", self.host), "xDS address")?,
             None => address(&rest, "xDS address")?,
@@ -103,7 +103,7 @@ impl Bootstrap<'_> {
             } },
             "load_assignment": {
                 "cluster_name": AGENT,
-                "endpoints": [{ "lb_endpoints": [{ "endpoint": { "address": at } }] }],
+                "endpoints": [{ "lb_endpoints": [{ "endpoint": { "address": envoy_address } }] }],
             },
         });
         if is_tls {
@@ -130,8 +130,9 @@ impl Bootstrap<'_> {
 
     /// Builds the stats config with its tags.
     fn stats(&self) -> Value {
-        let found = tags::tags(!self.flags.omit_deprecated_tags);
-        let mut all: Vec<Value> = found.map(|(name, regex)| json!({ "regex": regex, "tag_name": name })).collect();
+        let extracted_tags = tags::tags(!self.flags.omit_deprecated_tags);
+        let mut all: Vec<Value> =
+            extracted_tags.map(|(name, regex)| json!({ "regex": regex, "tag_name": name })).collect();
         let fixed = |name: &str, value: &str| json!({ "tag_name": name, "fixed_value": value });
         all.extend([
             fixed("local_cluster", &self.proxy.service),
@@ -140,14 +141,14 @@ impl Bootstrap<'_> {
             fixed("consul.source.partition", "default"),
             fixed("consul.source.datacenter", &self.proxy.datacenter),
         ]);
-        let own = self.proxy.config.get("envoy_stats_tags").and_then(Value::as_array).into_iter().flatten();
-        let own = own.filter_map(|tag| tag.as_str()?.split_once('='));
-        all.extend(own.map(|(name, value)| fixed(name, value)));
+        let custom_tags = self.proxy.config.get("envoy_stats_tags").and_then(Value::as_array).into_iter().flatten();
+        let custom_tags = custom_tags.filter_map(|tag| tag.as_str()?.split_once('='));
+        all.extend(custom_tags.map(|(name, value)| fixed(name, value)));
         json!({ "stats_tags": all, "use_all_default_tags": true })
     }
 
     /// Builds a static listener that forwards one path to a cluster, rewriting the path.
-    fn path_listener(name: &str, at: &str, path: (&str, &str), cluster: &str) -> Result<Value, String> {
+    fn path_listener(name: &str, bind_addr: &str, path: (&str, &str), cluster: &str) -> Result<Value, String> {
         let typed = |name: &str, mut value: Value| {
             value["@type"] = format!("type.googleapis.com/envoy.extensions.filters.{name}").into();
             value
@@ -161,7 +162,7 @@ impl Bootstrap<'_> {
             ] }] },
             "http_filters": [{ "name": "envoy.filters.http.router", "typed_config": typed("http.router.v3.Router", json!({})) }],
         });
-        Ok(json!({ "name": name, "address": address(at, name)?, "filter_chains": [{ "filters": [{
+        Ok(json!({ "name": name, "address": address(bind_addr, name)?, "filter_chains": [{ "filters": [{
             "name": "envoy.filters.network.http_connection_manager",
             "typed_config": typed("network.http_connection_manager.v3.HttpConnectionManager", manager),
         }] }] }))
@@ -169,32 +170,32 @@ impl Bootstrap<'_> {
 
     /// Builds the clusters and listeners for the Prometheus, stats and readiness endpoints.
     fn static_endpoints(&self, admin: SocketAddr) -> Result<(Vec<Value>, Vec<Value>), String> {
-        let cluster = |name: &str, at: SocketAddr| {
+        let cluster = |name: &str, addr: SocketAddr| {
             json!({ "name": name, "connect_timeout": "5s", "type": "STATIC", "load_assignment": {
                 "cluster_name": name,
-                "endpoints": [{ "lb_endpoints": [{ "endpoint": { "address": socket(at) } }] }],
+                "endpoints": [{ "lb_endpoints": [{ "endpoint": { "address": socket(addr) } }] }],
             } })
         };
         let (mut clusters, mut listeners) = (Vec::new(), Vec::new());
         let backend = self.flags.prometheus_backend_port;
-        let of_prometheus = if backend.is_some() { "prometheus_backend" } else { "self_admin" };
-        let ready = super::set(&self.flags.envoy_ready_bind_address)
+        let prometheus_cluster = if backend.is_some() { "prometheus_backend" } else { "self_admin" };
+        let ready = super::flag_value(&self.flags.envoy_ready_bind_address)
             .filter(|_| self.flags.envoy_ready_bind_port > 0)
             .map(|address| format!("{address}:{}", self.flags.envoy_ready_bind_port));
-        let scraped = self.flags.prometheus_scrape_path.as_str();
+        let scrape_path = self.flags.prometheus_scrape_path.as_str();
         let endpoints = [
             (
                 "envoy_prometheus_metrics_listener",
                 self.setting("envoy_prometheus_bind_addr"),
-                (scraped, "/stats/prometheus"),
-                of_prometheus,
+                (scrape_path, "/stats/prometheus"),
+                prometheus_cluster,
             ),
             ("envoy_metrics_listener", self.setting("envoy_stats_bind_addr"), ("/stats", "/stats"), "self_admin"),
             ("envoy_ready_listener", ready.as_deref(), ("/ready", "/ready"), "self_admin"),
         ];
-        for (name, at, path, cluster) in endpoints {
-            if let Some(at) = at {
-                listeners.push(Self::path_listener(name, at, path, cluster)?);
+        for (name, bind_addr, path, cluster) in endpoints {
+            if let Some(bind_addr) = bind_addr {
+                listeners.push(Self::path_listener(name, bind_addr, path, cluster)?);
             }
         }
         if !listeners.is_empty() {
@@ -215,12 +216,12 @@ impl Bootstrap<'_> {
         let mut sinks = Vec::new();
         for (key, name, kind) in kinds {
             let Some(url) = self.setting(key) else { continue };
-            let at = match url.split_once("://") {
+            let envoy_address = match url.split_once("://") {
                 Some(("udp", host_port)) => address(host_port, key)?,
                 Some(("unix", path)) => json!({ "pipe": { "path": path } }),
                 _ => return Err(format!("{key} must begin with udp:// or unix://: {url}")),
             };
-            sinks.push(json!({ "name": name, "typed_config": { "@type": format!("type.googleapis.com/{kind}"), "address": at } }));
+            sinks.push(json!({ "name": name, "typed_config": { "@type": format!("type.googleapis.com/{kind}"), "address": envoy_address } }));
         }
         Ok(sinks)
     }
@@ -253,13 +254,13 @@ impl Bootstrap<'_> {
                         use -bootstrap and edit its output"
                 .to_owned());
         }
-        let admin = resolved(&self.flags.admin_bind, "-admin-bind")?;
+        let admin = resolve_addr(&self.flags.admin_bind, "-admin-bind")?;
         let mut metadata = json!({ "namespace": "default", "partition": "default" });
         if let Some(node) = &proxy.node {
             metadata["node_name"] = node.clone().into();
         }
         let (mut clusters, listeners) = self.static_endpoints(admin)?;
-        clusters.insert(0, self.agent()?);
+        clusters.insert(0, self.agent_cluster()?);
         let ads_source = json!({ "ads": {}, "initial_fetch_timeout": "0s", "resource_api_version": "V3" });
         let mut document = json!({
             "admin": {

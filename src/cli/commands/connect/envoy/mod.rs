@@ -6,10 +6,10 @@ mod bootstrap;
 mod start;
 mod tags;
 
+use super::flag_value;
 use super::proxy::gateway::Gateway;
 use super::proxy::registration::Registration;
-use super::registered::{gateway_of, sidecar_of};
-use super::set;
+use super::registered::{find_gateway_id, find_sidecar_id};
 use crate::connect::connect;
 use crate::flags::{Api, Tenancy};
 use crate::names::NameSource;
@@ -124,15 +124,15 @@ impl Flags {
             if self.register {
                 return Err("Auto-Registration can only be used for gateways".to_owned());
             }
-            return match (set(&self.proxy_id), set(&self.sidecar_for), kind) {
+            return match (flag_value(&self.proxy_id), flag_value(&self.sidecar_for), kind) {
                 (Some(id), ..) => Ok(id.to_owned()),
-                (_, Some(service), _) => sidecar_of(client, service).await,
-                (_, _, Some(kind)) => gateway_of(client, kind, set(&self.service)).await,
+                (_, Some(service), _) => find_sidecar_id(client, service).await,
+                (_, _, Some(kind)) => find_gateway_id(client, kind, flag_value(&self.service)).await,
                 _ => Err("No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required".to_owned()),
             };
         };
-        let name = set(&self.service).unwrap_or(kind);
-        let id = set(&self.proxy_id).unwrap_or(name);
+        let name = flag_value(&self.service).unwrap_or(kind);
+        let id = flag_value(&self.proxy_id).unwrap_or(name);
         let gateway = self.gateway.registration(kind, id, name)?;
         let registration = Registration::external_gateway(&gateway, self.gateway.deregister_after_critical);
         registration.register(client).await.map_err(|error| format!("Error registering service {name:?}: {error}"))?;
@@ -145,42 +145,42 @@ impl Flags {
 
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
-        if let [word, pipe] = self.args.as_slice()
-            && word == start::WRITER
+        if let [first_arg, pipe] = self.args.as_slice()
+            && first_arg == start::PIPE_WRITER_ARG
         {
             return start::write(pipe.as_ref()).map_err(|_| Exit::code(99));
         }
         let client = connect(cx, &self.api)?;
-        if set(&self.node_name).is_some() && set(&self.proxy_id).is_none() {
+        if flag_value(&self.node_name).is_some() && flag_value(&self.proxy_id).is_none() {
             return Err(Exit::error("'-node-name' requires '-proxy-id'"));
         }
         let settings = client.settings().clone();
-        let (proxy, port) = cx
+        let (proxy, xds) = cx
             .block_on(async {
                 let id = self.id(cx, &client).await?;
-                let proxy = Proxy::find(&client, &id, set(&self.node_name), !self.no_central_config).await?;
+                let proxy = Proxy::find(&client, &id, flag_value(&self.node_name), !self.no_central_config).await?;
                 Ok::<_, String>((proxy, agent::xds_info(&client).await))
             })
             .map_err(Exit::error)?;
-        if settings.token.is_empty() && port.needs_token {
+        if settings.token.is_empty() && xds.needs_token {
             cx.error("No ACL token was provided to Envoy. Because the ACL system is enabled, pass a suitable ACL token for this service to Envoy to avoid potential communication failure.");
         }
-        let grpc_addr = match set(&self.grpc_addr) {
+        let grpc_addr = match flag_value(&self.grpc_addr) {
             // Otherwise Envoy would retry plaintext against the TLS port forever.
-            Some(grpc_addr) if port.tls.as_ref().is_some_and(|tls| !grpc_addr.contains("://") && grpc_addr.ends_with(tls)) => {
+            Some(grpc_addr) if xds.tls.as_ref().is_some_and(|tls| !grpc_addr.contains("://") && grpc_addr.ends_with(tls)) => {
                 format!("https://{grpc_addr}")
             }
             Some(grpc_addr) => grpc_addr.to_owned(),
-            None => port.address.unwrap_or_else(|| {
+            None => xds.address.unwrap_or_else(|| {
                 cx.error("-grpc-addr not provided and unable to discover a gRPC address for xDS. Defaulting to localhost:8502");
                 "localhost:8502".to_owned()
             }),
         };
         let ca_paths = (
-            set(&self.grpc_ca_file).unwrap_or(&settings.ca_file),
-            set(&self.grpc_ca_path).unwrap_or(&settings.ca_path),
+            flag_value(&self.grpc_ca_file).unwrap_or(&settings.ca_file),
+            flag_value(&self.grpc_ca_path).unwrap_or(&settings.ca_path),
         );
-        let made = Bootstrap {
+        let inputs = Bootstrap {
             flags: self,
             proxy: &proxy,
             token: &settings.token,
@@ -188,9 +188,9 @@ impl Run for Flags {
             grpc_addr: &grpc_addr,
             ca_paths,
             certificate: [&settings.client_cert, &settings.client_key],
-            requires_client_cert: port.requires_client_cert,
+            requires_client_cert: xds.requires_client_cert,
         };
-        let bootstrap = made.document().map_err(Exit::error)?;
+        let bootstrap = inputs.document().map_err(Exit::error)?;
         if self.bootstrap {
             let text = serde_json::to_string_pretty(&bootstrap).or_exit("Error writing the configuration")?;
             cx.output(text);
@@ -201,10 +201,10 @@ impl Run for Flags {
                 "{taken} is in use, perhaps by another Envoy: choose another address with -admin-bind"
             )));
         }
-        let program = start::find(set(&self.envoy_binary)).map_err(Exit::error)?;
+        let program = start::find(flag_value(&self.envoy_binary)).map_err(Exit::error)?;
         if !self.ignore_envoy_compatibility {
-            start::check(&program, &port.versions).map_err(Exit::error)?;
+            start::check_version(&program, &xds.versions).map_err(Exit::error)?;
         }
-        Err(Exit::error(start::replace(&program, &bootstrap, &self.args)))
+        Err(Exit::error(start::exec_envoy(&program, &bootstrap, &self.args)))
     }
 }

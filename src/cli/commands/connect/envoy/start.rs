@@ -47,7 +47,7 @@ pub fn admin_addr_in_use(bootstrap: &Value) -> Option<SocketAddr> {
     TcpListener::bind(addr).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse).then_some(addr)
 }
 
-fn minor(version: &str) -> Option<(u32, u32)> {
+fn major_minor(version: &str) -> Option<(u32, u32)> {
     let mut parts = version.split('.').map(|part| part.parse().ok());
     Some((parts.next()??, parts.next()??))
 }
@@ -57,15 +57,15 @@ fn minor(version: &str) -> Option<(u32, u32)> {
 ///
 /// # Errors
 /// Returns an error if Envoy is too old or its version cannot be determined.
-pub fn check(program: &Path, supported: &[String]) -> Result<(), String> {
+pub fn check_version(program: &Path, supported: &[String]) -> Result<(), String> {
     let failed = |why: &dyn std::fmt::Display| format!("Couldn't get envoy version for compatibility check: {why}");
     let output = Command::new(program).arg("--version").output().map_err(|error| failed(&error))?;
     let text = String::from_utf8_lossy(&output.stdout);
     // `envoy  version: 1d2b…/1.40.2/Clean/RELEASE/BoringSSL`
     let version = text.split('/').nth(1).ok_or_else(|| failed(&"no version in the output of --version"))?;
-    let oldest = supported.iter().filter_map(|version| minor(version)).min();
-    match (minor(version), oldest) {
-        (Some(own), Some(oldest)) if own < oldest => Err(format!(
+    let oldest = supported.iter().filter_map(|version| major_minor(version)).min();
+    match (major_minor(version), oldest) {
+        (Some(installed), Some(oldest)) if installed < oldest => Err(format!(
             "Envoy version {version} is not supported. If there is a reason you need to use this version of envoy use the \
              ignore-envoy-compatibility flag. The oldest supported version is {}.{}",
             oldest.0, oldest.1
@@ -78,7 +78,7 @@ pub fn check(program: &Path, supported: &[String]) -> Result<(), String> {
 /// disk: a child process passes it through a named pipe, the only kind of pipe that Envoy reads.
 ///
 /// Returns only on failure, with the error message.
-pub fn replace(program: &Path, bootstrap: &Value, args: &[String]) -> String {
+pub fn exec_envoy(program: &Path, bootstrap: &Value, args: &[String]) -> String {
     let pipe = std::env::temp_dir().join(format!("envoy-{:016x}-bootstrap.json", rand::random::<u64>()));
     let mut child = match spawn_pipe_writer(&pipe, bootstrap) {
         Ok(child) => child,
@@ -100,8 +100,12 @@ pub fn replace(program: &Path, bootstrap: &Value, args: &[String]) -> String {
 
 fn spawn_pipe_writer(pipe: &Path, bootstrap: &Value) -> io::Result<Child> {
     mkfifo(pipe, Mode::S_IRUSR | Mode::S_IWUSR)?;
-    let own = std::env::current_exe()?;
-    let mut child = Command::new(own).args(["connect", "envoy", WRITER]).arg(pipe).stdin(Stdio::piped()).spawn()?;
+    let current_exe = std::env::current_exe()?;
+    let mut child = Command::new(current_exe)
+        .args(["connect", "envoy", PIPE_WRITER_ARG])
+        .arg(pipe)
+        .stdin(Stdio::piped())
+        .spawn()?;
     if let Some(mut input) = child.stdin.take() {
         input.write_all(bootstrap.to_string().as_bytes())?;
     }
@@ -109,7 +113,7 @@ fn spawn_pipe_writer(pipe: &Path, bootstrap: &Value) -> io::Result<Child> {
 }
 
 /// The argument that runs this command as the pipe writer.
-pub const WRITER: &str = "pipe-bootstrap";
+pub const PIPE_WRITER_ARG: &str = "pipe-bootstrap";
 
 /// How long to wait for Envoy to open the pipe.
 const PIPE_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -121,12 +125,14 @@ const PIPE_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn write(pipe: &Path) -> io::Result<()> {
     let mut text = Vec::new();
     io::stdin().read_to_end(&mut text)?;
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let written = loop {
         // A non-blocking open fails with ENXIO until the pipe has a reader.
         match OpenOptions::new().write(true).custom_flags(nix::libc::O_NONBLOCK).open(pipe) {
             Ok(file) => break set_blocking(&file).and_then(|()| (&file).write_all(&text)),
-            Err(error) if error.raw_os_error() != Some(nix::libc::ENXIO) || begun.elapsed() > PIPE_OPEN_TIMEOUT => {
+            Err(error)
+                if error.raw_os_error() != Some(nix::libc::ENXIO) || started_at.elapsed() > PIPE_OPEN_TIMEOUT =>
+            {
                 break Err(error);
             }
             Err(_) => std::thread::sleep(Duration::from_millis(10)),

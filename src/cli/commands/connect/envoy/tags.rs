@@ -87,6 +87,6 @@ const DEPRECATED_TAGS: [(&str, &str); 9] = [
 ];
 
 /// Returns the tags, optionally including the deprecated ones.
-pub fn tags(with_older: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
-    TAGS.into_iter().chain(DEPRECATED_TAGS.into_iter().filter(move |_| with_older))
+pub fn tags(include_deprecated: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
+    TAGS.into_iter().chain(DEPRECATED_TAGS.into_iter().filter(move |_| include_deprecated))
 }

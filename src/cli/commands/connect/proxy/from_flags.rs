@@ -33,7 +33,7 @@ impl Upstream {
     }
 
     /// Converts to a registration's upstream. An empty `datacenter` means the agent's own.
-    pub fn registered(&self, datacenter: &str) -> tribune_types::service::Upstream {
+    pub fn to_service_upstream(&self, datacenter: &str) -> tribune_types::service::Upstream {
         tribune_types::service::Upstream {
             destination_type: if self.is_query { "prepared_query" } else { "service" }.to_owned(),
             destination_name: self.name.clone(),
@@ -107,7 +107,7 @@ mod tests {
     fn upstreams_are_parsed_like_consul() {
         let read = |text: &str| {
             let upstream = Upstream::parse(text)?;
-            Ok::<_, String>((upstream.to_string(), upstream.registered("").destination_type))
+            Ok::<_, String>((upstream.to_string(), upstream.to_service_upstream("").destination_type))
         };
         let good = [
             ("db:8181", "db => :8181", "service"),
@@ -121,16 +121,20 @@ mod tests {
         assert_eq!(read("db"), Err("Upstream value should be name:addr in \"db\"".into()));
         assert_eq!(read("db:x"), Err("strconv.ParseInt: parsing \"x\": invalid syntax".into()));
         assert!(read("db:99999").is_err_and(|error| error.ends_with("\nPorts are numbers up to 65535.")));
-        let two = ["db:127.0.0.5:1", "ext:127.0.0.5:1"].map(|text| Upstream::parse(text).expect(text).registered(""));
+        let two = ["db:127.0.0.5:1", "ext:127.0.0.5:1"]
+            .map(|text| Upstream::parse(text).expect(text).to_service_upstream(""));
         let error = proxy("web", None, two.to_vec()).expect_err("one place");
         assert!(error.ends_with("\"127.0.0.5:1\" is specified twice"), "{error}");
     }
 
     #[test]
     fn proxy_binds_the_listen_address() {
-        let made = proxy("web", Some(("[::1]:8443", "127.0.0.1:8080")), Vec::new()).expect("valid");
-        assert_eq!((made.address.as_str(), made.port, made.proxy.local_service_port), ("::1", 8443, 8080));
-        assert_eq!(made.proxy.config.as_ref().expect("settings")["bind_address"], "::1");
+        let registration = proxy("web", Some(("[::1]:8443", "127.0.0.1:8080")), Vec::new()).expect("valid");
+        assert_eq!(
+            (registration.address.as_str(), registration.port, registration.proxy.local_service_port),
+            ("::1", 8443, 8080)
+        );
+        assert_eq!(registration.proxy.config.as_ref().expect("settings")["bind_address"], "::1");
         let error = proxy("web", Some(("9997", "80")), Vec::new()).expect_err("no port");
         assert_eq!(error, "address 9997: missing port in address");
     }

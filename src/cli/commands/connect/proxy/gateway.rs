@@ -1,7 +1,7 @@
 //! `-gateway`: builds a gateway's service registration from flags (`spec/mesh.md` 12).
 
+use super::flag_value;
 use super::from_flags::split;
-use super::set;
 use crate::names::one_of;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub struct Gateway {
     expose_servers: bool,
     /// Bind address, as name=host:port, overriding the default. Requires -gateway and -register.
     /// May be repeated.
-    #[arg(long, value_parser = bound)]
+    #[arg(long, value_parser = parse_bind_address)]
     bind_address: Vec<(String, ServiceAddress)>,
     /// Deregister the gateway after its check has been critical for this long. Requires -gateway
     /// and -register.
@@ -46,7 +46,7 @@ pub struct Gateway {
 }
 
 /// Parses `name=host:port`.
-fn bound(text: &str) -> Result<(String, ServiceAddress), String> {
+fn parse_bind_address(text: &str) -> Result<(String, ServiceAddress), String> {
     let (name, addr) =
         text.split_once('=').ok_or_else(|| format!("should be name=address:port in {}", go_quote(text)))?;
     Ok((name.to_owned(), address(addr)?))
@@ -75,20 +75,20 @@ impl Gateway {
     /// # Errors
     /// Returns an error if the kind is unknown or `-expose-servers` is used incorrectly.
     pub fn kind(&self, register: bool) -> Result<Option<&'static str>, String> {
-        let found = match set(&self.gateway) {
+        let kind = match flag_value(&self.gateway) {
             None => None,
             Some(requested) => {
-                let found = KINDS.iter().find(|(name, _)| *name == requested);
-                Some(found.ok_or("Gateway must be one of: api, terminating, mesh, or ingress")?.1)
+                let entry = KINDS.iter().find(|(name, _)| *name == requested);
+                Some(entry.ok_or("Gateway must be one of: api, terminating, mesh, or ingress")?.1)
             }
         };
-        if self.expose_servers && found != Some(MESH_GATEWAY) {
+        if self.expose_servers && kind != Some(MESH_GATEWAY) {
             return Err("'-expose-servers' can only be used for mesh gateways".into());
         }
         if self.expose_servers && !register {
             return Err("'-expose-servers' requires '-register'".into());
         }
-        Ok(found)
+        Ok(kind)
     }
 
     /// Builds the gateway's registration.
@@ -96,27 +96,27 @@ impl Gateway {
     /// # Errors
     /// Returns an error if an address is invalid or cannot be bound.
     pub fn registration(&self, kind: &str, id: &str, name: &str) -> Result<NodeService, String> {
-        let addr = |flag: &Option<String>| set(flag).map(address).transpose();
+        let addr = |flag: &Option<String>| flag_value(flag).map(address).transpose();
         let (lan, wan) = (addr(&self.address)?, addr(&self.wan_address)?);
         let has_host = |addr: &&ServiceAddress| !addr.address.is_empty();
-        let (own_lan, own_wan) = (lan.as_ref().filter(has_host), wan.as_ref().filter(has_host));
+        let (lan_with_host, wan_with_host) = (lan.as_ref().filter(has_host), wan.as_ref().filter(has_host));
         let mut settings = BTreeMap::new();
         if !self.bind_address.is_empty() {
-            let shown = |addr: &ServiceAddress| json!({ "address": addr.address, "port": addr.port });
-            let all: BTreeMap<_, _> = self.bind_address.iter().map(|(name, addr)| (name, shown(addr))).collect();
+            let to_json = |addr: &ServiceAddress| json!({ "address": addr.address, "port": addr.port });
+            let all: BTreeMap<_, _> = self.bind_address.iter().map(|(name, addr)| (name, to_json(addr))).collect();
             settings.insert("envoy_gateway_no_default_bind".to_owned(), Value::Bool(true));
             settings.insert("envoy_gateway_bind_addresses".to_owned(), json!(all));
-        } else if let Some(unbindable) = own_lan.filter(|addr| !is_bindable(addr)) {
+        } else if let Some(unbindable) = lan_with_host.filter(|addr| !is_bindable(addr)) {
             return Err(format!(
                 "The LAN address {} will not be bindable. Either set a bindable address or override the bind addresses with \
                  -bind-address",
                 go_quote(&unbindable.address)
             ));
-        } else if own_lan.is_some() && own_wan.is_some_and(is_bindable) {
+        } else if lan_with_host.is_some() && wan_with_host.is_some_and(is_bindable) {
             settings.insert("envoy_gateway_no_default_bind".to_owned(), Value::Bool(true));
             settings.insert("envoy_gateway_bind_tagged_addresses".to_owned(), Value::Bool(true));
         }
-        let tagged = [("lan", own_lan), ("wan", own_wan)];
+        let tagged = [("lan", lan_with_host), ("wan", wan_with_host)];
         let tagged: BTreeMap<String, ServiceAddress> =
             tagged.into_iter().filter_map(|(tag, addr)| Some((tag.to_owned(), addr?.clone()))).collect();
         let mut meta = BTreeMap::from([(tribune_proxycfg::OWN_PROCESS.to_owned(), "true".to_owned())]);
@@ -148,7 +148,7 @@ mod tests {
             address: Some(address.into()),
             wan_address: Some(wan.into()),
             expose_servers: false,
-            bind_address: bind.iter().map(|text| bound(text).expect("an address")).collect(),
+            bind_address: bind.iter().map(|text| parse_bind_address(text).expect("an address")).collect(),
             deregister_after_critical: GoDuration::ZERO,
         }
     }
@@ -172,20 +172,24 @@ mod tests {
     #[test]
     fn gateway_binds_only_bindable_addresses() {
         let settings = |flags: Gateway| {
-            let made = flags.registration(MESH_GATEWAY, "id", "gate")?;
-            let settings = made.proxy.config.as_ref().expect("settings");
-            Ok::<_, String>((made.address, made.port, settings.keys().cloned().collect::<Vec<_>>().join(" ")))
+            let registration = flags.registration(MESH_GATEWAY, "id", "gate")?;
+            let settings = registration.proxy.config.as_ref().expect("settings");
+            Ok::<_, String>((
+                registration.address,
+                registration.port,
+                settings.keys().cloned().collect::<Vec<_>>().join(" "),
+            ))
         };
         let tagged = "envoy_gateway_bind_tagged_addresses envoy_gateway_no_default_bind";
-        let given = "envoy_gateway_bind_addresses envoy_gateway_no_default_bind";
+        let explicit = "envoy_gateway_bind_addresses envoy_gateway_no_default_bind";
         let expected = |address: &str, port, keys: &str| Ok((address.to_owned(), port, keys.to_owned()));
         assert_eq!(settings(flags("127.0.0.1:1", "", &[])), expected("127.0.0.1", 1, ""));
         assert_eq!(settings(flags("127.0.0.1", "127.0.0.2:2", &[])), expected("127.0.0.1", PORT, tagged));
         assert_eq!(settings(flags("127.0.0.1:1", "192.0.2.1:2", &[])), expected("127.0.0.1", 1, ""));
-        assert_eq!(settings(flags("192.0.2.1:1", "", &["a=127.0.0.1:3"])), expected("192.0.2.1", 1, given));
+        assert_eq!(settings(flags("192.0.2.1:1", "", &["a=127.0.0.1:3"])), expected("192.0.2.1", 1, explicit));
         assert_eq!(settings(flags("", "", &[])), expected("", PORT, ""));
         let error = settings(flags("192.0.2.1:1", "", &[])).expect_err("it is not here");
         assert!(error.starts_with("The LAN address \"192.0.2.1\" will not be bindable."), "{error}");
-        assert!(bound("127.0.0.1:3").is_err());
+        assert!(parse_bind_address("127.0.0.1:3").is_err());
     }
 }

@@ -6,8 +6,8 @@ pub mod gateway;
 mod metrics;
 pub mod registration;
 
-use super::registered::{gateway_of, sidecar_of};
-use super::set;
+use super::flag_value;
+use super::registered::{find_gateway_id, find_sidecar_id};
 use crate::connect::settings;
 use crate::flags::{Api, Server};
 use crate::names::{NameSource, one_of};
@@ -107,7 +107,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The proxy's ID and the query results that the flags already determine.
 struct Plan {
     id: String,
-    known: Vec<(DataQuery, DataResult)>,
+    initial_results: Vec<(DataQuery, DataResult)>,
     registration: Option<registration::Registration>,
 }
 
@@ -128,12 +128,12 @@ impl Run for Flags {
         let log =
             logging::Settings { level: daemon::level(level), json: self.log_json, ..logging::Settings::default() };
         logging::start(&log).or_exit("Error opening the log")?;
-        let metrics = set(&self.metrics_addr);
+        let metrics = flag_value(&self.metrics_addr);
         let metrics = metrics.map(|address| runtime.block_on(metrics::open(address))).transpose();
         let metrics = metrics.or_exit("Error serving metrics")?;
         cx.output("\nLog data will now stream in as it occurs:\n");
         logging::release();
-        if set(&self.pprof_addr).is_some() {
+        if flag_value(&self.pprof_addr).is_some() {
             tracing::warn!(target: "proxy", "profiling is not supported, use -metrics-addr for metrics");
         }
         runtime.block_on(async {
@@ -152,18 +152,18 @@ impl Run for Flags {
 /// Runs the proxy until it receives a signal.
 async fn run_until_signal(cx: &Context, client: Client, plan: Plan) {
     let source = Arc::new(tribune_proxycfg::Api::new(client.clone()));
-    let sidecar = Sidecar::start(source, &plan.id, plan.known);
-    let registered = plan.registration.map(|registration| registration.maintain(client, sidecar.listens()));
+    let sidecar = Sidecar::start(source, &plan.id, plan.initial_results);
+    let registered = plan.registration.map(|registration| registration.maintain(client, sidecar.wait_listening()));
     crate::interrupted().await;
     cx.output("Consul Connect proxy shutdown");
-    let ending = async {
+    let shutdown = async {
         if let Some(registered) = registered {
-            registered.end().await;
+            registered.deregister().await;
         }
         sidecar.stop(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
-        () = ending => {}
+        () = shutdown => {}
         () = crate::interrupted() => {}
     }
 }
@@ -171,30 +171,30 @@ async fn run_until_signal(cx: &Context, client: Client, plan: Plan) {
 impl Flags {
     /// Creates a client for the local datacenter. `-datacenter` applies only to upstreams.
     fn client(&self, cx: &Context) -> Result<Client, Exit> {
-        let made = settings(cx, &self.api)
+        let client = settings(cx, &self.api)
             .and_then(|settings| Client::new(Settings { datacenter: String::new(), ..settings }));
-        made.or_exit("Error connecting to Consul agent")
+        client.or_exit("Error connecting to Consul agent")
     }
 
     /// Determines which gateway to run and prints it to stdout.
     fn gateway_plan(&self, cx: &Context, client: &Client, kind: &str) -> Result<Plan, Exit> {
         let context = "Error preparing configuration";
-        let name = set(&self.service).unwrap_or(kind);
-        let id = match set(&self.proxy_id) {
+        let name = flag_value(&self.service).unwrap_or(kind);
+        let id = match flag_value(&self.proxy_id) {
             Some(id) => id.to_owned(),
             None if self.register => name.to_owned(),
-            None => cx.block_on(gateway_of(client, kind, set(&self.service))).or_exit(context)?,
+            None => cx.block_on(find_gateway_id(client, kind, flag_value(&self.service))).or_exit(context)?,
         };
         cx.output(format!("Configuration mode: {}", if self.register { "Flags" } else { "Agent API" }));
         cx.output(format!("           Gateway: {kind}"));
         cx.output(format!("          Proxy ID: {id}"));
         if !self.register {
-            return Ok(Plan { id, known: Vec::new(), registration: None });
+            return Ok(Plan { id, initial_results: Vec::new(), registration: None });
         }
         let gateway = self.gateway.registration(kind, &id, name).or_exit(context)?;
         let registration = Some(registration::Registration::gateway(&gateway, self.gateway.deregister_after_critical));
-        let known = vec![(DataQuery::Registration(id.clone()), DataResult::Registration(Arc::new(gateway)))];
-        Ok(Plan { id, known, registration })
+        let initial_results = vec![(DataQuery::Registration(id.clone()), DataResult::Registration(Arc::new(gateway)))];
+        Ok(Plan { id, initial_results, registration })
     }
 
     /// Determines which proxy to run and prints it to stdout.
@@ -203,30 +203,30 @@ impl Flags {
         if let Some(kind) = self.gateway.kind(self.register).or_exit(context)? {
             return self.gateway_plan(cx, client, kind);
         }
-        let mut id = set(&self.proxy_id).map(str::to_owned);
-        if let Some(service) = set(&self.sidecar_for) {
-            id = Some(runtime.block_on(sidecar_of(client, service)).or_exit(context)?);
+        let mut id = flag_value(&self.proxy_id).map(str::to_owned);
+        if let Some(service) = flag_value(&self.sidecar_for) {
+            id = Some(runtime.block_on(find_sidecar_id(client, service)).or_exit(context)?);
         }
         if let Some(id) = id {
             cx.output("Configuration mode: Agent API");
-            if let Some(service) = set(&self.sidecar_for) {
+            if let Some(service) = flag_value(&self.sidecar_for) {
                 cx.output(format!("    Sidecar for ID: {service}"));
             }
             cx.output(format!("          Proxy ID: {id}"));
             if self.register {
                 return Err(Exit::error(registration::NOTHING_TO_REGISTER));
             }
-            return Ok(Plan { id, known: Vec::new(), registration: None });
+            return Ok(Plan { id, initial_results: Vec::new(), registration: None });
         }
-        let Some(service) = set(&self.service) else {
+        let Some(service) = flag_value(&self.service) else {
             let text = "-service or -proxy-id must be specified so that proxy can configure itself.";
             return Err(Exit::error(format!("{context}: {text}")));
         };
         cx.output("Configuration mode: Flags");
         cx.output(format!("           Service: {service}"));
-        let (listen, application) = (set(&self.listen), set(&self.service_addr));
-        let datacenter = set(&self.api.server.datacenter).unwrap_or_default();
-        let upstreams = self.upstream.iter().map(|upstream| upstream.registered(datacenter)).collect();
+        let (listen, application) = (flag_value(&self.listen), flag_value(&self.service_addr));
+        let datacenter = flag_value(&self.api.server.datacenter).unwrap_or_default();
+        let upstreams = self.upstream.iter().map(|upstream| upstream.to_service_upstream(datacenter)).collect();
         let proxy = from_flags::proxy(service, listen.zip(application), upstreams).or_exit(context)?;
         self.upstream.iter().for_each(|upstream| cx.output(format!("          Upstream: {upstream}")));
         let public = match (listen, application) {
@@ -242,10 +242,10 @@ impl Flags {
         let registration = match (self.register, listen) {
             (false, _) => None,
             (true, None) => return Err(Exit::error(registration::NOTHING_TO_REGISTER)),
-            (true, Some(_)) => Some(registration::Registration::new(&proxy, set(&self.register_id))),
+            (true, Some(_)) => Some(registration::Registration::new(&proxy, flag_value(&self.register_id))),
         };
         let id = proxy.id.clone();
-        let known = vec![(DataQuery::Registration(id.clone()), DataResult::Registration(Arc::new(proxy)))];
-        Ok(Plan { id, known, registration })
+        let initial_results = vec![(DataQuery::Registration(id.clone()), DataResult::Registration(Arc::new(proxy)))];
+        Ok(Plan { id, initial_results, registration })
     }
 }

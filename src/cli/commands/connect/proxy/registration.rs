@@ -36,12 +36,12 @@ impl Registration {
     pub fn new(proxy: &NodeService, suffix: Option<&str>) -> Registration {
         let id = suffix.map_or_else(|| proxy.id.clone(), |suffix| format!("{}-{suffix}", proxy.id));
         // A wildcard address cannot be advertised.
-        let address = proxy.address.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
-        let address = if address { "" } else { proxy.address.as_str() };
+        let is_wildcard = proxy.address.parse::<IpAddr>().is_ok_and(|is_wildcard| is_wildcard.is_unspecified());
+        let address = if is_wildcard { "" } else { proxy.address.as_str() };
         let body = json!({
             "Kind": proxy.kind, "ID": id, "Name": proxy.service, "Address": address, "Port": proxy.port,
             "Proxy": { "DestinationServiceName": proxy.proxy.destination_service_name },
-            "Check": { "CheckID": check(&id), "Name": "proxy heartbeat", "Notes": "Built-in proxy will heartbeat this check", "TTL": "30s" },
+            "Check": { "CheckID": check_id(&id), "Name": "proxy heartbeat", "Notes": "Built-in proxy will heartbeat this check", "TTL": "30s" },
         });
         Registration { id, body }
     }
@@ -82,16 +82,16 @@ impl Registration {
     /// Registers the service once it is listening, and again whenever the agent loses the
     /// registration.
     pub fn maintain(self, client: Client, listens: impl Future<Output = bool> + Send + 'static) -> Registered {
-        let (id, own) = (self.id.clone(), client.clone());
+        let (id, heartbeat_client) = (self.id.clone(), client.clone());
         let task = tokio::spawn(async move {
             if !listens.await {
                 return;
             }
-            let (mut beats, mut is_known) = (interval(HEARTBEAT_INTERVAL), false);
+            let (mut ticker, mut is_registered) = (interval(HEARTBEAT_INTERVAL), false);
             loop {
-                beats.tick().await;
-                if let Err(error) = self.heartbeat(&own, &mut is_known).await {
-                    is_known = false;
+                ticker.tick().await;
+                if let Err(error) = self.heartbeat(&heartbeat_client, &mut is_registered).await {
+                    is_registered = false;
                     tracing::warn!(target: "proxy", service = self.id, %error, "Failed to register Consul service");
                 }
             }
@@ -99,26 +99,26 @@ impl Registration {
         Registered { id, client, task }
     }
 
-    async fn heartbeat(&self, client: &Client, is_known: &mut bool) -> Result<(), Error> {
-        let path = || Path::from("/v1/agent/check/pass").part(&check(&self.id));
+    async fn heartbeat(&self, client: &Client, is_registered: &mut bool) -> Result<(), Error> {
+        let path = || Path::from("/v1/agent/check/pass").part(&check_id(&self.id));
         // A restarted agent may have lost the registration.
-        if *is_known && client.put(path(), Params::new(), None).await.is_ok() {
+        if *is_registered && client.put(path(), Params::new(), None).await.is_ok() {
             return Ok(());
         }
         self.register(client).await?;
-        *is_known = true;
+        *is_registered = true;
         client.put(path(), Params::new(), None).await.map(drop)
     }
 }
 
 /// Returns the ID of the proxy's TTL check.
-fn check(id: &str) -> String {
+fn check_id(id: &str) -> String {
     format!("{id}-ttl")
 }
 
 impl Registered {
     /// Deregisters the service.
-    pub async fn end(self) {
+    pub async fn deregister(self) {
         self.task.abort();
         let path = Path::from("/v1/agent/service/deregister").part(&self.id);
         let ended = timeout(DEREGISTER_TIMEOUT, self.client.put(path, Params::new(), None)).await;

@@ -100,7 +100,7 @@ impl Run for Flags {
             }
             Some(id) => {
                 let client = connect(cx, &self.api)?;
-                let registered = cx.block_on(registered(&client, &id, set(&self.node_name)));
+                let registered = cx.block_on(fetch_registration(&client, &id, set(&self.node_name)));
                 let (proxy, exposed) =
                     registered.or_exit("Failed to create configuration to apply traffic redirection rules")?;
                 apply_registration(&mut rules, &proxy, exposed);
@@ -132,7 +132,7 @@ fn apply_registration(rules: &mut Rules, proxy: &Value, exposed: Vec<u16>) {
 }
 
 /// Fetches a proxy's registration and the ports on which it exposes checks.
-async fn registered(client: &Client, id: &str, node: Option<String>) -> Result<(Value, Vec<u16>), String> {
+async fn fetch_registration(client: &Client, id: &str, node: Option<String>) -> Result<(Value, Vec<u16>), String> {
     let to_message = |error: Error| error.to_string();
     let missing = || format!("proxy service with ID {id:?} not found");
     let Some(node) = node else {
@@ -140,8 +140,9 @@ async fn registered(client: &Client, id: &str, node: Option<String>) -> Result<(
         let proxy = found.map_err(|error| if error.status() == Some(404) { missing() } else { to_message(error) })?;
         let checks: Value = client.get("/v1/agent/checks", Params::new()).await.map_err(to_message)?;
         let service = &proxy["Proxy"]["DestinationServiceID"];
-        let of_service = checks.as_object().into_iter().flatten().filter(|(_, check)| check["ServiceID"] == *service);
-        let exposed = of_service.filter_map(|(_, check)| port(&check["ExposedPort"])).collect();
+        let service_checks =
+            checks.as_object().into_iter().flatten().filter(|(_, check)| check["ServiceID"] == *service);
+        let exposed = service_checks.filter_map(|(_, check)| port(&check["ExposedPort"])).collect();
         return Ok((proxy, exposed));
     };
     let path = Path::from("/v1/catalog/node-services").part(&node);

@@ -71,7 +71,7 @@ impl Rules {
     }
 
     /// Returns the jumps into our chains as (built-in chain, protocol, our chain). DNS comes first.
-    fn entries(&self) -> Vec<(&'static str, &'static str, &'static str)> {
+    fn jump_rules(&self) -> Vec<(&'static str, &'static str, &'static str)> {
         let dns = self.dns_server().map(|_| ["udp --dport 53", "tcp --dport 53"]);
         let dns = dns.into_iter().flatten().map(|protocol| ("OUTPUT", protocol, "CONSUL_DNS_REDIRECT"));
         let inbound = (self.inbound > 0).then_some(("PREROUTING", "tcp", "CONSUL_PROXY_INBOUND"));
@@ -81,18 +81,19 @@ impl Rules {
     /// Returns the input for `iptables-restore`, given the `existing` rules. Declaring our chains
     /// flushes them, and the jumps into them are recreated.
     fn restore_input(&self, existing: &str) -> String {
-        let leads_to_us = |rule: &&str| {
+        let jumps_to_our_chain = |rule: &&str| {
             let (from, to) = (rule.split(' ').nth(1), rule.rsplit(' ').next());
             rule.starts_with("-A ")
                 && to.is_some_and(|to| CHAINS.contains(&to))
                 && !from.is_some_and(|from| CHAINS.contains(&from))
         };
-        let old = existing.lines().filter(leads_to_us).map(|rule| rule.replacen("-A", "-D", 1));
+        let old = existing.lines().filter(jumps_to_our_chain).map(|rule| rule.replacen("-A", "-D", 1));
         let chains = CHAINS.iter().map(|chain| format!(":{chain} - [0:0]"));
-        let own = self.chain_rules().into_iter().map(|rule| format!("-A {rule}"));
-        let entries = self.entries().into_iter().map(|(from, protocol, to)| format!("-A {from} -p {protocol} -j {to}"));
+        let chain_rules = self.chain_rules().into_iter().map(|rule| format!("-A {rule}"));
+        let entries =
+            self.jump_rules().into_iter().map(|(from, protocol, to)| format!("-A {from} -p {protocol} -j {to}"));
         let lines: Vec<String> =
-            ["*nat".to_owned()].into_iter().chain(chains).chain(old).chain(own).chain(entries).collect();
+            ["*nat".to_owned()].into_iter().chain(chains).chain(old).chain(chain_rules).chain(entries).collect();
         lines.join("\n") + "\nCOMMIT\n"
     }
 
@@ -109,8 +110,8 @@ impl Rules {
 /// Runs a program to completion and returns its output.
 fn run(namespace: Option<&str>, program: &[&str], input: &str) -> Result<String, String> {
     let enter = namespace.map(|path| format!("--net={path}"));
-    let before = enter.iter().flat_map(|flag| ["nsenter", flag.as_str()]);
-    let args: Vec<&str> = before.chain(program.iter().copied()).collect();
+    let nsenter_prefix = enter.iter().flat_map(|flag| ["nsenter", flag.as_str()]);
+    let args: Vec<&str> = nsenter_prefix.chain(program.iter().copied()).collect();
     let mut command = Command::new(args[0]);
     command.args(&args[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let failed = |error: std::io::Error| format!("{}: {}", args[0], tribune_client::os_text(&error));

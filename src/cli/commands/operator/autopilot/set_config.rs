@@ -75,8 +75,8 @@ impl Run for Flags {
 }
 
 /// Overwrites `field` if the flag was given.
-fn set<T: Clone>(field: &mut T, given: &Option<T>) {
-    if let Some(value) = given {
+fn set<T: Clone>(field: &mut T, flag: &Option<T>) {
+    if let Some(value) = flag {
         field.clone_from(value);
     }
 }

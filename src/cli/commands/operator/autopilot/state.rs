@@ -67,13 +67,13 @@ struct Server {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let client = connect_with_context(cx, &self.api, "Error initializing client")?;
-        let found: Value = cx
+        let response: Value = cx
             .block_on(client.get("/v1/operator/autopilot/state", self.api.server.params()))
             .or_exit("Error querying Autopilot state")?;
         match self.format.as_str() {
-            "json" => cx.output(json(&found, "    ")),
+            "json" => cx.output(json(&response, "    ")),
             "pretty" => {
-                let state: State = serde_json::from_value(found).or_exit("Error querying Autopilot state")?;
+                let state: State = serde_json::from_value(response).or_exit("Error querying Autopilot state")?;
                 cx.output(pretty(&state));
             }
             other => return Err(Exit::error(format!("Unknown format: {other}"))),

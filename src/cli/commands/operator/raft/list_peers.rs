@@ -29,11 +29,11 @@ pub struct Flags {
 impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let client = connect_with_context(cx, &self.api, "Error initializing client")?;
-        let found: RaftConfiguration = cx
+        let configuration: RaftConfiguration = cx
             .block_on(client.get("/v1/operator/raft/configuration", self.api.server.params()))
             .or_exit("Error getting peers: Failed to retrieve raft configuration")?;
-        if !self.format.json(cx, &found)? {
-            cx.output(columns(&table(&found.servers)));
+        if !self.format.print_if_json(cx, &configuration)? {
+            cx.output(columns(&table(&configuration.servers)));
         }
         Ok(())
     }

@@ -83,8 +83,8 @@ fn table(servers: &[PlannedServer]) -> Vec<Vec<String>> {
     let header = row!["Node", "ID", "Address", "Voter", "Reachable", "Last Term", "Last Index", "Survives"];
     let body = servers.iter().map(|server| {
         let node = if server.node.is_empty() { "(unknown)" } else { &server.node };
-        let known = |value: u64| if server.reachable { value.to_string() } else { "-".to_owned() };
-        let (term, index) = (known(server.last_term), known(server.last_index));
+        let if_reachable = |value: u64| if server.reachable { value.to_string() } else { "-".to_owned() };
+        let (term, index) = (if_reachable(server.last_term), if_reachable(server.last_index));
         row![node, server.id, server.address, server.voter, server.reachable, term, index, server.survives]
     });
     std::iter::once(header).chain(body).collect()

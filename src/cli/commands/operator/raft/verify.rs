@@ -41,7 +41,7 @@ impl Run for Flags {
             .and_then(|response| response.success()?.json())
             .or_exit("Error verifying the replicas")?;
         let (code, conclusion) = conclusion(&report);
-        if !self.format.json(cx, &report)? {
+        if !self.format.print_if_json(cx, &report)? {
             cx.output(format!("{}\n\n{conclusion}", columns(&table(&report))));
         }
         Exit::from_code(code)
