@@ -118,7 +118,7 @@ impl Tier {
         let members = healthy.into_iter().chain(others).collect();
         let external_tls = target.tls.as_deref().map(|tls| TlsOriginator::new(tls, Owner::new(proxy, &target.name)));
         let peer = target.peer.as_ref().map(ExpectedPeer::from_config);
-        Tier { target: target.clone(), peer, external_tls: external_tls, members, weight_sums }
+        Tier { target: target.clone(), peer, external_tls, members, weight_sums }
     }
 
     fn healthy(&self) -> &[Member] {

@@ -115,7 +115,7 @@ impl Credentials {
         Ok(Credentials {
             id,
             generation: GENERATIONS.fetch_add(1, Relaxed),
-            certificate: certificate,
+            certificate,
             tls,
             servers: server.map(by_protocol),
             client: client.map(|client| TlsConnector::from(Arc::new(client))),

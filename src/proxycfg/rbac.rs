@@ -73,7 +73,7 @@ fn verdict(intention: &Intention, providers: &[Arc<JwtProvider>]) -> Verdict {
                 providers: providers.iter().filter(named).cloned().collect(),
                 required: intention.jwt.clone(),
                 permissions: intention.permissions.iter().map(|one| (permission(one), one.jwt.clone())).collect(),
-                fallback: fallback,
+                fallback,
             }))
         }
     }

@@ -167,7 +167,7 @@ pub struct Flags {
     node_id: Option<String>,
     /// Metadata of this node as key:value. May be repeated.
     #[arg(long, value_name = "KEY:VALUE", value_parser = colon_pair)]
-    #[serde(serialize_with = "object")]
+    #[serde(serialize_with = "serialize_as_map")]
     node_meta: Vec<Pair>,
     /// File to write the agent's PID to.
     #[arg(long, value_hint = ValueHint::AnyPath)]

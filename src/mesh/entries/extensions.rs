@@ -267,7 +267,7 @@ impl<'a> Arguments<'a> {
     fn check_one_of(self, name: &'static str, allowed: &'static [&'static str], errors: &mut Vec<ArgumentError>) {
         let text = self.checked_string(name, errors);
         if !allowed.contains(&text) {
-            errors.push(ArgumentError::UnexpectedValue { field: name, value: text.to_owned(), allowed: allowed });
+            errors.push(ArgumentError::UnexpectedValue { field: name, value: text.to_owned(), allowed });
         }
     }
 

@@ -200,7 +200,7 @@ fn send_and_record(
     stats.failures.push(Failure {
         sent_at: at,
         failed_at: Instant::now(),
-        description: format!("{method} {target}: {description}"),
+        description: format!("{method} {target}: {what}"),
     });
     false
 }
