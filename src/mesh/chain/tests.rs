@@ -3,6 +3,7 @@
 
 use super::{Chain, Request, compile};
 use crate::tests::{entry, store};
+use nix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -66,10 +67,12 @@ fn compile_time_is_linear_in_failover_targets() {
             serde_json::json!({"Kind": "service-resolver", "Name": "big", "Failover": {"*": {"Targets": targets}}});
         let entries = vec![std::sync::Arc::new(crate::ConfigEntry::read(body).unwrap())];
         let request = Request { service: "big".into(), datacenter: "dc1".into(), ..Request::default() };
+        // CPU time, because a busy machine interrupts the long run but not the short one.
+        let cpu_time = || std::time::Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).unwrap());
         let run = || {
-            let start = std::time::Instant::now();
+            let start = cpu_time();
             assert_eq!(compile(&entries, &request).unwrap().targets.len(), count + 1);
-            start.elapsed()
+            cpu_time() - start
         };
         (0..5).map(|_| run()).min().unwrap()
     };
