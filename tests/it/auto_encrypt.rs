@@ -232,13 +232,13 @@ fn insecure_rpc_only_signs_and_issued_certificates_cannot_join_raft() {
     std::fs::write(&files.cert, pem).expect("a file");
     std::fs::write(&files.key, key.serialize_pem()).expect("a file");
     let holder = ca.client(Some(&files));
-    let answers_ping = |config| -> bool {
+    let responds_to_ping = |config| -> bool {
         let Ok(mut tls) = Tls::connect(config, &rpc_address, "server.dc1.consul", &[3]) else { return false };
         let ping = [4u8, 0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9];
         tls.send(&ping).is_ok() && tls.receive(&mut [0; 64]).is_ok_and(|length| length > 0)
     };
-    assert!(answers_ping(&holder), "a session is served");
-    assert!(!answers_ping(&anonymous), "a session requires the certificate");
+    assert!(responds_to_ping(&holder), "a session is served");
+    assert!(!responds_to_ping(&anonymous), "a session requires the certificate");
     let mut tls = Tls::connect(&holder, &rpc_address, "server.dc1.consul", &[3]).expect("a handshake");
     tls.send(&[16, 1, 0, 1, b'x', 0, 0]).expect("sent");
     assert!(!tls.receive(&mut [0; 8]).is_ok_and(|length| length > 0), "Raft connections are rejected");

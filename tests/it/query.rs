@@ -52,7 +52,7 @@ fn lookup(agent: &TestAgent, query: &Message) -> Message {
     Message::from_vec(&bytes).expect("a DNS message")
 }
 
-fn answer_data(response: &Message) -> Vec<String> {
+fn record_data(response: &Message) -> Vec<String> {
     let mut data: Vec<String> = response.answers.iter().map(|record| record.data.to_string()).collect();
     data.sort();
     data
@@ -184,10 +184,10 @@ fn dns_returns_query_results_with_the_query_ttl() {
     create(&agent, r#"{"Name":"my.pq","Service":{"Service":"web"},"DNS":{"TTL":"10s"}}"#);
     create(&agent, r#"{"Name":"t-","Template":{"Type":"name_prefix_match"},"Service":{"Service":"${name.suffix}"}}"#);
     let response = lookup(&agent, &dns_query("My.PQ.query.consul.", RecordType::A));
-    assert_eq!(answer_data(&response), ["10.0.0.1", "10.0.0.2"]);
+    assert_eq!(record_data(&response), ["10.0.0.1", "10.0.0.2"]);
     assert!(response.answers.iter().all(|record| record.ttl == 10));
     let srv = lookup(&agent, &dns_query("_t-web._tcp.query.dc1.consul.", RecordType::SRV));
-    assert_eq!(answer_data(&srv), ["1 1 80 n1.node.dc1.consul.", "1 1 80 n2.node.dc1.consul."]);
+    assert_eq!(record_data(&srv), ["1 1 80 n1.node.dc1.consul.", "1 1 80 n2.node.dc1.consul."]);
     for (name, code) in [
         ("t-none.query.consul.", ResponseCode::NXDomain),
         ("nope.query.consul.", ResponseCode::NXDomain),
@@ -215,10 +215,10 @@ fn query_fails_over_to_other_datacenters() {
     let response = local.get("/v1/query/geo/execute").json();
     assert_eq!((&response["Datacenter"], &response["Failovers"]), (&"far".into(), &1.into()));
     assert_eq!(result_nodes(&local, "/v1/query/geo/execute"), ["n1"]);
-    assert_eq!(answer_data(&lookup(&local, &dns_query("geo.query.consul.", RecordType::A))), ["10.0.0.1"]);
+    assert_eq!(record_data(&lookup(&local, &dns_query("geo.query.consul.", RecordType::A))), ["10.0.0.1"]);
     let srv = lookup(&local, &dns_query("geo.query.near.consul.", RecordType::SRV));
-    assert_eq!(answer_data(&srv), ["1 1 80 n1.node.far.consul."]);
-    assert_eq!(answer_data(&lookup(&local, &dns_query("n2.node.far.consul.", RecordType::A))), ["10.0.0.2"]);
+    assert_eq!(record_data(&srv), ["1 1 80 n1.node.far.consul."]);
+    assert_eq!(record_data(&lookup(&local, &dns_query("n2.node.far.consul.", RecordType::A))), ["10.0.0.2"]);
     assert_eq!(local.get("/v1/query?dc=far").text(), "[]");
     register_web(&local);
     let response = local.get("/v1/query/geo/execute").json();

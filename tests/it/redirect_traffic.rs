@@ -79,8 +79,8 @@ fn assert_transparent_routing_to_peer() {
     let args = ["connect", "redirect-traffic", "-proxy-uid", &uid, "-proxy-id", "web-sidecar-proxy"];
     east.cli_ok(&[&args[..], &["-exclude-outbound-cidr", "127.0.0.0/8"]].concat());
     let address = wait_for("the virtual IP", || {
-        let answers = crate::dns::lookup(&east, "db.virtual.west.peer.consul.", RecordType::A).answers;
-        answers.first().map(|record| record.data.to_string())
+        let records = crate::dns::lookup(&east, "db.virtual.west.peer.consul.", RecordType::A).answers;
+        records.first().map(|record| record.data.to_string())
     });
     wait_reachable(&format!("{address}:5432"), "db");
 }
