@@ -482,6 +482,7 @@ impl TestAgent {
                 let catalog_node = request(&address, "GET", "/v1/catalog/node/node1", &self.token_header(), &[]);
                 catalog_node
                     .is_ok_and(|response| response.text().contains("\"consul\"") && response.text().contains("\"lan\""))
+                    && !self.is_initializing_ca()
             };
             if ready {
                 return;
@@ -489,6 +490,17 @@ impl TestAgent {
             assert!(start.elapsed() < WAIT_TIMEOUT, "the agent did not become ready:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(10));
         }
+    }
+
+    /// Returns whether the server has yet to create its root certificate, which the leader does
+    /// concurrently with registering itself. A secondary datacenter may never get one.
+    fn is_initializing_ca(&self) -> bool {
+        let files = fs::read_dir(self.dir.join("config")).into_iter().flatten().flatten();
+        let files = files.filter_map(|file| fs::read_to_string(file.path()).ok());
+        let may_be_secondary = files.chain(self.args.clone()).any(|config| config.contains("primary_datacenter"));
+        !may_be_secondary
+            && request(&self.http_address(), "GET", "/v1/connect/ca/roots", &self.token_header(), &[])
+                .is_ok_and(|response| response.status == 200 && response.json()["ActiveRootID"] == "")
     }
 
     /// Returns the header for the default token, if one is set.
